@@ -3,6 +3,7 @@
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
 import { startCluster } from "./harness/cluster.ts";
+import { get } from "./harness/keys.ts";
 import { initialCluster } from "./harness/member.ts";
 
 const WRITE_EVERY_MS = 50;
@@ -79,4 +80,19 @@ test("a leader that is frozen costs the writes of a moment", { timeout: 120_000 
 
   // Those that it had taken. If the client stayed, it would lose all of `TIMEOUT_MS`, which is 80.
   expect(writes.failures.length).toBeLessThan(40);
+});
+
+test("a program that writes once does not begin at a member that is frozen", async () => {
+  await using cluster = await startCluster(3);
+  const leader = await cluster.leader();
+  const [frozen = leader] = cluster.others(leader);
+  frozen.process.signal("SIGSTOP");
+  await using client = new Client({
+    endpoints: [frozen.clientUrl, leader.clientUrl],
+    endpointOrder: "given",
+  });
+
+  await client.keys.set("/once", "v");
+
+  expect((await get(leader.clientUrl, "/once")).value).toBe("v");
 });

@@ -49,7 +49,7 @@ export interface ClientOptions {
   readonly rounds?: number | undefined;
   /**
    * How long the endpoint in use may owe answers before the others are asked whether they are well; default 250 ms,
-   * with a `clock` of your own 0. 0: as long as `timeoutMs`. With one endpoint it has no effect.
+   * with a `clock` of your own 0. 0: as long as `timeoutMs`, and nobody is asked before the first write. With one endpoint it has no effect.
    */
   readonly patienceMs?: number | undefined;
   /** The longest answer that is read; default 64 MiB. */

@@ -32,6 +32,13 @@ class Members implements Transport {
     return new Client({ ...given, transport: this, patienceMs: 250, ...options });
   }
 
+  /** One that has had an answer through a leader, and has no reason to doubt its endpoint. */
+  async clientAtWork(): Promise<Client> {
+    const client = this.client();
+    await this.time.run(client.keys.get("/a", { quorum: true }));
+    return client;
+  }
+
   turn(endpoint: string, state: State): void {
     this.states.set(endpoint, state);
     for (const check of this.#changed) check();
@@ -99,7 +106,7 @@ const [A = "", B = "", C = ""] = ENDPOINTS;
 describe("an endpoint that hangs", () => {
   test("loses the writes of the first moment and no more, and none is sent twice", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     members.turn(A, "hung");
 
     const lost = await members.time.run(members.load(client, 10_000));
@@ -111,7 +118,7 @@ describe("an endpoint that hangs", () => {
 
   test("loses no write when its host is gone: nothing has been sent", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     members.turn(A, "gone");
 
     expect(await members.time.run(members.load(client, 5_000))).toBe(0);
@@ -155,7 +162,7 @@ describe("an endpoint that hangs", () => {
 
   test("is left for good, also where the next one hangs as well", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     members.turn(A, "hung");
     members.turn(B, "gone");
 
@@ -167,7 +174,7 @@ describe("an endpoint that hangs", () => {
 describe("a member without a leader", () => {
   test("is left by writes, but not by what it can answer", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     members.turn(A, "leaderless");
 
     const read = await members.time.run(client.keys.get("/a"));
@@ -179,7 +186,7 @@ describe("a member without a leader", () => {
 
   test("costs no write while all of them elect one: writes wait", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
     members.time.after(1_500, () => {
       for (const endpoint of ENDPOINTS) members.turn(endpoint, "well");
@@ -190,7 +197,7 @@ describe("a member without a leader", () => {
 
   test("a write that waits for a leader ends with its signal, and was not sent", async () => {
     const members = new Members();
-    await using client = members.client();
+    await using client = await members.clientAtWork();
     for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
     const controller = new AbortController();
     const first = client.keys.set("/first", "v", { timeoutMs: 1_000 }).catch(() => null);
@@ -202,6 +209,68 @@ describe("a member without a leader", () => {
     await expect(members.time.run(second)).rejects.toBe("enough");
     expect(members.written.map(({ path }) => path)).toEqual(["/v2/keys/first"]);
     await members.time.run(first);
+  });
+});
+
+describe("the first write of a client", () => {
+  test.each(["leaderless", "hung", "gone"] as const)("does not go to a member that is %s", async (state) => {
+    const members = new Members();
+    await using client = members.client();
+    members.turn(A, state);
+    members.turn(B, state);
+
+    await members.time.run(client.keys.set("/a", "v"));
+
+    expect(members.written).toEqual([{ endpoint: C, path: "/v2/keys/a" }]);
+  });
+
+  test("waits for an election, and goes to who has taken part in it", async () => {
+    const members = new Members();
+    await using client = members.client();
+    for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
+    members.time.after(1_500, () => members.turn(B, "well"));
+
+    await members.time.run(client.keys.set("/a", "v"));
+
+    expect(members.written).toEqual([{ endpoint: B, path: "/v2/keys/a" }]);
+  });
+
+  test("is sent all the same where nobody answers in time", async () => {
+    const members = new Members();
+    await using client = members.client();
+    for (const endpoint of ENDPOINTS) members.turn(endpoint, "hung");
+    members.time.after(3_000, () => members.turn(A, "well"));
+
+    await members.time.run(client.keys.set("/a", "v"));
+
+    expect(members.written).toEqual([{ endpoint: A, path: "/v2/keys/a" }]);
+  });
+
+  test("costs one question where all is well, however many writes come with it and after it", async () => {
+    const members = new Members();
+    const asked: string[] = [];
+    await using client = members.client({
+      onRequest: ({ method, endpoint }) => asked.push(`${method} ${endpoint}`),
+    });
+
+    await members.time.run(Promise.all([client.keys.set("/a", "v"), client.keys.set("/b", "v")]));
+    await members.time.run(client.keys.set("/c", "v"));
+
+    expect(asked).toEqual([`GET ${A}`, `PUT ${A}`, `PUT ${A}`, `PUT ${A}`]);
+  });
+
+  test("costs none without a choice, behind an answer of a leader, or where it may be repeated", async () => {
+    const members = new Members();
+    const asked: string[] = [];
+    const onRequest: ClientOptions["onRequest"] = ({ method }) => asked.push(method);
+    await using alone = members.client({ endpoints: [A], onRequest });
+    await using client = members.client({ onRequest });
+
+    await members.time.run(alone.keys.set("/a", "v"));
+    await members.time.run(client.keys.set("/a", "v", { idempotent: true }));
+    await members.time.run(client.keys.set("/a", "v"));
+
+    expect(asked).toEqual(["PUT", "PUT", "PUT"]);
   });
 });
 

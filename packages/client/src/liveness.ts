@@ -8,7 +8,8 @@
 //              └─ nobody is: ask again, for as long as an election may take
 //
 // Until that is known nothing is sent that needs a leader. A write that has not been sent can still go anywhere;
-// one that hangs cannot, because it may be carried out later.
+// one that hangs cannot, because it may be carried out later. So the first write of a client waits for the same question:
+// a program that starts, writes once and ends has no second one to learn from.
 
 import { pause } from "./clock.ts";
 import type { Clock } from "./clock.ts";
@@ -39,6 +40,8 @@ export interface LivenessOptions {
   readonly patienceMs: number;
   /** The status that an endpoint answers a GET with; rejects without an answer. */
   readonly ask: (endpoint: string, path: string, signal: AbortSignal) => Promise<number>;
+  /** Resolves when the HTTP library is loaded. */
+  readonly transport: () => Promise<unknown>;
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
 }
@@ -49,6 +52,8 @@ const STEPS = 5;
 const MAX_STEPS = 4 * STEPS;
 /** Of a question, in the first round; grows with each. */
 const ANSWER_WITHIN_MS = 500;
+/** Of the question before the first write, which also has to connect. */
+const FIRST_ANSWER_WITHIN_MS = 1_000;
 /** An election takes one or two seconds. When nobody is well after this, requests go on as they are. */
 const SEARCH_LIMIT_MS = 5_000;
 /** Who only waits for events hears nothing, so now and then the endpoint is asked. */
@@ -61,6 +66,9 @@ const REACHES_LEADER = "/v2/keys/_?quorum=true";
 
 /** What an endpoint says about itself. */
 type Health = "well" | "no leader" | "silent";
+
+/** Asks one endpoint, until `ended` is aborted at the latest. */
+type Question = (endpoint: string, ended: AbortSignal) => Promise<Health>;
 
 interface Answers {
   all: number;
@@ -76,6 +84,8 @@ export class Liveness {
   readonly #answers = new Map<string, Answers>();
   #longPollCount = 0;
   #steps = STEPS;
+  /** Until a leader was looked for, or has had a part in an answer. */
+  #isNew = true;
   #search: Promise<void> | null = null;
   #cancelWatchCheck: (() => void) | null = null;
 
@@ -88,10 +98,15 @@ export class Liveness {
     return this.#search;
   }
 
+  /** A write is to come that cannot be sent twice. The first one begins a {@link search}. */
+  expectWrite(): void {
+    if (this.#isNew && this.#hasChoice()) this.#startSearch(() => this.#findLeader());
+  }
+
   /** A request is about to be sent. */
   begin(flight: Flight): void {
-    const { endpoints, patienceMs } = this.#options;
-    if (patienceMs === 0 || endpoints.all.length < 2) return;
+    const { patienceMs } = this.#options;
+    if (!this.#hasChoice()) return;
     const isCounted = flight.timeoutMs === 0 || flight.timeoutMs > patienceMs;
     this.#flights.set(flight, isCounted ? this.#countSilence(flight) : () => undefined);
     if (flight.isLongPoll) this.#longPollCount++;
@@ -104,7 +119,10 @@ export class Liveness {
     cancel();
     const answers = this.#answersOf(flight.endpoint);
     answers.all++;
-    if (flight.needsLeader && status < 500) answers.led++;
+    if (flight.needsLeader && status < 500) {
+      answers.led++;
+      this.#isNew = false;
+    }
     if (flight.isLongPoll) this.#startWatchCheck();
   }
 
@@ -117,6 +135,11 @@ export class Liveness {
     if (!flight.isLongPoll || --this.#longPollCount > 0) return;
     this.#cancelWatchCheck?.();
     this.#cancelWatchCheck = null;
+  }
+
+  #hasChoice(): boolean {
+    const { endpoints, patienceMs } = this.#options;
+    return patienceMs > 0 && endpoints.all.length > 1;
   }
 
   #countSilence({ endpoint, needsLeader }: Flight): () => void {
@@ -147,8 +170,31 @@ export class Liveness {
   }
 
   #doubt(suspect: string): void {
-    if (this.#search !== null || this.#options.closed.aborted) return;
-    this.#search = this.#replace(suspect).finally(() => (this.#search = null));
+    this.#startSearch(() => this.#replace(suspect));
+  }
+
+  #startSearch(search: () => Promise<void>): void {
+    const { closed } = this.#options;
+    if (this.#search !== null || closed.aborted) return;
+    this.#isNew = false;
+    this.#search = search()
+      .catch((error: unknown) => {
+        if (!closed.aborted) throw error;
+      })
+      .finally(() => (this.#search = null));
+  }
+
+  /** Usually one question, on the connection that the write needs anyway. Where nobody answers, the write finds out why. */
+  async #findLeader(): Promise<void> {
+    const { endpoints, transport } = this.#options;
+    // The time that loading takes is not the endpoint's. That it fails is for the write to say.
+    await Promise.allSettled([transport()]);
+    const [first = ""] = endpoints.inOrder();
+    const { well, leaderless } = await this.#askAll(first, true, (endpoint, ended) =>
+      this.#askForLeader(endpoint, FIRST_ANSWER_WITHIN_MS, ended),
+    );
+    if (well === null && leaderless.length > 0) await this.#replace(first);
+    else if (well !== null && well !== first) this.#goTo(well, first);
   }
 
   /** Resolves when an endpoint is found that is well, or when it is time to go on without. */
@@ -158,7 +204,9 @@ export class Liveness {
     const cancelLimit = clock.after(SEARCH_LIMIT_MS, () => limit.abort());
     try {
       for (let round = 1; !limit.signal.aborted; round++) {
-        const { well, leaderless } = await this.#askAll(suspect, round);
+        const { well, leaderless } = await this.#askAll(suspect, round === 1, (endpoint, ended) =>
+          this.#askThroughLeader(endpoint, round * ANSWER_WITHIN_MS, ended),
+        );
         if (well === suspect) {
           this.#steps = Math.min(this.#steps * 2, MAX_STEPS);
           return;
@@ -171,8 +219,6 @@ export class Liveness {
         if (well !== null) return;
         await pause(clock, backoffMs(round, random), closed);
       }
-    } catch (error) {
-      if (!closed.aborted) throw error;
     } finally {
       cancelLimit();
     }
@@ -184,23 +230,27 @@ export class Liveness {
     for (const flight of this.#flights.keys()) if (flight.endpoint === suspect) flight.leave();
   }
 
-  /** The first endpoint that is well, and who else answers. At first the suspect is asked before the others. */
+  /** The first endpoint that is well, and who else answers. With a head start the suspect is asked before the others. */
   async #askAll(
     suspect: string,
-    round: number,
+    hasHeadStart: boolean,
+    question: Question,
   ): Promise<{ readonly well: string | null; readonly leaderless: readonly string[] }> {
     const { clock, closed, endpoints, patienceMs } = this.#options;
     const leaderless: string[] = [];
     const ended = new AbortController();
     const { promise: well, resolve } = Promise.withResolvers<string | null>();
     const ask = async (endpoint: string): Promise<void> => {
-      const health = await this.#ask(endpoint, round * ANSWER_WITHIN_MS, ended.signal);
-      if (health === "well") resolve(endpoint);
-      else if (health === "no leader") leaderless.push(endpoint);
+      if (ended.signal.aborted) return;
+      const health = await question(endpoint, ended.signal);
+      if (health === "no leader") leaderless.push(endpoint);
+      if (health !== "well") return;
+      resolve(endpoint);
+      ended.abort();
     };
     try {
       const first = ask(suspect);
-      if (round === 1) await pause(clock, patienceMs, closed, first);
+      if (hasHeadStart) await pause(clock, patienceMs, closed, first);
       const others = endpoints.inOrder().filter((endpoint) => endpoint !== suspect);
       void Promise.all([first, ...others.map(ask)]).then(() => resolve(null));
       return { well: await well, leaderless };
@@ -209,10 +259,15 @@ export class Liveness {
     }
   }
 
-  async #ask(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
-    const hasLeader = await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended);
-    if (hasLeader === null) return "silent";
-    if (hasLeader >= 500) return "no leader";
+  async #askForLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
+    const status = await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended);
+    if (status === null) return "silent";
+    return status < 500 ? "well" : "no leader";
+  }
+
+  async #askThroughLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
+    const health = await this.#askForLeader(endpoint, withinMs, ended);
+    if (health !== "well") return health;
     // The leader that it names may be the one that hangs.
     const reachesLeader = await this.#statusOf(endpoint, REACHES_LEADER, withinMs, ended);
     return reachesLeader !== null && reachesLeader < 500 ? "well" : "no leader";
@@ -251,8 +306,8 @@ export class Liveness {
     const { closed } = this.#options;
     const watched = [...this.#flights.keys()].filter(({ isLongPoll }) => isLongPoll);
     for (const endpoint of new Set(watched.map((flight) => flight.endpoint))) {
-      const status = await this.#statusOf(endpoint, HAS_LEADER, 2 * ANSWER_WITHIN_MS, closed);
-      if (status === null || status >= 500) this.#doubt(endpoint);
+      const health = await this.#askForLeader(endpoint, 2 * ANSWER_WITHIN_MS, closed);
+      if (health !== "well") this.#doubt(endpoint);
     }
     if (this.#longPollCount > 0 && !closed.aborted) this.#startWatchCheck();
   }

@@ -21,8 +21,9 @@ const RAFT_TIMEOUT = json(
   500,
 );
 
+/** Asks nobody how they are, which liveness.test.ts is about: servers see the requests of the calls alone. */
 function clientOf(endpoints: readonly string[], options: Partial<ClientOptions> = {}): Client {
-  return new Client({ endpoints, endpointOrder: "given", ...options });
+  return new Client({ endpoints, endpointOrder: "given", patienceMs: 0, ...options });
 }
 
 describe("failover", () => {

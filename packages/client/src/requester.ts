@@ -135,6 +135,7 @@ export class Requester {
     const isSingle = request.longPoll !== undefined || request.endpoint !== undefined;
     const rounds = isSingle ? 1 : this.#options.rounds;
     const earlier: Attempt[] = [];
+    if (!request.isSafe && !isSingle && signal?.aborted !== true) this.#liveness.expectWrite();
     for (let round = 1; ; round++) {
       const outcome = await this.#askAll(request, earlier);
       if ("answer" in outcome) return outcome.answer;

@@ -95,7 +95,7 @@ describe.skipIf(!hasOpenssl)("https", () => {
     await expect(alone.keys.set("/a", "v")).rejects.toMatchObject({ code: "E_TLS", outcomeUnknown: false });
     await both.keys.set("/a", "v");
 
-    expect(other.lines).toEqual(["PUT /v2/keys/a"]);
+    expect(other.lines.filter((line) => !line.startsWith("GET"))).toEqual(["PUT /v2/keys/a"]);
     expect(requestCount).toBe(before);
   });
 });
