@@ -4,11 +4,11 @@
 import process from "node:process";
 import { expect, test } from "vitest";
 import { freePorts, nextHost } from "./harness/addresses.ts";
-import { keys, put } from "./harness/keys.ts";
-import { addMember, memberIds, removeMember, updatePeerUrl } from "./harness/members.ts";
+import { join, leave, treeAt } from "./harness/cluster.ts";
+import { put } from "./harness/keys.ts";
+import { memberIds, updatePeerUrl } from "./harness/members.ts";
 import { initialCluster, newMember } from "./harness/member.ts";
 import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
 import { WriteLoad } from "./harness/write-load.ts";
 
 const IS_FULL = process.env["KV_CHURN"] === "full";
@@ -114,20 +114,6 @@ async function startWithLoad(first: Member, all: readonly Member[]): Promise<Wri
   return load;
 }
 
-/** Adds a member to those that run, and starts it. */
-async function join(running: readonly Member[], member: Member): Promise<void> {
-  const [asked] = running;
-  if (asked === undefined) throw new Error("nobody to ask");
-  await until("the addition", () => addMember(asked.clientUrl, member.peerUrl).then(() => true));
-  await member.start([...initialCluster([...running, member]), "--initial-cluster-state", "existing"]);
-}
-
-async function leave(asked: Member, member: Member): Promise<void> {
-  const id = (await memberIds(asked.clientUrl)).get(member.name);
-  if (id === undefined) throw new Error(`${member.name} is no member`);
-  await removeMember(asked.clientUrl, id);
-}
-
 /** Gives a member another peer address: the cluster is told first, then it is restarted there. */
 async function move(asked: Member, member: Member): Promise<void> {
   const host = nextHost();
@@ -137,12 +123,4 @@ async function move(asked: Member, member: Member): Promise<void> {
   await updatePeerUrl(asked.clientUrl, id, peerUrl);
   await member.process.kill("SIGTERM");
   await member.start(["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl]);
-}
-
-/** All keys of a member that has applied everything up to a store index. */
-function treeAt(member: Member, etcdIndex: number): Promise<unknown> {
-  return until(`${member.name} to catch up`, async () => {
-    const answer = await keys("GET", member.clientUrl, "/?recursive=true&sorted=true");
-    return answer.etcdIndex >= etcdIndex ? answer.body.node : null;
-  });
 }

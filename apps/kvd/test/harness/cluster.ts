@@ -1,8 +1,9 @@
 // Several members on one machine.
 
-import { getJson } from "./keys.ts";
+import { getJson, keys } from "./keys.ts";
 import { initialCluster, newMember } from "./member.ts";
 import type { Member } from "./member.ts";
+import { addMember, memberIds, removeMember } from "./members.ts";
 import type { Command } from "./server-process.ts";
 import { until } from "./until.ts";
 
@@ -57,4 +58,36 @@ export async function startCluster(count: number, options: ClusterOptions = {}):
     throw error;
   }
   return cluster;
+}
+
+/** Adds a member to those that run, and starts it. */
+export async function join(
+  running: readonly Member[],
+  member: Member,
+  flags: readonly string[] = [],
+): Promise<void> {
+  const [asked] = running;
+  if (asked === undefined) throw new Error("nobody to ask");
+  await until("the addition", () => addMember(asked.clientUrl, member.peerUrl).then(() => true));
+  await member.start([
+    ...initialCluster([...running, member]),
+    "--initial-cluster-state",
+    "existing",
+    ...flags,
+  ]);
+}
+
+/** Removes a member from the cluster; its process is left alone. */
+export async function leave(asked: Member, member: Member): Promise<void> {
+  const id = (await memberIds(asked.clientUrl)).get(member.name);
+  if (id === undefined) throw new Error(`${member.name} is no member`);
+  await removeMember(asked.clientUrl, id);
+}
+
+/** All keys of a member that has applied everything up to a store index. */
+export function treeAt(member: Member, etcdIndex: number): Promise<unknown> {
+  return until(`${member.name} to catch up`, async () => {
+    const answer = await keys("GET", member.clientUrl, "/?recursive=true&sorted=true");
+    return answer.etcdIndex >= etcdIndex ? answer.body.node : null;
+  });
 }
