@@ -30,17 +30,24 @@ interface Fake {
   memberId: number;
   hasLeader: boolean;
   hasUsers: boolean;
+  /** The next call that needs a leader finds none. */
+  isElecting: boolean;
 }
 
 interface Member {
   readonly fake: Fake;
   readonly url: string;
+  /** Those that it was shown. */
+  readonly tokens: Set<unknown>;
   readonly disconnect: () => void;
 }
 
 /** Why a member does not do what it is asked for; null: it does. A watch that it refuses is answered like any other. */
 function refusalOf(fake: Fake, headers: IncomingHttpHeaders): Readonly<Record<string, string>> | null {
-  if (!fake.hasLeader && headers["hasleader"] === "true") return NO_LEADER;
+  if ((!fake.hasLeader || fake.isElecting) && headers["hasleader"] === "true") {
+    fake.isElecting = false;
+    return NO_LEADER;
+  }
   if (headers[":path"] === "/etcdserverpb.Auth/Authenticate") return fake.hasUsers ? null : NOT_ENABLED;
   if (headers[":path"] === "/etcdserverpb.Watch/Watch") return null;
   return fake.hasUsers && headers["token"] === undefined ? NO_USER : null;
@@ -48,12 +55,20 @@ function refusalOf(fake: Fake, headers: IncomingHttpHeaders): Readonly<Record<st
 
 /** A member that has as many keys as its cluster's id says. */
 async function member(id: number, revision = 100): Promise<Member> {
-  const fake: Fake = { id, memberId: servers.length + 1, hasLeader: true, hasUsers: false };
+  const fake: Fake = {
+    id,
+    memberId: servers.length + 1,
+    hasLeader: true,
+    hasUsers: false,
+    isElecting: false,
+  };
   const server = createServer();
   const sessions = new Set<ServerHttp2Session>();
   server.on("session", (session) => sessions.add(session));
   servers.push(server);
+  const tokens = new Set<unknown>();
   server.on("stream", (stream, headers) => {
+    if (headers["token"] !== undefined) tokens.add(headers["token"]);
     stream.on("error", () => undefined);
     const refusal = refusalOf(fake, headers);
     if (refusal !== null) {
@@ -66,7 +81,9 @@ async function member(id: number, revision = 100): Promise<Member> {
       header.number(1, fake.id).number(2, fake.memberId).number(3, revision),
     );
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
-    stream.end((isLogin ? answer.bytes(2, Buffer.from("token.1")) : answer.number(4, fake.id)).frame());
+    stream.end(
+      (isLogin ? answer.bytes(2, Buffer.from(`token.${fake.id}`)) : answer.number(4, fake.id)).frame(),
+    );
   });
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -75,6 +92,7 @@ async function member(id: number, revision = 100): Promise<Member> {
   return {
     fake,
     url,
+    tokens,
     disconnect: () => {
       for (const session of sessions) session.destroy();
     },
@@ -187,6 +205,37 @@ test("after a restore most endpoints belong to another cluster, which is taken",
   }
 
   expect(await clusterSeen()).toBe(2);
+});
+
+test("a restored cluster is not shown the token of the former one, which it would leave waiting", async () => {
+  const members = [await member(1), await member(1), await member(1)];
+  for (const { fake } of members) fake.hasUsers = true;
+  const { clusterSeen } = connect(...members);
+  await clusterSeen();
+
+  for (const { fake, tokens, disconnect } of members) {
+    fake.id = 2;
+    tokens.clear();
+    disconnect();
+  }
+  await clusterSeen();
+
+  expect(members.flatMap(({ tokens }) => [...tokens])).toStrictEqual(["token.2"]);
+});
+
+test("a member that got its leader after the connection was made has had one for as long as it answered", async () => {
+  const [a, stranger] = [await member(1, 5_000), await member(9, 4_000)];
+  const { clusterSeen } = connect(a, stranger);
+  const clock = vi.spyOn(performance, "now").mockReturnValue(0);
+  await clusterSeen();
+  a.fake.isElecting = true;
+  a.disconnect();
+  await clusterSeen();
+
+  clock.mockReturnValue(1_000_000);
+  a.fake.isElecting = true;
+
+  expect(await clusterSeen()).toBe(1);
 });
 
 test("an empty stranger is taken only when no member has answered for a minute, with a leader or without", async () => {
