@@ -105,21 +105,58 @@ function addressesOf(member: NodeId): readonly string[] {
   return [...new Set(all.filter((one) => one !== undefined))];
 }
 
-/** Resolves when the other member has taken the message. */
-async function post(message: Message, timeoutMs: number): Promise<void> {
-  for (const base of addressesOf(message.to)) {
-    const response = await fetch(`${base}/raft/${CLUSTER_ID}/${message.to}`, {
+/** Each message behind its length. */
+function pack(messages: readonly Message[]): Uint8Array<ArrayBuffer> {
+  const parts = messages.flatMap((message) => {
+    const encoded = encodeMessage(message);
+    const length = Buffer.alloc(4);
+    length.writeUInt32BE(encoded.length);
+    return [length, encoded];
+  });
+  return Buffer.concat(parts);
+}
+
+function* unpack(body: Buffer): Generator<Message> {
+  for (let start = 0; start < body.length;) {
+    const behind = start + 4 + body.readUInt32BE(start);
+    yield decodeMessage(body.subarray(start + 4, behind));
+    start = behind;
+  }
+}
+
+/** Resolves when the other member has taken the messages. */
+async function post(to: NodeId, messages: readonly Message[], timeoutMs: number): Promise<void> {
+  const body = pack(messages);
+  for (const base of addressesOf(to)) {
+    const response = await fetch(`${base}/raft/${CLUSTER_ID}/${to}`, {
       method: "POST",
       headers: { "x-address": address },
-      body: new Uint8Array(encodeMessage(message)),
+      body,
       signal: AbortSignal.timeout(timeoutMs),
     }).catch(() => null);
     if (response?.status === 410) await end("removed while it was away");
     if (response?.status !== 204) continue; // nobody, or somebody else
-    seen.set(message.to, base);
+    seen.set(to, base);
     return;
   }
-  throw new Error(`${message.to} does not answer`);
+  throw new Error(`${to} does not answer`);
+}
+
+/** For each member to which a request is on its way: the messages that go with the next one. */
+const waiting = new Map<NodeId, Message[]>();
+
+/**
+ * One request at a time to each member. With one for each message a busy machine opens ever more connections, the requests time
+ * out, raft sends their entries again, and nothing gets done any more.
+ */
+async function send(message: Message): Promise<void> {
+  const { to } = message;
+  const queue = waiting.get(to) ?? [];
+  queue.push(message);
+  if (waiting.has(to)) return;
+  waiting.set(to, queue);
+  while (queue.length > 0) await post(to, queue.splice(0), 5_000).catch(() => node.reportUnreachable(to));
+  waiting.delete(to);
 }
 
 const { stable, memory, isNew } = await openStorage(directory, { nodeId: id, clusterId: CLUSTER_ID });
@@ -130,9 +167,9 @@ const node = runNode({
   machine,
   transport: {
     send: (messages) => {
-      for (const message of messages) post(message, 1_000).catch(() => node.reportUnreachable(message.to));
+      for (const message of messages) void send(message);
     },
-    sendSnapshot: (message) => post(message, 60_000),
+    sendSnapshot: (message) => post(message.to, [message], 60_000),
   },
   // So few entries only to see it happen; without the number it is 10,000.
   snapshots: { take: () => machine.encode(), onError: console.error, everyEntries: 100 },
@@ -162,10 +199,11 @@ async function answer(request: IncomingMessage): Promise<[number, string]> {
   switch (`${request.method} ${what}`) {
     case "POST raft": {
       if (name !== `${CLUSTER_ID}/${id}`) return [421, "somebody else has this address now\n"];
-      const message = decodeMessage(body);
-      if (machine.removed.has(message.from)) return [410, "removed\n"];
-      seen.set(message.from, String(request.headers["x-address"]));
-      node.step(message);
+      for (const message of unpack(body)) {
+        if (machine.removed.has(message.from)) return [410, "removed\n"];
+        seen.set(message.from, String(request.headers["x-address"]));
+        node.step(message);
+      }
       return [204, ""];
     }
     case "GET keys": {

@@ -4,12 +4,12 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
+import { createServer as createHttpServer } from "node:http";
 import { createServer, type AddressInfo } from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { build } from "rolldown";
-import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 
 const EXAMPLE = path.join(import.meta.dirname, "../examples/store.mts");
 /** A dozen processes are started, on a machine that may be busy. */
@@ -24,28 +24,14 @@ interface Status {
   readonly voters: readonly string[];
 }
 
-/** The example with all that it imports, in one file: it starts in a moment. */
-let program = "";
 let directory = "";
 const addresses = new Map<string, string>();
 const processes = new Map<string, ChildProcess>();
 /** Keys whose writes were answered; each has its own name as value. */
 const written: string[] = [];
 
-beforeAll(async () => {
-  const { output } = await build({
-    input: EXAMPLE,
-    platform: "node",
-    resolve: { conditionNames: ["@kv/source", "import", "node"] },
-    external: ["@node-rs/crc32"],
-    write: false,
-  });
-  program = output[0].code;
-});
-
 beforeEach(async () => {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-example-"));
-  fs.writeFileSync(path.join(directory, "store.mjs"), program);
   await move("1", "2", "3", "4");
 });
 
@@ -264,3 +250,27 @@ test(
     expect(removed.exitCode).toBe(0);
   },
 );
+
+test("a member that is slow to answer gets one request at a time", { timeout: TEST_TIMEOUT_MS }, async () => {
+  const senders = new Map<unknown, number>();
+  let mostAtOnce = 0;
+  const slow = createHttpServer((request, response) => {
+    const sender = request.headers["x-address"];
+    const count = (more: number): number =>
+      senders.set(sender, (senders.get(sender) ?? 0) + more).get(sender)!;
+    mostAtOnce = Math.max(mostAtOnce, count(1));
+    request.resume();
+    setTimeout(() => {
+      count(-1);
+      response.writeHead(204).end();
+    }, 300);
+  });
+  await once(slow.listen(Number(new URL(addresses.get("3")!).port), "127.0.0.1"), "listening");
+  await Promise.all(["1", "2"].map((id) => start(id, ...listOf("1", "2", "3"))));
+
+  await writeMany("1", "a", AT_ONCE);
+  await delay(1_000); // heartbeats come every 50 ms
+
+  slow.close();
+  expect(mostAtOnce).toBe(1);
+});
