@@ -406,6 +406,8 @@ export class SimMember implements Receiver {
         this.#onConfiguration(event.confState);
         return;
       case "violation":
+        // One that was started as a cluster of its own has terms of its own.
+        if (this.#deps.onRefused !== null && !isMember(this.#confState, event.message.from)) return;
         world.violate("election-safety", `${this.id} hears of another leader of its term`);
         return;
       case "recv":

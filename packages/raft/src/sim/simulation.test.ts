@@ -58,3 +58,11 @@ test("executions that run at the same time do not disturb each other", async () 
   expect(together.history).toStrictEqual(alone.history);
   expect(together.stepCount).toBe(alone.stepCount);
 });
+
+test("a cluster of one that is added to another may have a leader in the same term", async () => {
+  // Its log is compacted by then, so it cannot tell that the other leader is a stranger.
+  const { violation, actions } = await simulate({ seed: 5_026_663, profile: "rolling", keep: [70, 80, 131] });
+
+  expect(actions[0]?.deed).toEqual({ kind: "joinWrongly", how: "cluster" });
+  expect(violation).toBeNull();
+});
