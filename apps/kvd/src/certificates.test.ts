@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Certificates, expiryText, namesakeAmong, usageText } from "./certificates.ts";
+import { Certificates, expiryText, namesakeAmong } from "./certificates.ts";
 import { recordingLogger } from "./recording-logger.test.support.ts";
 
 const certificate = { validFrom: "Jan  1 00:00:00 2026 GMT", validTo: "Dec 31 00:00:00 2026 GMT" };
@@ -17,19 +17,6 @@ test.each([
   ["2027-01-01", "has expired on Dec 31 00:00:00 2026 GMT: clients and members refuse it"],
 ])("on %s: %s", (day, text) => {
   expect(expiryText(certificate, Date.parse(`${day}Z`))).toBe(text);
-});
-
-const [SERVER, CLIENT, ANY] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2", "2.5.29.37.0"];
-
-test.each([
-  ["for servers", [SERVER], /^is for servers only, .* needs clientAuth/],
-  ["for both", [SERVER, CLIENT], null],
-  ["for anything", [ANY], null],
-  ["that does not say what for", undefined, null],
-])("a certificate %s between members", (_name, keyUsage, text) => {
-  const said = usageText({ keyUsage });
-  if (text === null) expect(said).toBeNull();
-  else expect(said).toMatch(text);
 });
 
 /** `openssl req -x509 -subj /CN=etcd-ca`, twice, and a certificate of the first, without key identifiers as OpenSSL 1.1 makes them. */

@@ -13,9 +13,11 @@ import type { PeerCertificate, TlsOptions } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock } from "@kv/server";
 import { endOf, firstToEnd } from "./certificate-end.ts";
+import { refusalText } from "./certificate-trial.ts";
+import type { Use } from "./certificate-trial.ts";
 import type { Logger } from "./logger.ts";
 import { isSystemError } from "./system-error.ts";
-import { certificatesIn, loadCredentials, openTls } from "./tls.ts";
+import { certificatesIn, isDemanded, isSecure, loadCredentials, openTls } from "./tls.ts";
 import type { Credentials, TlsFiles, TlsKind } from "./tls.ts";
 
 const LOOK_EVERY_MS = 1_000;
@@ -35,8 +37,11 @@ export class Certificates {
   readonly kind: TlsKind;
   readonly #files: TlsFiles;
   readonly #deps: CertificateDeps;
+  readonly #uses: readonly Use[];
   #credentials: Credentials;
   #shown: Shown | null;
+  /** Why others will not take what is shown; null: they will. */
+  #refusal: string | null;
   /** Of the files that are in use. */
   #usedState: string;
   /** Of files that cannot be used, and whether the log says so. */
@@ -50,13 +55,20 @@ export class Certificates {
     kind: TlsKind,
     files: TlsFiles,
     deps: CertificateDeps,
-    first: { readonly credentials: Credentials; readonly state: string },
+    first: {
+      readonly credentials: Credentials;
+      readonly uses: readonly Use[];
+      readonly refusal: string | null;
+      readonly state: string;
+    },
   ) {
     this.kind = kind;
     this.#files = files;
     this.#deps = deps;
     this.#credentials = first.credentials;
     this.#shown = shownWith(first.credentials);
+    this.#uses = first.uses;
+    this.#refusal = first.refusal;
     this.#usedState = first.state;
   }
 
@@ -73,7 +85,9 @@ export class Certificates {
   ): Promise<Certificates> {
     const state = await stateOf(files);
     const credentials = await openTls(kind, files, urls, deps.logger);
-    const certificates = new Certificates(kind, files, deps, { credentials, state });
+    const uses = usesOf(kind, files, urls);
+    const refusal = await refusalText(credentials.dial, uses);
+    const certificates = new Certificates(kind, files, deps, { credentials, uses, refusal, state });
     certificates.#checkExpiry();
     return certificates;
   }
@@ -137,11 +151,10 @@ export class Certificates {
     const { certificate, firstToEnd: first, lastTrusted, rootless, namesake } = this.#shown;
     if (rootless !== null) this.#deps.logger.warn(`${this.kind}TLS: ${rootlessText(rootless)}`);
     if (namesake !== null) this.#deps.logger.warn(`${this.kind}TLS: ${namesakeText(namesake)}`);
-    const isDemanded = this.kind === "peer" && (this.#files.clientCertAuth || this.#files.caFile !== "");
     const texts = [
       expiryText(certificate, now),
       first === certificate ? null : authorityText(first, now),
-      isDemanded ? usageText(certificate) : null,
+      this.#refusal,
     ];
     for (const one of texts) {
       if (one !== null) this.#deps.logger.warn(`${this.kind}TLS: ${this.#files.certFile} ${one}`);
@@ -161,8 +174,10 @@ export class Certificates {
       return;
     }
     let credentials: Credentials;
+    let refusal: string | null;
     try {
       credentials = await loadCredentials(this.#files, { isAuthorityDemanded: true });
+      refusal = await refusalText(credentials.dial, this.#uses);
     } catch (error) {
       this.#refuse(state, error);
       return;
@@ -173,6 +188,7 @@ export class Certificates {
     this.#usedState = state;
     this.#credentials = credentials;
     this.#shown = shownWith(credentials);
+    this.#refusal = refusal;
     if (credentials.listen !== null) onReplaced(credentials.listen);
     this.#deps.logger.info(`${this.kind}TLS: ${describe(credentials)}`);
     this.#checkedDay = 0;
@@ -190,6 +206,12 @@ export class Certificates {
     }
     this.#refused = { state, isTold: isOld };
   }
+}
+
+function usesOf(kind: TlsKind, files: TlsFiles, urls: readonly string[]): readonly Use[] {
+  const serving: readonly Use[] = urls.some(isSecure) ? ["serving"] : [];
+  // Who demands certificates of members is asked for one by them.
+  return kind === "peer" && isDemanded(files) ? [...serving, "calling"] : serving;
 }
 
 function namesOf({ certFile, keyFile, trustedCaFile, caFile }: TlsFiles): readonly string[] {
@@ -295,16 +317,6 @@ function rootlessText(authority: X509Certificate): string {
 
 function parsed(text: string): readonly X509Certificate[] {
   return certificatesIn(text).map((pem) => new X509Certificate(pem));
-}
-
-const CLIENT_AUTH = "1.3.6.1.5.5.7.3.2";
-const ANY_USAGE = "2.5.29.37.0";
-
-/** null: members may show it when they call each other. */
-export function usageText({ keyUsage }: { readonly keyUsage: readonly string[] | undefined }): string | null {
-  if (keyUsage === undefined || keyUsage.length === 0) return null;
-  if (keyUsage.includes(CLIENT_AUTH) || keyUsage.includes(ANY_USAGE)) return null;
-  return "is for servers only, and members that are called with it refuse it: its extendedKeyUsage needs clientAuth as well";
 }
 
 /** null: there is time. */

@@ -208,6 +208,6 @@ function warnOfOtherNames(
   const unnamed = server.advertiseClientUrls.filter((url) => isSecure(url) && !clientTls.isFor(url));
   if (unnamed.length === 0) return;
   log.warn(
-    `clientTLS: clients look for this member at ${unnamed.join(" and ")}, and its certificate is not for there: they refuse new connections to it. Give it a certificate with that name or address (subjectAltName)`,
+    `clientTLS: clients look for this member at ${unnamed.join(" and ")}, and its certificate is not for there: they refuse new connections to it. Give it a certificate with that name or address (subjectAltName); a wildcard with one name behind it, like *.etcd, does not count`,
   );
 }

@@ -266,7 +266,7 @@ export class Watchman {
     if (!listenPeerUrls.some(isSecure)) return null;
     // Connections that are open go on, so that after a renewal all is well until the network breaks.
     if (known.some((url) => !isSecure(url) || isCertifiedFor(url))) return null;
-    return "which its certificate does not name: they refuse new connections to it. Give it a certificate with that name or address (subjectAltName)";
+    return "which its certificate does not name: they refuse new connections to it. Give it a certificate with that name or address (subjectAltName); a wildcard with one name behind it, like *.etcd, does not count";
   }
 
   #nameOf(id: string): string {

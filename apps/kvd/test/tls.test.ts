@@ -251,6 +251,69 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     expect(await ask("GET", url, old, lenient)).toContain("etcdserver");
   });
 
+  const BOTH = "extendedKeyUsage=serverAuth,clientAuth";
+  const CALLED =
+    /peerTLS: \S+ is refused by members that are called with it: .* needs clientAuth .*digitalSignature/;
+  test.each([
+    ["is for servers only", { extensions: ["extendedKeyUsage=serverAuth"] }, CALLED],
+    [
+      "is for anything, which OpenSSL does not know",
+      { extensions: ["extendedKeyUsage=serverAuth,anyExtendedKeyUsage"] },
+      CALLED,
+    ],
+    ["may not sign", { extensions: [BOTH, "keyUsage=keyEncipherment,dataEncipherment"] }, CALLED],
+    ["is for servers in Netscape's words", { extensions: [BOTH, "nsCertType=server"] }, CALLED],
+    [
+      "is for clients only",
+      { extensions: ["extendedKeyUsage=clientAuth"] },
+      /who connects here: .* needs serverAuth/,
+    ],
+    [
+      "has the name of its authority",
+      { subject: "authority", extensions: ["authorityKeyIdentifier=none", "subjectKeyIdentifier=none"] },
+      /as self-signed, because it has the subject of its authority/,
+    ],
+    [
+      "has an extension that nobody knows",
+      { extensions: ["1.2.3.4=critical,DER:0500"] },
+      /`openssl verify -purpose sslserver/,
+    ],
+  ])("a certificate that %s is told of at the start", async (_, kind, warning) => {
+    const { member, files } = await secureMember("odd");
+    await using _member = member;
+    makeCertificate(dir, "odd", { authority, host: new URL(member.peerUrl).hostname, ...kind });
+
+    await member.start([
+      ...initialCluster([member]),
+      ...peerFlags(files),
+      "--cert-file",
+      files.cert,
+      "--key-file",
+      files.key,
+    ]);
+
+    expect(member.process.log).toMatch(warning);
+  });
+
+  test("nothing is held against a certificate until it is replaced by one that will be refused", async () => {
+    const { member, files } = await secureMember("renewed");
+    await using _member = member;
+    await member.start([
+      ...initialCluster([member]),
+      ...peerFlags(files),
+      "--cert-file",
+      files.cert,
+      "--key-file",
+      files.key,
+    ]);
+    expect(member.process.log).not.toContain("is refused by");
+
+    const host = new URL(member.peerUrl).hostname;
+    makeCertificate(dir, "renewed", { authority, host, extensions: [BOTH, "keyUsage=keyEncipherment"] });
+
+    await member.process.logged(CALLED);
+  });
+
   test("without a demand for certificates none is asked for, and old versions of TLS are refused", async () => {
     const { member: made, files } = await secureMember("open");
     await using member = made;

@@ -54,12 +54,17 @@ export function makeCertificate(
     readonly host: string;
     readonly days?: number;
     readonly isOld?: boolean;
+    /** In the place of the one that says what it is good for. */
+    readonly extensions?: readonly string[];
+    /** Its common name, if that is not `name`. */
+    readonly subject?: string;
   },
 ): CertificateFiles {
-  const { authority, host, days = DAYS, isOld = false } = options;
+  const { authority, host, days = DAYS, isOld = false, subject = name } = options;
+  const { extensions = ["extendedKeyUsage=serverAuth,clientAuth"] } = options;
   const files = filesIn(dir, name);
   openssl([
-    ...requestOf(files, name, days),
+    ...requestOf(files, subject, days),
     isOld ? "-sha1" : "-sha256",
     "-CA",
     authority.cert,
@@ -69,8 +74,7 @@ export function makeCertificate(
     "basicConstraints=critical,CA:FALSE",
     "-addext",
     `subjectAltName=IP:${host}`,
-    "-addext",
-    "extendedKeyUsage=serverAuth,clientAuth",
+    ...extensions.flatMap((extension) => ["-addext", extension]),
   ]);
   return files;
 }

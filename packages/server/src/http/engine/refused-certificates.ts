@@ -15,7 +15,10 @@ const HARMLESS = new Set(["ECONNRESET", "EPIPE"]);
  * certificates from before 2017 often are, Node.js has no word.
  */
 const HELP: ReadonlyMap<string, string> = new Map([
-  ["INVALID_PURPOSE", "it is for servers only, and needs clientAuth in its extendedKeyUsage"],
+  [
+    "INVALID_PURPOSE",
+    "where it says what it is for, it needs clientAuth in its extendedKeyUsage, digitalSignature in its keyUsage, and client in its nsCertType",
+  ],
   ["UNSPECIFIED", "most often it is signed with SHA-1, or its key is too short, and it needs a new one"],
 ]);
 
