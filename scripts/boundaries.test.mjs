@@ -36,13 +36,14 @@ const TABLE = {
   "@kv/gateway": {
     kv: ["@kv/server", "@kv/store"],
     npm: [],
-    node: ["http2", "timers/promises", "tls"],
+    // The time that a name takes to be looked up is not counted against etcd.
+    node: ["dns", "http2", "net", "timers/promises", "tls"],
   },
   "@kv/client": {
     kv: [],
     npm: ["undici", "zod"],
     // The default transport reads until when the client's own certificate is valid: no server in Node.js says that it is not.
-    node: ["crypto", "dns", "dns/promises", "tls", "fs"],
+    node: ["crypto", "dns", "dns/promises", "net", "tls", "fs"],
     // The test double is the real server (an imitation would agree with itself only). An entry point of its
     // own and an optional peer: who does not import `@kv/client/testing` neither loads nor installs it.
     folders: { "src/testing/": ["@kv/server"] },

@@ -2,6 +2,7 @@
 // only when it is needed.
 
 import { Gateway } from "@kv/gateway";
+import { systemHosts } from "@kv/rafthttp";
 import { clientHandler, KeyMetrics, systemClock, withBrowserChecks, withCors } from "@kv/server";
 import type { StopReason } from "@kv/server";
 import { Certificates } from "./certificates.ts";
@@ -60,6 +61,7 @@ export async function startGateway(
     endpoints,
     prefix,
     tls: () => etcd.dial?.() ?? null,
+    hosts: systemHosts,
     user:
       password === null
         ? null

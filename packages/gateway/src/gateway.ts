@@ -23,7 +23,7 @@ import {
 } from "@kv/server";
 import { ErrorCode, EtcdError, Listing, type StoreEvent, type StoreStats } from "@kv/store";
 import { CALL_TIMEOUT_MS, EtcdClient, type EtcdUser } from "./etcd/client.ts";
-import type { EtcdTls } from "./etcd/connection.ts";
+import type { EtcdHosts, EtcdTls } from "./etcd/connection.ts";
 import { RpcError } from "./etcd/errors.ts";
 import { adviceOn, etcdErrorOf, GatewayError } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
@@ -50,6 +50,8 @@ export interface GatewayOptions {
   readonly endpoints: readonly string[];
   /** Asked for each new connection; null: only what the system trusts. */
   readonly tls: () => EtcdTls | null;
+  /** Where the names of the endpoints lead; default: the system is asked for each new connection. */
+  readonly hosts?: EtcdHosts;
   /** The v3 user; null: nobody, or the name in the certificate. */
   readonly user: EtcdUser | null;
   /** In front of all keys; "" is none. */

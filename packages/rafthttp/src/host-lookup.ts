@@ -27,11 +27,19 @@ interface Answer {
   readonly isDoubted: boolean;
 }
 
+/** Where host names lead, for who opens connections. */
+export interface Hosts {
+  /** As `dns.lookup`, for `net.connect`. */
+  readonly lookup: LookupFunction;
+  /** Nobody was reached where the name leads: it is soon looked up again. */
+  doubt(hostname: string): void;
+}
+
 /**
  * Looks names up: at most two at a time, each name once at a time, failures not remembered. While no name server answers,
  * a name has the addresses that it had, so that members find each other again in an outage of the DNS.
  */
-export class HostLookup {
+export class HostLookup implements Hosts {
   readonly #clock: Clock;
   readonly #system: SystemLookup;
   readonly #answers = new Map<string, Answer>();
@@ -46,7 +54,6 @@ export class HostLookup {
     this.#system = system;
   }
 
-  /** As `dns.lookup`, for `net.connect`. */
   readonly lookup: LookupFunction = (hostname, options, callback) => {
     this.#find(hostname, (error, all) => {
       const wanted = options.family === 4 || options.family === 6 ? options.family : null;
@@ -58,7 +65,6 @@ export class HostLookup {
     });
   };
 
-  /** Nobody was reached where the name leads. */
   doubt(hostname: string): void {
     const known = this.#answers.get(hostname);
     if (known !== undefined) this.#answers.set(hostname, { ...known, isDoubted: true });
@@ -122,8 +128,11 @@ export class HostLookup {
   }
 }
 
-/** The names of this process: one, because libuv's threads are there once. */
-export const systemHosts: HostLookup = new HostLookup(systemClock, (hostname, answered) => {
+/**
+ * The names of this process, as transports and questions to members find them: one, because libuv's threads are there once.
+ * An answer is kept for 10 s, and beyond that serves whoever has waited half a second for a newer one.
+ */
+export const systemHosts: Hosts = new HostLookup(systemClock, (hostname, answered) => {
   lookup(hostname, { all: true }, (error, addresses) => answered(error, addresses ?? []));
 });
 

@@ -3,7 +3,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "./cluster.ts";
-import { Connection, type EtcdTls } from "./connection.ts";
+import { Connection, type EtcdHosts, type EtcdTls } from "./connection.ts";
 import { RpcError, RpcStatus } from "./errors.ts";
 import {
   decodeAuthenticate,
@@ -39,6 +39,8 @@ export interface EtcdClientOptions {
   readonly endpoints: readonly string[];
   /** Asked for each new connection; null: only what the system trusts. */
   readonly tls: () => EtcdTls | null;
+  /** Default: the system is asked for each new connection. */
+  readonly hosts?: EtcdHosts;
   /** null: nobody, or the name in the certificate. */
   readonly user: EtcdUser | null;
   /** Told when another endpoint is used, and when none can be: once for each reason, which names all endpoints. */
@@ -84,7 +86,7 @@ export class EtcdClient {
     this.#options = options;
     this.#cluster = new Cluster({
       endpoints: options.endpoints,
-      open: (endpoint) => Connection.open(endpoint, options.tls()),
+      open: (endpoint) => Connection.open(endpoint, options.tls(), options.hosts),
       onStranger: options.onStranger ?? (() => {}),
     });
   }
@@ -301,7 +303,7 @@ export class EtcdClient {
   }
 
   async #connect(): Promise<Connection> {
-    const { endpoints, tls, user } = this.#options;
+    const { endpoints, tls, hosts, user } = this.#options;
     let lastError: unknown = null;
     if (this.#isWithoutEndpoint) await delay(ROUND_PAUSE_MS);
     await this.#cluster.find();
@@ -309,7 +311,7 @@ export class EtcdClient {
       const endpoint = endpoints[this.#next % endpoints.length] ?? "";
       let connection: Connection | null = null;
       try {
-        connection = await Connection.open(endpoint, tls());
+        connection = await Connection.open(endpoint, tls(), hosts);
         this.#opening = connection;
         if (this.#closing.signal.aborted) connection.close();
         const { replacedCount } = this.#cluster;

@@ -4,7 +4,7 @@ import { createServer, type Http2Server, type ServerHttp2Stream } from "node:htt
 import net from "node:net";
 import process from "node:process";
 import { expect, test, vi } from "vitest";
-import { Connection } from "./connection.ts";
+import { Connection, type EtcdHosts } from "./connection.ts";
 
 async function listen(server: Http2Server): Promise<number> {
   server.listen(0, "127.0.0.1");
@@ -26,6 +26,63 @@ test.each([
   await expect(connection.call("/x", Buffer.alloc(5), "", 5_000)).rejects.toThrow(expected);
 
   connection.close();
+  server.close();
+});
+
+/** The failure of a call that is answered with this head and this body. */
+async function failureOf(head: Readonly<Record<string, string | number>>, body = ""): Promise<unknown> {
+  const server = createServer();
+  server.on("stream", (stream) => {
+    stream.on("error", () => undefined);
+    stream.respond(head);
+    stream.end(body);
+  });
+  const connection = await Connection.open(`http://127.0.0.1:${await listen(server)}`, null);
+  const failure = await connection.call("/x", Buffer.alloc(5), "", 5_000).catch((error: unknown) => error);
+  connection.close();
+  server.close();
+  return failure;
+}
+
+test.each([
+  ["mvcc: required revision has been compacted", "isCompacted"],
+  ["mvcc: required revision is a future revision", "isOfFuture"],
+  ["mvcc: database space exceeded", "isNoSpace"],
+  ["invalid auth token", "isTokenRefused"],
+  ["user name is empty", "isTokenRefused"],
+  ["permission denied", "isOfUser"],
+  ["no leader", "isOfEndpoint"],
+  ["request timed out", "isOfEndpoint"],
+])("%j is understood where etcd's own proxy has dropped its status", async (words, meaning) => {
+  const head = { ":status": 200, "grpc-status": "2", "grpc-message": `etcdserver: ${words}` };
+
+  expect(await failureOf(head)).toHaveProperty(meaning, true);
+});
+
+test("the page of a proxy that has no etcd is told by its status", async () => {
+  expect(await failureOf({ ":status": 502 }, "<html>Bad Gateway</html>")).toMatchObject({
+    message: "no etcd has answered, but something else with HTTP status 502",
+    isOfEndpoint: true,
+    isWithoutEffect: false,
+  });
+});
+
+test("the time that a name takes to be looked up does not count against etcd", async () => {
+  const server = createServer();
+  const port = await listen(server);
+  const doubted: string[] = [];
+  const hosts: EtcdHosts = {
+    lookup: (_name, _options, answer) =>
+      setTimeout(answer, 3_200, null, [{ address: "127.0.0.1", family: 4 }]),
+    doubt: (name) => doubted.push(name),
+  };
+
+  const connection = await Connection.open(`http://etcd.example:${port}`, null, hosts);
+
+  expect(doubted).toStrictEqual([]);
+  connection.close();
+  await connection.closed;
+  expect(doubted).toStrictEqual(["etcd.example"]); // it may have moved
   server.close();
 });
 

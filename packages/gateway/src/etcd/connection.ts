@@ -1,15 +1,36 @@
 // One connection to one member of etcd: gRPC on HTTP/2. It does not mend itself; who uses it opens another one.
 // Hot path.
 
+import dns from "node:dns";
 import { connect, constants } from "node:http2";
-import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
+import type {
+  ClientHttp2Session,
+  ClientHttp2Stream,
+  IncomingHttpHeaders,
+  IncomingHttpStatusHeader,
+} from "node:http2";
+import type { LookupFunction } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { RpcError, RpcStatus } from "./errors.ts";
+import { originalStatus, RpcError, RpcStatus } from "./errors.ts";
 import { FrameReader } from "./wire.ts";
 
 /** What is trusted and shown when an endpoint is https. */
 export type EtcdTls = Pick<SecureContextOptions, "ca" | "cert" | "key" | "minVersion">;
 
+/** Where the names of endpoints lead. */
+export interface EtcdHosts {
+  /** As `dns.lookup`. */
+  readonly lookup: LookupFunction;
+  /** Told of a name at whose addresses nobody was reached. */
+  doubt(hostname: string): void;
+}
+
+const ASKED_EACH_TIME: EtcdHosts = {
+  lookup: (hostname, options, callback) => dns.lookup(hostname, options, callback),
+  doubt: () => {},
+};
+
+/** From when the address is known: while the first of two name servers is silent that alone takes 5 s. */
 const CONNECT_TIMEOUT_MS = 3_000;
 
 /**
@@ -51,18 +72,35 @@ export class Connection {
   }
 
   /** @throws {RpcError} `Unavailable`, without effect. */
-  static open(endpoint: string, tls: EtcdTls | null): Promise<Connection> {
+  static open(
+    endpoint: string,
+    tls: EtcdTls | null,
+    hosts: EtcdHosts = ASKED_EACH_TIME,
+  ): Promise<Connection> {
     return new Promise((resolve, reject) => {
+      let isLookingUp = false;
+      const timer = setTimeout(() => {
+        if (!isLookingUp) fail(new Error("no connection within 3 s"));
+      }, CONNECT_TIMEOUT_MS);
+      const lookup: LookupFunction = (hostname, options, callback) => {
+        isLookingUp = true;
+        hosts.lookup(hostname, options, (...answer) => {
+          isLookingUp = false;
+          timer.refresh();
+          callback(...answer);
+        });
+      };
       const session = connect(endpoint, {
         ...tls,
         ...DIALING,
+        lookup,
         maxSessionMemory: SESSION_MEMORY_MB,
         settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
       });
-      const timer = setTimeout(() => fail(new Error("no connection within 3 s")), CONNECT_TIMEOUT_MS);
       const fail = (error: Error): void => {
         clearTimeout(timer);
         session.destroy();
+        hosts.doubt(new URL(endpoint).hostname);
         const message = `etcd at ${endpoint} cannot be reached: ${reasonOf(error)}`;
         reject(new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true, cause: error }));
       };
@@ -102,7 +140,7 @@ export class Connection {
       let status: IncomingHttpHeaders | null = null;
       let failure: Error | null = null;
       stream.on("response", (headers) => {
-        if (headers["grpc-status"] !== undefined) status = headers;
+        status = statusIn(headers);
       });
       stream.on("trailers", (headers) => {
         status = headers;
@@ -150,7 +188,7 @@ export class Connection {
     let status: IncomingHttpHeaders | null = null;
     let failure: Error | null = null;
     stream.on("response", (headers) => {
-      if (headers["grpc-status"] !== undefined) status = headers;
+      status = statusIn(headers);
     });
     stream.on("trailers", (headers) => {
       status = headers;
@@ -220,6 +258,14 @@ function reasonOf(error: Error): string {
   return "reason" in error && typeof error.reason === "string" ? error.reason : error.message;
 }
 
+/** What the head of an answer says about its end; null: nothing yet. A proxy without a server sends a page instead of gRPC. */
+function statusIn(headers: IncomingHttpHeaders & IncomingHttpStatusHeader): IncomingHttpHeaders | null {
+  if (headers["grpc-status"] !== undefined) return headers;
+  if (headers[":status"] === 200) return null;
+  const message = `no etcd has answered, but something else with HTTP status ${headers[":status"]}`;
+  return { "grpc-status": String(RpcStatus.Unavailable), "grpc-message": message };
+}
+
 /** null: the call has succeeded. */
 function errorIn(
   status: IncomingHttpHeaders | null,
@@ -235,7 +281,7 @@ function errorIn(
   const code = Number(status["grpc-status"] ?? RpcStatus.Unknown);
   if (code === RpcStatus.Ok) return null;
   const message = unescaped(String(status["grpc-message"] ?? STATUS_UNREADABLE));
-  return new RpcError(code, message, { isWithoutEffect: isRefusedBefore(message) });
+  return new RpcError(originalStatus(code, message), message, { isWithoutEffect: isRefusedBefore(message) });
 }
 
 /** Proxies on the way to etcd may write a percent sign as it is. */

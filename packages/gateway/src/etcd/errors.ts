@@ -14,6 +14,22 @@ export const RpcStatus = {
   Unauthenticated: 16,
 } as const;
 
+/** The statuses that etcd gives to what it says, as far as they mean something here. */
+const STATUS_BY_WORDS: readonly (readonly [RegExp, number])[] = [
+  [/required revision/, RpcStatus.OutOfRange],
+  [/database space exceeded|too many requests/, RpcStatus.ResourceExhausted],
+  [/invalid auth token/, RpcStatus.Unauthenticated],
+  [/revision of auth store is old|user name is empty/, RpcStatus.InvalidArgument],
+  [/permission denied/, RpcStatus.PermissionDenied],
+  [/no leader|leader changed|request timed out|server stopped|not capable|unhealthy/, RpcStatus.Unavailable],
+];
+
+/** The status of an answer as etcd has given it: `etcd grpc-proxy` passes its words on, all with the status Unknown. */
+export function originalStatus(status: number, message: string): number {
+  if (status !== RpcStatus.Unknown || !message.startsWith("etcdserver: ")) return status;
+  return STATUS_BY_WORDS.find(([words]) => words.test(message))?.[1] ?? status;
+}
+
 /** A call that failed. The message is etcd's where it has sent one. */
 export class RpcError extends Error {
   override readonly name = "RpcError";
