@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { systemHosts } from "@kv/rafthttp";
 import { rememberingLogger } from "../server.test.support.ts";
 import { waitForNames } from "./names.ts";
 
@@ -29,4 +30,14 @@ test("it does not wait for ever, nor where addresses need no DNS", async () => {
   });
 
   expect(lines).toStrictEqual([]);
+});
+
+test("names are looked up where questions to members find them, also beside an address", async () => {
+  using lookup = vi.spyOn(systemHosts, "lookup").mockImplementation((_name, _options, answer) => {
+    answer(new Error("no name server answers"), []);
+  });
+
+  await waitForNames([...URLS, "http://10.0.0.4:2380"], rememberingLogger([]));
+
+  expect(lookup.mock.calls.map(([name]) => name)).toStrictEqual(["b.example", "c.example"]);
 });

@@ -1,7 +1,9 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { expect, test } from "vitest";
+import { setTimeout as delay } from "node:timers/promises";
+import { expect, test, vi } from "vitest";
 import { parseNodeId } from "@kv/raft/codec";
+import { systemHosts } from "@kv/rafthttp";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import type { MemberStatus } from "../cluster/member-status.ts";
 import { refuseWhileOthersLead } from "./others-run.ts";
@@ -24,7 +26,12 @@ const LED: MemberStatus = {
 };
 
 /** Asks for the member OTHER at a port where the first questions are broken off, and the later ones have this answer. */
-async function askOther(answer: MemberStatus, electionMs: number, lostCount = 1): Promise<void> {
+async function askOther(
+  answer: MemberStatus,
+  electionMs: number,
+  lostCount = 1,
+  host = "127.0.0.1",
+): Promise<void> {
   let questions = 0;
   const server = createServer((request, response) => {
     if (++questions <= lostCount) request.socket.destroy();
@@ -32,7 +39,7 @@ async function askOther(answer: MemberStatus, electionMs: number, lostCount = 1)
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
-  const members = [newMember(OWN, ["http://127.0.0.1:1"]), newMember(OTHER, [`http://127.0.0.1:${port}`])];
+  const members = [newMember(OWN, ["http://127.0.0.1:1"]), newMember(OTHER, [`http://${host}:${port}`])];
   try {
     const byId = new Map(members.map((member) => [member.id, member]));
     await refuseWhileOthersLead(OWN, byId, { electionMs, peerTls: null });
@@ -45,6 +52,15 @@ async function askOther(answer: MemberStatus, electionMs: number, lostCount = 1)
 test("a member that starts at the same time is waited for", async () => {
   // However slow this machine is, there is time for a second question.
   await expect(askOther(LED, 10_000)).rejects.toMatchObject({ code: "E_BOOTSTRAPPED" });
+});
+
+test("a member is found whose name takes longer to look up than a question may take", async () => {
+  const known = delay(2_500);
+  using _ = vi.spyOn(systemHosts, "lookup").mockImplementation((_name, _options, answer) => {
+    void known.then(() => answer(null, [{ address: "127.0.0.1", family: 4 }]));
+  });
+
+  await expect(askOther(LED, 20, 0, "other.example")).rejects.toThrow("has a leader");
 });
 
 test("a member that only lacks this one to have a leader is not ended", async () => {

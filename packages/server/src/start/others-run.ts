@@ -11,6 +11,7 @@ import { parseMemberStatus } from "../cluster/member-status.ts";
 import type { ServerConfig } from "../config.ts";
 import { StartError } from "../errors.ts";
 import type { Member } from "../server-api.ts";
+import { lookUpNames } from "./names.ts";
 
 const TIMEOUT_MS = 1_000;
 const ASK_AGAIN_MS = 250;
@@ -44,13 +45,14 @@ export async function refuseWhileOthersLead(
   config: Pick<ServerConfig, "electionMs" | "peerTls">,
 ): Promise<void> {
   const ask: AskOptions = { timeoutMs: TIMEOUT_MS, tls: config.peerTls ?? null };
+  const others = [...members.values()].filter(({ id }) => id !== own);
+  if (others.length === 0) return;
+  await lookUpNames([...members.values()].flatMap(({ peerUrls }) => peerUrls));
   if (!members.has(own)) {
     const expecting = await whoExpects(own, members, ask);
     if (expecting === undefined) return;
     throw new StartError("E_BOOTSTRAPPED", whyNot(expecting, "runs, and this one was added to it"));
   }
-  const others = [...members.values()].filter(({ id }) => id !== own);
-  if (others.length === 0) return;
   const startMs = performance.now();
   const running = new Set<Member>();
   for (;;) {
@@ -109,6 +111,7 @@ export async function runsElsewhere(
   own: Member,
   { peerTls }: Pick<ServerConfig, "peerTls">,
 ): Promise<boolean> {
+  await lookUpNames(own.peerUrls);
   // At one's own address nobody answers before the start is over.
   return (await hasLeader(own, { timeoutMs: TIMEOUT_MS, tls: peerTls ?? null })) !== null;
 }
