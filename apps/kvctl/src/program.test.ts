@@ -1347,7 +1347,7 @@ test("a write begins at a member that has a leader, also where another one knows
       "--endpoints",
       `${lost.url},${led.url}`,
       "--timeout",
-      "300ms",
+      "3s",
       "set",
       "/a",
       "v",
@@ -1364,4 +1364,33 @@ test("whoever makes a file of bytes that are no text is warned, and scripts get 
 
   expect(await watched(argv)).toMatch(/^Warning: {2}this may have held bytes that are no text/);
   expect((await run(argv)).stderr).toBe("");
+});
+
+test("a write asks no other endpoint when the first one has a leader: its name may take seconds to look up", async () => {
+  const member = { id: "1", name: "m", peerURLs: [], clientURLs: [] };
+  const answer = (response: ServerResponse, { method }: IncomingMessage): void => {
+    response.end(JSON.stringify(method === "PUT" ? { ...KEY, action: "set" } : member));
+  };
+  await using a = await serve(answer);
+  await using b = await serve(answer);
+
+  await run(["--endpoints", `${a.url},${b.url}`, "--no-sync", "--timeout", "20s", "set", "/a", "v"]);
+
+  expect([a.seen, b.seen].toSorted((x, y) => x.length - y.length)).toEqual([
+    [],
+    ["GET /v2/members/leader", "PUT /v2/keys/a"],
+  ]);
+});
+
+test.each([
+  [["ls", "-r", "-q", "/a"], /^GET .*quorum=true.*recursive=true/],
+  [["get", "-q", "/a"], /^GET .*quorum=true/],
+  [["rm", "-r", "/a"], /^DELETE .*recursive=true/],
+  [["watch", "-r", "-f", "--count", "1", "/a"], /^GET .*recursive=true/],
+])("%j, with the short flags of etcdctl 3", async (words, request) => {
+  await using server = await serve((response) => response.end(JSON.stringify(KEY)));
+
+  const { exitCode } = await run(["--endpoints", server.url, "--no-sync", ...words]);
+
+  expect({ exitCode, seen: server.seen }).toEqual({ exitCode: 0, seen: [expect.stringMatching(request)] });
 });

@@ -17,6 +17,9 @@ import { renewEndpoints } from "./renewed-endpoints.ts";
 import { trustSystem } from "./system-authorities.ts";
 import { readOwnFile } from "./text-file.ts";
 
+/** Leaves a write time of the 5 s that a command has by default. */
+const LEADER_SEARCH_MAX_MS = 3_000;
+
 /** An open client and the time that is left. */
 export interface Session extends AsyncDisposable {
   readonly client: Client;
@@ -58,13 +61,10 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   const signal = deadline(totalTimeoutMs);
   const { discoverySrv } = globals;
   const discovered = discoverySrv === null ? null : await discover(discoverySrv, signal);
-  const clientOf = (
-    endpoints: readonly string[],
-    endpointOrder: "random" | "given" = discovered === null ? "random" : "given", // by the priority in DNS
-  ): Client =>
+  const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
-      endpointOrder,
+      endpointOrder: discovered === null ? "random" : "given", // by the priority in DNS
       timeoutMs,
       timeoutCovers: "head", // as etcdctl: a large answer may take as long as it comes
       rounds: 1, // as etcdctl, whose list of failures has a line for each endpoint
@@ -86,11 +86,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     // The former one has nothing of its own to close: both send by one transport.
     if (usable !== client.endpoints) client = clientOf(usable);
   }
-  if (writes && client.endpoints.length > 1) {
-    const first = await endpointWithLeader(client.endpoints, transport, globals.timeoutMs);
-    const others = client.endpoints.filter((endpoint) => endpoint !== first);
-    if (first !== null) client = clientOf([first, ...others], "given");
-  }
+  if (writes && client.endpoints.length > 1) await leaveLeaderless(client, globals.timeoutMs);
   if (globals.debug) printer.error(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);
   const stopRenewing = leavesHanging && isAdvertised ? renewEndpoints(client) : null;
   const close = (): Promise<void> => {
@@ -110,30 +106,16 @@ export function openTransport(globals: GlobalOptions, dialTimeoutMs: number = 0)
 }
 
 /**
- * The first endpoint to say that it has a leader; null if none does. A member that has lost the others answers whoever asks for
- * the members, and lets a write wait until its time is over. That one must not be sent a second time, so it begins elsewhere.
+ * Makes an endpoint that has a leader the first to be asked, within `timeoutMs` for all of them. A member that has lost the others
+ * answers whoever asks for the members, and lets a write wait until its time is over. That one must not be sent a second time.
  */
-async function endpointWithLeader(
-  endpoints: readonly string[],
-  transport: HttpTransport,
-  timeoutMs: number,
-): Promise<string | null> {
-  const over = new AbortController();
-  const ask = async (endpoint: string): Promise<string> => {
-    const request = { method: "GET", endpoint, path: "/v2/members/leader", headers: {}, body: null };
-    const { status, body } = await transport.send({ ...request, signal: over.signal });
-    for await (const _ of body); // else its connection is of no use any more
-    if (status >= 500) throw new KvctlError("E_AWAY", `${endpoint} has no leader`);
-    return endpoint;
-  };
-  const late = setTimeout(() => over.abort(), Math.ceil(timeoutMs));
+async function leaveLeaderless(client: Client, timeoutMs: number): Promise<void> {
+  const allMs = timeoutMs === 0 ? LEADER_SEARCH_MAX_MS : Math.min(timeoutMs, LEADER_SEARCH_MAX_MS);
   try {
-    return await Promise.any(endpoints.map(ask));
-  } catch {
-    return null; // what is asked next says why
-  } finally {
-    clearTimeout(late);
-    over.abort();
+    await client.members.leader({ timeoutMs: allMs / client.endpoints.length });
+  } catch (error) {
+    // What is asked next says why.
+    if (!(error instanceof ClientError || error instanceof EtcdError)) throw error;
   }
 }
 

@@ -20,6 +20,7 @@ export const clusterHealth: Command = {
   flags: [
     {
       name: "forever",
+      short: "f",
       kind: "boolean",
       help: "again and again, until interrupted",
     },

@@ -20,7 +20,7 @@ export const diff: Command = {
       kind: "text",
       help: "compare with the JSON lines of export in this file; -: standard input",
     },
-    { name: "quorum", kind: "boolean", help: "read through consensus" },
+    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
   ],
   style: "keys",
   sync: true,

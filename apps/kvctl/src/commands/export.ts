@@ -10,7 +10,7 @@ export const exportCommand: Command = {
   usage: "[KEY]",
   summary: "print a key and everything below it as JSON lines, with TTLs; hidden keys are left out",
   flags: [
-    { name: "quorum", kind: "boolean", help: "read through consensus" },
+    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
     { name: "data-dir", kind: "text", help: "read this data directory, and ask no server" },
     { name: "wal-dir", kind: "text", help: "with --data-dir: its log directory, if that is elsewhere" },
     { name: "hidden", kind: "boolean", help: "with --data-dir: hidden keys too" },

@@ -12,7 +12,7 @@ export const get: Command = {
   summary: "print the value of a key",
   flags: [
     { name: "sort", kind: "boolean", help: "no effect on a single value" },
-    { name: "quorum", kind: "boolean", help: "read through consensus" },
+    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
   ],
   style: "keys",
   sync: true,

@@ -10,9 +10,9 @@ export const ls: Command = {
   summary: "list the keys of a directory",
   flags: [
     { name: "sort", kind: "boolean", help: "in the order of the keys" },
-    { name: "recursive", kind: "boolean", help: "all levels" },
+    { name: "recursive", short: "r", kind: "boolean", help: "all levels" },
     { name: "p", kind: "boolean", help: "a slash behind directories" },
-    { name: "quorum", kind: "boolean", help: "read through consensus" },
+    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
   ],
   style: "keys",
   sync: true,

@@ -13,6 +13,7 @@ export const rm: Command = {
     { name: "dir", kind: "boolean", help: "also an empty directory" },
     {
       name: "recursive",
+      short: "r",
       kind: "boolean",
       help: "also a directory with everything in it; asks on a terminal",
     },

@@ -13,7 +13,7 @@ export const watch: Command = {
   usage: "KEY",
   summary: "wait for a change of a key and print it",
   flags: [
-    { name: "forever", kind: "boolean", help: "go on until interrupted" },
+    { name: "forever", short: "f", kind: "boolean", help: "go on until interrupted" },
     { name: "count", kind: "integer", help: "end after this many changes (default: 1)" },
     ...WATCH_FLAGS,
   ],

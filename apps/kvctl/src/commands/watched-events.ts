@@ -16,7 +16,7 @@ export const WATCH_FLAGS: readonly Flag[] = [
     kind: "integer",
     help: "start with the first change behind this index; 0: from now on",
   },
-  { name: "recursive", kind: "boolean", help: "also everything below the key" },
+  { name: "recursive", short: "r", kind: "boolean", help: "also everything below the key" },
   {
     name: "resume",
     kind: "boolean",
