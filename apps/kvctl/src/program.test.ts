@@ -1332,7 +1332,7 @@ test("a write begins at a member that has a leader, also where another one knows
     (hasLeader: boolean) =>
     (response: ServerResponse, { method, url }: IncomingMessage): void => {
       if (url === "/v2/members") response.end(JSON.stringify({ members }));
-      else if (url === "/v2/members/leader") {
+      else if (url === "/v2/members/leader?healthy=true") {
         response.writeHead(hasLeader ? 200 : 503).end(JSON.stringify(members[0] ?? {}));
       } else if (method === "PUT" && hasLeader) response.end(JSON.stringify({ ...KEY, action: "set" }));
     };
@@ -1378,7 +1378,7 @@ test("a write asks no other endpoint when the first one has a leader: its name m
 
   expect([a.seen, b.seen].toSorted((x, y) => x.length - y.length)).toEqual([
     [],
-    ["GET /v2/members/leader", "PUT /v2/keys/a"],
+    ["GET /v2/members/leader?healthy=true", "PUT /v2/keys/a"],
   ]);
 });
 

@@ -106,13 +106,14 @@ export function openTransport(globals: GlobalOptions, dialTimeoutMs: number = 0)
 }
 
 /**
- * Makes an endpoint that has a leader the first to be asked, within `timeoutMs` for all of them. A member that has lost the others
+ * Makes an endpoint that has a leader the first to be asked, within `timeoutMs` for all of them. A member that has lost the others,
+ * or whose disk hangs,
  * answers whoever asks for the members, and lets a write wait until its time is over. That one must not be sent a second time.
  */
 async function leaveLeaderless(client: Client, timeoutMs: number): Promise<void> {
   const allMs = timeoutMs === 0 ? LEADER_SEARCH_MAX_MS : Math.min(timeoutMs, LEADER_SEARCH_MAX_MS);
   try {
-    await client.members.leader({ timeoutMs: allMs / client.endpoints.length });
+    await client.members.leader({ healthy: true, timeoutMs: allMs / client.endpoints.length });
   } catch (error) {
     // What is asked next says why.
     if (!(error instanceof ClientError || error instanceof EtcdError)) throw error;

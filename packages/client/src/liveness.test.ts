@@ -67,7 +67,8 @@ class Members implements Transport {
       return state === "well" || state === "slow" || (state === "leaderless" && isLocal);
     });
     if (this.#stateOf(endpoint) === "slow" && method !== "GET") await this.time.delay(1_000);
-    const isWithoutLeader = path === "/v2/members/leader" && this.#stateOf(endpoint) === "leaderless";
+    const isWithoutLeader =
+      path === "/v2/members/leader?healthy=true" && this.#stateOf(endpoint) === "leaderless";
     const event =
       path.includes("wait=true") && endpoint === ENDPOINTS[0] ? this.#until(signal, () => false) : null;
     return {

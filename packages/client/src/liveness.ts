@@ -14,6 +14,7 @@
 import { pause } from "./clock.ts";
 import type { Clock } from "./clock.ts";
 import type { Endpoints } from "./endpoints.ts";
+import { HEALTHY_LEADER_PATH } from "./members.ts";
 import { backoffMs } from "./retry.ts";
 import { relay } from "./relay.ts";
 
@@ -59,8 +60,6 @@ const SEARCH_LIMIT_MS = 5_000;
 /** Who only waits for events hears nothing, so now and then the endpoint is asked. */
 const WATCH_CHECK_MS = 10_000;
 
-// Answered by a member on its own, at once, and to everybody: 200, or 503 without a leader.
-const HAS_LEADER = "/v2/members/leader";
 // Through consensus. That there is no such key is a good answer.
 const REACHES_LEADER = "/v2/keys/_?quorum=true";
 
@@ -260,7 +259,7 @@ export class Liveness {
   }
 
   async #askForLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
-    const status = await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended);
+    const status = await this.#statusOf(endpoint, HEALTHY_LEADER_PATH, withinMs, ended);
     if (status === null) return "silent";
     return status < 500 ? "well" : "no leader";
   }

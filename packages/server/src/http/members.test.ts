@@ -51,6 +51,19 @@ test("GET leader is the leader, as long as there is one", async () => {
   expect(await statusAndBody(await ask("GET", "/leader"))).toEqual([503, message("During election")]);
 });
 
+test("a member that is not healthy names its leader, except to who asks for a healthy one", async () => {
+  const healthy = fakeRequest("GET", "/v2/members/leader?healthy=true");
+  expect(await statusAndBody(await members.handle(healthy, "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
+
+  vi.spyOn(server, "isHealthy").mockReturnValue(false);
+
+  expect(await statusAndBody(await members.handle(healthy, "/leader"))).toEqual([
+    503,
+    message("Not healthy"),
+  ]);
+  expect(await statusAndBody(await ask("GET", "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
+});
+
 test.each(["/8e9e05c52164694d", "/leader/", "/xyz"])("GET %s is not found", async (rest) => {
   expect(await statusAndBody(await ask("GET", rest))).toEqual([404, message("Not found")]);
 });

@@ -41,7 +41,7 @@ export class MembersHandler {
     const name = rest.slice(1);
     switch (request.method) {
       case "GET":
-        return this.#get(name);
+        return this.#get(name, request.query);
       case "POST":
         return this.#asRoot(request, () => this.#add(request));
       case "DELETE":
@@ -53,12 +53,15 @@ export class MembersHandler {
     }
   }
 
-  #get(name: string): HttpResponse {
+  #get(name: string, query: string): HttpResponse {
     const members = this.#server.members();
     if (name === "") return this.#json(200, `{"members":[${members.map(memberJson).join(",")}]}`);
     if (name !== "leader") return messageResponse(404, "Not found", this.#headers);
     const leader = members.find((member) => member.id === this.#server.leader);
     if (leader === undefined) return messageResponse(503, "During election", this.#headers);
+    // One whose disk hangs knows its leader, and lets writes and watches wait. etcd ignores the query, so clients ask both alike.
+    if (new URLSearchParams(query).get("healthy") === "true" && !this.#server.isHealthy())
+      return messageResponse(503, "Not healthy", this.#headers);
     return this.#json(200, memberJson(leader));
   }
 
