@@ -15,6 +15,8 @@ export interface WriteEntriesOptions {
   readonly concurrency: number;
   /** How long a server that has taken something before may be away; default: it may not. */
   readonly patienceMs?: number;
+  /** The same servers without a password. Files that guests may write go that way: a password costs etcd 70 ms each time. */
+  readonly guest?: Client;
   /** Called after each entry. */
   readonly onWritten: (entry: Entry) => void;
 }
@@ -28,7 +30,7 @@ export interface WriteEntriesOptions {
 export async function writeEntries(
   client: Client,
   entries: readonly Entry[],
-  { root, concurrency, patienceMs = 0, onWritten }: WriteEntriesOptions,
+  { root, concurrency, patienceMs = 0, guest, onWritten }: WriteEntriesOptions,
 ): Promise<void> {
   const startMs = performance.now();
   const insist = insisting(patienceMs);
@@ -43,6 +45,7 @@ export async function writeEntries(
   }
   // Shared by all workers, so each file is written by one of them.
   const files = entries.values();
+  const set = settingAs(client, guest);
   let hasFailed = false;
   const work = async (): Promise<void> => {
     for (const entry of files) {
@@ -50,7 +53,7 @@ export async function writeEntries(
       const { key, value, ttl } = entry;
       if (value === null) continue;
       try {
-        await insist(() => client.keys.set(pathOf(key), value, { ttl: ttl ?? undefined, idempotent: true }));
+        await insist(() => set(pathOf(key), value, ttl));
       } catch (error) {
         hasFailed = true;
         throw error;
@@ -68,6 +71,28 @@ export async function writeEntries(
     if (value === null && ttl !== null && ttl <= lastedSeconds)
       await insist(() => limitDirectory(client, pathOf(key), ttl));
   }
+}
+
+/** Writes files as a guest where that is allowed. etcd logs each refusal, so a directory is tried once. */
+function settingAs(
+  client: Client,
+  guest: Client | undefined,
+): (path: string, value: NonNullable<Entry["value"]>, ttl: number | null) => Promise<unknown> {
+  const closed = new Set<string>();
+  return async (path, value, ttl) => {
+    const options = { ttl: ttl ?? undefined, idempotent: true };
+    const directory = path.slice(0, path.lastIndexOf("/"));
+    if (guest !== undefined && !closed.has(directory)) {
+      try {
+        return await guest.keys.set(path, value, options);
+      } catch (error) {
+        // Not only etcd refuses: a proxy in front of it may want the password, too.
+        if (!(error instanceof EtcdError || error instanceof ClientError) || mayPass(error)) throw error;
+        closed.add(directory);
+      }
+    }
+    return client.keys.set(path, value, options);
+  };
 }
 
 /** Of an import; longer than an election or a restart takes. */

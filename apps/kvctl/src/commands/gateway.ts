@@ -37,7 +37,7 @@ const toV2: Command = {
   name: "to-v2",
   usage: "",
   summary: "let gateways pass requests on to the v2 API, once the keys are back there if they had left",
-  flags: COMMON,
+  flags: [...COMMON, { name: "yes", kind: "boolean", help: "also if writes would be refused for a while" }],
   style: "keys",
   sync: false,
   run: async (call) => {

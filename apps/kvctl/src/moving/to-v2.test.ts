@@ -1,6 +1,6 @@
 import { differenceOf } from "@kv/gateway/moving";
 import { afterEach, expect, test, vi } from "vitest";
-import { entryOf, withEndsOf, withRewritten } from "./to-v2.ts";
+import { entryOf, refuseLongHold, withEndsOf, withRewritten } from "./to-v2.ts";
 
 afterEach(() => void vi.useRealTimers());
 
@@ -48,4 +48,9 @@ test("a member whose clock is ahead or behind does not make what ends another ke
   const others = new Map([...there, node("/1/ahead", 60n, "y"), node("/1/behind", null)]);
   const { changed } = differenceOf(wanted, withEndsOf(wanted, others), now);
   expect(changed.map(({ path }) => path)).toStrictEqual(["/1/ahead", "/1/behind"]);
+});
+
+test("requests are not held for longer than gateways hold them", () => {
+  expect(() => refuseLongHold(2_000)).not.toThrow();
+  expect(() => refuseLongHold(26_000)).toThrow(/nothing was switched: .* about 26 s .* --yes/);
 });

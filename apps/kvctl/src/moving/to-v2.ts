@@ -21,10 +21,13 @@ import type { V2Reader } from "./v2-tree.ts";
 
 const CONCURRENCY = 10;
 
+/** Gateways refuse what they have held for 9 s, and the estimate is rough. */
+const HOLD_MAX_MS = 6_000;
+
 const NANOS_PER_SECOND = 1_000_000_000n;
 
 /** Where the keys go. */
-interface Target extends Pick<Sides, "client" | "v2"> {
+interface Target extends Pick<Sides, "client" | "guest" | "v2"> {
   readonly indexKey: IndexKey;
 }
 
@@ -63,13 +66,15 @@ export function moveToV2(call: Call): Promise<ExitCode> {
     }
     const progress = new Progress(printer);
     await using indexKey = await IndexKey.open({ client, guest });
+    const target = { client, guest, v2, indexKey };
     try {
       // v2 serves nobody yet: all of it is copied and compared while clients go on.
-      await copyBack({ client, v2, indexKey }, before, progress, printer);
-      const copied = await catchUp(before, {
+      await copyBack(target, before, progress, printer);
+      const { copied, restMs } = await catchUp(before, {
         read: () => v3.read(),
-        copy: (from, to) => follow({ client, v2, indexKey }, { from, to }, progress),
+        copy: (from, to) => follow(target, { from, to }, progress),
       });
+      if (!call.flags.has("yes")) refuseLongHold(restMs);
       const { gone, changed } = stepsTo(copied, v2, withEndsOf(copied.nodes, (await v2.read()).nodes));
       const rest = { gone, changed: v2.seesAll ? changed : changed.filter(({ path }) => isListed(path)) };
       if (!isEmpty(rest)) {
@@ -77,7 +82,7 @@ export function moveToV2(call: Call): Promise<ExitCode> {
       }
       await v3.hold(move);
       const found = await v3.read();
-      await follow({ client, v2, indexKey }, { from: copied, to: found }, progress);
+      await follow(target, { from: copied, to: found }, progress);
       await v3.serveV2(move, found.revision);
       progress.end();
       printer.line(`v2 has the ${sizeOf(keysOf(found))} of v3, and gateways pass requests on to it`);
@@ -98,12 +103,20 @@ export function moveToV2(call: Call): Promise<ExitCode> {
   });
 }
 
+/** @throws {KvctlError} when clients would be refused while the rest is copied. */
+export function refuseLongHold(restMs: number): void {
+  if (restMs <= HOLD_MAX_MS) return;
+  const effect = `for about ${Math.round(restMs / 1_000)} s gateways would take no write, and keys with a shorter TTL would end`;
+  const cure = "try again when less is written, or accept that with --yes";
+  throw failure(`nothing was switched: clients change keys as fast as v2 takes them, so ${effect}: ${cure}`);
+}
+
 /**
  * Makes v2 like v3, and its index at least as great: a client must not wait for one that was long ago. That comes first, so that
  * clients who have not seen all of v3 find the changes behind what they have seen.
  */
 async function copyBack(
-  { client, v2, indexKey }: Target,
+  { client, guest, v2, indexKey }: Target,
   found: V3Picture,
   progress: Progress,
   printer: Printer,
@@ -126,7 +139,7 @@ async function copyBack(
     printer.error(`Warning:  v2 loses ${names}: removed from v3, or written to v2 itself since the move`);
   }
   await write(
-    client,
+    { client, guest },
     withRewritten(steps, found, ({ revision }) => revision > found.switchedAt),
     progress,
   );
@@ -134,14 +147,14 @@ async function copyBack(
 
 /** The same for what has changed in v3 between two pictures. */
 async function follow(
-  { client, v2, indexKey }: Target,
+  { client, guest, v2, indexKey }: Target,
   { from, to }: { readonly from: V3Picture; readonly to: V3Picture },
   progress: Progress,
 ): Promise<void> {
   await indexKey.raise({ from: await v2.index(), to: to.index }, progress);
   const steps = differenceOf(keysOf(to), keysOf(from), unixNanos());
   const isNew = ({ path, revision }: V3Node): boolean => revision !== from.nodes.get(path)?.revision;
-  await write(client, withRewritten(steps, to, isNew), progress);
+  await write({ client, guest }, withRewritten(steps, to, isNew), progress);
 }
 
 /**
@@ -176,11 +189,16 @@ export function withEndsOf(wanted: NodeMap, there: NodeMap): NodeMap {
   return alike;
 }
 
-async function write(client: Client, { gone, changed }: Difference, progress: Progress): Promise<void> {
+async function write(
+  { client, guest }: Pick<Sides, "client" | "guest">,
+  { gone, changed }: Difference,
+  progress: Progress,
+): Promise<void> {
   await removeNodes(client, gone);
   let count = 0;
   await writeEntries(client, changed.map(entryOf), {
     root: "",
+    guest,
     concurrency: CONCURRENCY,
     patienceMs: IMPORT_PATIENCE_MS,
     onWritten: () => progress.show(`${++count} of ${changed.length} ...`),
