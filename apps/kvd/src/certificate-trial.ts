@@ -77,21 +77,23 @@ function wordOf(error: NodeJS.ErrnoException): string {
 
 /** Two ends, each of which reads what the other one writes, and goes with it. Node.js has `duplexPair` from 20.17 on. */
 function pipe(): readonly [Duplex, Duplex] {
-  const endBefore = (other: () => Duplex): Duplex =>
-    new Duplex({
-      read: () => undefined,
-      write: (bytes, _encoding, done) => {
-        setImmediate(() => {
-          other().push(bytes);
-          done();
-        });
-      },
-      destroy: (error, done) => {
-        setImmediate(() => other().destroy());
-        done(error);
-      },
-    });
   const near: Duplex = endBefore(() => far);
   const far: Duplex = endBefore(() => near);
   return [near, far];
+}
+
+function endBefore(other: () => Duplex): Duplex {
+  return new Duplex({
+    read: () => undefined,
+    write: (bytes, _encoding, done) => {
+      setImmediate(() => {
+        other().push(bytes);
+        done();
+      });
+    },
+    destroy: (error, done) => {
+      setImmediate(() => other().destroy());
+      done(error);
+    },
+  });
 }

@@ -278,9 +278,9 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
       { extensions: ["1.2.3.4=critical,DER:0500"] },
       /`openssl verify -purpose sslserver/,
     ],
-  ])("a certificate that %s is told of at the start", async (_, kind, warning) => {
+  ])("a certificate that %s is told of at the start", async (_name, kind, warning) => {
     const { member, files } = await secureMember("odd");
-    await using _member = member;
+    await using _ = member;
     makeCertificate(dir, "odd", { authority, host: new URL(member.peerUrl).hostname, ...kind });
 
     await member.start([
@@ -297,7 +297,7 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
 
   test("nothing is held against a certificate until it is replaced by one that will be refused", async () => {
     const { member, files } = await secureMember("renewed");
-    await using _member = member;
+    await using _ = member;
     await member.start([
       ...initialCluster([member]),
       ...peerFlags(files),
