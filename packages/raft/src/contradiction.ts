@@ -88,7 +88,7 @@ export function refuseStranger(raft: Raft, leader: NodeId): void {
 }
 
 /** Whether the log begins with the first members, and `id` never was one by it. */
-function isStranger({ log }: Raft, id: NodeId): boolean {
+export function isStranger({ log }: Raft, id: NodeId): boolean {
   if (log.firstIndex !== 1) return false;
   const start = log.entries(1, 0);
   if (!isEntries(start) || start[0]?.type !== EntryType.ConfChange) return false;

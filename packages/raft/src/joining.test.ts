@@ -58,6 +58,16 @@ describe("a member that joins", () => {
     expect(made.node("4").raw.failure).not.toBeNull();
   });
 
+  test("with a list as long as the first one gets no entries by asking for votes, and so no votes later", () => {
+    const four = founder("4", "1 2 4");
+    const made = cluster([four]);
+
+    made.campaign("4");
+    made.campaign("4"); // in the leader's term by now
+
+    expect(four.terms()).toEqual([1, 1, 1]);
+  });
+
   test("M-08: with the log of another cluster fails, also if the terms are the same", () => {
     const four = founder("4", "4 5 6");
     four.drain();

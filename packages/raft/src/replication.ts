@@ -2,6 +2,7 @@
 // Raft paper §5.3, §7. Hot path.
 
 import { fatal } from "./assert.ts";
+import { isStranger } from "./contradiction.ts";
 import { payloadSizeBytes } from "./entry-size.ts";
 import { isEntries, isSnapshot } from "./log.ts";
 import { MessageType, type Message } from "./message.ts";
@@ -50,6 +51,8 @@ export function broadcastHeartbeat(raft: Raft): void {
  */
 export function tellFormerMember(raft: Raft, { from, index, logTerm }: Message): void {
   if (raft.compat === "etcd2" || raft.tracker.get(from) !== undefined) return;
+  // Who was never added but started with a list would take the entries behind that list, and could be elected with them.
+  if (isStranger(raft, from)) return;
   const { log } = raft;
   const agreed = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
   const entries = log.entries(agreed.index + 1, raft.options.maxSizePerMsg);
