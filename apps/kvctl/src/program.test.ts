@@ -1366,22 +1366,6 @@ test("whoever makes a file of bytes that are no text is warned, and scripts get 
   expect((await run(argv)).stderr).toBe("");
 });
 
-test("a write asks no other endpoint when the first one has a leader: its name may take seconds to look up", async () => {
-  const member = { id: "1", name: "m", peerURLs: [], clientURLs: [] };
-  const answer = (response: ServerResponse, { method }: IncomingMessage): void => {
-    response.end(JSON.stringify(method === "PUT" ? { ...KEY, action: "set" } : member));
-  };
-  await using a = await serve(answer);
-  await using b = await serve(answer);
-
-  await run(["--endpoints", `${a.url},${b.url}`, "--no-sync", "--timeout", "20s", "set", "/a", "v"]);
-
-  expect([a.seen, b.seen].toSorted((x, y) => x.length - y.length)).toEqual([
-    [],
-    ["GET /v2/members/leader?healthy=true", "PUT /v2/keys/a"],
-  ]);
-});
-
 test.each([
   [["ls", "-r", "-q", "/a"], /^GET .*quorum=true.*recursive=true/],
   [["get", "-q", "/a"], /^GET .*quorum=true/],

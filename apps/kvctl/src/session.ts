@@ -86,7 +86,10 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     // The former one has nothing of its own to close: both send by one transport.
     if (usable !== client.endpoints) client = clientOf(usable);
   }
-  if (writes && client.endpoints.length > 1) await leaveLeaderless(client, globals.timeoutMs);
+  // A member that has lost the others, or whose disk hangs, lets a write wait until its time is over; and that must not be sent a
+  // second time. Where none is found, the write says why.
+  if (writes && client.endpoints.length > 1)
+    await client.chooseEndpoint({ timeoutMs: Math.min(globals.timeoutMs || Infinity, LEADER_SEARCH_MAX_MS) });
   if (globals.debug) printer.error(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);
   const stopRenewing = leavesHanging && isAdvertised ? renewEndpoints(client) : null;
   const close = (): Promise<void> => {
@@ -103,21 +106,6 @@ export async function openSession(options: SessionOptions): Promise<Session> {
  */
 export function openTransport(globals: GlobalOptions, dialTimeoutMs: number = 0): HttpTransport {
   return new HttpTransport(readTlsFiles(globals), globals.proxy, dialTimeoutMs);
-}
-
-/**
- * Makes an endpoint that has a leader the first to be asked, within `timeoutMs` for all of them. A member that has lost the others,
- * or whose disk hangs,
- * answers whoever asks for the members, and lets a write wait until its time is over. That one must not be sent a second time.
- */
-async function leaveLeaderless(client: Client, timeoutMs: number): Promise<void> {
-  const allMs = timeoutMs === 0 ? LEADER_SEARCH_MAX_MS : Math.min(timeoutMs, LEADER_SEARCH_MAX_MS);
-  try {
-    await client.members.leader({ healthy: true, timeoutMs: allMs / client.endpoints.length });
-  } catch (error) {
-    // What is asked next says why.
-    if (!(error instanceof ClientError || error instanceof EtcdError)) throw error;
-  }
 }
 
 /** Aborted when the time is over; undefined without a limit, or with one that Node's timers do not reach (24.8 days). */

@@ -174,6 +174,17 @@ export class Client {
   }
 
   /**
+   * Goes to an endpoint that has a leader and could take a write, and returns it; null, and nothing changes, if none says so
+   * within `timeoutMs`. The one in use is asked first. Unless `patienceMs` is 0, a client does this by itself before its first write.
+   *
+   * @throws {ClientError} E_CLOSED
+   * @throws signal.reason
+   */
+  chooseEndpoint(options: RequestOptions = {}): Promise<string | null> {
+    return this.#requester.choose(options);
+  }
+
+  /**
    * Changes of a key, one after the other, across reconnects and members.
    *
    * Each event is yielded once and in order. Where the server has forgotten some, a `gap` says which and the watch

@@ -22,7 +22,7 @@ export type {
   SetOptions,
   WriteOptions,
 } from "./keys.ts";
-export type { LeaderOptions, Members } from "./members.ts";
+export type { Members } from "./members.ts";
 export type { RequestOptions, SentRequest, TimeoutCovers } from "./requester.ts";
 export type { RaftPosition, ServerOptions, Stats } from "./stats.ts";
 export type { Value } from "./percent-encoding.ts";

@@ -7,9 +7,9 @@ import type { Transport, TransportRequest, TransportResponse } from "./transport
 
 /**
  * `hung`: takes requests and never answers. `gone`: not even a connection. `leaderless`: answers what it can on its
- * own. `slow`: takes a second for writes.
+ * own. `slow`: takes a second for writes. `without v2`: knows no path.
  */
-type State = "well" | "hung" | "gone" | "leaderless" | "slow";
+type State = "well" | "hung" | "gone" | "leaderless" | "slow" | "without v2";
 
 const ENDPOINTS = ["http://a", "http://b", "http://c"];
 
@@ -61,6 +61,8 @@ class Members implements Transport {
     onSending?.();
     if (method !== "GET") this.written.push({ endpoint, path });
     await this.time.delay(2);
+    if (this.#stateOf(endpoint) === "without v2")
+      return { status: 404, header: () => null, body: (async function* () {})() };
     const isLocal = method === "GET" && !path.includes("quorum=true");
     await this.#until(signal, () => {
       const state = this.#stateOf(endpoint);
@@ -214,15 +216,28 @@ describe("a member without a leader", () => {
 });
 
 describe("the first write of a client", () => {
-  test.each(["leaderless", "hung", "gone"] as const)("does not go to a member that is %s", async (state) => {
+  test.each(["leaderless", "hung", "gone", "without v2"] as const)(
+    "does not go to a member that is %s",
+    async (state) => {
+      const members = new Members();
+      await using client = members.client();
+      members.turn(A, state);
+      members.turn(B, state);
+
+      await members.time.run(client.keys.set("/a", "v"));
+
+      expect(members.written).toEqual([{ endpoint: C, path: "/v2/keys/a" }]);
+    },
+  );
+
+  test("with less time than the patience does not go to a member that hangs either", async () => {
     const members = new Members();
-    await using client = members.client();
-    members.turn(A, state);
-    members.turn(B, state);
+    await using client = members.client({ timeoutMs: 200 });
+    members.turn(A, "hung");
 
     await members.time.run(client.keys.set("/a", "v"));
 
-    expect(members.written).toEqual([{ endpoint: C, path: "/v2/keys/a" }]);
+    expect(members.written).toEqual([{ endpoint: B, path: "/v2/keys/a" }]);
   });
 
   test("waits for an election, and goes to who has taken part in it", async () => {
@@ -272,6 +287,34 @@ describe("the first write of a client", () => {
     await members.time.run(client.keys.set("/a", "v"));
 
     expect(asked).toEqual(["PUT", "PUT", "PUT"]);
+  });
+});
+
+describe("chooseEndpoint", () => {
+  test("gives each member all of the time, and writes go to the one that has a leader", async () => {
+    const members = new Members();
+    await using client = members.client({ patienceMs: 0, timeoutMs: 1_000 });
+    members.turn(A, "leaderless");
+    members.turn(B, "hung");
+    members.turn(C, "gone");
+    members.time.after(900, () => members.turn(C, "well"));
+
+    expect(await members.time.run(client.chooseEndpoint())).toBe(C);
+
+    expect((await members.time.run(client.keys.set("/a", "v"))).node.value).toBe(C);
+  });
+
+  test("finds none where nobody has a leader, and ends with its signal", async () => {
+    const members = new Members();
+    await using client = members.client();
+    for (const endpoint of ENDPOINTS) members.turn(endpoint, "hung");
+    expect(await members.time.run(client.chooseEndpoint())).toBeNull();
+
+    const controller = new AbortController();
+    members.time.after(500, () => controller.abort("enough"));
+    const chosen = client.chooseEndpoint({ signal: controller.signal, timeoutMs: 0 });
+
+    await expect(members.time.run(chosen)).rejects.toBe("enough");
   });
 });
 

@@ -14,7 +14,6 @@
 import { pause } from "./clock.ts";
 import type { Clock } from "./clock.ts";
 import type { Endpoints } from "./endpoints.ts";
-import { HEALTHY_LEADER_PATH } from "./members.ts";
 import { backoffMs } from "./retry.ts";
 import { relay } from "./relay.ts";
 
@@ -29,6 +28,14 @@ export interface Flight {
   readonly timeoutMs: number;
   /** The endpoint hangs: to be ended here and sent elsewhere, if that is safe. */
   readonly leave: () => void;
+}
+
+/** What has come of asking all endpoints. */
+export interface Findings {
+  /** The first that is well. */
+  readonly well: string | null;
+  /** Who else has answered until then. */
+  readonly leaderless: readonly string[];
 }
 
 /** What a {@link Liveness} needs. */
@@ -60,6 +67,9 @@ const SEARCH_LIMIT_MS = 5_000;
 /** Who only waits for events hears nothing, so now and then the endpoint is asked. */
 const WATCH_CHECK_MS = 10_000;
 
+// Answered by a member on its own, at once, and to everybody: 200, or 503 without a leader. kv says the same when it is not
+// healthy, as while its disk hangs; etcd ignores the query.
+const HAS_LEADER = "/v2/members/leader?healthy=true";
 // Through consensus. That there is no such key is a good answer.
 const REACHES_LEADER = "/v2/keys/_?quorum=true";
 
@@ -97,9 +107,33 @@ export class Liveness {
     return this.#search;
   }
 
-  /** A write is to come that cannot be sent twice. The first one begins a {@link search}. */
-  expectWrite(): void {
-    if (this.#isNew && this.#hasChoice()) this.#startSearch(() => this.#findLeader());
+  /** A write is to come that cannot be sent twice, and waits for `timeoutMs`. The first one begins a {@link search}. */
+  expectWrite(timeoutMs: number): void {
+    if (!this.#isNew || !this.#hasChoice()) return;
+    const headStartMs = Math.min(this.#options.patienceMs, timeoutMs === 0 ? Infinity : timeoutMs / 2);
+    this.#startSearch(() => this.#findLeader(headStartMs));
+  }
+
+  /**
+   * Asks the endpoint in use whether it has a leader, and the others if it has none or takes longer than `headStartMs`. The first
+   * that has one is used from then on.
+   *
+   * @throws signal.reason, or E_CLOSED
+   */
+  async choose(headStartMs: number, withinMs: number, signal: AbortSignal): Promise<Findings> {
+    const { endpoints, transport } = this.#options;
+    // The time that loading takes is not the endpoint's. That it fails is for the next request to say.
+    await Promise.allSettled([transport()]);
+    const [first = ""] = endpoints.inOrder();
+    const findings = await this.#askAll(first, headStartMs, signal, async (endpoint, ended) => {
+      const status = await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended);
+      // An etcd 3 without the v2 API, or a proxy that knows nothing but keys: another one may be a better choice.
+      return status === 404 ? "silent" : healthOf(status);
+    });
+    signal.throwIfAborted();
+    this.#options.closed.throwIfAborted();
+    if (findings.well !== null && findings.well !== first) this.#goTo(findings.well, first);
+    return findings;
   }
 
   /** A request is about to be sent. */
@@ -184,27 +218,24 @@ export class Liveness {
   }
 
   /** Usually one question, on the connection that the write needs anyway. Where nobody answers, the write finds out why. */
-  async #findLeader(): Promise<void> {
-    const { endpoints, transport } = this.#options;
-    // The time that loading takes is not the endpoint's. That it fails is for the write to say.
-    await Promise.allSettled([transport()]);
-    const [first = ""] = endpoints.inOrder();
-    const { well, leaderless } = await this.#askAll(first, true, (endpoint, ended) =>
-      this.#askForLeader(endpoint, FIRST_ANSWER_WITHIN_MS, ended),
-    );
+  async #findLeader(headStartMs: number): Promise<void> {
+    const { well, leaderless } = await this.choose(headStartMs, FIRST_ANSWER_WITHIN_MS, this.#options.closed);
+    const [first = ""] = this.#options.endpoints.inOrder();
     if (well === null && leaderless.length > 0) await this.#replace(first);
-    else if (well !== null && well !== first) this.#goTo(well, first);
   }
 
   /** Resolves when an endpoint is found that is well, or when it is time to go on without. */
   async #replace(suspect: string): Promise<void> {
-    const { clock, closed, random } = this.#options;
+    const { clock, closed, patienceMs, random } = this.#options;
     const limit = new AbortController();
     const cancelLimit = clock.after(SEARCH_LIMIT_MS, () => limit.abort());
     try {
       for (let round = 1; !limit.signal.aborted; round++) {
-        const { well, leaderless } = await this.#askAll(suspect, round === 1, (endpoint, ended) =>
-          this.#askThroughLeader(endpoint, round * ANSWER_WITHIN_MS, ended),
+        const { well, leaderless } = await this.#askAll(
+          suspect,
+          round === 1 ? patienceMs : 0,
+          closed,
+          (endpoint, ended) => this.#askThroughLeader(endpoint, round * ANSWER_WITHIN_MS, ended),
         );
         if (well === suspect) {
           this.#steps = Math.min(this.#steps * 2, MAX_STEPS);
@@ -232,12 +263,14 @@ export class Liveness {
   /** The first endpoint that is well, and who else answers. With a head start the suspect is asked before the others. */
   async #askAll(
     suspect: string,
-    hasHeadStart: boolean,
+    headStartMs: number,
+    signal: AbortSignal,
     question: Question,
-  ): Promise<{ readonly well: string | null; readonly leaderless: readonly string[] }> {
-    const { clock, closed, endpoints, patienceMs } = this.#options;
+  ): Promise<Findings> {
+    const { clock, closed, endpoints } = this.#options;
     const leaderless: string[] = [];
     const ended = new AbortController();
+    const release = relay(ended, signal);
     const { promise: well, resolve } = Promise.withResolvers<string | null>();
     const ask = async (endpoint: string): Promise<void> => {
       if (ended.signal.aborted) return;
@@ -249,19 +282,18 @@ export class Liveness {
     };
     try {
       const first = ask(suspect);
-      if (hasHeadStart) await pause(clock, patienceMs, closed, first);
+      if (headStartMs > 0) await pause(clock, headStartMs, closed, first);
       const others = endpoints.inOrder().filter((endpoint) => endpoint !== suspect);
       void Promise.all([first, ...others.map(ask)]).then(() => resolve(null));
       return { well: await well, leaderless };
     } finally {
+      release();
       ended.abort();
     }
   }
 
   async #askForLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
-    const status = await this.#statusOf(endpoint, HEALTHY_LEADER_PATH, withinMs, ended);
-    if (status === null) return "silent";
-    return status < 500 ? "well" : "no leader";
+    return healthOf(await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended));
   }
 
   async #askThroughLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
@@ -310,4 +342,9 @@ export class Liveness {
     }
     if (this.#longPollCount > 0 && !closed.aborted) this.#startWatchCheck();
   }
+}
+
+function healthOf(status: number | null): Health {
+  if (status === null) return "silent";
+  return status < 500 ? "well" : "no leader";
 }

@@ -7,18 +7,6 @@ import type { Member } from "./schemas.ts";
 
 const JSON_TYPE = "application/json";
 
-/** Answered by a member on its own, at once, and to everybody: 200, or 503 without a leader, of kv also when it is not healthy. */
-export const HEALTHY_LEADER_PATH = "/v2/members/leader?healthy=true";
-
-/** What {@link Members.leader} takes. */
-export interface LeaderOptions extends RequestOptions {
-  /**
-   * Only a member that could take a write may answer, not one whose disk hangs; requests that follow go to that one. Members of
-   * etcd answer as without.
-   */
-  readonly healthy?: boolean | undefined;
-}
-
 /** Reads and changes the membership. Changes are never sent twice. */
 export class Members {
   readonly #requester: Requester;
@@ -38,10 +26,10 @@ export class Members {
    *
    * @throws {EtcdError} status 503 if no endpoint knows one
    */
-  async leader(options: LeaderOptions = {}): Promise<Member> {
+  async leader(options: RequestOptions = {}): Promise<Member> {
     const answer = await this.#requester.send({
       method: "GET",
-      path: options.healthy === true ? HEALTHY_LEADER_PATH : "/v2/members/leader",
+      path: "/v2/members/leader",
       isSafe: true,
       options,
     });

@@ -103,6 +103,9 @@ type Round =
   | { readonly answer: Answer }
   | { readonly error: ClientError | EtcdError; readonly mayRepeat: boolean };
 
+/** So that no other name is looked up and no other connection opened where all is well. */
+const HEAD_START_MS = 250;
+
 /** Sends requests; any number at once. */
 export class Requester {
   readonly #options: RequesterOptions;
@@ -130,12 +133,12 @@ export class Requester {
    */
   async send(request: ApiRequest): Promise<Answer> {
     const { clock, closed, random } = this.#options;
-    const { signal } = request.options;
+    const { signal, timeoutMs = this.#options.timeoutMs } = request.options;
     // A watch has its own way of coming back, and a question to one server is about that server.
     const isSingle = request.longPoll !== undefined || request.endpoint !== undefined;
     const rounds = isSingle ? 1 : this.#options.rounds;
     const earlier: Attempt[] = [];
-    if (!request.isSafe && !isSingle && signal?.aborted !== true) this.#liveness.expectWrite();
+    if (!request.isSafe && !isSingle && signal?.aborted !== true) this.#liveness.expectWrite(timeoutMs);
     for (let round = 1; ; round++) {
       const outcome = await this.#askAll(request, earlier);
       if ("answer" in outcome) return outcome.answer;
@@ -144,6 +147,12 @@ export class Requester {
       const ended = signal === undefined ? closed : [signal, closed];
       await pause(clock, backoffMs(round, random), ended);
     }
+  }
+
+  /** See `Client.chooseEndpoint`. */
+  async choose(options: RequestOptions): Promise<string | null> {
+    const { signal = this.#options.closed, timeoutMs = this.#options.timeoutMs } = options;
+    return (await this.#liveness.choose(HEAD_START_MS, timeoutMs === 0 ? Infinity : timeoutMs, signal)).well;
   }
 
   /**
