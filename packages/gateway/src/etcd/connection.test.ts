@@ -67,6 +67,25 @@ test("the page of a proxy that has no etcd is told by its status", async () => {
   });
 });
 
+test("a request that is too large for a proxy is no reason to leave it", async () => {
+  expect(await failureOf({ ":status": 413 }, "<html>")).toMatchObject({
+    message: expect.stringContaining("too large"),
+    isOfEndpoint: false,
+  });
+});
+
+test("a name that no name server answers for is given up", async () => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  const { promise: asked, resolve } = Promise.withResolvers<void>();
+  const opened = Connection.open("http://etcd.example", null, { lookup: () => resolve(), doubt: () => {} });
+  await asked;
+
+  vi.advanceTimersByTime(6_000);
+  vi.useRealTimers();
+
+  await expect(opened).rejects.toThrow("no answer of the DNS within 6 s");
+});
+
 test("the time that a name takes to be looked up does not count against etcd", async () => {
   const server = createServer();
   const port = await listen(server);

@@ -30,7 +30,10 @@ const ASKED_EACH_TIME: EtcdHosts = {
   doubt: () => {},
 };
 
-/** From when the address is known: while the first of two name servers is silent that alone takes 5 s. */
+/** While the first of two name servers is silent a look-up takes 5 s. When all are, other endpoints wait for this. */
+const LOOKUP_TIMEOUT_MS = 6_000;
+
+/** From when the address is known. */
 const CONNECT_TIMEOUT_MS = 3_000;
 
 /**
@@ -78,15 +81,17 @@ export class Connection {
     hosts: EtcdHosts = ASKED_EACH_TIME,
   ): Promise<Connection> {
     return new Promise((resolve, reject) => {
-      let isLookingUp = false;
-      const timer = setTimeout(() => {
-        if (!isLookingUp) fail(new Error("no connection within 3 s"));
-      }, CONNECT_TIMEOUT_MS);
+      let hasFailed = false;
+      let timer: NodeJS.Timeout | undefined;
+      const allow = (limitMs: number, lack: string): void => {
+        clearTimeout(timer);
+        timer = setTimeout(() => fail(new Error(`${lack} within ${limitMs / 1_000} s`)), limitMs);
+      };
+      allow(CONNECT_TIMEOUT_MS, "no connection");
       const lookup: LookupFunction = (hostname, options, callback) => {
-        isLookingUp = true;
+        allow(LOOKUP_TIMEOUT_MS, "no answer of the DNS");
         hosts.lookup(hostname, options, (...answer) => {
-          isLookingUp = false;
-          timer.refresh();
+          if (!hasFailed) allow(CONNECT_TIMEOUT_MS, "no connection");
           callback(...answer);
         });
       };
@@ -98,6 +103,7 @@ export class Connection {
         settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
       });
       const fail = (error: Error): void => {
+        hasFailed = true;
         clearTimeout(timer);
         session.destroy();
         hosts.doubt(new URL(endpoint).hostname);
@@ -262,6 +268,11 @@ function reasonOf(error: Error): string {
 function statusIn(headers: IncomingHttpHeaders & IncomingHttpStatusHeader): IncomingHttpHeaders | null {
   if (headers["grpc-status"] !== undefined) return headers;
   if (headers[":status"] === 200) return null;
+  if (headers[":status"] === 413)
+    return {
+      "grpc-status": String(RpcStatus.InvalidArgument),
+      "grpc-message": "request is too large for a proxy on the way",
+    };
   const message = `no etcd has answered, but something else with HTTP status ${headers[":status"]}`;
   return { "grpc-status": String(RpcStatus.Unavailable), "grpc-message": message };
 }
