@@ -27,8 +27,11 @@ const REFUSED: Readonly<Record<Use, string>> = {
 /** Why the certificate of `tls` will be refused, to follow the name of its file; null: there is no reason to think so. */
 export async function refusalText(tls: PeerTls | null, uses: readonly Use[]): Promise<string | null> {
   if (typeof tls?.cert !== "string" || uses.length === 0) return null;
-  const verdicts = await shakeHands(tls);
   const certificate = new X509Certificate(tls.cert);
+  const curve = oddCurveOf(certificate);
+  if (curve !== null)
+    return `has a key on the curve ${curve}, which most programs refuse: make one with P-256`;
+  const verdicts = await shakeHands(tls);
   for (const use of uses) {
     const verdict = verdicts[use];
     if (verdict === "DEPTH_ZERO_SELF_SIGNED_CERT" && !certificate.verify(certificate.publicKey))
@@ -40,6 +43,12 @@ export async function refusalText(tls: PeerTls | null, uses: readonly Use[]): Pr
     return `${REFUSED[use]} (${verdict}): \`openssl verify -purpose ${purpose} -auth_level 2\` with -CAfile says why`;
   }
   return null;
+}
+
+/** null: none, or one that TLS has everywhere. Node.js 26 crashes when it describes a certificate with some of the others. */
+export function oddCurveOf({ publicKey }: X509Certificate): string | null {
+  const curve = publicKey.asymmetricKeyDetails?.namedCurve;
+  return curve === undefined || ["prime256v1", "secp384r1", "secp521r1"].includes(curve) ? null : curve;
 }
 
 /** OpenSSL's word for what each side holds against the other one; null: nothing. */

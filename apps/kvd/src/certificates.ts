@@ -13,7 +13,7 @@ import type { PeerCertificate, TlsOptions } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock } from "@kv/server";
 import { endOf, firstToEnd } from "./certificate-end.ts";
-import { refusalText } from "./certificate-trial.ts";
+import { oddCurveOf, refusalText } from "./certificate-trial.ts";
 import type { Use } from "./certificate-trial.ts";
 import type { Logger } from "./logger.ts";
 import { isSystemError } from "./system-error.ts";
@@ -105,8 +105,8 @@ export class Certificates {
   /** Whether who connects to `url` is shown a certificate that names its host. Without any there is nothing to say. */
   isFor(url: string): boolean {
     const host = URL.parse(url)?.hostname.replace(/^\[|\]$/g, "");
-    if (this.#shown === null || host === undefined) return true;
-    return checkServerIdentity(host, this.#shown.identity) === undefined;
+    const identity = this.#shown?.identity ?? null;
+    return identity === null || host === undefined || checkServerIdentity(host, identity) === undefined;
   }
 
   /** For listeners; null: there is no certificate. */
@@ -250,8 +250,8 @@ async function lookAt(files: TlsFiles): Promise<string> {
 /** What others get to see. */
 interface Shown {
   readonly certificate: X509Certificate;
-  /** The same as those see it who connect. */
-  readonly identity: PeerCertificate;
+  /** The same as those see it who connect; null: it cannot be had. */
+  readonly identity: PeerCertificate | null;
   /** That one, or an authority above it. */
   readonly firstToEnd: X509Certificate;
   /** Of the authorities that may have signed what they have to show; null: they need nothing, or what the system trusts. */
@@ -272,7 +272,7 @@ function shownWith({ listen, dial }: Credentials): Shown | null {
   const judges = listen?.requestCert === true ? trusted : [];
   return {
     certificate,
-    identity: certificate.toLegacyObject(),
+    identity: oddCurveOf(certificate) === null ? certificate.toLegacyObject() : null,
     firstToEnd: firstToEnd(certificate, [...chain, ...trusted]),
     lastTrusted: judges.toSorted((a, b) => endOf(b) - endOf(a))[0] ?? null,
     // One that has signed itself needs no other, whatever it says that its key is for.

@@ -268,6 +268,7 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
       { extensions: ["extendedKeyUsage=clientAuth"] },
       /who connects here: .* needs serverAuth/,
     ],
+    ["has a key for coins", { curve: "secp256k1" }, /on the curve secp256k1, which most programs refuse/],
     [
       "has the name of its authority",
       { subject: "authority", extensions: ["authorityKeyIdentifier=none", "subjectKeyIdentifier=none"] },

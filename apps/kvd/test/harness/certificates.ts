@@ -56,6 +56,7 @@ export function makeCertificate(
     readonly isOld?: boolean;
     /** In the place of the one that says what it is good for. */
     readonly extensions?: readonly string[];
+    readonly curve?: string;
     /** Its common name, if that is not `name`. */
     readonly subject?: string;
   },
@@ -65,6 +66,7 @@ export function makeCertificate(
   const files = filesIn(dir, name);
   openssl([
     ...requestOf(files, subject, days),
+    ...(options.curve === undefined ? [] : ["-pkeyopt", `ec_paramgen_curve:${options.curve}`]),
     isOld ? "-sha1" : "-sha256",
     "-CA",
     authority.cert,
