@@ -2,6 +2,7 @@
 // be any path, with queries in the order in which etcd sends them.
 
 import { connectionError } from "@kv/client";
+import { systemHosts } from "@kv/rafthttp";
 import { Agent, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
@@ -176,7 +177,9 @@ async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
 }
 
 function dispatcherFor(proxy: string | null): Dispatcher {
-  const connect = { timeout: REQUEST_TIMEOUT_MS, autoSelectFamilyAttemptTimeout: ATTEMPT_MS };
+  // An address that comes too late for one attempt, as while the first of two name servers is silent, serves the next one.
+  const { lookup } = systemHosts;
+  const connect = { timeout: REQUEST_TIMEOUT_MS, autoSelectFamilyAttemptTimeout: ATTEMPT_MS, lookup };
   if (proxy === null) return new Agent({ connect });
   const uri = URL.parse(/^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`);
   if (uri === null || !/^https?:$/.test(uri.protocol)) {

@@ -4,6 +4,7 @@ import type { IncomingMessage } from "node:http";
 import net from "node:net";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
+import { systemHosts } from "@kv/rafthttp";
 import { memberId } from "@kv/server";
 import { joinThroughDiscovery, readDiscovery } from "./discovery.ts";
 import type { DiscoveryOptions } from "./discovery.ts";
@@ -426,3 +427,13 @@ test.each(["directly", "through a proxy"])(
     expect(connect).toHaveBeenCalledWith(expect.objectContaining({ autoSelectFamilyAttemptTimeout: 1_250 }));
   },
 );
+
+test("the service's name is looked up where an answer that comes late is kept for the next attempt", async () => {
+  await using service = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
+  using lookup = vi.spyOn(systemHosts, "lookup");
+  const options = service.options(TOKEN);
+
+  await readDiscovery({ ...options, url: options.url.replace("127.0.0.1", "localhost") });
+
+  expect(lookup).toHaveBeenCalledWith("localhost", expect.anything(), expect.anything());
+});

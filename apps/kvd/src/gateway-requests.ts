@@ -145,6 +145,7 @@ function mayChange({ method, query }: HttpRequest): boolean {
 }
 
 function refusal(reason: string): HttpResponse {
-  const error = { errorCode: 300, message: "Raft Internal Error", cause: `etcdserver: ${reason}`, index: 0 };
+  const cause = reason.startsWith("etcdserver: ") ? reason : `etcdserver: ${reason}`;
+  const error = { errorCode: 300, message: "Raft Internal Error", cause, index: 0 };
   return { status: 500, headers: [["Content-Type", "application/json"]], body: `${JSON.stringify(error)}\n` };
 }
