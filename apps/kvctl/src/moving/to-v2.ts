@@ -70,16 +70,18 @@ export function moveToV2(call: Call): Promise<ExitCode> {
     try {
       // v2 serves nobody yet: all of it is copied and compared while clients go on.
       await copyBack(target, before, progress, printer);
-      const { copied, restMs } = await catchUp(before, {
+      const copying = {
         read: () => v3.read(),
-        copy: (from, to) => follow(target, { from, to }, progress),
-      });
-      if (!call.flags.has("yes")) refuseLongHold(restMs);
-      const { gone, changed } = stepsTo(copied, v2, withEndsOf(copied.nodes, (await v2.read()).nodes));
+        copy: (from: V3Picture, to: V3Picture) => follow(target, { from, to }, progress),
+      };
+      const { copied: compared } = await catchUp(before, copying);
+      const { gone, changed } = stepsTo(compared, v2, withEndsOf(compared.nodes, (await v2.read()).nodes));
       const rest = { gone, changed: v2.seesAll ? changed : changed.filter(({ path }) => isListed(path)) };
       if (!isEmpty(rest)) {
         throw failure(`nothing was switched: v2 has other keys than v3: ${namesOf(rest)}: try again`);
       }
+      const { copied, restMs } = await catchUp(compared, copying); // comparing has taken its time, too
+      if (!call.flags.has("yes")) refuseLongHold(restMs);
       await v3.hold(move);
       const found = await v3.read();
       await follow(target, { from: copied, to: found }, progress);
