@@ -14,7 +14,8 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   writer.nodeId(1, parseNodeId(change.id));
   writer.uint64(2, change.type);
   writer.nodeId(3, change.nodeId);
-  if (change.context !== null) writer.bytes(4, change.context);
+  const { context = null } = change; // programs without types leave it out
+  if (context !== null) writer.bytes(4, context);
   return writer.view();
 }
 
@@ -59,7 +60,8 @@ export function encodeConfChangeV2(change: ConfChangeV2): Uint8Array {
     writer.uint64(1, single.type);
     writer.nodeId(2, single.nodeId);
   }
-  if (change.context !== null) writer.bytes(3, change.context);
+  const { context = null } = change;
+  if (context !== null) writer.bytes(3, context);
   return writer.view();
 }
 

@@ -2,7 +2,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
-import { ConfChangeType, type NodeId } from "../types.ts";
+import { ConfChangeType, type ConfChange, type NodeId } from "../types.ts";
 import { bytes, Cluster, type Member } from "./cluster.test.support.ts";
 import type { NodeOptions } from "./options.ts";
 
@@ -39,6 +39,11 @@ describe("a leader that is given something odd refuses it and leads on", () => {
       ({ node }) => node.changeMembershipJointly([{ type: ConfChangeType.AddNode, nodeId: ODD_IDS[0]! }]),
     ],
     [
+      "a kind of change that was mistyped",
+      ({ node }) =>
+        node.changeMembership({ type: undefined as never, nodeId: parseNodeId("2"), context: null }),
+    ],
+    [
       "text as context",
       ({ node }) => node.addMember(parseNodeId("2"), { context: "address" as unknown as Uint8Array }),
     ],
@@ -52,6 +57,16 @@ describe("a leader that is given something odd refuses it and leads on", () => {
     expect(member.machine.values).toEqual(["a"]);
     expect(member.fatal).toEqual([]);
   });
+});
+
+test("a change of membership without a context is one that has none", async () => {
+  const { one, member } = await alone();
+  const change = { type: ConfChangeType.AddLearner, nodeId: parseNodeId("2") };
+
+  const changed = member.node.changeMembership(change as ConfChange);
+  await one.settle();
+
+  expect((await changed).learners).toEqual(["2"]);
 });
 
 describe("a node does not start with", () => {

@@ -3,7 +3,7 @@
 
 import { parseNodeId } from "../codec/index.ts";
 import { RaftError } from "../errors.ts";
-import { NONE, type ConfChange, type ConfChangeV2, type NodeId } from "../types.ts";
+import { ConfChangeType, NONE, type ConfChange, type ConfChangeV2, type NodeId } from "../types.ts";
 import type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 
 /** Why `data` is not bytes, or null. Hot path. */
@@ -20,7 +20,9 @@ export function findStateFault(data: unknown): RaftError | null {
 
 /** Why a change of membership cannot be proposed by anybody, or null. */
 export function findChangeFault(change: Omit<ConfChange, "id"> | ConfChangeV2): RaftError | null {
-  for (const { nodeId } of "changes" in change ? change.changes : [change]) {
+  for (const { type, nodeId } of "changes" in change ? change.changes : [change]) {
+    if (!Object.values(ConfChangeType).includes(type))
+      return new RaftError("E_CONFIG", `type must be a ConfChangeType, not ${describe(type)}`);
     const fault = findIdFault(nodeId);
     if (fault !== null) return fault;
   }
