@@ -1,3 +1,4 @@
+import dns from "node:dns";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
@@ -84,6 +85,25 @@ test("a name that no name server answers for is given up", async () => {
   vi.useRealTimers();
 
   await expect(opened).rejects.toThrow("no answer of the DNS within 6 s");
+});
+
+test("the system is waited for, however long it takes to find a name", async () => {
+  const server = createServer();
+  const port = await listen(server);
+  const { promise: asked, resolve } = Promise.withResolvers<(...answer: unknown[]) => void>();
+  using _ = vi.spyOn(dns, "lookup").mockImplementation((...words: unknown[]) => resolve(words[2] as never));
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  const opened = Connection.open(`http://etcd.example:${port}`, null);
+  const answer = await asked;
+
+  vi.advanceTimersByTime(10_000);
+  vi.useRealTimers();
+  answer(null, [{ address: "127.0.0.1", family: 4 }]);
+
+  const connection = await opened;
+  expect(connection.isUsable).toBe(true);
+  connection.close();
+  server.close();
 });
 
 test("the time that a name takes to be looked up does not count against etcd", async () => {

@@ -19,7 +19,7 @@ export type EtcdTls = Pick<SecureContextOptions, "ca" | "cert" | "key" | "minVer
 
 /** Where the names of endpoints lead. */
 export interface EtcdHosts {
-  /** As `dns.lookup`. */
+  /** As `dns.lookup`. It is waited for 6 s, and should keep an answer that comes later for the next attempt. */
   readonly lookup: LookupFunction;
   /** Told of a name at whose addresses nobody was reached. */
   doubt(hostname: string): void;
@@ -89,7 +89,9 @@ export class Connection {
       };
       allow(CONNECT_TIMEOUT_MS, "no connection");
       const lookup: LookupFunction = (hostname, options, callback) => {
-        allow(LOOKUP_TIMEOUT_MS, "no answer of the DNS");
+        // Where nobody keeps a late answer the next attempt would fare no better; the system has a limit of its own.
+        if (hosts === ASKED_EACH_TIME) clearTimeout(timer);
+        else allow(LOOKUP_TIMEOUT_MS, "no answer of the DNS");
         hosts.lookup(hostname, options, (...answer) => {
           if (!hasFailed) allow(CONNECT_TIMEOUT_MS, "no connection");
           callback(...answer);
