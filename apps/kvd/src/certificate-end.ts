@@ -8,14 +8,21 @@ const CHAIN_MAX = 10;
 
 /** Of `certificate` and those that vouch for it the one that ends first, as far as `known` has them. */
 export function firstToEnd(certificate: X509Certificate, known: readonly X509Certificate[]): X509Certificate {
-  let first = certificate;
-  let issuer: X509Certificate | undefined = certificate;
-  for (let length = 1; length < CHAIN_MAX; length++) {
-    issuer = issuerOf(issuer, known);
-    if (issuer === undefined) return first;
-    if (endOf(issuer) < endOf(first)) first = issuer;
+  return chainOf(certificate, known).reduce((first, one) => (endOf(one) < endOf(first) ? one : first));
+}
+
+/** `certificate`, and those above it that `known` has. */
+export function chainOf(
+  certificate: X509Certificate,
+  known: readonly X509Certificate[],
+): readonly X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  let next: X509Certificate | undefined = certificate;
+  while (next !== undefined && chain.length < CHAIN_MAX) {
+    chain.push(next);
+    next = issuerOf(next, known);
   }
-  return first;
+  return chain;
 }
 
 /**

@@ -6,6 +6,8 @@ import { Duplex } from "node:stream";
 import { connect, createServer } from "node:tls";
 import type { TLSSocket } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
+import { chainOf } from "./certificate-end.ts";
+import { certificatesIn } from "./tls.ts";
 
 /** How a certificate is shown: to who connects, or to who is called. */
 export type Use = "serving" | "calling";
@@ -28,9 +30,14 @@ const REFUSED: Readonly<Record<Use, string>> = {
 export async function refusalText(tls: PeerTls | null, uses: readonly Use[]): Promise<string | null> {
   if (typeof tls?.cert !== "string" || uses.length === 0) return null;
   const certificate = new X509Certificate(tls.cert);
-  const curve = oddCurveOf(certificate);
-  if (curve !== null)
-    return `has a key on the curve ${curve}, which most programs refuse: make one with P-256`;
+  const texts = [tls.cert, tls.ca ?? []].flat().map(String);
+  const known = texts.flatMap(certificatesIn).map((pem) => new X509Certificate(pem));
+  for (const one of chainOf(certificate, known)) {
+    const curve = oddCurveOf(one);
+    const whose = one === certificate ? "a key" : "an authority whose key is";
+    if (curve !== null)
+      return `has ${whose} on the curve ${curve}, which most programs refuse: make one with P-256`;
+  }
   const verdicts = await shakeHands(tls);
   for (const use of uses) {
     const verdict = verdicts[use];
@@ -63,6 +70,8 @@ async function shakeHands(tls: PeerTls): Promise<Readonly<Record<Use, string | n
   });
   server.emit("connection", far);
   const client = connect({ ...lenient, socket: near, checkServerIdentity: () => undefined });
+  // Node.js would describe the whole chain for the check of the name, authorities of the machine included: see `oddCurveOf`.
+  Reflect.set(client, "getPeerCertificate", () => ({}));
   const serving = new Promise<string | null>((resolve) => {
     client.once("secureConnect", () => resolve(verdictOf(client)));
     client.on("error", (error: Error) => resolve(wordOf(error)));

@@ -296,6 +296,29 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     expect(member.process.log).toMatch(warning);
   });
 
+  test.each(["a flag", "the machine"])(
+    "a member starts whose authority has an unusual curve, and is named by %s",
+    async (who) => {
+      const { member } = await secureMember("below-odd");
+      await using _ = member;
+      const odd = makeAuthority(dir, "odd-authority", "brainpoolP256r1");
+      const files = makeCertificate(dir, "below-odd", {
+        authority: odd,
+        host: new URL(member.peerUrl).hostname,
+      });
+      const own = ["--cert-file", files.cert, "--key-file", files.key];
+      const forPeers =
+        who === "a flag" ? peerFlags(files, odd.cert) : own.map((word) => word.replace(/^--/, "--peer-"));
+      member.env = { NODE_EXTRA_CA_CERTS: odd.cert };
+
+      await member.start([...initialCluster([member]), ...own, ...forPeers]);
+
+      expect(member.process.log.includes("has an authority whose key is on the curve brainpoolP256r1")).toBe(
+        who === "a flag",
+      );
+    },
+  );
+
   test("nothing is held against a certificate until it is replaced by one that will be refused", async () => {
     const { member, files } = await secureMember("renewed");
     await using _ = member;

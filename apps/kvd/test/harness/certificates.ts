@@ -15,9 +15,15 @@ export interface CertificateFiles {
 }
 
 /** Makes an authority in `dir` that signs others; `name` is its common name and file name. */
-export function makeAuthority(dir: string, name: string): CertificateFiles {
+export function makeAuthority(dir: string, name: string, curve = "P-256"): CertificateFiles {
   const files = filesIn(dir, name);
-  openssl([...requestOf(files, name), "-addext", "keyUsage=critical,keyCertSign"]);
+  openssl([
+    ...requestOf(files, name),
+    "-pkeyopt",
+    `ec_paramgen_curve:${curve}`,
+    "-addext",
+    "keyUsage=critical,keyCertSign",
+  ]);
   return files;
 }
 
