@@ -175,7 +175,8 @@ export class Client {
 
   /**
    * Goes to an endpoint that has a leader and could take a write, and returns it; null, and nothing changes, if none says so
-   * within `timeoutMs`. The one in use is asked first. Unless `patienceMs` is 0, a client does this by itself before its first write.
+   * within `timeoutMs`, as during an election. The one in use is asked first.
+   * Unless `patienceMs` is 0, a client does this by itself before its first write.
    *
    * @throws {ClientError} E_CLOSED
    * @throws signal.reason
