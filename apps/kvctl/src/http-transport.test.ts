@@ -1,6 +1,7 @@
 import dns from "node:dns";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { Socket } from "node:net";
 import { expect, test, vi } from "vitest";
 import { HttpTransport } from "./http-transport.ts";
 
@@ -100,3 +101,39 @@ test("a server that needs longer than a moment is reached by a name whose other 
   server.closeAllConnections();
   await once(server.close(), "close");
 });
+
+test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
+  "a server is probed every half minute, also on a connection that is used again",
+  async () => {
+    using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
+    const whileAsked: unknown[] = [];
+    const server = createServer((_request, response) => {
+      whileAsked.push(setKeepAlive.mock.lastCall);
+      response.end();
+    }).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const address = server.address();
+    const endpoint = `http://127.0.0.1:${typeof address === "object" ? address?.port : 0}`;
+    const transport = new HttpTransport(null, null);
+
+    for (let i = 0; i < 2; i++) {
+      const { signal } = new AbortController();
+      const { body } = await transport.send({
+        method: "GET",
+        endpoint,
+        path: "/",
+        headers: {},
+        body: null,
+        signal,
+      });
+      for await (const _ of body);
+    }
+
+    expect(whileAsked).toEqual([
+      [true, 30_000, 30_000, 9],
+      [true, 30_000, 30_000, 9],
+    ]);
+    await transport.close();
+    server.close();
+  },
+);

@@ -8,7 +8,14 @@ import type { ProxySettings } from "./globals.ts";
 import { proxyFor } from "./proxy.ts";
 import { trustSystem } from "./system-authorities.ts";
 
-/** Node gives a connection up ten seconds after its first probe. A watch that waits is to survive a longer outage. */
+/**
+ * Silence after which a server is probed, and again and again: a watch learns so that its server's machine has been started anew.
+ * An outage of less than five minutes ends none.
+ */
+const PROBE_INTERVAL_MS = 30_000;
+const PROBES_MAX = 9;
+
+/** Older releases of Node take no interval and no number, and give a connection up ten seconds after its first probe. */
 const FIRST_PROBE_MS = 290_000;
 
 /** For one address of several, and in a second round. A lost packet is sent again after a second. */
@@ -74,10 +81,14 @@ export class HttpTransport implements Transport {
           const late = setTimeout(atTimeout, Math.min(this.#dialTimeoutMs, LONGEST_TIMER_MS));
           for (const event of ["connect", "close"]) socket.once(event, () => clearTimeout(late));
         }
+        const sending = (): void => {
+          probeWhenIdle(socket);
+          onSending?.();
+        };
         // What is written before the connection is there waits in this process.
-        if (isTls && !isSecured(socket)) socket.once("secureConnect", () => onSending?.());
-        else if (socket.connecting) socket.once("connect", () => onSending?.());
-        else onSending?.();
+        if (isTls && !isSecured(socket)) socket.once("secureConnect", sending);
+        else if (socket.connecting) socket.once("connect", sending);
+        else sending();
       });
       sent.on("error", reject);
       sent.end(body ?? undefined);
@@ -127,6 +138,16 @@ function hasGivenUp(error: unknown): boolean {
 function dialTimeout(endpoint: string): Error {
   const message = `connect ETIMEDOUT ${endpoint.replace(/^.*:\/\//, "")}`;
   return Object.assign(new Error(message), { code: "ETIMEDOUT", syscall: "connect" });
+}
+
+/** A socket, as newer releases of Node have it. */
+interface Probing {
+  readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
+}
+
+function probeWhenIdle(socket: Probing): void {
+  if (socket.setKeepAlive.length >= 4)
+    socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
 /** Whether the handshake is over, as on a connection that is used again. */

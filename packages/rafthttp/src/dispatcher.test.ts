@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { createServer } from "node:net";
+import { createServer, Socket } from "node:net";
 import { expect, test, vi } from "vitest";
 import { peerConnector } from "./dispatcher.ts";
 import { systemHosts } from "./host-lookup.ts";
@@ -53,3 +53,23 @@ test("a member that needs longer than a moment is reached by a name whose other 
   expect(lookup).toHaveBeenCalledTimes(2);
   server.close();
 });
+
+test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
+  "a member that is silent is probed every half minute",
+  async () => {
+    using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
+    const server = createServer().listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const address = server.address();
+    const port = typeof address === "object" ? String(address?.port) : "";
+
+    const connect = peerConnector({ dialTimeoutMs: 10_000, tls: null });
+    const socket = await new Promise<Socket | null>((resolve) => {
+      connect({ hostname: "127.0.0.1", protocol: "http:", port }, (...result) => resolve(result[1]));
+    });
+
+    expect(setKeepAlive).toHaveBeenLastCalledWith(true, 30_000, 30_000, 9);
+    socket?.destroy();
+    server.close();
+  },
+);

@@ -21,7 +21,14 @@ const KEEP_ALIVE_MS = 3_000;
  */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 
-/** Node gives a connection up ten seconds after its first probe: watches through a proxy are to survive more. */
+/**
+ * Silence after which a member is probed, and again and again: a watch through a proxy learns so that its member's machine has
+ * been started anew. An outage of less than five minutes ends none.
+ */
+const PROBE_INTERVAL_MS = 30_000;
+const PROBES_MAX = 9;
+
+/** Older releases of Node take no interval and no number, and give a connection up ten seconds after its first probe. */
 const FIRST_PROBE_MS = 290_000;
 
 /** For one address of several, and in a second round. A lost packet is sent again after a second. */
@@ -107,11 +114,25 @@ function dialerWith(timeout: number): buildConnector.connector {
   const dialQuickly = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: ATTEMPT_MS });
   const dial = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: PATIENT_ATTEMPT_MS });
   return (target, callback) => {
+    const dialed: buildConnector.Callback = (...result) => {
+      if (result[0] === null) probeWhenIdle(result[1]);
+      callback(...result);
+    };
     dialQuickly(target, (...result) => {
-      if (hasGivenUp(result[0])) dial(target, callback);
-      else callback(...result);
+      if (hasGivenUp(result[0])) dial(target, dialed);
+      else dialed(...result);
     });
   };
+}
+
+/** A socket, as newer releases of Node have it. */
+interface Probing {
+  readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
+}
+
+function probeWhenIdle(socket: Probing): void {
+  if (socket.setKeepAlive.length >= 4)
+    socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
 /** The errors of all addresses come together, and undici tells that one of them was a timeout. */
