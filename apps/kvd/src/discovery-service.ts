@@ -3,7 +3,7 @@
 
 import { connectionError } from "@kv/client";
 import { systemHosts } from "@kv/rafthttp";
-import { Agent, ProxyAgent, request } from "undici";
+import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
 import { KvdError } from "./errors.ts";
@@ -41,6 +41,7 @@ const REQUEST_TIMEOUT_MS = 5_000;
  * a service farther away would never be reached.
  */
 const ATTEMPT_MS = REQUEST_TIMEOUT_MS / 4;
+const REDIRECTS_MAX = 10;
 const ANSWER_LIMIT_BYTES = 1_048_576;
 
 const node: z.ZodType<DiscoveryNode> = z.object({
@@ -79,7 +80,10 @@ export class DiscoveryService {
     }
     this.origin = parsed.origin;
     this.#path = parsed.pathname.replace(/\/+$/, "");
-    this.#dispatcher = dispatcherFor(proxy);
+    // As etcd: services have sent those who came with http on to https.
+    this.#dispatcher = dispatcherFor(proxy).compose(
+      interceptors.redirect({ maxRedirections: REDIRECTS_MAX }),
+    );
   }
 
   /** Reads a key below the token; "" is the token itself. */

@@ -56,6 +56,7 @@ class Service implements AsyncDisposable {
         if (request.method === "PUT") service.bodies.push(body);
         const reply = answer(service.lines.length - 1, line);
         if (reply === "cut") return response.destroy();
+        if (reply.location !== undefined) response.setHeader("Location", reply.location);
         return response.writeHead(reply.status, { "X-Etcd-Index": String(reply.index ?? 9) }).end(reply.body);
       });
     });
@@ -81,7 +82,9 @@ class Service implements AsyncDisposable {
   }
 }
 
-type Reply = "cut" | { readonly status: number; readonly body: string; readonly index?: number };
+type Reply =
+  | "cut"
+  | { readonly status: number; readonly body: string; readonly index?: number; readonly location?: string };
 
 async function textOf(request: IncomingMessage): Promise<string> {
   let text = "";
@@ -436,4 +439,15 @@ test("the service's name is looked up where an answer that comes late is kept fo
   await readDiscovery({ ...options, url: options.url.replace("127.0.0.1", "localhost") });
 
   expect(lookup).toHaveBeenCalledWith("localhost", expect.anything(), expect.anything());
+});
+
+test("a service that has moved is followed", async () => {
+  await using service = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
+  await using former = await Service.start((_, line) => ({
+    status: 307,
+    body: "",
+    location: service.url + line.split(" ")[1],
+  }));
+
+  expect(await readDiscovery(former.options())).toBe("b=http://b:1");
 });
