@@ -14,7 +14,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   writer.nodeId(1, parseNodeId(change.id));
   writer.uint64(2, change.type);
   writer.nodeId(3, change.nodeId);
-  const { context = null } = change; // programs without types leave it out
+  const context = change.context ?? null; // programs without types leave it out
   if (context !== null) writer.bytes(4, context);
   return writer.view();
 }
@@ -60,7 +60,7 @@ export function encodeConfChangeV2(change: ConfChangeV2): Uint8Array {
     writer.uint64(1, single.type);
     writer.nodeId(2, single.nodeId);
   }
-  const { context = null } = change;
+  const context = change.context ?? null;
   if (context !== null) writer.bytes(3, context);
   return writer.view();
 }
