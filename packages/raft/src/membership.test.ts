@@ -337,11 +337,11 @@ describe("joint configurations", () => {
     expect(node.raw.confState.autoLeave).toBe(true);
     expect(node.raw.status().lastIndex).toBe(lastIndex);
 
+    node.raw.setCompat("modern"); // and nobody writes
     node.raw.setCompat("modern");
-    node.raw.propose(bytes("x"));
-    acknowledgeAll(node, ["2", "3"]);
     node.drain();
 
+    expect(node.raw.status().lastIndex).toBe(lastIndex + 1);
     expect(lastEntry(node)).toEqual({ type: EntryType.ConfChangeV2, data: null });
   });
 

@@ -104,7 +104,7 @@ export class Raft {
   /** Switches between living with etcd 2.x members and not; allowed at any time. */
   setCompat(compat: Compat): void {
     this.#compat = compat;
-    if (compat === "modern") return;
+    if (compat === "modern") return this.#maybeLeaveJoint();
     // A 2.x member would take a pre-vote for the word of a new leader, and TimeoutNow too.
     if (this.role === Role.PreCandidate) this.becomeFollower(this.term, NONE);
     this.leadTransferee = NONE;
@@ -383,6 +383,11 @@ export class Raft {
     const applied = Math.max(index, this.log.applied);
     this.log.appliedTo(applied, sizeBytes);
     if (this.trace !== null) this.trace({ t: "apply", applied });
+    this.#maybeLeaveJoint();
+  }
+
+  #maybeLeaveJoint(): void {
+    const { applied } = this.log;
     if (!this.tracker.config.autoLeave || applied < this.pendingConfIndex || this.role !== Role.Leader)
       return;
     // Members of etcd 2.x do not understand how it is left. Asked for all the same, the refusal would be an entry in its
