@@ -39,7 +39,7 @@ const CASES: readonly Completed[] = [
   [["--endpoints", "get", "ls", "--rec"], ["--recursive"]],
   [
     ["--no-sync", "-o", "json", "ls", "-"],
-    ["--sort", "--recursive", "-p", "--quorum", "--help", "-h"],
+    ["--sort", "--recursive", "-p", "-q", "-r", "--quorum", "--help", "-h"],
   ],
   [
     ["role", "grant", "reader", "--read"],
