@@ -14,9 +14,9 @@ import { Listeners } from "./listeners.ts";
 import type { Logger } from "./logger.ts";
 import { ClusterFile } from "./proxy/cluster-file.ts";
 import { ProxyEndpoints } from "./proxy/endpoints.ts";
-import type { ClusterUrls } from "./proxy/endpoints.ts";
 import { proxyHandler } from "./proxy/proxy-handler.ts";
 import { Upstream } from "./proxy/upstream.ts";
+import type { ClusterAnswer } from "./proxy/whose-cluster.ts";
 import { withRequestLog } from "./request-log.ts";
 import { trustSystem } from "./system-authorities.ts";
 import { isJudgedBySystem, isSecure, namesAuthority } from "./tls.ts";
@@ -161,10 +161,7 @@ async function rememberedBy(
   }
 }
 
-async function askMembers(peerUrl: string, options: AskOptions): Promise<ClusterUrls> {
-  const { members } = await fetchMembers(peerUrl, options);
-  return {
-    peerUrls: members.flatMap((member) => member.peerUrls).toSorted(),
-    clientUrls: members.flatMap((member) => member.clientUrls).toSorted(),
-  };
+async function askMembers(peerUrl: string, options: AskOptions): Promise<ClusterAnswer> {
+  const { clusterId, members } = await fetchMembers(peerUrl, options);
+  return { from: peerUrl, clusterId: String(clusterId), members };
 }

@@ -232,6 +232,29 @@ test("a proxy learns of a member that comes, and goes on when the first one goes
   for (let n = 0; n < 4; n++) expect((await get(proxy.clientUrl, "/kept")).value).toBe("x");
 });
 
+test("a proxy stays with its cluster when a member comes back as a cluster of its own", async () => {
+  await using a = await newMember("a");
+  await using b = await newMember("b");
+  await using c = await newMember("c");
+  await using proxy = await newMember("p");
+  const all = initialCluster([a, b, c]);
+  await Promise.all([a, b, c].map((member) => member.start(all)));
+  const running = proxy.spawn([...all, "--proxy=on", "--proxy-refresh-interval=300"]);
+  await running.logged(PROXY_SERVES);
+  await until("a write", () => put(proxy.clientUrl, "/kept", "x"));
+  const [first = a] = [a, b, c].toSorted((x, y) => (x.peerUrl < y.peerUrl ? -1 : 1));
+
+  await first.crash();
+  await rm(first.dataDir, { recursive: true });
+  await first.start(initialCluster([first]));
+  await running.logged(/belongs to another cluster than the others/);
+
+  const { endpoints } = await getJson<{ endpoints: string[] }>(`${proxy.clientUrl}/v2/config/local/proxy`);
+  const others = [a, b, c].filter((member) => member !== first).map(({ clientUrl }) => clientUrl);
+  expect(endpoints.toSorted()).toStrictEqual(others.toSorted());
+  expect((await until("a leader", () => get(proxy.clientUrl, "/kept?quorum=true"))).value).toBe("x");
+});
+
 test("a proxy whose flags name another cluster than it remembers says so, and goes on with that one", async () => {
   await using member = await startSingle();
   await using proxy = await newMember("p");

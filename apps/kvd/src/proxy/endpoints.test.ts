@@ -1,7 +1,13 @@
 import { expect, test } from "vitest";
 import { recordingLogger } from "../recording-logger.test.support.ts";
 import { ProxyEndpoints } from "./endpoints.ts";
-import type { ClusterUrls } from "./endpoints.ts";
+
+/** The members in the order of their URLs: the first peer URL and the first client URL are of one. */
+interface Cluster {
+  readonly id?: string;
+  readonly peerUrls: readonly string[];
+  readonly clientUrls: readonly string[];
+}
 
 /** A proxy's endpoints in a world that the test turns by hand. */
 class World {
@@ -9,7 +15,11 @@ class World {
   readonly asked: string[] = [];
   readonly saved: (readonly string[])[] = [];
   readonly delays: number[] = [];
-  cluster: ClusterUrls | null = null;
+  cluster: Cluster | null = null;
+  /** Other clusters, by the peer URL at which they answer. */
+  others: Record<string, Cluster> = {};
+  /** Those that neither answer nor refuse. */
+  hanging: readonly string[] = [];
   silent: readonly string[] = [];
   named: readonly string[] = [];
   nowMs = 1;
@@ -19,10 +29,20 @@ class World {
     return new ProxyEndpoints(
       { peerUrls: ["http://p1:1", "http://p2:1"], refreshIntervalMs, failureWaitMs: 5_000 },
       {
-        ask: (url) => {
+        ask: (url, signal) => {
           this.asked.push(url);
-          if (this.cluster === null || this.silent.includes(url)) return Promise.reject(new Error("nobody"));
-          return Promise.resolve(this.cluster);
+          if (this.hanging.includes(url)) {
+            return new Promise((_, reject) =>
+              signal.addEventListener("abort", () => reject(new Error("closed"))),
+            );
+          }
+          const cluster = this.others[url] ?? this.cluster;
+          if (cluster === null || this.silent.includes(url)) return Promise.reject(new Error("nobody"));
+          const members = cluster.peerUrls.map((peerUrl, at) => ({
+            peerUrls: [peerUrl],
+            clientUrls: cluster.clientUrls.slice(at, at + 1),
+          }));
+          return Promise.resolve({ from: url, clusterId: cluster.id ?? "ours", members });
         },
         named: () => Promise.resolve(this.named),
         save: (urls) => {
@@ -47,6 +67,12 @@ class World {
     return this.#callback !== null;
   }
 
+  /** The first question may end after the start. */
+  async start(endpoints: ProxyEndpoints): Promise<void> {
+    await endpoints.start();
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+
   /** Sets off the timer and lets the refresh finish. */
   async tick(): Promise<void> {
     const callback = this.#callback;
@@ -56,7 +82,7 @@ class World {
   }
 }
 
-const TWO: ClusterUrls = {
+const TWO: Cluster = {
   peerUrls: ["http://p1:1", "http://p3:1"],
   clientUrls: ["http://c1:1", "http://c2:1"],
 };
@@ -67,12 +93,12 @@ test("the first peer that answers names the endpoints; the peers are kept for th
   world.silent = ["http://p1:1"];
   const endpoints = world.endpoints();
 
-  await endpoints.start();
+  await world.start(endpoints);
 
   // Drawn with a random number of 0: the last one first.
   expect(endpoints.available).toStrictEqual(["http://c2:1", "http://c1:1"]);
   expect(world.asked).toStrictEqual(["http://p1:1", "http://p2:1"]);
-  expect(world.saved).toStrictEqual([TWO.peerUrls]);
+  expect(world.saved.at(-1)).toStrictEqual(TWO.peerUrls);
   expect(world.log).toStrictEqual([
     'I endpoints found ["http://c2:1" "http://c1:1"]',
     "N updated peer urls in cluster file from [http://p1:1 http://p2:1] to [http://p1:1 http://p3:1]",
@@ -84,7 +110,7 @@ test("the first peer that answers names the endpoints; the peers are kept for th
 test("without an answer there are no endpoints, and with a long interval the next question follows after a second", async () => {
   const world = new World();
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
   expect(endpoints.available).toStrictEqual([]);
 
   world.cluster = TWO;
@@ -98,7 +124,7 @@ test("endpoints stay while nobody answers: members whose peer ports are shut may
   const world = new World();
   world.cluster = TWO;
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
 
   world.cluster = null;
   await world.tick();
@@ -115,16 +141,89 @@ test("a cluster that was built anew elsewhere is found where the flags say, when
   world.cluster = TWO;
   world.named = ["http://p2:1", "http://new:1"];
   const endpoints = world.endpoints();
-  await endpoints.start();
-  expect(world.asked).toStrictEqual(["http://p1:1"]);
+  await world.start(endpoints);
+  expect(world.asked).toStrictEqual(["http://p1:1", "http://p2:1"]);
 
   world.silent = ["http://p1:1", "http://p3:1"];
   world.cluster = { peerUrls: ["http://new:1"], clientUrls: ["http://c9:1"] };
   await world.tick();
 
-  expect(world.asked.slice(1)).toStrictEqual(["http://p1:1", "http://p3:1", "http://p2:1"]);
+  expect(world.asked.slice(2)).toStrictEqual(["http://p1:1", "http://p3:1", "http://p2:1", "http://new:1"]);
   expect(endpoints.available).toStrictEqual(["http://c9:1"]);
   expect(world.saved.at(-1)).toStrictEqual(["http://new:1"]);
+});
+
+const THREE: Cluster = {
+  peerUrls: ["http://p1:1", "http://p2:1", "http://p3:1"],
+  clientUrls: ["http://c1:1", "http://c2:1", "http://c3:1"],
+};
+const alone = (n: number): Cluster => ({
+  id: "new",
+  peerUrls: [`http://p${n}:1`],
+  clientUrls: [`http://c${n}:1`],
+});
+
+test.each([1, 2, 3])(
+  "member %i, back as a cluster of its own, gets no requests until it is a member again",
+  async (n) => {
+    const world = new World();
+    world.cluster = THREE;
+    const endpoints = world.endpoints();
+    await world.start(endpoints);
+    await world.tick();
+
+    world.others = { [`http://p${n}:1`]: alone(n) };
+    await world.tick();
+    await world.tick();
+
+    expect(endpoints.available.toSorted()).toStrictEqual(THREE.clientUrls.toSpliced(n - 1, 1));
+    expect(world.saved.at(-1)).toStrictEqual(THREE.peerUrls);
+    expect(world.log.filter((line) => line.startsWith("W"))).toStrictEqual([
+      expect.stringContaining(`http://p${n}:1 belongs to another cluster`),
+    ]);
+    world.others = {};
+    await world.tick();
+    expect(endpoints.available).toHaveLength(3);
+  },
+);
+
+test("a cluster that was restored on one machine is followed, also while one of the former members still runs", async () => {
+  const world = new World();
+  world.cluster = THREE;
+  const endpoints = world.endpoints();
+  await world.start(endpoints);
+
+  world.others = { "http://p1:1": alone(1) };
+  world.silent = ["http://p3:1"];
+  await world.tick();
+
+  expect(endpoints.available).toStrictEqual(["http://c1:1"]);
+});
+
+test("the start does not wait for a member that is switched off", async () => {
+  const world = new World();
+  world.cluster = THREE;
+  world.hanging = ["http://p1:1"];
+  const endpoints = world.endpoints();
+
+  await world.start(endpoints);
+
+  expect(endpoints.available).toHaveLength(3);
+  await endpoints.close();
+});
+
+test("nor does it take the word of a machine that is on its own, before the others have answered", async () => {
+  const world = new World();
+  world.others = { "http://p1:1": alone(1) };
+  world.hanging = ["http://p2:1"];
+  const endpoints = world.endpoints();
+
+  const started = endpoints.start();
+  await world.tick();
+
+  expect(endpoints.available).toStrictEqual([]);
+  await endpoints.close();
+  await started;
 });
 
 test("an outage is logged once, and the next one again", async () => {
@@ -132,7 +231,7 @@ test("an outage is logged once, and the next one again", async () => {
   const endpoints = world.endpoints();
   const outages = () => world.log.filter((line) => line.includes("could not retrieve")).length;
 
-  await endpoints.start();
+  await world.start(endpoints);
   await world.tick();
   expect(outages()).toBe(1);
   expect(world.log).toContain("W could not get cluster response from http://p2:1: nobody");
@@ -156,7 +255,7 @@ test("a failed endpoint is left alone for the failure wait, or until the next re
   const world = new World();
   world.cluster = TWO;
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
 
   endpoints.markFailed("http://c2:1");
   expect(endpoints.available).toStrictEqual(["http://c1:1"]);
@@ -175,7 +274,7 @@ test("an endpoint that was put last stays there until the next refresh", async (
   const world = new World();
   world.cluster = TWO;
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
   const [first = "", second = ""] = endpoints.available;
 
   endpoints.putLast(first);
@@ -189,7 +288,7 @@ test("a client URL that is none is left out with a warning", async () => {
   const world = new World();
   world.cluster = { ...TWO, clientUrls: ["nonsense", "http://c1:1"] };
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
 
   expect(endpoints.available).toStrictEqual(["http://c1:1"]);
   expect(world.log).toContain("W upstream URL invalid: nonsense");
@@ -202,7 +301,7 @@ test("a file that cannot be written does not stop the proxy", async () => {
   world.saved.push = () => {
     throw new Error("disk full");
   };
-  await endpoints.start();
+  await world.start(endpoints);
 
   expect(endpoints.available).toHaveLength(2);
   expect(world.log).toContain("W error on writing urls disk full");
@@ -212,7 +311,7 @@ test("after close nothing is asked any more", async () => {
   const world = new World();
   world.cluster = TWO;
   const endpoints = world.endpoints();
-  await endpoints.start();
+  await world.start(endpoints);
   expect(world.isWaiting).toBe(true);
 
   await endpoints.close();

@@ -3,12 +3,8 @@
 
 import type { Clock } from "@kv/server";
 import type { Logger } from "../logger.ts";
-
-/** What a member says about its cluster. */
-export interface ClusterUrls {
-  readonly peerUrls: readonly string[];
-  readonly clientUrls: readonly string[];
-}
+import { clusterOf, knowsOthers, urlsOf } from "./whose-cluster.ts";
+import type { ClusterAnswer, ClusterUrls } from "./whose-cluster.ts";
 
 /** How often to ask and how long to leave a failed member alone. Milliseconds. */
 export interface EndpointOptions {
@@ -20,7 +16,7 @@ export interface EndpointOptions {
 /** What the endpoints need of the world around them. */
 export interface EndpointDeps {
   /** Asks the member at a peer URL; rejects when it gives no good answer, or with the signal's reason. */
-  readonly ask: (peerUrl: string, signal: AbortSignal) => Promise<ClusterUrls>;
+  readonly ask: (peerUrl: string, signal: AbortSignal) => Promise<ClusterAnswer>;
   /** The peer URLs that whoever started the proxy names now: for when those that it knows are silent. */
   readonly named: () => Promise<readonly string[]>;
   /** Keeps the peer URLs for the next start. */
@@ -43,7 +39,7 @@ const EAGER_INTERVAL_MS = 1_000;
 /** A smaller interval would only keep both sides busy. */
 const INTERVAL_MIN_MS = 100;
 
-/** The endpoints of one proxy. At most one question to the cluster is under way. */
+/** The endpoints of one proxy. At most one question to each member is under way. */
 export class ProxyEndpoints {
   readonly #options: EndpointOptions;
   readonly #deps: EndpointDeps;
@@ -53,7 +49,9 @@ export class ProxyEndpoints {
   #named: readonly string[] = [];
   #namedAtMs = Number.NEGATIVE_INFINITY;
   #endpoints: readonly Endpoint[] = [];
+  #strangers: readonly string[] = [];
   #hasFoundAny = false;
+  readonly #firstFound = Promise.withResolvers<void>();
   #isLost = false;
   #running: Promise<void> = Promise.resolve();
   #cancelTimer: () => void = () => undefined;
@@ -70,10 +68,10 @@ export class ProxyEndpoints {
     return this.#endpoints.filter(({ failedUntilMs }) => failedUntilMs <= now).map(({ url }) => url);
   }
 
-  /** Asks the cluster for the first time and from then on at intervals; resolves after the first time. */
+  /** Asks the cluster for the first time and from then on at intervals; resolves with the first endpoints, or without any. */
   async start(): Promise<void> {
     this.#running = this.#refresh();
-    await this.#running;
+    await Promise.race([this.#running, this.#firstFound.promise]);
   }
 
   /** Leaves an endpoint alone for a while. */
@@ -100,13 +98,11 @@ export class ProxyEndpoints {
   }
 
   async #refresh(): Promise<void> {
-    const cluster = await this.#askFirst();
+    const cluster = await this.#find();
     if (this.#closed.signal.aborted) return;
     // Members that cannot be asked between members may serve clients all the same.
     if (cluster !== null) {
-      const urls = shuffled(this.#usable(cluster.clientUrls), this.#deps.random);
-      this.#endpoints = urls.map((url) => ({ url, failedUntilMs: 0 }));
-      this.#logFound();
+      this.#use(cluster);
       await this.#remember(cluster.peerUrls);
     }
     if (this.#closed.signal.aborted) return;
@@ -115,13 +111,13 @@ export class ProxyEndpoints {
     });
   }
 
-  /** The first answer in the order of the peer URLs; null when there is none. */
-  async #askFirst(): Promise<ClusterUrls | null> {
+  /** null when nobody answers. */
+  async #find(): Promise<ClusterUrls | null> {
     const failures: string[] = [];
     // The cluster may have been built anew elsewhere.
     const cluster =
-      (await this.#askInTurn(this.#peerUrls, failures)) ??
-      (await this.#askInTurn(await this.#namedOthers(), failures));
+      (await this.#askAll(this.#peerUrls, failures)) ??
+      (await this.#askAll(await this.#namedOthers(), failures));
     if (cluster !== null) {
       this.#isLost = false;
       return cluster;
@@ -136,18 +132,42 @@ export class ProxyEndpoints {
     return null;
   }
 
-  async #askInTurn(urls: readonly string[], failures: string[]): Promise<ClusterUrls | null> {
-    for (const url of urls) {
-      if (this.#closed.signal.aborted) return null;
+  async #askAll(urls: readonly string[], failures: string[]): Promise<ClusterUrls | null> {
+    const ask = async (url: string): Promise<ClusterAnswer[]> => {
+      let answer: ClusterAnswer;
       try {
-        // One after the other: the first good answer counts.
-        return await this.#deps.ask(url, this.#closed.signal);
+        answer = await this.#deps.ask(url, this.#closed.signal);
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);
         failures.push(`could not get cluster response from ${url}: ${reason}`);
+        return [];
       }
+      if (this.#endpoints.length === 0 && knowsOthers(answer, urls)) await this.#beginWith(answer);
+      return [answer];
+    };
+    const answers = await Promise.all(urls.map(ask));
+    return clusterOf(answers.flat(), urls.length);
+  }
+
+  /** Clients that have nobody yet do not wait for the answer of a member that is switched off. */
+  async #beginWith(answer: ClusterAnswer): Promise<void> {
+    const cluster = urlsOf(answer, []);
+    this.#use(cluster);
+    if (this.#endpoints.length === 0) return;
+    await this.#remember(cluster.peerUrls);
+    this.#firstFound.resolve();
+  }
+
+  #use(cluster: ClusterUrls): void {
+    const urls = shuffled(this.#usable(cluster.clientUrls), this.#deps.random);
+    this.#endpoints = urls.map((url) => ({ url, failedUntilMs: 0 }));
+    for (const url of cluster.strangers.filter((stranger) => !this.#strangers.includes(stranger))) {
+      this.#deps.logger.warn(
+        `the member at ${url} belongs to another cluster than the others, and gets no requests: has it lost its data?`,
+      );
     }
-    return null;
+    this.#strangers = cluster.strangers;
+    this.#logFound();
   }
 
   async #namedOthers(): Promise<readonly string[]> {
