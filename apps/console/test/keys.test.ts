@@ -142,6 +142,20 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/renewed")).ttl).toBeGreaterThan(500);
   });
 
+  test("a time that somebody gives a key while it is edited stays", async () => {
+    await keys.put("/edit/timed", "old");
+    await open("/edit/timed");
+    await button("Edit").click();
+    await field("/edit/timed").fill("mine");
+    expect(await page.getByLabel("Expires").inputValue()).toBe("never");
+    await keys.put("/edit/timed", "old", { ttl: "900" });
+    await expect.poll(() => page.getByLabel("Expires").inputValue(), { timeout: 20_000 }).toBe("keep");
+    await button("Save").click();
+    await value().getByText("mine").waitFor();
+
+    expect((await keys.node("/edit/timed")).ttl).toBeGreaterThan(500);
+  });
+
   test("a key that its program renews can be deleted, and that can be taken back", async () => {
     await keys.put("/edit/alive", "up", { ttl: "100" });
     await open("/edit/alive");

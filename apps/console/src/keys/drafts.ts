@@ -16,7 +16,7 @@ export interface Draft {
   readonly text: string;
   /** The text before anything was typed. */
   readonly initialText: string;
-  /** Seconds, as typed; "" for never, null to keep what is left. */
+  /** Seconds, as typed; "" for never, null to keep what the key has when it is saved. */
   readonly ttl: string | null;
   /** How to write JSON that was on one line; null for any other text. */
   readonly oneLine: OneLine | null;
@@ -50,8 +50,15 @@ export function beginDraft(value: StoredValue): void {
   if (drafts.value.has(value.key)) return;
   const oneLine = value.isJson ? oneLineOf(value.text) : null;
   const text = (oneLine === null ? value.text : spreadJson(value.text)).replaceAll("\r\n", "\n");
-  const ttl = value.expiresAtMs === null ? "" : null;
-  put(value.key, { base: value, text, initialText: text, ttl, oneLine, isSaving: false, problem: null });
+  put(value.key, {
+    base: value,
+    text,
+    initialText: text,
+    ttl: null,
+    oneLine,
+    isSaving: false,
+    problem: null,
+  });
 }
 
 export function changeDraft(key: string, change: Partial<Pick<Draft, "text" | "ttl">>): void {
@@ -67,8 +74,8 @@ export function dropDraft(key: string): void {
 }
 
 /** Whether there is something that would be lost. */
-export function hasChanged({ text, initialText, ttl, base }: Draft): boolean {
-  return text !== initialText || ttl !== (base.expiresAtMs === null ? "" : null);
+export function hasChanged({ text, initialText, ttl }: Draft): boolean {
+  return text !== initialText || ttl !== null;
 }
 
 /** Whether somebody else has put another value there since the draft was begun. */
@@ -101,7 +108,9 @@ export function saveDraft(key: string): Promise<void> {
 export async function overwrite(key: string, seen: StoredValue): Promise<void> {
   const draft = drafts.value.get(key);
   if (draft === undefined) return;
-  put(key, { ...draft, base: seen });
+  // The time of their value goes with it.
+  const ttl = draft.ttl ?? (draft.base.expiresAtMs === null ? "" : null);
+  put(key, { ...draft, base: seen, ttl });
   await saveDraft(key);
 }
 

@@ -117,7 +117,7 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
           {isSaving ? "Saving…" : "Save"}
         </Button>
         <Button onClick={() => dropDraft(key)}>Cancel</Button>
-        <Ttl draft={draft} />
+        <Ttl draft={draft} now={now} />
       </p>
     </div>
   );
@@ -151,16 +151,19 @@ function Theirs({ before, now }: { readonly before: StoredValue; readonly now: S
   );
 }
 
-function Ttl({ draft }: { readonly draft: Draft }) {
+function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
   const { base, ttl } = draft;
-  const hasTtl = base.expiresAtMs !== null;
+  // Somebody may give it a time while it is edited.
+  const present = now.kind === "value" && !isOvertaken(draft, now.value) ? now.value : base;
+  const hasTtl = present.expiresAtMs !== null;
+  const unchanged = hasTtl ? "keep" : "never";
   const put = (next: string | null): void => changeDraft(base.key, { ttl: next });
-  const choose = (choice: string): void => put(choice === "keep" ? null : choice === "never" ? "" : "60");
+  const choose = (choice: string): void => put(choice === unchanged ? null : choice === "never" ? "" : "60");
   return (
     <label class="ttl">
       Expires{" "}
       <select
-        value={ttl === null ? "keep" : ttl === "" ? "never" : "in"}
+        value={ttl === null ? unchanged : ttl === "" ? "never" : "in"}
         onChange={(event) => choose(event.currentTarget.value)}
       >
         {hasTtl && <option value="keep">as before</option>}
