@@ -69,11 +69,12 @@ export class DiscoveryService {
   readonly #dispatcher: Dispatcher;
 
   /**
-   * `url` is the token's; `proxy` is null or an HTTP proxy, whose `http://` may be left out.
+   * `url` is the token's; `proxy` is null or an HTTP proxy, whose `http://` may be left out. `beforeTls` is called
+   * before each request with https, also where a redirect leads there.
    *
    * @throws {KvdError} `E_DISCOVERY` when one of them is no such URL.
    */
-  constructor(url: string, proxy: string | null) {
+  constructor(url: string, proxy: string | null, beforeTls: () => void) {
     const parsed = URL.parse(url);
     if (parsed === null || !/^https?:$/.test(parsed.protocol) || parsed.host === "") {
       throw new KvdError("E_DISCOVERY", `invalid discovery URL ${JSON.stringify(url)}`);
@@ -82,6 +83,10 @@ export class DiscoveryService {
     this.#path = parsed.pathname.replace(/\/+$/, "");
     // As etcd: services have sent those who came with http on to https.
     this.#dispatcher = dispatcherFor(proxy).compose(
+      (dispatch) => (options, handler) => {
+        if (String(options.origin).startsWith("https:")) beforeTls();
+        return dispatch(options, handler);
+      },
       interceptors.redirect({ maxRedirections: REDIRECTS_MAX }),
     );
   }

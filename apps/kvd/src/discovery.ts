@@ -83,8 +83,7 @@ class Discovery implements AsyncDisposable {
   #failureCount = 0;
 
   constructor(options: DiscoveryOptions, id: string | null) {
-    if (/^https:/i.test(options.url)) trustSystem(options.logger);
-    this.#service = new DiscoveryService(options.url, options.proxy);
+    this.#service = new DiscoveryService(options.url, options.proxy, () => trustSystem(options.logger));
     this.#options = options;
     this.#id = id;
   }

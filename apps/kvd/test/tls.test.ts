@@ -24,7 +24,7 @@ import {
   renewAuthority,
 } from "./harness/certificates.ts";
 import type { CertificateFiles } from "./harness/certificates.ts";
-import { initialCluster, Member, startSingle } from "./harness/member.ts";
+import { initialCluster, Member, newMember, startSingle } from "./harness/member.ts";
 import { isInstalled, outputOf } from "./harness/programs.ts";
 import { serverCommand, ServerProcess } from "./harness/server-process.ts";
 import { until } from "./harness/until.ts";
@@ -100,6 +100,24 @@ async function ask(
 }
 
 describe.runIf(hasOpenssl)("members and clients over https", () => {
+  test("a discovery service that sends from http on to https is judged by the authorities of the machine", async () => {
+    const { member, files } = await secureMember("discovery");
+    await using service = member;
+    await service.start([...initialCluster([service]), ...peerFlags(files), ...clientFlags(files)]);
+    await ask("PUT", `${service.clientUrl}/v2/keys/token/_config/size?value=1`);
+    await using plain = createServer(({ url }, response) =>
+      response.writeHead(307, { location: service.clientUrl + url, connection: "close" }).end(),
+    );
+    await once(plain.listen(0, "127.0.0.1"), "listening");
+    const { port } = plain.address() as AddressInfo;
+    await using found = await newMember("found");
+    found.env = machineThatTrusts(authority);
+
+    await found.start(["--discovery", `http://127.0.0.1:${port}/v2/keys/token`]);
+
+    expect(await ask("GET", `${service.clientUrl}/v2/keys/token`)).toContain(`found=${found.peerUrl}`);
+  });
+
   test("members whose authority no flag names, but whose machine trusts it, form a cluster, and kvctl believes them", async () => {
     const all = await Promise.all(["known-1", "known-2"].map(secureMember));
     await using stack = new AsyncDisposableStack();
