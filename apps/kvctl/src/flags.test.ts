@@ -4,7 +4,7 @@ import type { Flag, Level, ParsedFlags } from "./flags.ts";
 
 const FLAGS: readonly Flag[] = [
   { name: "ttl", kind: "integer", help: "" },
-  { name: "recursive", kind: "boolean", help: "" },
+  { name: "recursive", short: "r", kind: "boolean", help: "" },
   { name: "output", short: "o", kind: "text", help: "" },
   { name: "roles", kind: "texts", help: "" },
   { name: "p", kind: "boolean", help: "" },
@@ -30,11 +30,16 @@ function given({
 }
 
 describe("parseFlags", () => {
+  test.each(["-ro", "-rx", "--rp", "-rp=false"])("%s is no row of switches", (token) => {
+    expect(() => parseFlags([token, "json"], LEVEL)).toThrow("unknown flag");
+  });
+
   test.each<[string[], Record<string, string | string[]>, string[]]>([
     [["-recursive", "get", "-x"], { recursive: "true" }, ["get", "-x"]],
     [["--recursive=false", "get"], {}, ["get"]],
     [["-recursive=T", "get"], { recursive: "true" }, ["get"]],
     [["--recursive", "--recursive=0", "get"], {}, ["get"]],
+    [["-rp", "get"], { recursive: "true", p: "true" }, ["get"]],
     [["-o", "json", "get"], { output: "json" }, ["get"]],
     [["-o=json", "get"], { output: "json" }, ["get"]],
     [["--o", "json", "get"], { output: "json" }, ["get"]],

@@ -58,7 +58,12 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
     if (match === null) break;
     const [, given = "", attached] = match;
     const flag = find(level.flags, given);
-    if (flag === null) throw unknownFlag(token, given, level);
+    if (flag === null) {
+      const joined = joinedIn(token, level.flags);
+      if (joined === null) throw unknownFlag(token, given, level);
+      for (const { name } of joined) values.set(name, "true");
+      continue;
+    }
     const { name, kind } = flag;
     if (kind === "boolean") {
       if (isTrue(flag, attached, level)) values.set(name, "true");
@@ -112,6 +117,12 @@ export function wrongUsage(problem: string, path: string, hint = ""): KvctlError
 
 function find(flags: readonly Flag[], given: string): Flag | null {
   return flags.find(({ name, short }) => name === given || short === given) ?? null;
+}
+
+/** The switches that `-rf` stands for; null when one of its letters is none. */
+function joinedIn(token: string, flags: readonly Flag[]): readonly Flag[] | null {
+  const joined = Array.from(token.slice(1), (letter) => find(flags, letter));
+  return joined.every((flag): flag is Flag => flag?.kind === "boolean") ? joined : null;
 }
 
 function isTrue({ name }: Flag, text: string | undefined, { path }: Level): boolean {
