@@ -163,8 +163,13 @@ export function secureContextOptions({ ca, cert, key }: TlsOptions): {
   key?: Buffer;
 } {
   return {
-    ...(ca === undefined ? {} : { ca: Buffer.from(ca), allowPartialTrustChain: true }),
-    ...(cert === undefined ? {} : { cert: Buffer.from(cert) }),
+    ...(ca === undefined ? {} : { ca: certificatesIn(ca), allowPartialTrustChain: true }),
+    ...(cert === undefined ? {} : { cert: certificatesIn(cert) }),
     ...(key === undefined ? {} : { key: Buffer.from(key) }),
   };
+}
+
+/** `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place. */
+function certificatesIn(pem: string | Uint8Array): Buffer {
+  return Buffer.from(Buffer.from(pem).toString().replaceAll("----------BEGIN", "-----\n-----BEGIN"));
 }

@@ -206,7 +206,8 @@ function parseKey(pem: string): KeyObject {
 
 async function readText(path: string): Promise<string> {
   try {
-    return await readFile(path, "latin1");
+    // `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place.
+    return (await readFile(path, "latin1")).replaceAll("----------BEGIN", "-----\n-----BEGIN");
   } catch (error) {
     if (!isSystemError(error)) throw error;
     throw tlsError(`open ${path}: ${systemErrorReason(error)}`, error);

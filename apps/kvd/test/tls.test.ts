@@ -73,6 +73,11 @@ function clientFlags(files: CertificateFiles): readonly string[] {
   return ["--cert-file", files.cert, "--key-file", files.key];
 }
 
+/** As `cat` joins files that have no line end at their end. */
+function joined(...all: readonly CertificateFiles[]): string {
+  return all.map(({ cert }) => readFileSync(cert, "utf8").trimEnd()).join("");
+}
+
 /** The variables of a machine on which an authority is installed. */
 function machineThatTrusts({ cert }: CertificateFiles): Readonly<Record<string, string>> {
   // An older Node.js needs what the manual says.
@@ -100,6 +105,20 @@ async function ask(
 }
 
 describe.runIf(hasOpenssl)("members and clients over https", () => {
+  test("kvd, kvctl and the client take certificates that were joined without a line end between them", async () => {
+    const { member, files } = await secureMember("joined");
+    await using server = member;
+    const ca = joined(stranger, authority);
+    await writeFile(files.cert, joined(files, authority));
+    await server.start([...initialCluster([server]), ...peerFlags(files), ...clientFlags(files)]);
+    await writeFile(join(dir, "joined-ca.crt"), ca);
+    const words = ["--endpoints", server.clientUrl, "--ca-file", join(dir, "joined-ca.crt")];
+    await using client = new Client({ endpoints: [server.clientUrl], tls: { ca } });
+
+    expect(await outputOf(process.execPath, [KVCTL, ...words, "set", "/a", "1"])).toBe("1\n");
+    expect((await client.keys.find("/a"))?.node.value).toBe("1");
+  });
+
   test("a discovery service that sends from http on to https is judged by the authorities of the machine", async () => {
     const { member, files } = await secureMember("discovery");
     await using service = member;

@@ -140,10 +140,10 @@ const tellSending: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (opti
 
 /** An authority that another one has signed counts by itself, as in clients written in Go. */
 function tlsConnectOptions(tls: TlsOptions | null): {
-  ca?: string | Buffer;
+  ca?: string;
   allowPartialTrustChain?: boolean;
-  cert?: string | Buffer;
-  key?: string | Buffer;
+  cert?: string;
+  key?: string;
 } {
   if (tls === null) return {};
   return {
@@ -153,6 +153,7 @@ function tlsConnectOptions(tls: TlsOptions | null): {
   };
 }
 
-function pem(value: string | Uint8Array): string | Buffer {
-  return typeof value === "string" ? value : Buffer.from(value);
+/** `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place. */
+function pem(value: string | Uint8Array): string {
+  return Buffer.from(value).toString().replaceAll("----------BEGIN", "-----\n-----BEGIN");
 }
