@@ -4,9 +4,11 @@ import {
   type RequestListener as NodeListener,
   type ServerResponse,
 } from "node:http";
+import { connect, createServer as createHttp2Server } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
-import { expect, test } from "vitest";
+import { createGzip } from "node:zlib";
+import { expect, test, vi } from "vitest";
 import { createServer, type EtcdServer } from "../server.ts";
 import { rememberingLogger, temporaryDirectory } from "../server.test.support.ts";
 import { requestListener } from "./request-listener.ts";
@@ -93,4 +95,98 @@ test("a watch ends with the member, and other answers of the program do not", as
   await expect(watch.text()).rejects.toThrow();
   own[0]?.end("done");
   expect(await other.text()).toBe("done");
+});
+
+test("an application that answers first, as its time limit does, lives on, and so does its connection", async () => {
+  const sockets = new Set();
+  await using app = await startApp((kv) => (incoming, outgoing) => {
+    sockets.add(incoming.socket);
+    kv(incoming, outgoing);
+    if (incoming.url?.includes("value") === true) outgoing.writeHead(503).end("too slow");
+  });
+  await fetch(`${app.url}/v2/keys/first`, form); // from here on no write waits for a leader
+
+  const answer = await fetch(`${app.url}/v2/keys/a?value=1`, { method: "PUT" });
+
+  expect([answer.status, await answer.text()]).toStrictEqual([503, "too slow"]);
+  await vi.waitFor(async () => {
+    expect(await (await fetch(`${app.url}/v2/keys/a?quorum=true`)).json()).toHaveProperty("node.value", "1");
+  }, 20_000);
+  expect([...sockets]).not.toContainEqual(expect.objectContaining({ destroyed: true }));
+  expect(app.lines).toStrictEqual([]);
+});
+
+test.each(["before", "after"])("a watch that the application ends %s its head is forgotten", async (when) => {
+  const watches: ServerResponse[] = [];
+  await using app = await startApp((kv) => (incoming, outgoing) => {
+    kv(incoming, outgoing);
+    if (incoming.url?.includes("wait") !== true) return;
+    if (when === "before") outgoing.end();
+    watches.push(outgoing);
+  });
+  const watch = await fetch(`${app.url}/v2/keys/a?wait=true&stream=true`);
+
+  watches[0]?.end();
+
+  expect(await watch.text()).toBe("");
+  await vi.waitFor(async () => {
+    expect(await (await fetch(`${app.url}/v2/stats/store`)).json()).toHaveProperty("watchers", 0);
+  }, 3_000); // the connection stays open for longer
+  expect((await fetch(`${app.url}/v2/keys/a`, form)).status).toBe(201);
+  expect(app.lines).toStrictEqual([]);
+});
+
+test("middleware that wraps the head gets the headers by their names, and where it throws the application lives on", async () => {
+  const seen: unknown[] = [];
+  await using app = await startApp((kv) => (incoming, outgoing) => {
+    if (incoming.method === "PUT") {
+      vi.spyOn(outgoing, "writeHead").mockImplementation((_, headers) => {
+        seen.push(headers);
+        throw new Error("the hook has failed");
+      });
+    }
+    kv(incoming, outgoing);
+  });
+
+  await expect(fetch(`${app.url}/v2/keys/a`, form)).rejects.toThrow("fetch failed");
+
+  expect(seen).toStrictEqual([expect.objectContaining({ "Content-Type": "application/json" })]);
+  expect(app.lines).toStrictEqual([expect.stringContaining("response body failed")]);
+  expect((await fetch(`${app.url}/v2/keys/a`)).status).toBe(200);
+});
+
+test("the events of a stream pass middleware that compresses", async () => {
+  await using app = await startApp((kv) => (incoming, outgoing) => {
+    if (incoming.method === "GET") {
+      const gzip = createGzip().on(
+        "data",
+        outgoing.setHeader("Content-Encoding", "gzip").write.bind(outgoing),
+      );
+      Object.assign(outgoing, { write: (piece: string) => gzip.write(piece), flush: () => gzip.flush() });
+    }
+    kv(incoming, outgoing);
+  });
+  const watch = await fetch(`${app.url}/v2/keys/a?wait=true&stream=true`);
+
+  await fetch(`${app.url}/v2/keys/a`, form);
+
+  const first = await watch.body?.pipeThrough(new TextDecoderStream()).getReader().read();
+  expect(first?.value).toContain('"value":"1"');
+});
+
+test("over HTTP/2 a body whose length was not announced is read", async () => {
+  await using app = await startApp();
+  const server = createHttp2Server(requestListener(app.member) as never).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const head = { ":method": "PUT", "content-type": "application/x-www-form-urlencoded" };
+
+  const withBody = await text(session.request({ ...head, ":path": "/v2/keys/a" }).end("value=1"));
+  const without = await text(
+    session.request({ ...head, ":path": "/v2/keys/a?value=2" }, { endStream: true }),
+  );
+
+  session.close();
+  server.close();
+  expect([withBody, without].map((answer) => JSON.parse(answer).node.value)).toStrictEqual(["1", "2"]);
 });

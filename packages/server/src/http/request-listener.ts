@@ -6,7 +6,9 @@ import type { Socket } from "node:net";
 import { warningsOnly } from "../logger.ts";
 import type { EtcdServer } from "../server.ts";
 import { clientHandler, type ClientHandlerDeps } from "./client-handler.ts";
+import { probeWhenIdle } from "./engine/bind.ts";
 import { Connections } from "./engine/node/connections.ts";
+import { mayHaveBody } from "./engine/node/node-request.ts";
 import { NodeFront } from "./engine/node/node.ts";
 
 /** The resources of the API; what operators see of a process has no place in a larger program. */
@@ -44,7 +46,8 @@ export function requestListener(server: EtcdServer, deps: Partial<ClientHandlerD
       next();
       return;
     }
-    if (incoming.readableDidRead && hasBody(incoming)) {
+    if (outgoing.headersSent) return; // a time limit has answered while something slow came before this
+    if (incoming.readableDidRead && mayHaveBody(incoming)) {
       logger.error("a request came with its body read", { path });
       outgoing.writeHead(500, { "Content-Type": "text/plain; charset=utf-8" }).end(CONSUMED);
       return;
@@ -53,11 +56,8 @@ export function requestListener(server: EtcdServer, deps: Partial<ClientHandlerD
     if (!known.has(socket)) {
       known.add(socket);
       connections.add(socket);
+      probeWhenIdle(socket);
     }
     front.serve(incoming, outgoing, false);
   };
-}
-
-function hasBody({ headers }: IncomingMessage): boolean {
-  return headers["content-length"] !== undefined || headers["transfer-encoding"] !== undefined;
 }

@@ -41,7 +41,8 @@ export function socketsRead(): Promise<void> {
 /** Whether this Node takes an interval and a number of probes; older ones do not. */
 const isIntervalKnown = Socket.prototype.setKeepAlive.length >= 4;
 
-function probeWhenIdle(socket: Duplex): void {
+/** So that the watches of clients whose machines are gone end. */
+export function probeWhenIdle(socket: Duplex): void {
   if (!(socket instanceof Socket)) return; // a server takes any stream for a connection
   if (isIntervalKnown) socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
   else socket.setKeepAlive(true, LONE_PROBE_MS);

@@ -78,8 +78,11 @@ export class Connections {
     this.#connections.get(socket)?.listeners.delete(listener);
   }
 
-  /** A signal that is aborted when the client goes away before its answer is complete, or at `close`. */
-  signalOf(outgoing: ServerResponse): AbortSignal {
+  /**
+   * A signal that is aborted when the client goes away before its answer is complete, when somebody else has answered
+   * it, or at `close`.
+   */
+  signalOf(outgoing: ServerResponse, request: { readonly isHandled: boolean }): AbortSignal {
     const socket = outgoing.req.socket;
     const controller = new AbortController();
     const onGone = (): void => {
@@ -88,10 +91,13 @@ export class Connections {
     };
     this.#controllers.add(controller);
     this.onGone(socket, onGone);
-    outgoing.once("finish", () => {
+    const onAnswered = (): void => {
       this.#controllers.delete(controller);
       this.offGone(socket, onGone);
-    });
+      if (!request.isHandled) onGone();
+    };
+    if (outgoing.writableEnded) onAnswered();
+    else outgoing.once("finish", onAnswered);
     if (this.#isClosing) abortForClose(controller);
     return controller.signal;
   }

@@ -17,6 +17,8 @@ export class NodeRequest implements HttpRequest {
   readonly path: string;
   readonly rawPath: string;
   readonly query: string;
+  /** Whether the handler has said what to answer. */
+  isHandled = false;
   readonly #incoming: IncomingMessage;
   readonly #outgoing: ServerResponse;
   readonly #connections: Connections;
@@ -54,9 +56,8 @@ export class NodeRequest implements HttpRequest {
   }
 
   body(limit: number): Promise<Uint8Array> {
+    if (!mayHaveBody(this.#incoming)) return Promise.resolve(NO_BYTES);
     const length = this.header("content-length");
-    if (length === undefined && this.header("transfer-encoding") === undefined)
-      return Promise.resolve(NO_BYTES);
     if (length !== undefined && Number(length) > limit) return Promise.reject(tooLarge(limit));
     this.#sendContinue();
     return readAll(this.#incoming, limit);
@@ -81,7 +82,7 @@ export class NodeRequest implements HttpRequest {
   }
 
   get signal(): AbortSignal {
-    this.#signal ??= this.#connections.signalOf(this.#outgoing);
+    this.#signal ??= this.#connections.signalOf(this.#outgoing, this);
     return this.#signal;
   }
 
@@ -99,6 +100,15 @@ export class NodeRequest implements HttpRequest {
     this.#isContinueDue = false;
     this.#outgoing.writeContinue();
   }
+}
+
+/** HTTP/2, which an application around this member may speak, need not announce one. */
+export function mayHaveBody({ headers, httpVersionMajor }: IncomingMessage): boolean {
+  return (
+    httpVersionMajor > 1 ||
+    headers["content-length"] !== undefined ||
+    headers["transfer-encoding"] !== undefined
+  );
 }
 
 /** What is left of a body that is too large is read and dropped by node:http after the answer. */

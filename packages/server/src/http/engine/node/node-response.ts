@@ -1,7 +1,7 @@
 // HttpResponse on top of node:http, framed as etcd's answers are: a short body with its length, a
 // longer one in chunks, a stream as it comes. Hot path.
 
-import type { ServerResponse } from "node:http";
+import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, PIECE_SIZE_BYTES } from "../limits.ts";
@@ -43,14 +43,24 @@ export async function writeStream(
     return;
   }
   outgoing.flushHeaders();
-  while (!outgoing.destroyed) {
+  const drained = drainsOf(outgoing);
+  while (!isOver(outgoing)) {
     const { done, value } = await iterator.next();
+    if (isOver(outgoing)) return;
     if (done === true) {
       outgoing.end();
       return;
     }
-    if (!outgoing.write(value)) await drainOrClose(outgoing);
+    const hasRoom = outgoing.write(value);
+    // What compresses the answers of an application keeps short pieces back until it is told so.
+    if ("flush" in outgoing && typeof outgoing.flush === "function") outgoing.flush();
+    if (!hasRoom) await drained();
   }
+}
+
+/** The client is gone, or the application around this member has ended the answer. */
+function isOver(outgoing: ServerResponse): boolean {
+  return outgoing.destroyed || outgoing.writableEnded;
 }
 
 function writeText(outgoing: ServerResponse, response: HttpResponse, text: string): Promise<void> | null {
@@ -77,35 +87,37 @@ function writeBytes(
 
 /** `length` -1: none is announced. */
 function writeHead(outgoing: ServerResponse, response: HttpResponse, length: number): void {
-  const raw: string[] = [];
-  for (let i = 0; i < response.headers.length; i++) {
-    const header = response.headers[i];
-    if (header !== undefined) raw.push(header[0], header[1]);
+  // Not the flat list that node:http takes as well: middleware that wraps `writeHead` reads it as pairs.
+  const headers: OutgoingHttpHeaders = {};
+  for (const [name, value] of response.headers) {
+    headers[name] = Object.hasOwn(headers, name) ? [headers[name], value].flat().map(String) : value;
   }
-  raw.push("Date", httpDate());
-  if (length >= 0) raw.push("Content-Length", String(length));
+  headers["Date"] = httpDate();
+  if (length >= 0) headers["Content-Length"] = String(length);
   outgoing.sendDate = false;
   // 1.1 keeps connections anyway, and etcd does not say so.
   if (outgoing.shouldKeepAlive && outgoing.req.httpVersionMinor === 1) outgoing.removeHeader("connection");
-  outgoing.writeHead(response.status, raw);
+  outgoing.writeHead(response.status, headers);
 }
 
 async function writePieces(outgoing: ServerResponse, pieces: Iterable<string | Uint8Array>): Promise<void> {
   if (outgoing.req.method !== "HEAD") {
+    const drained = drainsOf(outgoing);
     for (const piece of pieces) {
-      if (outgoing.destroyed) return;
-      if (!outgoing.write(piece)) await drainOrClose(outgoing);
+      if (isOver(outgoing)) return;
+      if (!outgoing.write(piece)) await drained();
     }
   }
   outgoing.end();
 }
 
-function drainOrClose(outgoing: ServerResponse): Promise<void> {
-  return new Promise((resolve) => {
-    const settle = (): void => {
-      outgoing.off("drain", settle).off("close", settle);
-      resolve();
-    };
-    outgoing.on("drain", settle).on("close", settle);
-  });
+/** Gives what waits until there is room again, or the client is gone. It listens once: middleware may take no listener away. */
+function drainsOf(outgoing: ServerResponse): () => Promise<void> {
+  let wake: (() => void) | null = null;
+  const settle = (): void => wake?.();
+  outgoing.on("drain", settle).on("close", settle);
+  return () =>
+    new Promise((resolve) => {
+      wake = resolve;
+    });
 }

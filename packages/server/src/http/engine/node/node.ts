@@ -1,5 +1,5 @@
 // The engine on node:http: the reference that other engines are compared with. Tuned as far as
-// node:http goes: raw headers, own Date, one write per answer, no timeouts. Hot path.
+// node:http goes: own Date, one write per answer, no timeouts. Hot path.
 //
 // Known differences from etcd, which node's parser decides: methods that it does not know (`get`) are
 // 400 instead of 405, CONNECT is refused by closing, repeated list headers are joined, and the page for
@@ -88,7 +88,7 @@ export class NodeFront {
     try {
       response = this.#handler(request);
     } catch (error) {
-      this.#fail(outgoing, error);
+      this.#fail(request, outgoing, error);
       return;
     }
     if (response instanceof Promise) this.#writeLater(request, outgoing, response);
@@ -121,29 +121,47 @@ export class NodeFront {
       },
       (error: unknown) => {
         this.#connections.endAnswer(socket);
-        this.#fail(outgoing, error);
+        this.#fail(request, outgoing, error);
       },
     );
   }
 
   #answer(request: NodeRequest, outgoing: ServerResponse, response: HttpResponse): void {
+    request.isHandled = true;
     // A body that was announced and never asked for may still come or not: the connection is of no more use.
     if (request.isContinueDue) outgoing.shouldKeepAlive = false;
     this.#write(outgoing, response);
   }
 
+  /** Never throws. An application may share the answer: its time limit may have given one, and its hooks may fail. */
   #write(outgoing: ServerResponse, response: HttpResponse): void {
-    if (this.#connections.isLeaving) outgoing.shouldKeepAlive = false;
     const body = response.body;
+    if (outgoing.headersSent) {
+      if (isStream(body)) stopSource(body[Symbol.asyncIterator]());
+      return;
+    }
+    if (this.#connections.isLeaving) outgoing.shouldKeepAlive = false;
     if (isStream(body)) {
       void this.#stream(outgoing, response, body[Symbol.asyncIterator]());
       return;
     }
-    const written = writeWhole(outgoing, response, body);
-    if (written === null) return;
     const socket = outgoing.req.socket;
-    this.#connections.beginAnswer(socket);
-    void written.finally(() => this.#connections.endAnswer(socket));
+    try {
+      const written = writeWhole(outgoing, response, body);
+      if (written === null) return;
+      this.#connections.beginAnswer(socket);
+      void written
+        .catch((error: unknown) => this.#cut(socket, error))
+        .finally(() => this.#connections.endAnswer(socket));
+    } catch (error) {
+      this.#cut(socket, error);
+    }
+  }
+
+  #cut(socket: Socket, error: unknown): void {
+    // A source that gives up because its reader has left is as it should be.
+    if (!socket.destroyed) this.#warnings.warn("response body failed", { error: String(error) });
+    socket.destroy();
   }
 
   /** Never rejects. A source that fails cuts the connection: an end would look like the truth. */
@@ -153,34 +171,37 @@ export class NodeFront {
     iterator: AsyncIterator<Uint8Array | string>,
   ): Promise<void> {
     const socket = outgoing.req.socket;
-    const stop = (): void => {
-      // A source that fails while it is told to stop has nobody left to tell.
-      iterator.return?.().catch(() => undefined);
-    };
+    const stop = (): void => stopSource(iterator);
     this.#connections.onGone(socket, stop);
+    outgoing.once("finish", stop); // an application may end a watch, and keep its connection
     this.#connections.beginStream(socket);
     try {
       if (outgoing.req.method === "HEAD") stop();
       await writeStream(outgoing, response, iterator);
     } catch (error) {
-      // A source that gives up because its reader has left is as it should be.
-      if (!socket.destroyed) this.#warnings.warn("response body failed", { error: String(error) });
-      socket.destroy();
+      this.#cut(socket, error);
     } finally {
+      outgoing.off("finish", stop);
       this.#connections.offGone(socket, stop);
       this.#connections.endStream(socket);
     }
   }
 
-  #fail(outgoing: ServerResponse, error: unknown): void {
+  #fail(request: NodeRequest, outgoing: ServerResponse, error: unknown): void {
+    request.isHandled = true;
     const isClientGone = error instanceof HttpBodyError && error.code === "aborted";
     if (outgoing.destroyed || isClientGone) {
-      outgoing.destroy();
+      if (!outgoing.headersSent) outgoing.destroy();
       return;
     }
     this.#logger.error("request handler failed", { error: String(error) });
     this.#write(outgoing, { status: 500, headers: [PLAIN_TEXT], body: "Internal Server Error\n" });
   }
+}
+
+function stopSource(iterator: AsyncIterator<unknown>): void {
+  // A source that fails while it is told to stop has nobody left to tell.
+  iterator.return?.().catch(() => undefined);
 }
 
 const PLAIN_TEXT = ["Content-Type", "text/plain; charset=utf-8"] as const;
@@ -189,7 +210,7 @@ const PLAIN_TEXT = ["Content-Type", "text/plain; charset=utf-8"] as const;
 function refuseRequest(outgoing: ServerResponse): void {
   outgoing.shouldKeepAlive = false;
   outgoing.sendDate = false;
-  outgoing.writeHead(400, PLAIN_TEXT.slice());
+  outgoing.writeHead(400, Object.fromEntries([PLAIN_TEXT]));
   outgoing.end("400 Bad Request");
 }
 

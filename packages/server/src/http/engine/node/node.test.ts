@@ -1,0 +1,40 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import type { HttpRequest } from "@kv/rafthttp/http";
+import { expect, test } from "vitest";
+import { rememberingLogger } from "../../../server.test.support.ts";
+import { Connections } from "./connections.ts";
+import { NodeFront } from "./node.ts";
+
+// The signal decides whether a write is repeated: after its client was told of a failure it must not be.
+test.each([
+  ["the application", "before", true],
+  ["the application", "after", true],
+  ["the handler", "before", false],
+  ["the handler", "after", false],
+])("when %s answers, a signal that was asked for %s that is aborted: %s", async (who, when, isAborted) => {
+  const connections = new Connections();
+  const handled = Promise.withResolvers<HttpRequest>();
+  const finished = Promise.withResolvers<void>();
+  const front = new NodeFront(
+    (request) => {
+      if (when === "before") request.signal.throwIfAborted();
+      handled.resolve(request);
+      return who === "the handler" ? { status: 200, headers: [], body: null } : new Promise(() => undefined);
+    },
+    connections,
+    rememberingLogger([]),
+  );
+  await using server = createServer((incoming, outgoing) => {
+    connections.add(incoming.socket);
+    front.serve(incoming, outgoing.once("close", finished.resolve), false);
+    if (who === "the application") outgoing.end();
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+
+  await (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)).text();
+  await finished.promise;
+
+  expect((await handled.promise).signal.aborted).toBe(isAborted);
+});
