@@ -256,7 +256,14 @@ export class Apply {
 
   #ask(entry: Entry): ConfChange | ConfChangeV2 {
     const change = changeIn(entry) ?? NO_CHANGE;
-    return "nodeId" in change ? this.#options.machine.applyConfChange(change) : change;
+    if (!("nodeId" in change)) return change;
+    const accepted: ConfChange | undefined = this.#options.machine.applyConfChange(change);
+    if (accepted?.nodeId === undefined) {
+      throw new TypeError(
+        "applyConfChange has to return the change, with nodeId 0 to refuse it, and no promise",
+      );
+    }
+    return accepted;
   }
 
   // Null if the state machine refused the change.

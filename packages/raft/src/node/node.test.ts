@@ -178,6 +178,30 @@ test("a failure that nobody listens for is printed", async () => {
   print.mockRestore();
 });
 
+test.each([undefined, Promise.resolve()])(
+  "a state machine that answers a change of members with %s is told so",
+  async (answer) => {
+    const print = vi.spyOn(console, "error").mockImplementation(() => undefined);
+    const id = parseNodeId("1");
+    const node = runNode({
+      raft: { id, random: () => 0 },
+      memory: new MemoryStorage(),
+      stable: new MemoryStable(),
+      transport: { send: () => undefined },
+      machine: { apply: () => [], applyConfChange: () => answer as never, restore: failing },
+      clock: systemClock,
+      tickMs: 1,
+      bootstrap: [{ id }],
+    });
+
+    await expect(node.propose(bytes("a"))).rejects.toThrow();
+    await node.stop();
+
+    expect(print.mock.calls[0]?.[0].cause.message).toContain("applyConfChange has to return the change");
+    print.mockRestore();
+  },
+);
+
 test.each([
   ["succeeds", (disk: TestDisk) => disk.release()],
   ["fails", (disk: TestDisk) => disk.fail(new Error("no space left"))],
