@@ -66,6 +66,22 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     expect((await put(gateway.clientUrl, "/old", "3")).value).toBe("3");
   });
 
+  test("misses no removal where etcd has compacted up to that very revision", async () => {
+    const etcd = await newEtcd();
+    const relay = stack.use(await Relay.to(etcd.clientUrl));
+    const gateway = await newGateway(relay.url);
+    await put(gateway.clientUrl, "/gone", "1");
+
+    relay.cut();
+    const revision = /"revision":(\d+)/.exec(await v3(etcd, "del", "/gone", "-w", "json"))?.[1] ?? "";
+    await v3(etcd, "compact", "--physical", revision);
+    await v3(etcd, "put", "/new", "1");
+    relay.mend();
+
+    await until("the new key", () => get(gateway.clientUrl, "/new"));
+    expect((await keys("GET", gateway.clientUrl, "/gone")).status).toBe(404);
+  });
+
   test("reads everything anew when etcd has been set back to a backup", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd.clientUrl);

@@ -121,7 +121,13 @@ export class Follower {
         await this.#canceled(response);
         return false;
       }
-      if (response.created && !(await this.#isContinued())) {
+      const past = response.created ? await this.#past() : "same";
+      if (past === "compacted") {
+        // Where it was compacted up to the revision at which a watch begins, etcd 3.4 takes the watch, and leaves out the removals there.
+        await this.#compacted(progress.revision + 1);
+        return false;
+      }
+      if (past === "other") {
         logger.warn(
           "etcd has gone back to an earlier state, as that of a snapshot: reading everything anew",
           {
@@ -157,47 +163,56 @@ export class Follower {
    * Whether etcd still has the past that has led here: a watch from a later revision on would only wait for it. Who restores a
    * backup most often makes the same changes again, and the same key may have the same revision with another past.
    */
-  async #isContinued(): Promise<boolean> {
+  async #past(): Promise<"same" | "other" | "compacted"> {
     const { client, layout, progress } = this.#deps;
-    if (client.clusterChanges !== this.#clusterChanges) return false;
+    if (client.clusterChanges !== this.#clusterChanges) return "other";
     const { revision } = progress;
     const last = this.#last;
     try {
       const { header, kvs } = await client.range({ key: last?.key ?? layout.offset, end: null, revision });
       // Terms only grow, but begin anew with a restored cluster, whose id may be the old one. Who has answered has asked the leader.
-      if (header.raftTerm < this.#raftTerm) return false;
+      if (header.raftTerm < this.#raftTerm) return "other";
       const [kv] = kvs;
-      if (last === null || last.isDelete) return last === null || kv === undefined;
-      return kv?.modRevision === last.revision && last.value.equals(kv.value);
+      if (last === null) return "same";
+      const isSame = last.isDelete
+        ? kv === undefined
+        : kv?.modRevision === last.revision && last.value.equals(kv.value);
+      return isSame ? "same" : "other";
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      if (error.isOfFuture) return false;
-      if (error.isCompacted) return true; // it is not known, and the watch says so if that matters
+      if (error.isOfFuture) return "other";
+      if (error.isCompacted) return "compacted";
       throw error;
     }
   }
 
   async #canceled({ compactRevision, cancelReason }: WatchResponse): Promise<void> {
-    const { client, layout, logger, mirror, progress, refusals } = this.#deps;
-    if (compactRevision === 0) {
-      if (this.#refusedFor !== cancelReason) logger.warn("etcd refuses the watch", { reason: cancelReason });
-      this.#refusedFor = cancelReason;
-      // A token may have ended, as when etcd was restarted. Reads get another one.
-      try {
-        await client.range({ key: layout.offset, end: null, countOnly: true });
-      } catch (error) {
-        refusals.tell(error);
-        throw error;
-      }
+    const { client, layout, logger, refusals } = this.#deps;
+    if (compactRevision > 0) {
+      await this.#compacted(compactRevision);
       return;
     }
+    if (this.#refusedFor !== cancelReason) logger.warn("etcd refuses the watch", { reason: cancelReason });
+    this.#refusedFor = cancelReason;
+    // A token may have ended, as when etcd was restarted. Reads get another one.
+    try {
+      await client.range({ key: layout.offset, end: null, countOnly: true });
+    } catch (error) {
+      refusals.tell(error);
+      throw error;
+    }
+  }
+
+  /** etcd has compacted its history up to `compactRevision` at least. */
+  async #compacted(compactRevision: number): Promise<void> {
+    const { logger, mirror, progress } = this.#deps;
     if (this.#quietUntil > progress.revision && this.#quietUntil >= compactRevision) {
       // Only changes of others are gone: the next watch begins behind them. Not at that revision: etcd tells no removals of it.
       mirror.apply(this.#quietUntil, []);
       return;
     }
     logger.warn("etcd has compacted what this gateway had not seen yet: reading everything anew", {
-      compactRevision,
+      seen: progress.revision,
     });
     await this.load({ hasHistory: true });
   }
