@@ -37,6 +37,14 @@ test.each([
   ]);
 });
 
+test("a file of authorities that holds none is told", async () => {
+  const lines: string[] = [];
+
+  await openTls("peer", { ...NO_FILES, trustedCaFile: "/dev/null" }, [], recordingLogger(lines));
+
+  expect(lines).toContain("W peerTLS: there is no certificate in /dev/null, so no authority is trusted");
+});
+
 test("an open port for other machines beside a demand for certificates is told, one for this machine is not", async () => {
   const lines: string[] = [];
   const [certFile, keyFile] = ["/nowhere/a.crt", "/nowhere/a.key"];

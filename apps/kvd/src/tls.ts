@@ -77,7 +77,13 @@ export async function openTls(
       logger.warn(`${open}: to demand one takes https, ${demand} alone does nothing`);
     }
   }
-  return loadCredentials(files);
+  const credentials = await loadCredentials(files);
+  if ((await loadAuthorities(files))?.length === 0) {
+    logger.warn(
+      `${kind}TLS: there is no certificate in ${files.trustedCaFile || files.caFile}, so no authority is trusted`,
+    );
+  }
+  return credentials;
 }
 
 /** Whether who connects with TLS has to show a certificate. */
