@@ -74,6 +74,7 @@ export class Snapshots {
 
   /** A snapshot that came from the leader makes an own one unnecessary for a while. */
   received(index: number): void {
+    this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
     this.#lastIndex = Math.max(this.#lastIndex, index);
     this.#logBytes = 0;
   }
