@@ -26,6 +26,9 @@ import { HOW_TO_ASK } from "./users-advice.ts";
 /** Long polls wait as long as they like. */
 const UPSTREAM_TIMEOUTS = { dialMs: 1_000, writeMs: 5_000, readMs: 0 };
 
+/** Then it counts as started without etcd: whoever waits for it, as a machine that boots, may have to start that. */
+const READY_MAX_MS = 5_000;
+
 /** For clients to read the last answers. */
 const ANSWERS_READ_MS = 2_000;
 
@@ -113,6 +116,7 @@ export async function startGateway(
   etcd.watch(() => undefined); // it only dials
   const stopped = Promise.withResolvers<StopReason>();
   const served = Promise.withResolvers<void>();
+  setTimeout(served.resolve, READY_MAX_MS).unref();
   gateway.started.then(() => {
     log.notice(`serving the v3 keys of etcd at ${endpoints.join(",")}`);
     // While etcd's own v2 API answers, its users count.

@@ -15,7 +15,7 @@ const PAUSE_MS = 100;
 
 /** A member or a proxy that has started. */
 export interface Running {
-  /** Resolves when it serves, or only waits for the other members. */
+  /** Resolves when it serves, or only waits for the other members, or for etcd. */
   readonly ready: Promise<void>;
   /** Resolves when it stops by itself; a proxy never does. */
   readonly stopped: Promise<StopReason>;

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { TestGateway } from "./harness/gateway.ts";
 import { get, getJson, put } from "./harness/keys.ts";
 import { initialCluster, newMember } from "./harness/member.ts";
 import type { Member } from "./harness/member.ts";
@@ -58,6 +59,17 @@ test("a member whose others are away is ready as well: whoever waits for it may 
   const manager = await notifyTo("/run/notify");
   server.env = manager.env;
   server.spawn(initialCluster([server, other]));
+
+  await until("READY=1", async () => ((await manager.messages()).length > 0 ? true : null));
+
+  expect(new Set(await manager.messages())).toStrictEqual(new Set(["/run/notify --ready"]));
+});
+
+test("and so is a gateway whose etcd is away", async () => {
+  await using etcd = await newMember("away");
+  await using gateway = await TestGateway.at([etcd.clientUrl]);
+  const manager = await notifyTo("/run/notify");
+  gateway.spawn(manager.env);
 
   await until("READY=1", async () => ((await manager.messages()).length > 0 ? true : null));
 

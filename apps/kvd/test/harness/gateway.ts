@@ -37,8 +37,8 @@ export class TestGateway implements AsyncDisposable {
     return this.#process;
   }
 
-  spawn(): ServerProcess {
-    this.#process = new ServerProcess(this.#flags);
+  spawn(env: Readonly<Record<string, string>> = {}): ServerProcess {
+    this.#process = new ServerProcess(this.#flags, { env });
     return this.#process;
   }
 
