@@ -25,9 +25,12 @@ class World {
   nowMs = 1;
   #callback: (() => void) | null = null;
 
-  endpoints(refreshIntervalMs = 30_000): ProxyEndpoints {
+  endpoints(
+    refreshIntervalMs = 30_000,
+    peerUrls: readonly string[] = ["http://p1:1", "http://p2:1"],
+  ): ProxyEndpoints {
     return new ProxyEndpoints(
-      { peerUrls: ["http://p1:1", "http://p2:1"], refreshIntervalMs, failureWaitMs: 5_000 },
+      { peerUrls, refreshIntervalMs, failureWaitMs: 5_000 },
       {
         ask: (url, signal) => {
           this.asked.push(url);
@@ -187,17 +190,36 @@ test.each([1, 2, 3])(
   },
 );
 
-test("a cluster that was restored on one machine is followed, also while one of the former members still runs", async () => {
+test.each(["has seen it before", "starts"])(
+  "nor while only one of the others answers, when the proxy %s",
+  async (when) => {
+    const world = new World();
+    world.cluster = THREE;
+    world.others = { "http://p1:1": alone(1) };
+    const endpoints = world.endpoints(30_000, THREE.peerUrls);
+    if (when === "starts") world.silent = ["http://p2:1"];
+    await world.start(endpoints);
+
+    world.silent = ["http://p2:1"];
+    await world.tick();
+
+    expect(endpoints.available.toSorted()).toStrictEqual(["http://c2:1", "http://c3:1"]);
+    expect(world.saved.at(-1)).toStrictEqual(THREE.peerUrls);
+  },
+);
+
+test("a cluster that was restored on one machine is followed when the former members are stopped", async () => {
   const world = new World();
   world.cluster = THREE;
   const endpoints = world.endpoints();
   await world.start(endpoints);
 
-  world.others = { "http://p1:1": alone(1) };
-  world.silent = ["http://p3:1"];
+  world.others = { "http://p3:1": alone(3) };
+  world.cluster = null;
   await world.tick();
 
-  expect(endpoints.available).toStrictEqual(["http://c1:1"]);
+  expect(endpoints.available).toStrictEqual(["http://c3:1"]);
+  expect(world.log).toContain("W this proxy serves cluster new from now on, instead of ours");
 });
 
 test("the start does not wait for a member that is switched off", async () => {

@@ -49,7 +49,7 @@ export class ProxyEndpoints {
   #named: readonly string[] = [];
   #namedAtMs = Number.NEGATIVE_INFINITY;
   #endpoints: readonly Endpoint[] = [];
-  #strangers: readonly string[] = [];
+  #cluster: ClusterUrls | null = null;
   #hasFoundAny = false;
   readonly #firstFound = Promise.withResolvers<void>();
   #isLost = false;
@@ -146,7 +146,7 @@ export class ProxyEndpoints {
       return [answer];
     };
     const answers = await Promise.all(urls.map(ask));
-    return clusterOf(answers.flat(), urls.length);
+    return clusterOf(answers.flat(), urls);
   }
 
   /** Clients that have nobody yet do not wait for the answer of a member that is switched off. */
@@ -161,12 +161,8 @@ export class ProxyEndpoints {
   #use(cluster: ClusterUrls): void {
     const urls = shuffled(this.#usable(cluster.clientUrls), this.#deps.random);
     this.#endpoints = urls.map((url) => ({ url, failedUntilMs: 0 }));
-    for (const url of cluster.strangers.filter((stranger) => !this.#strangers.includes(stranger))) {
-      this.#deps.logger.warn(
-        `the member at ${url} belongs to another cluster than the others, and gets no requests: has it lost its data?`,
-      );
-    }
-    this.#strangers = cluster.strangers;
+    this.#logChanges(cluster);
+    this.#cluster = cluster;
     this.#logFound();
   }
 
@@ -202,6 +198,19 @@ export class ProxyEndpoints {
       if (!isUrl) this.#deps.logger.warn(`upstream URL invalid: ${url}`);
       return isUrl;
     });
+  }
+
+  #logChanges({ clusterId, strangers }: ClusterUrls): void {
+    const { logger } = this.#deps;
+    const former = this.#cluster;
+    if (former !== null && former.clusterId !== clusterId) {
+      logger.warn(`this proxy serves cluster ${clusterId} from now on, instead of ${former.clusterId}`);
+    }
+    for (const url of strangers.filter((stranger) => former?.strangers.includes(stranger) !== true)) {
+      logger.warn(
+        `the member at ${url} belongs to another cluster than the others, and gets no requests while they answer: if it has lost its data, stop it and replace it; if it was restored, stop the others`,
+      );
+    }
   }
 
   #logFound(): void {

@@ -14,6 +14,7 @@ export interface ClusterAnswer {
 
 /** Where a cluster is. */
 export interface ClusterUrls {
+  readonly clusterId: string;
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
   /** Those of `peerUrls` at which another cluster answers; the client URLs of these members are left out. */
@@ -21,23 +22,27 @@ export interface ClusterUrls {
 }
 
 /**
- * The cluster for which most of the `askedCount` peer URLs have answered. Without such a majority the former one may be
- * gone, as after a restore, and the first answer counts. null when there is none.
+ * The cluster for which most of the `asked` peer URLs have answered, or else one that knows several of them: its other
+ * members may only be restarting. When there is neither the former one is gone, as after a restore, and the first answer
+ * counts. null without any.
  */
-export function clusterOf(answers: readonly ClusterAnswer[], askedCount: number): ClusterUrls | null {
+export function clusterOf(answers: readonly ClusterAnswer[], asked: readonly string[]): ClusterUrls | null {
   const hasMajority = ({ clusterId }: ClusterAnswer): boolean =>
-    answers.filter((answer) => answer.clusterId === clusterId).length > askedCount / 2;
-  const chosen = answers.find(hasMajority) ?? answers[0];
+    answers.filter((answer) => answer.clusterId === clusterId).length > asked.length / 2;
+  const best =
+    answers.find(hasMajority) ?? answers.find((answer) => knowsOthers(answer, asked)) ?? answers[0];
+  const chosen = answers.find(({ clusterId }) => clusterId === best?.clusterId);
   if (chosen === undefined) return null;
   const foreign = answers.filter(({ clusterId }) => clusterId !== chosen.clusterId).map(({ from }) => from);
   return urlsOf(chosen, foreign);
 }
 
 /** Where the members of one answer are, without those that have one of the `foreign` peer URLs. */
-export function urlsOf({ members }: ClusterAnswer, foreign: readonly string[]): ClusterUrls {
+export function urlsOf({ clusterId, members }: ClusterAnswer, foreign: readonly string[]): ClusterUrls {
   const peerUrls = members.flatMap((member) => member.peerUrls).toSorted();
   const own = members.filter((member) => !member.peerUrls.some((url) => foreign.includes(url)));
   return {
+    clusterId,
     peerUrls,
     clientUrls: own.flatMap((member) => member.clientUrls).toSorted(),
     strangers: peerUrls.filter((url) => foreign.includes(url)),
