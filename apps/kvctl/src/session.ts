@@ -200,7 +200,10 @@ function readTlsFiles(globals: GlobalOptions): TlsOptions | null {
   } catch (cause) {
     const files = [caFile, certFile, keyFile].filter((file) => file !== null).join(", ");
     const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new KvctlError("E_FILE", `Error:  ${files}: ${reason}`, { cause });
+    const help = Buffer.from(tls.key ?? "").includes("ENCRYPTED")
+      ? ": the key has a password; `openssl pkey -in OLD -out NEW` writes it without"
+      : "";
+    throw new KvctlError("E_FILE", `Error:  ${files}: ${reason}${help}`, { cause });
   }
   return tls;
 }

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { connect } from "node:tls";
-import { X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { Client } from "@kv/client";
 import { freePorts, nextHost } from "./harness/addresses.ts";
@@ -117,6 +117,16 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
 
     expect(await outputOf(process.execPath, [KVCTL, ...words, "set", "/a", "1"])).toBe("1\n");
     expect((await client.keys.find("/a"))?.node.value).toBe("1");
+  });
+
+  test("kvctl says what to do with a key that has a password", async () => {
+    const locked = { type: "pkcs8", format: "pem", cipher: "aes-256-cbc", passphrase: "secret" } as const;
+    await writeFile(join(dir, "locked.key"), createPrivateKey(readFileSync(authority.key)).export(locked));
+    const files = ["--cert-file", authority.cert, "--key-file", join(dir, "locked.key")];
+
+    const run = outputOf(process.execPath, [KVCTL, "--endpoints", `https://${nextHost()}:1`, ...files, "ls"]);
+
+    await expect(run).rejects.toThrow("the key has a password; `openssl pkey");
   });
 
   test("a discovery service that sends from http on to https is judged by the authorities of the machine", async () => {
