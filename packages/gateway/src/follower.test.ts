@@ -1,5 +1,6 @@
+import { once } from "node:events";
 import type { Logger } from "@kv/server";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { RangeRequest, RangeResponse, WatchEvent, WatchResponse } from "./etcd/messages.ts";
 import { Follower, type FollowerDeps } from "./follower.ts";
 import { Gate } from "./gate.ts";
@@ -185,6 +186,70 @@ test.each([
 
   expect(warnings.filter((message) => message.includes("has gone back"))).toHaveLength(1);
   expect(watcher.ended).toBe(true);
+  progress.stop();
+});
+
+test("changes from before the beginning of a watch are not applied again", async () => {
+  const progress = new Progress(1_000);
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> =>
+      Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
+    async *watch(): AsyncGenerator<WatchResponse, void, void> {
+      yield answer(2, { created: true });
+      yield answer(9, { events: [putAt(3)] });
+      yield answer(9, { events: [putAt(LOADED_AT), putAt(LOADED_AT + 1)] });
+      follower.close();
+    },
+  };
+  const mirror = new Mirror(new Layout(""), progress, () => 0n);
+  const apply = vi.spyOn(mirror, "apply");
+  const follower = newFollower(client, progress, ignore, mirror);
+  await follower.load({ hasHistory: false });
+
+  await follower.run();
+
+  expect(apply.mock.calls.map(([revision]) => revision)).toStrictEqual([LOADED_AT + 1]);
+  progress.stop();
+});
+
+test.each([
+  ["never comes", LOADED_AT + 1],
+  ["has a revision that was long ago", LOADED_AT - 1],
+])("a watch is opened anew when the event of a write %s, but not again at once", async (_what, revision) => {
+  const progress = new Progress(1);
+  const warnings: string[] = [];
+  const signals: AbortSignal[] = [];
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> =>
+      Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
+    async *watch(
+      _range: unknown,
+      _start: number,
+      signal: AbortSignal,
+    ): AsyncGenerator<WatchResponse, void, void> {
+      signals.push(signal);
+      yield answer(LOADED_AT, { created: true });
+      await once(signal, "abort");
+    },
+  };
+  const follower = newFollower(client, progress, (message) => void warnings.push(message));
+  await follower.load({ hasHistory: false });
+  const running = follower.run();
+  const write = async (): Promise<unknown> => {
+    await vi.waitUntil(() => follower.isAlive, 20_000);
+    progress.takeOff();
+    return progress.eventAt(revision);
+  };
+
+  await expect(write()).rejects.toMatchObject({ errorCode: 300 });
+  await expect(write()).rejects.toMatchObject({ errorCode: 300 });
+
+  expect(signals.map(({ aborted }) => aborted)).toStrictEqual([true, false]);
+  expect(warnings).toStrictEqual([expect.stringContaining("does not bring what was written")]);
+  follower.close();
+  await running;
   progress.stop();
 });
 

@@ -25,6 +25,9 @@ const REPEATED_MAX = 1_000;
 /** etcd lets nobody write while it looks: it repeats so many within seconds, and half a million within minutes. */
 const FAR_BEHIND_REVISIONS = 20_000;
 
+/** At least so long between two watches that are given up, and twice as long each time: on a slow line one answer may take minutes. */
+const PATIENCE_MS = 10_000;
+
 const PAUSE_MS = 100;
 const PAUSE_MAX_MS = 2_000;
 
@@ -51,6 +54,9 @@ export class Follower {
   isAlive = false;
   readonly #deps: FollowerDeps;
   readonly #closing = new AbortController();
+  /** Ends the watch whose next answer is waited for; null: none is. */
+  #waitedFor: AbortController | null = null;
+  #patience = { spanMs: PATIENCE_MS, untilMs: 0, seen: 0 };
   /** Why the last watch was refused; "" since one was open. */
   #refusedFor = "";
   #appliedInTurn = 0;
@@ -67,6 +73,7 @@ export class Follower {
 
   constructor(deps: FollowerDeps) {
     this.#deps = deps;
+    deps.progress.onLost = () => this.#giveUpWatch();
   }
 
   /**
@@ -112,11 +119,44 @@ export class Follower {
     this.#closing.abort();
   }
 
+  /** etcd's own gRPC proxy keeps a watch open that has ended behind it, or that waits for the revisions from before a restore. */
+  #giveUpWatch(): void {
+    const { logger, progress } = this.#deps;
+    if (!this.isAlive || this.#waitedFor === null) return;
+    const isAgain = this.#patience.seen === progress.revision;
+    if (isAgain && performance.now() < this.#patience.untilMs) return;
+    const spanMs = isAgain ? 2 * this.#patience.spanMs : PATIENCE_MS;
+    this.#patience = { spanMs, untilMs: performance.now() + spanMs, seen: progress.revision };
+    logger.warn("the watch of etcd does not bring what was written; opening another", {
+      seen: progress.revision,
+    });
+    this.isAlive = false;
+    this.#waitedFor.abort();
+  }
+
+  /** The answers of a new watch, each change once. */
+  async *#responses(): AsyncGenerator<WatchResponse, void, void> {
+    const { client, layout, progress } = this.#deps;
+    const watch = new AbortController();
+    const signal = AbortSignal.any([this.#closing.signal, watch.signal]);
+    this.#waitedFor = null;
+    for await (const response of client.watch(layout.all, progress.revision + 1, signal)) {
+      this.#waitedFor = null;
+      // A member that has just caught up by a snapshot tells of what was before the watch began.
+      const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= progress.revision;
+      const [first] = response.events;
+      if (first === undefined || !isOld(first)) yield response;
+      else if (!response.events.every(isOld))
+        yield { ...response, events: response.events.filter((event) => !isOld(event)) };
+      this.#waitedFor = watch;
+    }
+  }
+
   /** true: another watch can begin at once. */
   async #watch(): Promise<boolean> {
-    const { client, layout, mirror, progress, logger } = this.#deps;
+    const { mirror, progress, logger } = this.#deps;
     let isBehind = false;
-    for await (const response of client.watch(layout.all, progress.revision + 1, this.#closing.signal)) {
+    for await (const response of this.#responses()) {
       if (response.canceled) {
         await this.#canceled(response);
         return false;

@@ -13,6 +13,11 @@ interface Waiting<T> {
   readonly reject: (error: Error) => void;
 }
 
+interface WaitingWriter extends Waiting<StoreEvent> {
+  /** The mirror's revision when it began to wait. */
+  readonly seen: number;
+}
+
 /** A write that is on its way. */
 export interface Flight {
   /** The mirror's revision when it began: its own will be a later one. */
@@ -23,10 +28,12 @@ export interface Flight {
 export class Progress {
   /** The last revision that was applied. */
   revision = 0;
+  /** Called when a write shows that the watch does not follow the etcd that has taken it. */
+  onLost: () => void = () => undefined;
   readonly #timeoutMs: number;
   readonly #flights = new Set<Flight>();
   readonly #events = new Map<number, StoreEvent | null>();
-  readonly #writers = new Map<number, Waiting<StoreEvent>>();
+  readonly #writers = new Map<number, WaitingWriter>();
   #curious: Waiting<void>[] = [];
   readonly #sweeps: NodeJS.Timeout;
 
@@ -81,9 +88,13 @@ export class Progress {
   eventAt(revision: number): StoreEvent | Promise<StoreEvent> {
     const known = this.#events.get(revision);
     if (known !== undefined && known !== null) return known;
-    if (revision <= this.revision) throw unknownEvent();
+    if (revision <= this.revision) {
+      const [oldest] = this.#flights;
+      if (oldest !== undefined && revision <= oldest.revision) this.onLost(); // etcd has gone back
+      throw unknownEvent();
+    }
     return new Promise((resolve, reject) => {
-      this.#writers.set(revision, { sinceMs: performance.now(), resolve, reject });
+      this.#writers.set(revision, { sinceMs: performance.now(), seen: this.revision, resolve, reject });
     });
   }
 
@@ -124,6 +135,7 @@ export class Progress {
       if (writer.sinceMs > before) break;
       this.#writers.delete(revision);
       writer.reject(unknownEvent());
+      if (writer.seen === this.revision) this.onLost();
     }
     while (this.#curious[0] !== undefined && this.#curious[0].sinceMs <= before)
       this.#curious.shift()?.reject(raftError("etcdserver: request timed out: etcd tells of no changes"));
