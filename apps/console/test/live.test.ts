@@ -51,6 +51,21 @@ describe.skipIf(path === null)("live in the console", () => {
     for (const page of pages) await page.close();
   });
 
+  test("a tab whose worker cannot be fetched is live without it", async () => {
+    const page = await browser.context.newPage();
+    await page.addInitScript(`
+      const create = trustedTypes.createPolicy.bind(trustedTypes);
+      trustedTypes.createPolicy = (name) => create(name, { createScriptURL: () => "/v2/no-worker" });
+    `);
+    await page.goto(`${server.clientUrl}/ui/#/keys/seen`);
+    await page.getByRole("status").getByText("live").waitFor();
+    await keys.put("/seen", "alone");
+
+    const value = page.getByRole("region", { name: "Value" });
+    await expect.poll(() => value.textContent(), { timeout: 20_000 }).toContain("alone");
+    await page.close();
+  });
+
   test("a tab that comes when the others are hidden says that it is live, too", async () => {
     const first = await browser.open(server.clientUrl, "#/keys/seen");
     await first.clock.install();

@@ -6,6 +6,7 @@ import type { FromStream, Position, ToStream } from "./messages.ts";
 import { ChangeStream } from "./stream.ts";
 
 const HIDDEN_MS = 5_000;
+const WORKER_START_MS = 5_000;
 
 /** What a page does with the stream. */
 export interface Connection {
@@ -44,15 +45,37 @@ export function connect(receive: (message: FromStream) => void, position: () => 
 
 function open(receive: (message: FromStream) => void): (message: ToStream) => void {
   const worker = sharedWorker();
-  if (worker === null) {
-    const stream = new ChangeStream();
-    const listener = { post: receive };
-    return (message) => stream.receive(listener, message);
-  }
+  if (worker === null) return ownStream(receive);
   const { port } = worker;
-  port.addEventListener("message", ({ data }: MessageEvent<FromStream>) => receive(data));
+  /** Until the worker has shown that it runs. */
+  let unheard: ToStream[] | null = [];
+  let send = (message: ToStream): void => {
+    unheard?.push(message);
+    port.postMessage(message);
+  };
+  port.addEventListener("message", ({ data }: MessageEvent<FromStream>) => {
+    unheard = null;
+    receive(data);
+  });
+  const doWithout = (): void => {
+    if (unheard === null) return;
+    port.postMessage({ type: "leave" } satisfies ToStream);
+    port.close();
+    send = ownStream(receive);
+    for (const message of unheard) send(message);
+    unheard = null;
+  };
+  // Its program could not be fetched, as when the server was restarted just then. Chromium does not always say so.
+  worker.addEventListener("error", doWithout);
+  setTimeout(doWithout, WORKER_START_MS);
   port.start();
-  return (message) => port.postMessage(message);
+  return (message) => send(message);
+}
+
+function ownStream(receive: (message: FromStream) => void): (message: ToStream) => void {
+  const stream = new ChangeStream();
+  const listener = { post: receive };
+  return (message) => stream.receive(listener, message);
 }
 
 /** null: the browser has none, or none for a page of which it is to keep nothing. */
