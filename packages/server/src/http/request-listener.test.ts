@@ -151,7 +151,7 @@ test("middleware that wraps the head gets the headers by their names, and where 
   await expect(fetch(`${app.url}/v2/keys/a`, form)).rejects.toThrow("fetch failed");
 
   expect(seen).toStrictEqual([expect.objectContaining({ "Content-Type": "application/json" })]);
-  expect(app.lines).toStrictEqual([expect.stringContaining("response body failed")]);
+  expect(app.lines).toStrictEqual([expect.stringContaining("a long answer, such as a watch, was cut off")]);
   expect((await fetch(`${app.url}/v2/keys/a`)).status).toBe(200);
 });
 

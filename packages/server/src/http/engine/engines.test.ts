@@ -582,7 +582,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
       expect(await connection.untilClosed()).toMatch(/3\r\none\r\n$/);
       expect(await another.untilClosed()).toMatch(/3\r\none\r\n$/);
-      expect(warnings).toEqual(["response body failed"]);
+      expect(warnings).toEqual(["a long answer, such as a watch, was cut off"]);
     });
 
     test("a source that gives up when its client leaves is nothing for the log", async () => {

@@ -376,7 +376,8 @@ export class KvConnection implements BodyOwner, Expiring {
       this.#finish(exchange);
     } catch (error) {
       // A source that gives up because its reader has left is as it should be.
-      if (!this.#output.isGone) this.#context.warnings.warn("response body failed", { error: String(error) });
+      if (!this.#output.isGone)
+        this.#context.warnings.warn("a long answer, such as a watch, was cut off", { error: String(error) });
       this.#socket.destroy();
     }
   }

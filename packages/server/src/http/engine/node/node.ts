@@ -160,7 +160,8 @@ export class NodeFront {
 
   #cut(socket: Socket, error: unknown): void {
     // A source that gives up because its reader has left is as it should be.
-    if (!socket.destroyed) this.#warnings.warn("response body failed", { error: String(error) });
+    if (!socket.destroyed)
+      this.#warnings.warn("a long answer, such as a watch, was cut off", { error: String(error) });
     socket.destroy();
   }
 
