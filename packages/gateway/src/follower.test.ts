@@ -214,9 +214,10 @@ test("changes from before the beginning of a watch are not applied again", async
 });
 
 test.each([
-  ["never comes", LOADED_AT + 1],
-  ["has a revision that was long ago", LOADED_AT - 1],
-])("a watch is opened anew when the event of a write %s, but not again at once", async (_what, revision) => {
+  ["the event of a write never comes", (progress: Progress) => progress.eventAt(LOADED_AT + 1)],
+  ["a write has a revision that was long ago", (progress: Progress) => progress.eventAt(LOADED_AT - 1)],
+  ["what has made a condition fail never comes", (progress: Progress) => progress.after(LOADED_AT)],
+])("a watch is opened anew when %s, but not again at once", async (_what, wait) => {
   const progress = new Progress(1);
   const warnings: string[] = [];
   const signals: AbortSignal[] = [];
@@ -240,7 +241,7 @@ test.each([
   const write = async (): Promise<unknown> => {
     await vi.waitUntil(() => follower.isAlive, 20_000);
     progress.takeOff();
-    return progress.eventAt(revision);
+    return wait(progress);
   };
 
   await expect(write()).rejects.toMatchObject({ errorCode: 300 });
@@ -248,6 +249,40 @@ test.each([
 
   expect(signals.map(({ aborted }) => aborted)).toStrictEqual([true, false]);
   expect(warnings).toStrictEqual([expect.stringContaining("does not bring what was written")]);
+  follower.close();
+  await running;
+  progress.stop();
+});
+
+test("but not while an answer is arriving, as on a slow line", async () => {
+  const progress = new Progress(1);
+  let hear = ignore;
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> =>
+      Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
+    async *watch(
+      _range: unknown,
+      _start: number,
+      signal: AbortSignal,
+      onBytes = ignore,
+    ): AsyncGenerator<WatchResponse, void, void> {
+      hear = onBytes;
+      yield answer(LOADED_AT, { created: true });
+      await once(signal, "abort");
+    },
+  };
+  const warn = vi.fn();
+  const follower = newFollower(client, progress, warn);
+  await follower.load({ hasHistory: false });
+  const running = follower.run();
+  await vi.waitUntil(() => follower.isAlive, 20_000);
+
+  const written = progress.eventAt(LOADED_AT + 1);
+  hear();
+
+  await expect(written).rejects.toMatchObject({ errorCode: 300 });
+  expect(warn).not.toHaveBeenCalled();
   follower.close();
   await running;
   progress.stop();

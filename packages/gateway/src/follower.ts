@@ -25,7 +25,7 @@ const REPEATED_MAX = 1_000;
 /** etcd lets nobody write while it looks: it repeats so many within seconds, and half a million within minutes. */
 const FAR_BEHIND_REVISIONS = 20_000;
 
-/** At least so long between two watches that are given up, and twice as long each time: on a slow line one answer may take minutes. */
+/** At least so long between two watches that are given up, and twice as long each time: etcd may look through its history for minutes. */
 const PATIENCE_MS = 10_000;
 
 const PAUSE_MS = 100;
@@ -56,6 +56,7 @@ export class Follower {
   readonly #closing = new AbortController();
   /** Ends the watch whose next answer is waited for; null: none is. */
   #waitedFor: AbortController | null = null;
+  #heardAtMs = 0;
   #patience = { spanMs: PATIENCE_MS, untilMs: 0, seen: 0 };
   /** Why the last watch was refused; "" since one was open. */
   #refusedFor = "";
@@ -73,7 +74,7 @@ export class Follower {
 
   constructor(deps: FollowerDeps) {
     this.#deps = deps;
-    deps.progress.onLost = () => this.#giveUpWatch();
+    deps.progress.onLost = (sinceMs) => this.#giveUpWatch(sinceMs);
   }
 
   /**
@@ -120,9 +121,10 @@ export class Follower {
   }
 
   /** etcd's own gRPC proxy keeps a watch open that has ended behind it, or that waits for the revisions from before a restore. */
-  #giveUpWatch(): void {
+  #giveUpWatch(sinceMs: number): void {
     const { logger, progress } = this.#deps;
     if (!this.isAlive || this.#waitedFor === null) return;
+    if (this.#heardAtMs >= sinceMs) return; // a long answer on a slow line
     const isAgain = this.#patience.seen === progress.revision;
     if (isAgain && performance.now() < this.#patience.untilMs) return;
     const spanMs = isAgain ? 2 * this.#patience.spanMs : PATIENCE_MS;
@@ -140,7 +142,8 @@ export class Follower {
     const watch = new AbortController();
     const signal = AbortSignal.any([this.#closing.signal, watch.signal]);
     this.#waitedFor = null;
-    for await (const response of client.watch(layout.all, progress.revision + 1, signal)) {
+    const onBytes = (): void => void (this.#heardAtMs = performance.now());
+    for await (const response of client.watch(layout.all, progress.revision + 1, signal, onBytes)) {
       this.#waitedFor = null;
       // A member that has just caught up by a snapshot tells of what was before the watch began.
       const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= progress.revision;

@@ -13,11 +13,6 @@ interface Waiting<T> {
   readonly reject: (error: Error) => void;
 }
 
-interface WaitingWriter extends Waiting<StoreEvent> {
-  /** The mirror's revision when it began to wait. */
-  readonly seen: number;
-}
-
 /** A write that is on its way. */
 export interface Flight {
   /** The mirror's revision when it began: its own will be a later one. */
@@ -28,12 +23,12 @@ export interface Flight {
 export class Progress {
   /** The last revision that was applied. */
   revision = 0;
-  /** Called when a write shows that the watch does not follow the etcd that has taken it. */
-  onLost: () => void = () => undefined;
+  /** Called when a change is known to be in etcd, and has not come although it was waited for from `sinceMs` on. */
+  onLost: (sinceMs: number) => void = () => undefined;
   readonly #timeoutMs: number;
   readonly #flights = new Set<Flight>();
   readonly #events = new Map<number, StoreEvent | null>();
-  readonly #writers = new Map<number, WaitingWriter>();
+  readonly #writers = new Map<number, Waiting<StoreEvent>>();
   #curious: Waiting<void>[] = [];
   readonly #sweeps: NodeJS.Timeout;
 
@@ -90,11 +85,11 @@ export class Progress {
     if (known !== undefined && known !== null) return known;
     if (revision <= this.revision) {
       const [oldest] = this.#flights;
-      if (oldest !== undefined && revision <= oldest.revision) this.onLost(); // etcd has gone back
+      if (oldest !== undefined && revision <= oldest.revision) this.onLost(performance.now()); // etcd has gone back
       throw unknownEvent();
     }
     return new Promise((resolve, reject) => {
-      this.#writers.set(revision, { sinceMs: performance.now(), seen: this.revision, resolve, reject });
+      this.#writers.set(revision, { sinceMs: performance.now(), resolve, reject });
     });
   }
 
@@ -135,10 +130,12 @@ export class Progress {
       if (writer.sinceMs > before) break;
       this.#writers.delete(revision);
       writer.reject(unknownEvent());
-      if (writer.seen === this.revision) this.onLost();
+      this.onLost(writer.sinceMs);
     }
-    while (this.#curious[0] !== undefined && this.#curious[0].sinceMs <= before)
+    while (this.#curious[0] !== undefined && this.#curious[0].sinceMs <= before) {
+      this.onLost(this.#curious[0].sinceMs);
       this.#curious.shift()?.reject(raftError("etcdserver: request timed out: etcd tells of no changes"));
+    }
   }
 }
 

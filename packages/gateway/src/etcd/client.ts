@@ -166,7 +166,7 @@ export class EtcdClient {
   }
 
   /**
-   * Watches a range from a revision on, until the signal ends it.
+   * Watches a range from a revision on, until the signal ends it. `onBytes` hears of each piece of an answer.
    *
    * @throws {RpcError} when the connection fails: go on with another watch from the next revision.
    */
@@ -174,6 +174,7 @@ export class EtcdClient {
     range: KeyRange,
     startRevision: number,
     signal: AbortSignal,
+    onBytes: () => void = () => undefined,
   ): AsyncGenerator<WatchResponse, void, void> {
     const connection = await this.#connected();
     const either = AbortSignal.any([this.#closing.signal, signal]);
@@ -187,6 +188,7 @@ export class EtcdClient {
         frame,
         this.#token,
         either,
+        { onBytes },
       )) {
         clearTimeout(timer);
         for (const message of messages) yield decodeWatch(message);

@@ -187,7 +187,7 @@ export class Connection {
     frame: Buffer,
     token: string,
     signal: AbortSignal,
-    { needsLeader = true }: { readonly needsLeader?: boolean } = {},
+    { needsLeader = true, onBytes }: { readonly needsLeader?: boolean; readonly onBytes?: () => void } = {},
   ): AsyncGenerator<readonly Buffer[], void, void> {
     const stream = this.#start(method, token, null, needsLeader);
     const stop = (): void => stream.close(constants.NGHTTP2_CANCEL);
@@ -204,6 +204,7 @@ export class Connection {
     stream.write(frame); // without an end: for etcd that would be the end of the watch
     try {
       for await (const piece of stream) {
+        onBytes?.();
         // oxlint-disable-next-line no-unsafe-type-assertion -- a stream without an encoding gives buffers
         const messages = frames.push(piece as Buffer);
         if (messages.length > 0) yield messages;
