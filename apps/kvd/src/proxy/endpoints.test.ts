@@ -208,6 +208,19 @@ test.each(["has seen it before", "starts"])(
   },
 );
 
+test("nor when it lists the same members, as one that was started with another token does", async () => {
+  const world = new World();
+  world.cluster = THREE;
+  const endpoints = world.endpoints();
+  await world.start(endpoints);
+
+  world.others = { "http://p1:1": { ...THREE, id: "new" } };
+  world.silent = ["http://p2:1"];
+  await world.tick();
+
+  expect(endpoints.available.toSorted()).toStrictEqual(["http://c2:1", "http://c3:1"]);
+});
+
 test("a cluster that was restored on one machine is followed when the former members are stopped", async () => {
   const world = new World();
   world.cluster = THREE;

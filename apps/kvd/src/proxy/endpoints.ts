@@ -146,7 +146,7 @@ export class ProxyEndpoints {
       return [answer];
     };
     const answers = await Promise.all(urls.map(ask));
-    return clusterOf(answers.flat(), urls);
+    return clusterOf(answers.flat(), urls, this.#cluster?.clusterId);
   }
 
   /** Clients that have nobody yet do not wait for the answer of a member that is switched off. */
