@@ -64,6 +64,12 @@ test.each<[string, unknown, Partial<Search>, RegExp | null]>([
     /2379.*--enable-v2.*--gateway/,
   ],
   [
+    "a proxy takes no writes",
+    new ClientError("E_BAD_RESPONSE", "http://a answered status 501 without an etcd error"),
+    {},
+    /--proxy readonly/,
+  ],
+  [
     "a server closes the connection of who has a certificate",
     new ClientError("E_CONNECTION", "socket hang up"),
     { hasCertificate: true, hasSynced: true },

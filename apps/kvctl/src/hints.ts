@@ -50,6 +50,9 @@ export function hintOn(
   if (isStrange && NO_V2.test(cause.message)) {
     return "So answers the port for other members, 2380 as a rule: that for clients is 2379. So does an etcd 3 without the v2 API: start it with --enable-v2, which 3.6 does not have, or kvd --gateway in front of it.";
   }
+  if (isStrange && cause.message.includes("status 501")) {
+    return "So answers a server with --proxy readonly to whatever is no read.";
+  }
   if (hasProxy && isStrange) {
     return "The answer may be that of the proxy in HTTP_PROXY or HTTPS_PROXY. NO_PROXY names servers that are asked directly.";
   }
