@@ -2,14 +2,14 @@
 // `cluster-health` prints with --watch and as a table.
 
 import { ClientError, EtcdError } from "@kv/client";
-import type { Client, Member } from "@kv/client";
+import type { Client, Member, ServerOptions } from "@kv/client";
 import { onOneLine } from "./one-line.ts";
 import { formatTable } from "./table.ts";
 
 /** One member at one moment. */
 export interface MemberHealth {
   readonly member: Member;
-  readonly state: "healthy" | "unhealthy" | "unreachable";
+  readonly state: "healthy" | "unhealthy" | "unreachable" | "other cluster";
   /** It leads, and writes work. */
   readonly isLeader: boolean;
   /** Of the last entry it has applied; null when it does not say. */
@@ -25,12 +25,13 @@ export function askMembers(
   members: readonly Member[],
   options: { readonly signal: AbortSignal | undefined; readonly now: () => number },
 ): Promise<readonly MemberHealth[]> {
-  return Promise.all(members.map((member) => askMember(client, member, options)));
+  return Promise.all(members.map((member) => askMember(client, member, members, options)));
 }
 
 async function askMember(
   client: Client,
   member: Member,
+  members: readonly Member[],
   { signal, now }: { readonly signal: AbortSignal | undefined; readonly now: () => number },
 ): Promise<MemberHealth> {
   for (const endpoint of member.clientURLs) {
@@ -38,21 +39,38 @@ async function askMember(
     const isHealthy = await client.health({ endpoint, signal }).catch(nullIfUnanswered);
     if (isHealthy === null) continue;
     const latencyMs = now() - startMs;
+    const isApart = isHealthy && (await isOfOtherCluster(client, member, members, { endpoint, signal }));
     const [self, raft] = await Promise.all([
       client.stats.self({ endpoint, signal }).catch(nullIfUnanswered),
       client.stats.raft({ endpoint, signal }).catch(nullIfUnanswered),
     ]);
     return {
       member,
-      state: isHealthy ? "healthy" : "unhealthy",
+      state: isApart ? "other cluster" : isHealthy ? "healthy" : "unhealthy",
       // Its statistics call it the leader until another one writes to it, also when it has lost the majority.
-      isLeader: isHealthy && self?.state === "StateLeader",
+      isLeader: isHealthy && !isApart && self?.state === "StateLeader",
       raftTerm: raft?.raftTerm ?? null,
       raftIndex: raft?.raftIndex ?? null,
       latencyMs,
     };
   }
   return { member, state: "unreachable", isLeader: false, raftTerm: null, raftIndex: null, latencyMs: null };
+}
+
+/**
+ * Whether what answers for a member knows none of the other `members`, as one that has lost its directory and has begun a
+ * cluster of its own. It calls itself healthy.
+ */
+export async function isOfOtherCluster(
+  client: Client,
+  member: Member,
+  members: readonly Member[],
+  server: ServerOptions,
+): Promise<boolean> {
+  const others = members.filter(({ id, clientURLs }) => id !== member.id && clientURLs.length > 0);
+  if (others.length === 0) return false;
+  const own = await client.members.list(server).catch(nullIfUnanswered);
+  return own !== null && !own.some(({ id }) => others.some((other) => other.id === id));
 }
 
 /** A server that does not answer, or not as it should: that is what is being looked for. */

@@ -242,3 +242,20 @@ test.runIf(isInstalled("etcd", ["--version"]))(
     });
   },
 );
+
+test("a member that has come back as a cluster of its own is not called healthy", async () => {
+  await using cluster = await startCluster(3);
+  const [lost, asked] = cluster.members as [Member, Member];
+  await lost.crash();
+  await rm(lost.dataDir, { recursive: true });
+  await lost.start(initialCluster([lost]));
+  await until("a leader", () => put(asked.clientUrl, "/a", "1"));
+  const kvctl = [KVCTL, "--endpoints", asked.clientUrl, "--timeout", "20s", "--total-timeout", "60s"];
+
+  const lines = await outputOf(process.execPath, [...kvctl, "cluster-health"]);
+  const table = await outputOf(process.execPath, [...kvctl, "-o", "table", "cluster-health"]);
+
+  expect(lines).toContain(`is unhealthy: another cluster answers at ${lost.clientUrl};`);
+  expect(lines.match(/got healthy result/g)).toHaveLength(2);
+  expect(table.split("\n").find((row) => row.includes(lost.clientUrl))).toMatch(/other cluster +no /);
+});

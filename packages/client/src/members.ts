@@ -4,6 +4,7 @@ import type { ApiRequest, RequestOptions, Requester } from "./requester.ts";
 import { decode } from "./decoder.ts";
 import { memberDecoder, membersDecoder } from "./schemas.ts";
 import type { Member } from "./schemas.ts";
+import type { ServerOptions } from "./stats.ts";
 
 const JSON_TYPE = "application/json";
 
@@ -16,8 +17,14 @@ export class Members {
   }
 
   /** All members by id, as the answering server knows them; works without a leader. */
-  async list(options: RequestOptions = {}): Promise<readonly Member[]> {
-    const answer = await this.#requester.send({ method: "GET", path: "/v2/members", isSafe: true, options });
+  async list({ endpoint, ...options }: ServerOptions = {}): Promise<readonly Member[]> {
+    const answer = await this.#requester.send({
+      method: "GET",
+      path: "/v2/members",
+      isSafe: true,
+      endpoint,
+      options,
+    });
     return decode(membersDecoder, answer).members;
   }
 

@@ -60,7 +60,7 @@ async function check(
   const members = await listMembers(session, printer, known);
   let healthyCount = 0;
   for (const member of members) {
-    if (await isHealthy(session.client, member, printer)) healthyCount++;
+    if (await isHealthy(session.client, member, members, printer)) healthyCount++;
   }
   printer.line(healthyCount > 0 ? "cluster is healthy" : "cluster is unhealthy");
   return { members, exitCode: statusFor(healthyCount) };
@@ -150,7 +150,14 @@ async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
 }
 
 /** The first client URL that answers decides. */
-async function isHealthy(client: Client, { id, clientURLs }: Member, printer: Printer): Promise<boolean> {
+async function isHealthy(
+  client: Client,
+  member: Member,
+  members: readonly Member[],
+  printer: Printer,
+): Promise<boolean> {
+  const { isOfOtherCluster } = await import("../member-health.ts");
+  const { id, clientURLs } = member;
   if (clientURLs.length === 0) {
     printer.line(`member ${id} is unreachable: no available published client urls`);
     return false;
@@ -158,6 +165,12 @@ async function isHealthy(client: Client, { id, clientURLs }: Member, printer: Pr
   for (const url of clientURLs) {
     try {
       const healthy = await client.health({ endpoint: url });
+      if (healthy && (await isOfOtherCluster(client, member, members, { endpoint: url }))) {
+        printer.line(
+          `member ${id} is unhealthy: another cluster answers at ${url}; what is written there the others never get`,
+        );
+        return false;
+      }
       const health = healthy ? "healthy" : "unhealthy";
       printer.line(`member ${id} is ${health}: got ${health} result from ${url}`);
       return healthy;
