@@ -83,7 +83,7 @@ test.each<[string, unknown, Partial<Search>, RegExp | null]>([
       ],
     }),
     { hasCertificate: true },
-    null,
+    /need https:/,
   ],
   ["a server gives a strange answer", new ClientError("E_BAD_RESPONSE", "…"), {}, null],
   ["a certificate is over", new ClientError("E_TLS", "certificate has expired"), {}, null],
