@@ -19,6 +19,22 @@ export interface MemberHealth {
   readonly latencyMs: number | null;
 }
 
+/** The members. One that says it is alone may have lost its directory: another endpoint knows better if it counts that one, too. */
+export async function allMembers(
+  client: Client,
+  signal: AbortSignal | undefined,
+): Promise<readonly Member[]> {
+  const listed = await client.members.list({ signal });
+  const [lone, ...others] = listed;
+  if (lone === undefined || others.length > 0) return listed;
+  const endpoints = client.endpoints.filter((endpoint) => !lone.clientURLs.includes(endpoint));
+  const lists = await Promise.all(
+    endpoints.map((endpoint) => client.members.list({ endpoint, signal }).catch(nullIfUnanswered)),
+  );
+  const isLone = ({ peerURLs }: Member): boolean => peerURLs.some((url) => lone.peerURLs.includes(url));
+  return lists.find((list) => list !== null && list.length > 1 && list.some(isLone)) ?? listed;
+}
+
 /** Asks all members; in their order. Failures are states, not exceptions. `now`: monotonic milliseconds. */
 export function askMembers(
   client: Client,

@@ -250,7 +250,15 @@ test("a member that has come back as a cluster of its own is not called healthy"
   await rm(lost.dataDir, { recursive: true });
   await lost.start(initialCluster([lost]));
   await until("a leader", () => put(asked.clientUrl, "/a", "1"));
-  const kvctl = [KVCTL, "--endpoints", asked.clientUrl, "--timeout", "20s", "--total-timeout", "60s"];
+  const kvctl = [
+    KVCTL,
+    "--endpoints",
+    `${lost.clientUrl},${asked.clientUrl}`,
+    "--timeout",
+    "20s",
+    "--total-timeout",
+    "60s",
+  ];
 
   const lines = await outputOf(process.execPath, [...kvctl, "cluster-health"]);
   const table = await outputOf(process.execPath, [...kvctl, "-o", "table", "cluster-health"]);

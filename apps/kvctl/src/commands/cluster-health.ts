@@ -78,7 +78,7 @@ async function printTable({ printer, connect }: Call): Promise<ExitCode> {
 
 /** Like `top`: the table, drawn over on a terminal and appended elsewhere. Ends with the status of the last look. */
 async function watchMembers(call: Call): Promise<ExitCode> {
-  const { askMembers, healthTable, summarize } = await import("../member-health.ts");
+  const { allMembers, askMembers, healthTable, summarize } = await import("../member-health.ts");
   const intervalMs = intervalFlag(call, WATCH_INTERVAL_MS);
   const signal = interrupt(call);
   let exitCode: ExitCode = ExitCode.Unhealthy;
@@ -86,7 +86,7 @@ async function watchMembers(call: Call): Promise<ExitCode> {
   await using session = await call.connect();
   for (;;) {
     try {
-      const members = await session.client.members.list({ signal });
+      const members = await allMembers(session.client, signal);
       const healths = await askMembers(session.client, members, { signal, now: () => performance.now() });
       const [headings = "", ...rows] = healthTable(healths);
       const isGood = (row: number): boolean => healths[row]?.state === "healthy";
@@ -121,7 +121,8 @@ async function listMembers(
   known: readonly Member[] = [],
 ): Promise<readonly Member[]> {
   try {
-    return await client.members.list({ signal });
+    const { allMembers } = await import("../member-health.ts");
+    return await allMembers(client, signal);
   } catch (cause) {
     const { text, exitCode } = describeFailure(cause, "keys");
     if (known.length > 0) return known;
