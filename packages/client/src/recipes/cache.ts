@@ -91,7 +91,7 @@ export class Cache implements AsyncDisposable {
   }
 
   /**
-   * Resolves when the copy has the change of this store index, which must be one below the key: so a program
+   * Resolves when the copy has the change of this store index, which must be one below the key, and of no hidden one: so a program
    * finds what it wrote.
    *
    * @throws signal.reason, or the reason why the copy is kept up no more
