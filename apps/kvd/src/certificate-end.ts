@@ -6,21 +6,24 @@ import type { X509Certificate } from "node:crypto";
 /** More than any real chain has; names and keys of authorities may form a ring. */
 const CHAIN_MAX = 10;
 
-/** Of `certificate` and those that vouch for it the one that ends first, as far as `known` has them. */
-export function firstToEnd(certificate: X509Certificate, known: readonly X509Certificate[]): X509Certificate {
-  return chainOf(certificate, known).reduce((first, one) => (endOf(one) < endOf(first) ? one : first));
+/** Of a chain the one that ends first. */
+export function firstToEnd(chain: readonly X509Certificate[]): X509Certificate {
+  return chain.reduce((first, one) => (endOf(one) < endOf(first) ? one : first));
 }
 
-/** `certificate`, and those above it that `known` has. */
+/**
+ * `certificate`, and those above it. As OpenSSL, this takes an authority from the `trusted` ones where they have it, also when
+ * a renewed certificate of it is `shown`.
+ */
 export function chainOf(
   certificate: X509Certificate,
-  known: readonly X509Certificate[],
+  { shown, trusted }: Readonly<Record<"shown" | "trusted", readonly X509Certificate[]>>,
 ): readonly X509Certificate[] {
   const chain: X509Certificate[] = [];
   let next: X509Certificate | undefined = certificate;
   while (next !== undefined && chain.length < CHAIN_MAX) {
     chain.push(next);
-    next = issuerOf(next, known);
+    next = issuerOf(next, trusted) ?? issuerOf(next, shown);
   }
   return chain;
 }

@@ -95,7 +95,8 @@ test("changed files that cannot be used are told of again each day, until somebo
   }
   certificates.close();
 
-  expect(lines).toEqual(
-    Array.from({ length: 2 }, () => expect.stringMatching(/^W peerTLS: .*cannot be used/)),
-  );
+  expect(lines).toEqual([
+    expect.stringMatching(/^W peerTLS: there is no certificate in /),
+    ...Array.from({ length: 2 }, () => expect.stringMatching(/^W peerTLS: .*cannot be used/)),
+  ]);
 });

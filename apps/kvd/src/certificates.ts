@@ -12,12 +12,12 @@ import { checkServerIdentity } from "node:tls";
 import type { PeerCertificate, TlsOptions } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock } from "@kv/server";
-import { endOf, firstToEnd } from "./certificate-end.ts";
-import { oddCurveOf, refusalText } from "./certificate-trial.ts";
+import { chainOf, endOf, firstToEnd } from "./certificate-end.ts";
+import { oddCurveOf, parsed, refusalText } from "./certificate-trial.ts";
 import type { Use } from "./certificate-trial.ts";
 import type { Logger } from "./logger.ts";
 import { isSystemError } from "./system-error.ts";
-import { certificatesIn, isDemanded, isSecure, loadCredentials, openTls } from "./tls.ts";
+import { isDemanded, isSecure, loadCredentials, openTls } from "./tls.ts";
 import type { Credentials, TlsFiles, TlsKind } from "./tls.ts";
 
 const LOOK_EVERY_MS = 1_000;
@@ -148,12 +148,12 @@ export class Certificates {
     // Told once it is forgotten when the former certificate ends, or when a restart fails.
     if (this.#refused !== null) this.#refused = { ...this.#refused, isTold: false };
     if (this.#shown === null) return;
-    const { certificate, firstToEnd: first, lastTrusted, rootless, namesake } = this.#shown;
+    const { certificate, firstToEnd: first, isRenewed, lastTrusted, rootless, namesake } = this.#shown;
     if (rootless !== null) this.#deps.logger.warn(`${this.kind}TLS: ${rootlessText(rootless)}`);
     if (namesake !== null) this.#deps.logger.warn(`${this.kind}TLS: ${namesakeText(namesake)}`);
     const texts = [
       expiryText(certificate, now),
-      first === certificate ? null : authorityText(first, now),
+      first === certificate ? null : authorityText(first, now, isRenewed),
       this.#refusal,
     ];
     for (const one of texts) {
@@ -187,10 +187,16 @@ export class Certificates {
     this.#refused = null;
     this.#usedState = state;
     this.#credentials = credentials;
+    const wasTrusted = this.#shown?.isTrusted === true;
     this.#shown = shownWith(credentials);
     this.#refusal = refusal;
     if (credentials.listen !== null) onReplaced(credentials.listen);
     this.#deps.logger.info(`${this.kind}TLS: ${describe(credentials)}`);
+    if (wasTrusted && this.#shown?.isTrusted === false) {
+      this.#deps.logger.warn(
+        `${this.kind}TLS: no authority that is trusted here vouches for ${this.#files.certFile} any more, so others may refuse it: does it lack the certificates between it and the root, or is its authority a new one?`,
+      );
+    }
     this.#checkedDay = 0;
     this.#checkExpiry();
   }
@@ -254,6 +260,10 @@ interface Shown {
   readonly identity: PeerCertificate | null;
   /** That one, or an authority above it. */
   readonly firstToEnd: X509Certificate;
+  /** Of that authority a later certificate is shown, while the file of trusted ones has only the former. */
+  readonly isRenewed: boolean;
+  /** An authority in that file vouches for it. */
+  readonly isTrusted: boolean;
   /** Of the authorities that may have signed what they have to show; null: they need nothing, or what the system trusts. */
   readonly lastTrusted: X509Certificate | null;
   /** Of the same authorities one that another has signed, which is not among them. */
@@ -267,13 +277,17 @@ function shownWith({ listen, dial }: Credentials): Shown | null {
   const { cert, ca = [] } = listen ?? dial ?? {};
   if (typeof cert !== "string") return null;
   const trusted = [ca].flat().flatMap((text) => parsed(String(text)));
-  const [certificate, ...chain] = parsed(cert);
+  const [certificate, ...shown] = parsed(cert);
   if (certificate === undefined) return null;
+  const chain = chainOf(certificate, { shown, trusted });
+  const first = firstToEnd(chain);
   const judges = listen?.requestCert === true ? trusted : [];
   return {
     certificate,
     identity: oddCurveOf(certificate) === null ? certificate.toLegacyObject() : null,
-    firstToEnd: firstToEnd(certificate, [...chain, ...trusted]),
+    firstToEnd: first,
+    isRenewed: shown.some((one) => one.publicKey.equals(first.publicKey) && endOf(one) > endOf(first)),
+    isTrusted: chain.some((one) => trusted.includes(one)),
     lastTrusted: judges.toSorted((a, b) => endOf(b) - endOf(a))[0] ?? null,
     // One that has signed itself needs no other, whatever it says that its key is for.
     rootless:
@@ -315,10 +329,6 @@ function rootlessText(authority: X509Certificate): string {
   return `certificates of ${nameOf(authority)} do not get in here: put that of ${issuer}, which has signed it, into the file of trusted authorities as well`;
 }
 
-function parsed(text: string): readonly X509Certificate[] {
-  return certificatesIn(text).map((pem) => new X509Certificate(pem));
-}
-
 /** null: there is time. */
 export function expiryText(
   { validFrom, validTo }: Pick<X509Certificate, "validFrom" | "validTo">,
@@ -332,9 +342,12 @@ export function expiryText(
 }
 
 /** null: there is time. */
-function authorityText(authority: X509Certificate, nowMs: number): string | null {
+function authorityText(authority: X509Certificate, nowMs: number, isRenewed: boolean): string | null {
   const text = expiryText(authority, nowMs);
-  return text === null ? null : `was signed by ${nameOf(authority)}, which ${text}`;
+  const cure = isRenewed
+    ? "; its renewed certificate counts only when it is in the files of trusted authorities too, of members and of clients"
+    : "";
+  return text === null ? null : `was signed by ${nameOf(authority)}, which ${text}${cure}`;
 }
 
 /** Of several lines of a name the last one is the narrowest. */

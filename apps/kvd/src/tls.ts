@@ -78,7 +78,8 @@ export async function openTls(
     }
   }
   const credentials = await loadCredentials(files);
-  if ((await loadAuthorities(files))?.length === 0) {
+  const trusted = credentials.dial?.ca;
+  if (Array.isArray(trusted) && trusted.length === 0) {
     logger.warn(
       `${kind}TLS: there is no certificate in ${files.trustedCaFile || files.caFile}, so no authority is trusted`,
     );

@@ -521,6 +521,42 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
     expect(member.process.log).not.toContain("was signed by");
   });
+
+  test("but it does where the renewed one is only shown, and the former one is trusted", async () => {
+    const { member: made } = await secureMember("of-half");
+    await using member = made;
+    const host = new URL(member.clientUrl).hostname;
+    const root = { ...authority, cert: renewAuthority(dir, "authority", authority, 365) };
+    const former = makeIntermediate(dir, "half", root);
+    const renewed = { ...former, cert: renewAuthority(dir, "half", former, 200, root) };
+    const files = makeCertificate(dir, "of-half", { authority: renewed, host, days: 100 });
+    const trusted = join(dir, "half-trusted.crt");
+    await writeFile(files.cert, joined(files, renewed));
+    await writeFile(trusted, joined(former, root));
+
+    await member.start([...initialCluster([member]), ...peerFlags(files, trusted), ...clientFlags(files)]);
+
+    const end = Date.parse(new X509Certificate(readFileSync(former.cert)).validTo) / 1_000;
+    const page = await ask("GET", `${member.clientUrl}/metrics`);
+    expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
+    expect(member.process.log).toMatch(
+      /peerTLS: .* was signed by CN=half, .*counts only when it is in the files/,
+    );
+  });
+
+  test("a new certificate that lacks the authority between it and the root is told of", async () => {
+    const { member: made, files } = await secureMember("chainless");
+    await using member = made;
+    await member.start([...initialCluster([member]), ...peerFlags(files), ...clientFlags(files)]);
+    const host = new URL(member.clientUrl).hostname;
+
+    makeCertificate(dir, "chainless", { authority: makeIntermediate(dir, "between", authority), host });
+
+    await member.process.logged(/no authority that is trusted here vouches for/);
+    expect(member.process.log).toMatch(
+      /peerTLS: no authority that is trusted here vouches for \S*chainless.crt/,
+    );
+  });
 });
 
 describe.runIf(hasOpenssl)("certificates are read again when their files change", () => {

@@ -44,10 +44,17 @@ export function makeSelfSigned(dir: string, name: string): CertificateFiles {
 }
 
 /** Makes another certificate of `authority`, which is called `name`, for the key that it has. @returns its file. */
-export function renewAuthority(dir: string, name: string, authority: CertificateFiles, days: number): string {
+export function renewAuthority(
+  dir: string,
+  name: string,
+  authority: CertificateFiles,
+  days: number,
+  signer?: CertificateFiles,
+): string {
   const { cert } = filesIn(dir, `${name}-renewed`);
   const words = ["req", "-x509", "-key", authority.key, "-days", String(days), "-subj", `/CN=${name}`];
-  openssl([...words, "-addext", "keyUsage=critical,keyCertSign", "-out", cert]);
+  const signing = signer === undefined ? [] : ["-CA", signer.cert, "-CAkey", signer.key];
+  openssl([...words, ...signing, "-addext", "keyUsage=critical,keyCertSign", "-out", cert]);
   return cert;
 }
 

@@ -19,7 +19,10 @@ const HELP: ReadonlyMap<string, string> = new Map([
     "INVALID_PURPOSE",
     "where it says what it is for, it needs clientAuth in its extendedKeyUsage, digitalSignature in its keyUsage, and client in its nsCertType",
   ],
-  ["UNSPECIFIED", "most often it is signed with SHA-1, or its key is too short, and it needs a new one"],
+  [
+    "UNSPECIFIED",
+    "most often it is signed with SHA-1, or its key is too short, and it needs a new one; `openssl verify -auth_level 2` with -CAfile says why",
+  ],
 ]);
 
 /** OpenSSL's word, as the log has it for a certificate that ended before the first handshake. */
