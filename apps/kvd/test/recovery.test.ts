@@ -266,4 +266,8 @@ test("a member that has come back as a cluster of its own is not called healthy"
   expect(lines).toContain(`is unhealthy: another cluster answers at ${lost.clientUrl};`);
   expect(lines.match(/got healthy result/g)).toHaveLength(2);
   expect(table.split("\n").find((row) => row.includes(lost.clientUrl))).toMatch(/other cluster +no /);
+  const page = await getJson<{ members: unknown[] }>(`${asked.clientUrl}/ui/api/cluster`);
+  expect(page.members).toContainEqual(
+    expect.objectContaining({ clientUrls: [lost.clientUrl], isReachable: false }),
+  );
 });

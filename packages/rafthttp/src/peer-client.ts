@@ -66,10 +66,17 @@ export async function fetchVersion(url: string, options: AskOptions): Promise<Re
 /**
  * Asks the member at `url` how it is: JSON text of its own, or null from one that does not tell, as members of etcd.
  *
- * @throws as `fetchMembers`.
+ * @throws as `fetchMembers`, and when it is of another cluster than `clusterId`.
  */
-export function fetchStatus(url: string, options: AskOptions): Promise<string | null> {
-  return fetchOwnWords(url, "/kv/status", options);
+export async function fetchStatus(
+  url: string,
+  options: AskOptions & { readonly clusterId?: NodeId },
+): Promise<string | null> {
+  const answer = await fetchOwnWords(url, "/kv/status", options);
+  if (answer === null) return null;
+  const { clusterId = answer.clusterId } = options;
+  if (answer.clusterId === clusterId) return answer.text;
+  throw new TransportError("E_FRAME", `the answer to /kv/status is of cluster ${answer.clusterId}`);
 }
 
 /**
@@ -78,23 +85,19 @@ export function fetchStatus(url: string, options: AskOptions): Promise<string | 
  *
  * @throws as `fetchMembers`.
  */
-export function fetchPast(
+export async function fetchPast(
   url: string,
   options: AskOptions & { readonly clusterId: NodeId },
 ): Promise<string | null> {
-  return fetchOwnWords(url, "/kv/past", options);
+  const answer = await fetchOwnWords(url, "/kv/past", options);
+  return answer?.clusterId === options.clusterId ? answer.text : null;
 }
 
-async function fetchOwnWords(
-  url: string,
-  path: string,
-  options: AskOptions & { readonly clusterId?: NodeId },
-): Promise<string | null> {
+async function fetchOwnWords(url: string, path: string, options: AskOptions): Promise<Answer | null> {
   const answer = await ask(url, path, options);
   if (answer.status === 404) return null;
   if (answer.status !== 200) throw unexpected(path, answer);
-  const { clusterId = answer.clusterId } = options;
-  return answer.clusterId === clusterId ? answer.text : null;
+  return answer;
 }
 
 interface Answer {

@@ -14,6 +14,8 @@ const ROUND_MS = 1_000;
 
 const NO_ANSWER: MemberAnswer = { isReachable: false, status: null };
 
+type Asker = StatusSource & { readonly clusterId: NodeId; members(): readonly Member[] };
+
 export interface MemberStatusesDeps {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -22,12 +24,12 @@ export interface MemberStatusesDeps {
 
 /** The last round of answers, asked for again when it is old. */
 export class MemberStatuses {
-  readonly #server: StatusSource & { members(): readonly Member[] };
+  readonly #server: Asker;
   readonly #deps: MemberStatusesDeps;
   #startedAtMs = Number.NEGATIVE_INFINITY;
   #round: Promise<ReadonlyMap<NodeId, MemberAnswer>> = Promise.resolve(new Map());
 
-  constructor(server: StatusSource & { members(): readonly Member[] }, deps: MemberStatusesDeps) {
+  constructor(server: Asker, deps: MemberStatusesDeps) {
     this.#server = server;
     this.#deps = deps;
   }
@@ -52,7 +54,8 @@ export class MemberStatuses {
     if (member.id === this.#server.id) {
       return { isReachable: true, status: memberStatus(this.#server, this.#deps.clock.unixMs()) };
     }
-    const ask: AskOptions = { timeoutMs: TIMEOUT_MS, tls: this.#deps.tls ?? null };
+    // One that has begun a cluster of its own is of no use to this one.
+    const ask = { timeoutMs: TIMEOUT_MS, tls: this.#deps.tls ?? null, clusterId: this.#server.clusterId };
     try {
       const text = await Promise.any(member.peerUrls.map((url) => fetchStatus(url, ask)));
       return { isReachable: true, status: text === null ? null : parseMemberStatus(text) };
