@@ -6,9 +6,21 @@ import type { X509Certificate } from "node:crypto";
 /** More than any real chain has; names and keys of authorities may form a ring. */
 const CHAIN_MAX = 10;
 
-/** Of a chain the one that ends first. */
-export function firstToEnd(chain: readonly X509Certificate[]): X509Certificate {
-  return chain.reduce((first, one) => (endOf(one) < endOf(first) ? one : first));
+/** Those that are shown with a certificate, and those in the file of trusted authorities. */
+type Authorities = Readonly<Record<"shown" | "trusted", readonly X509Certificate[]>>;
+
+/**
+ * Of `certificate` and those that vouch for it the one that ends first, for who has the same trusted authorities as well as for
+ * who trusts the root alone, and goes by what is shown.
+ */
+export function firstToEnd(certificate: X509Certificate, { shown, trusted }: Authorities): X509Certificate {
+  const roots = trusted.filter((one) => one.issuer === one.subject);
+  const between = shown.filter((one) => !roots.some(({ publicKey }) => publicKey.equals(one.publicKey)));
+  const all = [
+    ...chainOf(certificate, { shown, trusted }),
+    ...chainOf(certificate, { shown: between, trusted: roots }),
+  ];
+  return all.reduce((first, one) => (endOf(one) < endOf(first) ? one : first));
 }
 
 /**
@@ -17,7 +29,7 @@ export function firstToEnd(chain: readonly X509Certificate[]): X509Certificate {
  */
 export function chainOf(
   certificate: X509Certificate,
-  { shown, trusted }: Readonly<Record<"shown" | "trusted", readonly X509Certificate[]>>,
+  { shown, trusted }: Authorities,
 ): readonly X509Certificate[] {
   const chain: X509Certificate[] = [];
   let next: X509Certificate | undefined = certificate;

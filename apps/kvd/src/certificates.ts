@@ -260,7 +260,7 @@ interface Shown {
   readonly identity: PeerCertificate | null;
   /** That one, or an authority above it. */
   readonly firstToEnd: X509Certificate;
-  /** Of that authority a later certificate is shown, while the file of trusted ones has only the former. */
+  /** Of that authority one of the files has a later certificate, and the other one only the former. */
   readonly isRenewed: boolean;
   /** An authority in that file vouches for it. */
   readonly isTrusted: boolean;
@@ -280,13 +280,15 @@ function shownWith({ listen, dial }: Credentials): Shown | null {
   const [certificate, ...shown] = parsed(cert);
   if (certificate === undefined) return null;
   const chain = chainOf(certificate, { shown, trusted });
-  const first = firstToEnd(chain);
+  const first = firstToEnd(certificate, { shown, trusted });
   const judges = listen?.requestCert === true ? trusted : [];
   return {
     certificate,
     identity: oddCurveOf(certificate) === null ? certificate.toLegacyObject() : null,
     firstToEnd: first,
-    isRenewed: shown.some((one) => one.publicKey.equals(first.publicKey) && endOf(one) > endOf(first)),
+    isRenewed: [...shown, ...trusted].some(
+      (one) => one.publicKey.equals(first.publicKey) && endOf(one) > endOf(first),
+    ),
     isTrusted: chain.some((one) => trusted.includes(one)),
     lastTrusted: judges.toSorted((a, b) => endOf(b) - endOf(a))[0] ?? null,
     // One that has signed itself needs no other, whatever it says that its key is for.
@@ -345,7 +347,7 @@ export function expiryText(
 function authorityText(authority: X509Certificate, nowMs: number, isRenewed: boolean): string | null {
   const text = expiryText(authority, nowMs);
   const cure = isRenewed
-    ? "; its renewed certificate counts only when it is in the files of trusted authorities too, of members and of clients"
+    ? "; its renewed certificate counts only when it is in each file that has the former: in this one, and in those of trusted authorities, of members and of clients"
     : "";
   return text === null ? null : `was signed by ${nameOf(authority)}, which ${text}${cure}`;
 }

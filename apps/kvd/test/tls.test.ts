@@ -522,7 +522,7 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     expect(member.process.log).not.toContain("was signed by");
   });
 
-  test("but it does where the renewed one is only shown, and the former one is trusted", async () => {
+  test.each(["shown", "trusted"])("but it does where the renewed one is only %s", async (where) => {
     const { member: made } = await secureMember("of-half");
     await using member = made;
     const host = new URL(member.clientUrl).hostname;
@@ -531,8 +531,8 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     const renewed = { ...former, cert: renewAuthority(dir, "half", former, 200, root) };
     const files = makeCertificate(dir, "of-half", { authority: renewed, host, days: 100 });
     const trusted = join(dir, "half-trusted.crt");
-    await writeFile(files.cert, joined(files, renewed));
-    await writeFile(trusted, joined(former, root));
+    await writeFile(files.cert, joined(files, where === "shown" ? renewed : former));
+    await writeFile(trusted, where === "shown" ? joined(former, root) : joined(former, renewed, root));
 
     await member.start([...initialCluster([member]), ...peerFlags(files, trusted), ...clientFlags(files)]);
 
@@ -540,7 +540,7 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     const page = await ask("GET", `${member.clientUrl}/metrics`);
     expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
     expect(member.process.log).toMatch(
-      /peerTLS: .* was signed by CN=half, .*counts only when it is in the files/,
+      /peerTLS: .* was signed by CN=half, .*counts only when it is in each file/,
     );
   });
 
