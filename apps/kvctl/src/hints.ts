@@ -63,12 +63,12 @@ export function hintOn(
   if (hasCertificate && isTls && cause.code === "E_CONNECTION") {
     return "A server that refuses the certificate in --cert-file closes the connection like that. Its log says why.";
   }
+  if (hasSynced) return ADVERTISED;
   const isPlain =
     cause instanceof ClientError && cause.attempts.some(({ endpoint }) => endpoint.startsWith("http:"));
   if (isPlain && cause.code === "E_CONNECTION") {
-    return "A server with https closes a connection without it like that: does the endpoint need https://?";
+    return "So does a server with https, and a balancer without servers: does the endpoint need https://?";
   }
-  if (hasSynced) return ADVERTISED;
   if (!hasDefaultEndpoints) return null;
   return "No endpoint was named, so this machine was asked. --endpoints or ETCDCTL_ENDPOINTS says where the servers are.";
 }

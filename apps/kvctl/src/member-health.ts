@@ -6,6 +6,9 @@ import type { Client, Member, ServerOptions } from "@kv/client";
 import { onOneLine } from "./one-line.ts";
 import { formatTable } from "./table.ts";
 
+/** For endpoints that may be of machines long gone: the time of the command is for the member. */
+const OTHERS_MS = 1_000;
+
 /** One member at one moment. */
 export interface MemberHealth {
   readonly member: Member;
@@ -29,7 +32,9 @@ export async function allMembers(
   if (lone === undefined || others.length > 0) return listed;
   const endpoints = client.endpoints.filter((endpoint) => !lone.clientURLs.includes(endpoint));
   const lists = await Promise.all(
-    endpoints.map((endpoint) => client.members.list({ endpoint, signal }).catch(nullIfUnanswered)),
+    endpoints.map((endpoint) =>
+      client.members.list({ endpoint, signal, timeoutMs: OTHERS_MS }).catch(nullIfUnanswered),
+    ),
   );
   const isLone = ({ peerURLs }: Member): boolean => peerURLs.some((url) => lone.peerURLs.includes(url));
   return lists.find((list) => list !== null && list.length > 1 && list.some(isLone)) ?? listed;

@@ -75,7 +75,7 @@ export async function fetchStatus(
   const answer = await fetchOwnWords(url, "/kv/status", options);
   if (answer === null) return null;
   const { clusterId = answer.clusterId } = options;
-  if (answer.clusterId === clusterId) return answer.text;
+  if (answer.clusterId === null || answer.clusterId === clusterId) return answer.text;
   throw new TransportError("E_FRAME", `the answer to /kv/status is of cluster ${answer.clusterId}`);
 }
 
