@@ -31,6 +31,7 @@ function watched({
     heapUse: 0.5,
     diskWaitMs: 0,
     members: [member("1", "a"), member("2", "b"), member("3", "")],
+    learners: [] as Member["id"][],
     walFsync: histogram(),
     proposal: histogram(),
   };
@@ -40,6 +41,7 @@ function watched({
       return state.leader as Member["id"];
     },
     members: () => state.members,
+    learners: () => state.learners,
     metrics: () =>
       ({
         diskWaitMs: state.diskWaitMs,
@@ -82,6 +84,18 @@ test("who leads is told by name, and nothing while all is well", () => {
   expect(pass(10)).toStrictEqual(["I a (1) leads the cluster"]);
   state.leader = "3";
   expect(pass(10)).toStrictEqual(["I 3 leads the cluster"]);
+});
+
+test("a learner is told of, and does not count for the majority", () => {
+  const { state, pass } = watched();
+  pass(10);
+  state.learners = ["2" as Member["id"]];
+  state.leader = "0";
+
+  expect(pass(10)).toStrictEqual([
+    expect.stringMatching(/^W b \(2\) is a learner of etcd 3: it has no vote/),
+    expect.stringMatching(/until 2 of the 2 members reach each other: a \(1\), 3$/),
+  ]);
 });
 
 test("without a leader: since when, and who belongs to the cluster; once a minute, and its end", () => {
@@ -285,7 +299,14 @@ test("a look that fails is told once, and ends nothing", () => {
     return { walFsync: histogram(), proposal: histogram() } as unknown as ServerMetrics;
   };
   const id = "1" as Member["id"];
-  const server = { id, leader: id, members: () => [], metrics, readiness: { isReady: true } };
+  const server = {
+    id,
+    leader: id,
+    learners: () => [],
+    members: () => [],
+    metrics,
+    readiness: { isReady: true },
+  };
   watch(
     { server, self: SELF, listenPeerUrls: [], isCertifiedFor: () => true },
     { logger: recordingLogger(lines), clock: { now: () => 0, unixMs: () => 0, after } },

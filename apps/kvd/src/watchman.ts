@@ -28,7 +28,7 @@ const DELAY_RESOLUTION_MS = 50;
 
 /** What it looks at. */
 export interface Watched {
-  readonly server: Pick<EtcdServer, "id" | "leader" | "members" | "metrics"> & {
+  readonly server: Pick<EtcdServer, "id" | "leader" | "learners" | "members" | "metrics"> & {
     readonly readiness: { readonly isReady: boolean };
   };
   /** What this member has told the cluster about itself. */
@@ -128,6 +128,18 @@ export class Watchman {
     this.#lookForDouble();
     this.#lookForOthers();
     this.#lookAtOwnUrls();
+    this.#lookForLearners();
+  }
+
+  /** The v2 API lists them as any member, and kvd promotes none. */
+  #lookForLearners(): void {
+    const { server } = this.#watched;
+    const learners = server.readiness.isReady ? server.learners() : [];
+    if (learners.length === 0 || !this.#mayTell("learners")) return;
+    const names = learners.map((id) => this.#nameOf(id)).join(", ");
+    this.#warn(
+      `${names} is a learner of etcd 3: it has no vote, and takes the place of no member that fails. Unless a member of etcd is to promote it, remove it, empty its directory, and add it anew`,
+    );
   }
 
   /** A sync that does not end is not counted, and nothing else fails. */
@@ -171,8 +183,10 @@ export class Watchman {
     if (passedMs < LEADERLESS_MS || !this.#mayTell("leader")) return;
     this.#isLossTold = true;
     const members = server.members();
-    const quorum = Math.floor(members.length / 2) + 1;
-    const names = members.map(describe).join(", ");
+    const learners = server.learners();
+    const voters = members.filter(({ id }) => !learners.includes(id));
+    const quorum = Math.floor(voters.length / 2) + 1;
+    const names = voters.map(describe).join(", ");
     if (members.length === 0) {
       this.#warn(
         `no leader since ${new Date(unixMs).toISOString()} (${seconds(passedMs)} s): nobody has told this member yet who belongs to its cluster. Do the others run, and do they list it (kvctl member list)?`,
@@ -180,7 +194,7 @@ export class Watchman {
       return;
     }
     const why = members.some(({ id }) => id === server.id)
-      ? `nothing can be written until ${quorum} of the ${members.length} members reach each other: ${names}${this.#doubtOfData(members)}`
+      ? `nothing can be written until ${quorum} of the ${voters.length} members reach each other: ${names}${this.#doubtOfData(members)}`
       : `by its data this member does not belong to its cluster (${names}), as a backup that was put in the place of a member. To have that member back, empty its directory, remove it (kvctl member remove), and add it anew; to begin a cluster with the backup, stop all others, and start it once with --force-new-cluster`;
     this.#warn(`no leader since ${new Date(unixMs).toISOString()} (${seconds(passedMs)} s): ${why}`);
   }

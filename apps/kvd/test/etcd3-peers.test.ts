@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { TestCluster } from "./harness/cluster.ts";
-import { getJson, keys, put } from "./harness/keys.ts";
+import { get, getJson, keys, put } from "./harness/keys.ts";
 import { addMember, memberIds, removeMember } from "./harness/members.ts";
 import { initialCluster, Member, newMember } from "./harness/member.ts";
 import { isInstalled, outputOf } from "./harness/programs.ts";
@@ -227,5 +227,33 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
 
     expect(k1.process.log).toContain("incomptible with current running cluster");
     expect(code).toBe(1);
+  });
+});
+
+describe.runIf(hasEtcd)("a learner that was taken over", () => {
+  test("is told of, is not left alone, and leads when it is forced to be", async () => {
+    const [voter, learner] = [await newEtcd("voter"), await newEtcd("learner")];
+    await voter.start(initialCluster([voter]));
+    const words = ["--endpoints", voter.clientUrl, "member", "add", "learner", "--learner"];
+    await outputOf("etcdctl", [...words, "--peer-urls", learner.peerUrl], { ETCDCTL_API: "3" });
+    await learner.start([...initialCluster([voter, learner]), "--initial-cluster-state=existing"]);
+    await put(voter.clientUrl, "/a", "1");
+    await until("the key at the learner", () => get(learner.clientUrl, "/a"));
+    const ids = await memberIds(voter.clientUrl);
+    for (const member of [learner, voter]) await member.process.kill("SIGTERM");
+    const [first, second] = [voter, learner].map(({ name, dir, clientUrl, peerUrl }) =>
+      stack.use(new Member({ name, dir, clientUrl, peerUrl })),
+    ) as [Member, Member];
+
+    await Promise.all([first, second].map((member) => member.start(["--take-over-v3-data"])));
+
+    await first.process.logged(/learner \(\w+\) is a learner of etcd 3/);
+    await expect(removeMember(first.clientUrl, ids.get("voter") ?? "")).rejects.toThrow(
+      "only a learner would be left",
+    );
+    for (const member of [second, first]) await member.process.kill("SIGTERM");
+    await second.start(["--take-over-v3-data", "--force-new-cluster"]);
+    expect((await get(second.clientUrl, "/a?quorum=true")).value).toBe("1");
+    expect([...(await memberIds(second.clientUrl)).keys()]).toStrictEqual(["learner"]);
   });
 });

@@ -35,6 +35,7 @@ export type MemberErrorCode =
   | "E_ID_REMOVED"
   | "E_BAD_CONTEXT"
   | "E_NOT_ENOUGH_STARTED"
+  | "E_LAST_VOTER"
   | "E_TIMEOUT"
   | "E_ELSEWHERE"
   | "E_STOPPED";
@@ -194,6 +195,8 @@ export interface Server {
   storeStats(): StoreStats;
   /** Where this member's raft stands now; a copy. */
   raftStatus(): RaftStatus;
+  /** The members without a vote, which a cluster may have brought from etcd 3. */
+  learners?(): readonly NodeId[];
   /** How each member is, by id; at most a second old. A server without it knows of itself only. */
   askMembers?(): Promise<ReadonlyMap<NodeId, MemberAnswer>>;
 }

@@ -29,7 +29,11 @@ import type { ServerMetrics } from "./stats/metrics.ts";
 import { memberStatus } from "./cluster/member-status.ts";
 import { MemberStatuses } from "./cluster/member-statuses.ts";
 import { comparePasts, pastOf, type Past } from "./cluster/past.ts";
-import { checkQuorumAfterAdd, checkQuorumAfterRemove } from "./cluster/reconfig-check.ts";
+import {
+  checkQuorumAfterAdd,
+  checkQuorumAfterRemove,
+  checkVoterAfterRemove,
+} from "./cluster/reconfig-check.ts";
 import { Replica } from "./replica/replica.ts";
 import type { Request } from "./requests/request.ts";
 import {
@@ -217,6 +221,11 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#replica.cluster.members();
   }
 
+  /** The members without a vote, which a cluster may have brought from etcd 3. */
+  learners(): readonly NodeId[] {
+    return this.#replica.cluster.learners();
+  }
+
   /**
    * The time by which a `ttl` is printed: the same by which one is taken. Clients read a key, change its value and write it back
    * with what was left of its time; by two clocks it would get more with each change, and never end.
@@ -282,6 +291,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   async removeMember(id: NodeId): Promise<void> {
+    checkVoterAfterRemove(this.members(), this.learners(), id);
     if (this.#config.strictReconfigCheck) checkQuorumAfterRemove(this.members(), id);
     try {
       await this.#replica.membership.change(ConfChangeType.RemoveNode, id, null);

@@ -107,3 +107,16 @@ test.each([
 ])("verdict %#", (view, state, title, detail) => {
   expect(verdictOn(view)).toEqual({ state, title, detail });
 });
+
+test("a learner takes the place of no member that fails", () => {
+  const all = cluster("+++");
+  const members = all.members.map((one) =>
+    one.name === "gamma" ? { ...one, isLearner: true as const } : one,
+  );
+
+  expect(verdictOn({ ...all, members })).toMatchObject({
+    state: "warn",
+    title: "gamma has no vote",
+    detail: expect.stringContaining("No further member may fail."),
+  });
+});

@@ -18,7 +18,8 @@ const CUT_OFF =
   " Perhaps only this member is cut off, and the others go on: look at their page before you restart them.";
 
 export function verdictOn(cluster: ClusterView): Verdict {
-  const { members, leader } = cluster;
+  const { leader } = cluster;
+  const members = cluster.members.filter(({ isLearner }) => isLearner !== true);
   const quorum = Math.floor(members.length / 2) + 1;
   const away = members.filter(({ isReachable, name }) => !isReachable && name !== "");
   const unborn = members.filter(({ isReachable, name }) => !isReachable && name === "");
@@ -43,6 +44,14 @@ export function verdictOn(cluster: ClusterView): Verdict {
   const spare = answering - quorum;
   if (missing !== "") {
     return { state: "warn", title: missing, detail: `${name} leads and writes work. ${further(spare)}` };
+  }
+  const learner = cluster.members.find(({ isLearner }) => isLearner === true);
+  if (learner !== undefined) {
+    return {
+      state: "warn",
+      title: `${memberName(learner)} has no vote`,
+      detail: `It is a learner of etcd 3: remove it and add it anew. ${name} leads and writes work. ${further(spare)}`,
+    };
   }
   const slow = members.find(({ id }) => (behindOf(cluster, id) ?? 0) > BEHIND_ENTRIES);
   if (slow !== undefined) {

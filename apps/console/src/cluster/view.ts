@@ -21,6 +21,8 @@ export interface MemberView {
   readonly name: string;
   readonly clientUrls: readonly string[];
   readonly isReachable: boolean;
+  /** It has no vote: a cluster may bring one from etcd 3. */
+  readonly isLearner?: true;
   /** Null from members of etcd, too. */
   readonly status: MemberStatus | null;
 }

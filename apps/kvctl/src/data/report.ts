@@ -127,7 +127,7 @@ function writerOf({ place, log, snapshots }: MemberData): Report["writtenBy"] {
 function membersOf({ state, v3, log }: MemberData): readonly ReportedMember[] {
   if (v3 !== null && log.hasPadding && v3.members.length > 0) return v3.members;
   return state.members.map(({ id, name, peerUrls, clientUrls }) => {
-    return { id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner: false };
+    return { id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner: state.learners.includes(id) };
   });
 }
 

@@ -80,6 +80,13 @@ export class Cluster {
     return this.#members.get(id) ?? null;
   }
 
+  /** Those without a vote, which only etcd 3 adds. Asking counts as no read in the statistics. */
+  learners(): readonly NodeId[] {
+    return this.members()
+      .map(({ id }) => id)
+      .filter((id) => isLearnerIn(this.#store.peek(`${MEMBERS}/${id}/raftAttributes`) ?? ""));
+  }
+
   isRemoved(id: NodeId): boolean {
     return this.#removed.has(id);
   }

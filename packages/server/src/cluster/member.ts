@@ -44,6 +44,11 @@ export function encodeMemberContext(member: Member): Uint8Array {
   );
 }
 
+/** The context by which etcd 3.4 gives a learner its vote. */
+export function encodePromotionContext(id: NodeId): Uint8Array {
+  return Buffer.from(`{"id":${nodeIdToBigInt(id)},"peerURLs":null,"isPromote":true}`);
+}
+
 /**
  * Reads the context of a configuration change.
  *

@@ -27,6 +27,26 @@ export function checkQuorumAfterRemove(members: readonly Member[], id: NodeId): 
   if (remaining.filter(isStarted).length < quorumOf(remaining.length)) throw tooFewStarted();
 }
 
+/**
+ * Whether somebody would be left who can lead; this holds without the flag.
+ *
+ * @throws {MemberError} `E_LAST_VOTER`
+ */
+export function checkVoterAfterRemove(
+  members: readonly Member[],
+  learners: readonly NodeId[],
+  id: NodeId,
+): void {
+  const remaining = members.filter((member) => member.id !== id);
+  if (remaining.length === 0 || remaining.length === members.length) return;
+  if (!remaining.every((member) => learners.includes(member.id))) return;
+  const cure = "remove that one and add it anew first";
+  throw new MemberError(
+    "E_LAST_VOTER",
+    `etcdserver: only a learner would be left, which has no vote: ${cure}`,
+  );
+}
+
 /** A member tells its name once it runs. */
 function isStarted(member: Member): boolean {
   return member.name !== "";

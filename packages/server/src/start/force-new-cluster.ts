@@ -9,7 +9,7 @@
 
 import { ConfChangeType, EntryType, type ConfState, type Entry, type HardState, type NodeId } from "@kv/raft";
 import { compareNodeIds, decodeConfChange, encodeConfChange } from "@kv/raft/codec";
-import { encodeMemberContext } from "../cluster/member.ts";
+import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
 
 /** A log that makes its member the only one. */
 export interface LoneLog {
@@ -44,7 +44,7 @@ export function leaveAlone(
   const lastIndex = Math.max(hardState.commit, last?.index ?? 0);
   // A log that never had a leader has no term yet, and no entry may be without one.
   const term = Math.max(1, hardState.term, last?.term ?? 0);
-  const appended = changes(own, voters, peerUrls).map((data, i): Entry => ({
+  const appended = changes(own, voters, learnersOf(confState, kept), peerUrls).map((data, i): Entry => ({
     type: EntryType.ConfChange,
     term,
     index: lastIndex + 1 + i,
@@ -73,11 +73,32 @@ function votersOf(confState: ConfState | null, entries: readonly Entry[]): reado
   return [...voters].toSorted(compareNodeIds);
 }
 
-function changes(own: NodeId, voters: readonly NodeId[], peerUrls: readonly string[]): Uint8Array[] {
-  const removals = voters
+/** Members of etcd 3 that have never got their vote. */
+function learnersOf(confState: ConfState | null, entries: readonly Entry[]): readonly NodeId[] {
+  const learners = new Set(confState?.learners);
+  for (const entry of entries) {
+    if (entry.type !== EntryType.ConfChange || entry.data === null) continue;
+    const { type, nodeId } = decodeConfChange(entry.data);
+    if (type === ConfChangeType.AddLearner) learners.add(nodeId);
+    else if (type !== ConfChangeType.UpdateNode) learners.delete(nodeId);
+  }
+  return [...learners];
+}
+
+function changes(
+  own: NodeId,
+  voters: readonly NodeId[],
+  learners: readonly NodeId[],
+  peerUrls: readonly string[],
+): Uint8Array[] {
+  const removals = [...learners, ...voters]
     .filter((id) => id !== own)
     .map((id) => encodeConfChange({ id: "0", type: ConfChangeType.RemoveNode, nodeId: id, context: null }));
   if (voters.includes(own)) return removals;
+  if (learners.includes(own)) {
+    const context = encodePromotionContext(own);
+    return [encodeConfChange({ id: "0", type: ConfChangeType.AddNode, nodeId: own, context }), ...removals];
+  }
   const isTold = peerUrls.some((url) => !RESTORED_PEER_URLS.includes(url));
   const member = { id: own, name: "", peerUrls: isTold ? peerUrls : RESTORED_PEER_URLS, clientUrls: [] };
   const context = encodeMemberContext(member);

@@ -65,6 +65,11 @@ export class StoredState {
     return this.#cluster.members();
   }
 
+  /** Those of them without a vote. */
+  get learners(): readonly NodeId[] {
+    return this.#cluster.learners();
+  }
+
   /** It is a member, or was one. Nobody knows the id of a backup. */
   hasKnown(id: NodeId): boolean {
     return this.#voters.has(id) || this.#cluster.member(id) !== null || this.#cluster.isRemoved(id);

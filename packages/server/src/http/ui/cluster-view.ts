@@ -17,15 +17,25 @@ export interface ClusterView {
     readonly id: NodeId;
     readonly name: string;
     readonly clientUrls: readonly string[];
+    /** Only of one without a vote. */
+    readonly isLearner?: true;
   })[];
 }
 
 /** Asks the members, or tells of this one alone where it has no way to ask. */
 export async function clusterView(server: Server): Promise<ClusterView> {
   const answers = (await server.askMembers?.()) ?? new Map([[server.id, ownAnswer(server)]]);
+  const learners = server.learners?.() ?? [];
   const members = server.members().map(({ id, name, clientUrls }) => {
     const { isReachable, status } = answers.get(id) ?? { isReachable: false, status: null };
-    return { id, name, clientUrls, isReachable, status };
+    return {
+      id,
+      name,
+      clientUrls,
+      isReachable,
+      status,
+      ...(learners.includes(id) ? { isLearner: true as const } : {}),
+    };
   });
   return {
     clusterId: server.clusterId,
