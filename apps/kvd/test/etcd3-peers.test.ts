@@ -257,3 +257,16 @@ describe.runIf(hasEtcd)("a learner that was taken over", () => {
     expect([...(await memberIds(second.clientUrl)).keys()]).toStrictEqual(["learner"]);
   });
 });
+
+test("under a leader of kvd a log that stands still is not healthy, whatever the flag says", async () => {
+  const [k1, k2] = [await newKvd("k1"), await newKvd("k2")];
+  await k1.start([...initialCluster([k1]), "--etcd3-peers"]);
+  await joinCluster(k2, [k1], ["--heartbeat-interval=100", "--election-timeout=50000"]);
+  await expectOneTree([k1, k2]);
+
+  k1.process.signal("SIGSTOP");
+  await delay(LONG_SILENCE_MS);
+
+  expect(await getJson<unknown>(`${k2.clientUrl}/v2/stats/self`)).toMatchObject({ state: "StateFollower" });
+  expect((await fetch(`${k2.clientUrl}/health`)).status).toBe(503);
+});

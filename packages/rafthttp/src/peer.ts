@@ -144,9 +144,12 @@ export class Peer {
     }
     if (message.type === MessageType.Snap && this.#context.isAmongEtcd3 && this.dialect !== "kv") {
       this.#droppedCount++;
-      this.#warnings.warn("a member of etcd 3 needs a snapshot and gets none: ours has no v3 database", {
-        peer: this.id,
-      });
+      this.#warnings.warn(
+        "a member of etcd 3 needs a snapshot and gets none: ours has no v3 database. It does not count for the majority while kvd leads: change no other members before you have read the manual on moves from etcd 3.4",
+        {
+          peer: this.id,
+        },
+      );
       this.#reportLost(message, channel.sendingType);
       return;
     }

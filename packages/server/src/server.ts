@@ -278,7 +278,8 @@ export class EtcdServer implements Server, AsyncDisposable {
     if (!this.#readiness.isReady || this.leader === NONE) return false;
     if (this.#clock.now() - this.#replica.appliedAtMs < HEALTHY_WITHIN_MS) return true;
     // A leader of etcd 3 proposes its clock only while there are keys with a TTL: nothing to apply is no standstill then.
-    return this.#config.etcd3Peers && this.leader !== this.id && this.#replica.hasOwnState;
+    const isLedByEtcd = this.leader !== this.id && this.#replica.transport.dialect(this.leader) !== "kv";
+    return this.#config.etcd3Peers && isLedByEtcd && this.#replica.hasOwnState;
   }
 
   async addMember(peerUrls: readonly string[]): Promise<Member> {

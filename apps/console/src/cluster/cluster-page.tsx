@@ -106,7 +106,7 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
         <p class="note">{member.name === "" ? "It has not started yet." : "No answer."}</p>
       )}
       {isReachable && status === null && (
-        <p class="note">It is a member of etcd, which does not tell more.</p>
+        <p class="note">It does not tell more: it is etcd, or an early kvd.</p>
       )}
       <p class="urls">{clientUrls.join(" ")}</p>
     </article>
