@@ -67,7 +67,7 @@ export function hintOn(
   const isPlain =
     cause instanceof ClientError && cause.attempts.some(({ endpoint }) => endpoint.startsWith("http:"));
   if (isPlain && cause.code === "E_CONNECTION") {
-    return "So does a server with https, and a balancer without servers: does the endpoint need https://?";
+    return "A server with https hangs up like that, as does a balancer without servers: does the endpoint need https://?";
   }
   if (!hasDefaultEndpoints) return null;
   return "No endpoint was named, so this machine was asked. --endpoints or ETCDCTL_ENDPOINTS says where the servers are.";

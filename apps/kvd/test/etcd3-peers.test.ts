@@ -15,6 +15,7 @@ import { serverCommand } from "./harness/server-process.ts";
 import type { Command } from "./harness/server-process.ts";
 import { until } from "./harness/until.ts";
 
+const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
 const hasEtcd = isInstalled("etcd", ["--version"]);
 /** A minute of elections of both kinds: `pnpm --filter kvd run test:etcd3`, and the gate. */
 const isFull = process.env["KV_ETCD3"] === "full";
@@ -248,6 +249,15 @@ describe.runIf(hasEtcd)("a learner that was taken over", () => {
     await Promise.all([first, second].map((member) => member.start(["--take-over-v3-data"])));
 
     await first.process.logged(/learner \(\w+\) is a learner of etcd 3/);
+    // That takes the note in the store away, and gives it no vote.
+    const updated = await fetch(`${second.clientUrl}/v2/members/${ids.get("learner")}`, {
+      method: "PUT",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ peerURLs: [second.peerUrl] }),
+    });
+    expect(updated.status).toBe(204);
+    const inspected = await outputOf(process.execPath, [KVCTL, "data", "inspect", second.dataDir]);
+    expect(inspected).toContain("learner (learner)");
     await expect(removeMember(first.clientUrl, ids.get("voter") ?? "")).rejects.toThrow(
       "only a learner would be left",
     );

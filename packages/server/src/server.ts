@@ -223,7 +223,7 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   /** The members without a vote, which a cluster may have brought from etcd 3. */
   learners(): readonly NodeId[] {
-    return this.#replica.cluster.learners();
+    return this.#replica.node.appliedConfState.learners;
   }
 
   /**

@@ -80,13 +80,6 @@ export class Cluster {
     return this.#members.get(id) ?? null;
   }
 
-  /** Those without a vote, which only etcd 3 adds. Asking counts as no read in the statistics. */
-  learners(): readonly NodeId[] {
-    return this.members()
-      .map(({ id }) => id)
-      .filter((id) => isLearnerIn(this.#store.peek(`${MEMBERS}/${id}/raftAttributes`) ?? ""));
-  }
-
   isRemoved(id: NodeId): boolean {
     return this.#removed.has(id);
   }
@@ -116,11 +109,16 @@ export class Cluster {
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: too many learner members in cluster");
   }
 
-  /** Whether a member may get a vote that it has not had. @throws {MemberError} */
-  checkPromote(id: NodeId): void {
+  /**
+   * Whether a member may get a vote that it has not had. A forced start goes by raft: new peer URLs take the note away that
+   * one is a learner, as in etcd.
+   *
+   * @throws {MemberError}
+   */
+  checkPromote(id: NodeId, isForced: boolean = false): void {
     this.#checkNotRemoved(id);
     if (!this.#stored(id)) throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
-    if (!this.#isLearner(id))
+    if (!isForced && !this.#isLearner(id))
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: can only promote a learner member");
   }
 

@@ -204,7 +204,7 @@ export class Applier {
     const member = contextOf(change);
     const learnerStep = change.context === null ? null : learnerStepOf(change.context);
     if (learnerStep === "promotion") {
-      cluster.checkPromote(member.id);
+      cluster.checkPromote(member.id, change.id === "0");
       cluster.promote(member.id);
       return null;
     }

@@ -26,6 +26,7 @@ export class StoredState {
   readonly #cluster: Cluster;
   readonly #applier: Applier;
   readonly #voters = new Set<NodeId>();
+  #learners = new Set<NodeId>();
 
   /** `now` is for the seconds that are left of a TTL. */
   constructor(now: () => UnixNanos) {
@@ -67,7 +68,7 @@ export class StoredState {
 
   /** Those of them without a vote. */
   get learners(): readonly NodeId[] {
-    return this.#cluster.learners();
+    return [...this.#learners];
   }
 
   /** It is a member, or was one. Nobody knows the id of a backup. */
@@ -92,6 +93,7 @@ export class StoredState {
     this.#applier.restored(meta);
     this.#voters.clear();
     for (const id of (meta.confState ?? EMPTY_CONF_STATE).voters) this.#voters.add(id);
+    this.#learners = new Set(meta.confState?.learners);
   }
 
   /** @throws {Error} when a member could not go on either. */
@@ -103,6 +105,8 @@ export class StoredState {
 
   #noteVoter({ type, nodeId }: ConfChange): void {
     if (nodeId === NONE) return; // refused
+    if (type === ConfChangeType.AddLearner) this.#learners.add(nodeId);
+    else if (type !== ConfChangeType.UpdateNode) this.#learners.delete(nodeId);
     if (type === ConfChangeType.AddNode) this.#voters.add(nodeId);
     else if (type === ConfChangeType.RemoveNode) this.#voters.delete(nodeId);
   }
