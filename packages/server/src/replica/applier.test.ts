@@ -202,6 +202,7 @@ test("a forced beginning removes who was removed before for raft, which keeps a 
 test("a learner of etcd 3 gets its vote, once, and each step costs the index that it costs there", () => {
   const step = (id: string, context: string): ConfChange =>
     replica.change({
+      id: "7", // of the request; only a forced start has none
       type: context.includes("isLearner") ? ConfChangeType.AddLearner : ConfChangeType.AddNode,
       nodeId: parseNodeId(id),
       context: Buffer.from(context),
@@ -222,6 +223,14 @@ test("a learner of etcd 3 gets its vote, once, and each step costs the index tha
   expect(replica.store.index).toBe(2);
   expect(replica.cluster.members()).toStrictEqual([newMember(A, ["http://a:1"])]);
   expect(replica.told).toStrictEqual(["added a"]);
+});
+
+test("a forced start promotes a member whose note that it is a learner is gone", () => {
+  replica.add(newMember(A, ["http://a:1"]));
+  const context = Buffer.from('{"id":10,"peerURLs":null,"isPromote":true}');
+
+  expect(replica.change({ id: "0", type: ConfChangeType.AddNode, nodeId: A, context }).nodeId).toBe(A);
+  expect(replica.cluster.members()).toStrictEqual([newMember(A, ["http://a:1"])]);
 });
 
 test("what a removed member publishes is dropped and costs no index", () => {
