@@ -220,21 +220,7 @@ test.each([
 ])("a watch is opened anew when %s, but not again at once", async (_what, wait) => {
   const progress = new Progress(1);
   const warnings: string[] = [];
-  const signals: AbortSignal[] = [];
-  const client = {
-    clusterChanges: 0,
-    range: (): Promise<RangeResponse> =>
-      Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
-    async *watch(
-      _range: unknown,
-      _start: number,
-      signal: AbortSignal,
-    ): AsyncGenerator<WatchResponse, void, void> {
-      signals.push(signal);
-      yield answer(LOADED_AT, { created: true });
-      await once(signal, "abort");
-    },
-  };
+  const client = silentEtcd();
   const follower = newFollower(client, progress, (message) => void warnings.push(message));
   await follower.load({ hasHistory: false });
   const running = follower.run();
@@ -247,7 +233,7 @@ test.each([
   await expect(write()).rejects.toMatchObject({ errorCode: 300 });
   await expect(write()).rejects.toMatchObject({ errorCode: 300 });
 
-  expect(signals.map(({ aborted }) => aborted)).toStrictEqual([true, false]);
+  expect(client.watches.map(({ signal }) => signal.aborted)).toStrictEqual([true, false]);
   expect(warnings).toStrictEqual([expect.stringContaining("does not bring what was written")]);
   follower.close();
   await running;
@@ -256,8 +242,28 @@ test.each([
 
 test("but not while an answer is arriving, as on a slow line", async () => {
   const progress = new Progress(1);
-  let hear = ignore;
-  const client = {
+  const client = silentEtcd();
+  const warn = vi.fn();
+  const follower = newFollower(client, progress, warn);
+  await follower.load({ hasHistory: false });
+  const running = follower.run();
+  await vi.waitUntil(() => follower.isAlive, 20_000);
+
+  const written = progress.eventAt(LOADED_AT + 1);
+  client.watches[0]?.onBytes();
+
+  await expect(written).rejects.toMatchObject({ errorCode: 300 });
+  expect(warn).not.toHaveBeenCalled();
+  follower.close();
+  await running;
+  progress.stop();
+});
+
+/** Begins each watch, and says no more. */
+function silentEtcd() {
+  const watches: { readonly signal: AbortSignal; readonly onBytes: () => void }[] = [];
+  return {
+    watches,
     clusterChanges: 0,
     range: (): Promise<RangeResponse> =>
       Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
@@ -267,26 +273,12 @@ test("but not while an answer is arriving, as on a slow line", async () => {
       signal: AbortSignal,
       onBytes = ignore,
     ): AsyncGenerator<WatchResponse, void, void> {
-      hear = onBytes;
+      watches.push({ signal, onBytes });
       yield answer(LOADED_AT, { created: true });
       await once(signal, "abort");
     },
   };
-  const warn = vi.fn();
-  const follower = newFollower(client, progress, warn);
-  await follower.load({ hasHistory: false });
-  const running = follower.run();
-  await vi.waitUntil(() => follower.isAlive, 20_000);
-
-  const written = progress.eventAt(LOADED_AT + 1);
-  hear();
-
-  await expect(written).rejects.toMatchObject({ errorCode: 300 });
-  expect(warn).not.toHaveBeenCalled();
-  follower.close();
-  await running;
-  progress.stop();
-});
+}
 
 function putsFrom(revision: number): WatchEvent[] {
   return Array.from({ length: 1_000 }, (_, at) => putAt(revision + at));

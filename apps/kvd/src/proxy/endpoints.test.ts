@@ -221,6 +221,17 @@ test("nor when it lists the same members, as one that was started with another t
   expect(endpoints.available.toSorted()).toStrictEqual(["http://c2:1", "http://c3:1"]);
 });
 
+test("and if such a one is the first to answer at the start, the others outvote it", async () => {
+  const world = new World();
+  world.cluster = THREE;
+  world.others = { "http://p1:1": { ...THREE, id: "new" } };
+  const endpoints = world.endpoints(30_000, THREE.peerUrls);
+
+  await world.start(endpoints);
+
+  expect(endpoints.available.toSorted()).toStrictEqual(["http://c2:1", "http://c3:1"]);
+});
+
 test("a cluster that was restored on one machine is followed when the former members are stopped", async () => {
   const world = new World();
   world.cluster = THREE;

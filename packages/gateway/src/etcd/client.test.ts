@@ -325,6 +325,25 @@ test("a token that members leave without an answer is replaced, as after a resto
   etcd.close();
 });
 
+test("a watch tells of bytes before their answer is whole", async () => {
+  const etcd = createServer();
+  onCall(etcd, (stream) => {
+    stream.on("error", () => undefined);
+    accept(stream);
+    stream.write(new Writer().number(3, 1).frame().subarray(0, 3));
+  });
+  const endpoints = [await urlOf(etcd)];
+  const client = new EtcdClient({ endpoints, tls: () => null, user: null, onEndpoint: () => undefined });
+  const watch = new AbortController();
+  const onBytes = vi.fn(() => watch.abort());
+
+  const first = await client.watch({ key: Buffer.from("/a"), end: null }, 1, watch.signal, onBytes).next();
+
+  expect([first.done, onBytes.mock.calls.length]).toStrictEqual([true, 1]);
+  client.close();
+  etcd.close();
+});
+
 test("a watch that etcd does not begin is reason enough for another token", async () => {
   let logins = 0;
   const etcd = createServer();

@@ -116,6 +116,18 @@ test("an application that answers first, as its time limit does, lives on, and s
   expect(app.lines).toStrictEqual([]);
 });
 
+test("a write that the application has answered before it comes to the member is not carried out", async () => {
+  await using app = await startApp((kv) => (incoming, outgoing) => {
+    if (incoming.url?.includes("value") === true) outgoing.writeHead(503).end();
+    kv(incoming, outgoing);
+  });
+  await fetch(`${app.url}/v2/keys/first`, form); // from here on no write waits for a leader
+
+  await fetch(`${app.url}/v2/keys/a?value=1`, { method: "PUT" });
+
+  expect((await fetch(`${app.url}/v2/keys/a?quorum=true`)).status).toBe(404);
+});
+
 test.each(["before", "after"])("a watch that the application ends %s its head is forgotten", async (when) => {
   const watches: ServerResponse[] = [];
   await using app = await startApp((kv) => (incoming, outgoing) => {

@@ -124,3 +124,21 @@ test("a log without a term gets one, because no entry may be without", () => {
   expect(alone.appended.map(({ term, index }) => ({ term, index }))).toEqual([{ term: 1, index: 1 }]);
   expect(alone.hardState).toMatchObject({ term: 1, commit: 1 });
 });
+
+test.each([
+  ["a voter", A, [[REMOVE, C]]],
+  [
+    "the learner",
+    C,
+    [
+      [ADD, C],
+      [REMOVE, A],
+    ],
+  ],
+])("with a learner in the cluster, %s is left as the only one, and has a vote", (_who, own, expected) => {
+  const log = { hardState: HARD_STATE, entries: [normal(7)] };
+
+  const { appended } = leaveAlone(own, log, { ...confState(A), learners: [C] });
+
+  expect(described(appended)).toMatchObject(expected.map(([type, nodeId]) => ({ type, nodeId })));
+});
