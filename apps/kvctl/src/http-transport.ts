@@ -163,13 +163,13 @@ export function secureContextOptions({ ca, cert, key }: TlsOptions): {
   key?: Buffer;
 } {
   return {
-    ...(ca === undefined ? {} : { ca: certificatesIn(ca), allowPartialTrustChain: true }),
-    ...(cert === undefined ? {} : { cert: certificatesIn(cert) }),
+    ...(ca === undefined ? {} : { ca: withLineEnds(ca), allowPartialTrustChain: true }),
+    ...(cert === undefined ? {} : { cert: withLineEnds(cert) }),
     ...(key === undefined ? {} : { key: Buffer.from(key) }),
   };
 }
 
 /** `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place. */
-function certificatesIn(pem: string | Uint8Array): Buffer {
+function withLineEnds(pem: string | Uint8Array): Buffer {
   return Buffer.from(Buffer.from(pem).toString().replaceAll("----------BEGIN", "-----\n-----BEGIN"));
 }

@@ -7,7 +7,7 @@ import { connect, createServer } from "node:tls";
 import type { TLSSocket } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
 import { chainOf } from "./certificate-end.ts";
-import { certificatesIn } from "./tls.ts";
+import { parseCertificates } from "./tls.ts";
 
 /** How a certificate is shown: to who connects, or to who is called. */
 export type Use = "serving" | "calling";
@@ -30,8 +30,8 @@ const REFUSED: Readonly<Record<Use, string>> = {
 export async function refusalText(tls: PeerTls | null, uses: readonly Use[]): Promise<string | null> {
   if (typeof tls?.cert !== "string" || uses.length === 0) return null;
   const certificate = new X509Certificate(tls.cert);
-  const trusted = [tls.ca ?? []].flat().flatMap((text) => parsed(String(text)));
-  for (const one of chainOf(certificate, { shown: parsed(tls.cert), trusted })) {
+  const trusted = parseCertificates(tls.ca);
+  for (const one of chainOf(certificate, { shown: parseCertificates(tls.cert), trusted })) {
     const curve = oddCurveOf(one);
     const whose = one === certificate ? "a key" : "an authority whose key is";
     if (curve !== null)
@@ -49,11 +49,6 @@ export async function refusalText(tls: PeerTls | null, uses: readonly Use[]): Pr
     return `${REFUSED[use]} (${verdict}): \`openssl verify -purpose ${purpose} -auth_level 2\` with -CAfile says why`;
   }
   return null;
-}
-
-/** The certificates of a file. */
-export function parsed(text: string): readonly X509Certificate[] {
-  return certificatesIn(text).map((pem) => new X509Certificate(pem));
 }
 
 /** null: none, or one that TLS has everywhere. Node.js 26 crashes when it describes a certificate with some of the others. */

@@ -13,11 +13,11 @@ import type { PeerCertificate, TlsOptions } from "node:tls";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock } from "@kv/server";
 import { chainOf, endOf, firstToEnd } from "./certificate-end.ts";
-import { oddCurveOf, parsed, refusalText } from "./certificate-trial.ts";
+import { oddCurveOf, refusalText } from "./certificate-trial.ts";
 import type { Use } from "./certificate-trial.ts";
 import type { Logger } from "./logger.ts";
 import { isSystemError } from "./system-error.ts";
-import { isDemanded, isSecure, loadCredentials, openTls } from "./tls.ts";
+import { isDemanded, isSecure, loadCredentials, openTls, parseCertificates } from "./tls.ts";
 import type { Credentials, TlsFiles, TlsKind } from "./tls.ts";
 
 const LOOK_EVERY_MS = 1_000;
@@ -262,7 +262,7 @@ interface Shown {
   readonly firstToEnd: X509Certificate;
   /** Of that authority one of the files has a later certificate, and the other one only the former. */
   readonly isRenewed: boolean;
-  /** An authority in that file vouches for it. */
+  /** An authority in the file of trusted ones vouches for it. */
   readonly isTrusted: boolean;
   /** Of the authorities that may have signed what they have to show; null: they need nothing, or what the system trusts. */
   readonly lastTrusted: X509Certificate | null;
@@ -274,10 +274,10 @@ interface Shown {
 
 /** null: there is no certificate. */
 function shownWith({ listen, dial }: Credentials): Shown | null {
-  const { cert, ca = [] } = listen ?? dial ?? {};
+  const { cert, ca } = listen ?? dial ?? {};
   if (typeof cert !== "string") return null;
-  const trusted = [ca].flat().flatMap((text) => parsed(String(text)));
-  const [certificate, ...shown] = parsed(cert);
+  const trusted = parseCertificates(ca);
+  const [certificate, ...shown] = parseCertificates(cert);
   if (certificate === undefined) return null;
   const chain = chainOf(certificate, { shown, trusted });
   const first = firstToEnd(certificate, { shown, trusted });

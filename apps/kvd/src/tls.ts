@@ -186,8 +186,13 @@ async function loadAuthorities({ trustedCaFile, caFile }: TlsFiles): Promise<rea
   return authorities;
 }
 
+/** The certificates in what `Credentials` have as `cert` or `ca`. */
+export function parseCertificates(pem: TlsOptions["ca"]): readonly X509Certificate[] {
+  return [pem ?? []].flat().map(String).flatMap(certificatesIn).map(parseCertificate);
+}
+
 /** The certificates of a file, each as a text of its own. */
-export function certificatesIn(text: string): readonly string[] {
+function certificatesIn(text: string): readonly string[] {
   return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
 }
 

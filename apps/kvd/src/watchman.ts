@@ -131,7 +131,7 @@ export class Watchman {
     this.#lookForLearners();
   }
 
-  /** The v2 API lists them as any member, and kvd promotes none. */
+  /** The v2 API lists them as any member, and has no request that gives them a vote. */
   #lookForLearners(): void {
     const { server } = this.#watched;
     const learners = server.readiness.isReady ? server.learners() : [];

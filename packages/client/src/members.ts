@@ -16,7 +16,7 @@ export class Members {
     this.#requester = requester;
   }
 
-  /** All members by id, as the answering server knows them; works without a leader. */
+  /** All members by id, as the answering server knows them, or the one at `endpoint`; works without a leader. */
   async list({ endpoint, ...options }: ServerOptions = {}): Promise<readonly Member[]> {
     const answer = await this.#requester.send({
       method: "GET",

@@ -14,7 +14,7 @@ const ROUND_MS = 1_000;
 
 const NO_ANSWER: MemberAnswer = { isReachable: false, status: null };
 
-type Asker = StatusSource & { readonly clusterId: NodeId; members(): readonly Member[] };
+type OwnMember = StatusSource & { readonly clusterId: NodeId; members(): readonly Member[] };
 
 export interface MemberStatusesDeps {
   readonly clock: Clock;
@@ -24,12 +24,12 @@ export interface MemberStatusesDeps {
 
 /** The last round of answers, asked for again when it is old. */
 export class MemberStatuses {
-  readonly #server: Asker;
+  readonly #server: OwnMember;
   readonly #deps: MemberStatusesDeps;
   #startedAtMs = Number.NEGATIVE_INFINITY;
   #round: Promise<ReadonlyMap<NodeId, MemberAnswer>> = Promise.resolve(new Map());
 
-  constructor(server: Asker, deps: MemberStatusesDeps) {
+  constructor(server: OwnMember, deps: MemberStatusesDeps) {
     this.#server = server;
     this.#deps = deps;
   }

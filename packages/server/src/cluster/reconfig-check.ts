@@ -1,5 +1,5 @@
-// --strict-reconfig-check: a change of the membership that would leave too few running members to agree
-// on anything is refused before it is proposed.
+// Changes of the membership that are refused before they are proposed: one that would leave nobody with a vote, and with
+// --strict-reconfig-check those that would leave too few running members to agree on anything.
 
 import type { NodeId } from "@kv/raft";
 import { MemberError, type Member } from "../server-api.ts";

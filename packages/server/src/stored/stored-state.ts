@@ -100,10 +100,10 @@ export class StoredState {
   apply(entry: Entry): void {
     this.#applier.apply([entry]);
     if (entry.type !== EntryType.ConfChange || entry.data === null) return;
-    this.#noteVoter(this.#applier.applyConfChange(decodeConfChange(entry.data)));
+    this.#noteChange(this.#applier.applyConfChange(decodeConfChange(entry.data)));
   }
 
-  #noteVoter({ type, nodeId }: ConfChange): void {
+  #noteChange({ type, nodeId }: ConfChange): void {
     if (nodeId === NONE) return; // refused
     if (type === ConfChangeType.AddLearner) this.#learners.add(nodeId);
     else if (type !== ConfChangeType.UpdateNode) this.#learners.delete(nodeId);
