@@ -335,8 +335,8 @@ export class Replica {
       machine: this.#machine(),
       clock,
       tickMs: config.heartbeatMs,
-      // A new cluster has no leader to wait for; a member that comes back must first listen.
-      initialTicks: started.peers === null ? 0 : electionTick - 1,
+      // A new cluster has no leader to wait for; a member that comes back must first listen, and a lone one stands at once.
+      initialTicks: started.peers === null || started.peers.length === 1 ? 0 : electionTick - 1,
       ...(started.peers === null ? {} : { bootstrap: started.peers }),
       onFatal: events.onFatal,
     });
