@@ -16,27 +16,40 @@ export class LeasedKey implements AsyncDisposable {
   readonly #lease: bigint;
   readonly #renewals: NodeJS.Timeout;
 
-  private constructor(client: EtcdClient, key: Uint8Array, lease: bigint, revision: number) {
+  private constructor(
+    client: EtcdClient,
+    key: Uint8Array,
+    lease: bigint,
+    revision: number,
+    renewals: NodeJS.Timeout,
+  ) {
     this.stands = { key, end: null, target: "create", result: "=", revision };
     this.revision = revision;
     this.#client = client;
     this.#lease = lease;
-    // What fails here is noticed by the changes.
-    this.#renewals = setInterval(
-      () => void client.keepLeaseAlive(lease).catch(() => false),
-      RENEW_INTERVAL_MS,
-    );
+    this.#renewals = renewals;
   }
 
   /** Writes the key; null: it exists already. `seconds`: how long it outlives its writer. @throws {RpcError} */
   static async write(client: EtcdClient, key: Uint8Array, seconds: number): Promise<LeasedKey | null> {
     const lease = randomLease();
     await client.grantLease(lease, seconds);
-    const { succeeded, header } = await client.txn({
-      compares: [{ key, end: null, target: "create", result: "=", revision: 0 }],
-      changes: [{ key, value: Buffer.alloc(0), lease }],
-    });
-    if (succeeded) return new LeasedKey(client, key, lease, header.revision);
+    // From now on: the write may wait for etcd's disk longer than the lease lasts. What fails here is noticed by the changes.
+    const renewals = setInterval(
+      () => void client.keepLeaseAlive(lease).catch(() => false),
+      RENEW_INTERVAL_MS,
+    );
+    try {
+      const { succeeded, header } = await client.txn({
+        compares: [{ key, end: null, target: "create", result: "=", revision: 0 }],
+        changes: [{ key, value: Buffer.alloc(0), lease }],
+      });
+      if (succeeded) return new LeasedKey(client, key, lease, header.revision, renewals);
+    } catch (error) {
+      clearInterval(renewals);
+      throw error;
+    }
+    clearInterval(renewals);
     await client.revokeLease(lease);
     return null;
   }
