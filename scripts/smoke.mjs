@@ -7,12 +7,12 @@
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { freePort } from "./free-port.mjs";
 
 const ROOT = join(fileURLToPath(import.meta.url), "..", "..");
 const START_TIMEOUT_MS = 300_000; // the first start installs and builds
@@ -74,13 +74,4 @@ function flags() {
     "--initial-cluster",
     `smoke=${peerUrl}`,
   ];
-}
-
-function freePort() {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, "127.0.0.1", () => {
-      const { port } = server.address();
-      server.close(() => resolve(port));
-    });
-  });
 }

@@ -7,7 +7,6 @@
 // the examples run there too. The last line is "N passed, N failed".
 
 import { spawnSync } from "node:child_process";
-import { once } from "node:events";
 import {
   cpSync,
   globSync,
@@ -18,10 +17,10 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import process from "node:process";
+import { freePort } from "./free-port.mjs";
 import { packAll, unexpectedFiles } from "./packed-files.mjs";
 
 const ROOT = resolve(import.meta.dirname, "..");
@@ -67,11 +66,7 @@ const OLDEST_NODE = process.env.KV_OLDEST_NODE;
 const ALONE = 'import { Client } from "@kv/client"; await new Client({ endpoints: ["a:1"] }).close();';
 
 /** For examples that listen: somebody else may have the usual one. */
-const probe = createServer().listen(0, "127.0.0.1");
-await once(probe, "listening");
-const freePort = probe.address().port;
-probe.close();
-await once(probe, "close");
+const port = await freePort();
 
 let passed = 0;
 let failed = 0;
@@ -98,7 +93,7 @@ function fill(template, packages) {
     if (block === undefined) throw new Error(`the README of ${name} has no example ${number}`);
     return block
       .replace('endpoints: ["http://127.0.0.1:2379"]', "endpoints: [url]")
-      .replaceAll("2379", String(freePort));
+      .replaceAll("2379", String(port));
   });
 }
 

@@ -18,11 +18,11 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
+import { freePort } from "./free-port.mjs";
 import { filesOf, packApps } from "./packed-files.mjs";
 
 const ROOT = resolve(import.meta.dirname, "..");
@@ -253,11 +253,7 @@ async function isWell({ client, server }) {
 }
 
 async function freeUrl() {
-  const probe = createServer().listen(0, "127.0.0.1");
-  await new Promise((listening) => probe.once("listening", listening));
-  const { port } = probe.address();
-  await new Promise((closed) => probe.close(closed));
-  return `http://127.0.0.1:${port}`;
+  return `http://127.0.0.1:${await freePort()}`;
 }
 
 async function check(claim, holds) {

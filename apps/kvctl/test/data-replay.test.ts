@@ -7,25 +7,11 @@ import { join } from "node:path";
 import process from "node:process";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { start } from "./kvctl-process.ts";
+import { replayer } from "./replayer.ts";
+import type { Member } from "./replayer.ts";
 import { findServers } from "./servers-under-test.ts";
 import type { ServerUnderTest } from "./servers-under-test.ts";
 
-interface Member {
-  readonly client: string;
-  readonly dir: string;
-}
-
-interface Replayer {
-  startCluster(
-    program: string,
-    spec: object,
-    directory: string,
-    args: readonly string[],
-  ): Promise<{ members: Member[] }>;
-  stopCluster(members: readonly Member[]): Promise<void>;
-}
-
-const replayer: Replayer = await import(new URL("../../../conformance/cli-replay.mjs", import.meta.url).href);
 const isLongRun = process.env["KV_REPLAY"] === "long";
 const servers = findServers().filter(({ kind }) => (kind === "etcd") === isLongRun);
 const etcd = servers.filter(({ kind }) => kind === "etcd");

@@ -8,6 +8,8 @@ import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { replayer } from "./replayer.ts";
+import type { Case, Member, ReplayOptions } from "./replayer.ts";
 import { findServers } from "./servers-under-test.ts";
 import type { ServerUnderTest } from "./servers-under-test.ts";
 
@@ -44,40 +46,6 @@ const SLOWNESS = 2;
 const CONFORMANCE = new URL("../../../conformance/", import.meta.url);
 const KVCTL = fileURLToPath(new URL("../dist/main.js", import.meta.url));
 
-interface Case {
-  readonly name: string;
-  readonly class?: string;
-  readonly argv: readonly string[];
-  readonly cluster?: object;
-}
-
-interface ReplayOptions {
-  readonly ctl: string;
-  readonly ctlArgs: readonly string[];
-  readonly endpoint: string;
-  readonly server: string;
-  readonly serverArgs: readonly string[];
-  readonly slow: number;
-}
-
-interface Member {
-  readonly client: string;
-}
-
-/** What cli-replay.mjs exports, as far as it is used here. */
-interface Replayer {
-  loadCases(files: readonly string[]): Case[];
-  runCase(recorded: Case, options: ReplayOptions): Promise<{ status: string; reasons: readonly string[] }>;
-  startCluster(
-    program: string,
-    spec: object,
-    directory: string,
-    args: readonly string[],
-  ): Promise<{ members: Member[] }>;
-  stopCluster(members: readonly Member[]): Promise<void>;
-}
-
-const replayer: Replayer = await import(new URL("cli-replay.mjs", CONFORMANCE).href);
 const files = await readdir(new URL("cli/", CONFORMANCE));
 const cases = replayer.loadCases(
   files.toSorted().map((file) => fileURLToPath(new URL(`cli/${file}`, CONFORMANCE))),
@@ -123,6 +91,10 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
     await rm(directory, { recursive: true, force: true });
   });
 
+  test("the server has a port that the kernel gives to nobody else", () => {
+    expect(Number(new URL(options.endpoint).port)).toBeLessThan(32_768);
+  });
+
   test.each(server.mine.filter(({ name }) => !(name in different)))("$name", async (recorded) => {
     expect(await replayer.runCase(recorded, options)).toMatchObject({ status: "pass", reasons: [] });
   });
@@ -138,9 +110,12 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
 
 function casesFor({ kind }: ServerUnderTest): Case[] {
   if (kind === "other") return cases;
-  const isQuick = ({ name, cluster }: Case): boolean => QUICK.test(name) && cluster === undefined;
   if (kind === "etcd") return cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded));
   return cases.filter((recorded) => isQuick(recorded) !== isLongRun);
+}
+
+function isQuick({ name, cluster }: Case): boolean {
+  return QUICK.test(name) && cluster === undefined;
 }
 
 /** Asks no server. */

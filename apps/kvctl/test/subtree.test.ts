@@ -8,23 +8,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { replayer } from "./replayer.ts";
+import type { Member } from "./replayer.ts";
 import { findServers } from "./servers-under-test.ts";
 
-interface Member {
-  readonly client: string;
-}
-
-interface Replayer {
-  startCluster(
-    program: string,
-    spec: object,
-    directory: string,
-    args: readonly string[],
-  ): Promise<{ members: Member[] }>;
-  stopCluster(members: readonly Member[]): Promise<void>;
-}
-
-const replayer: Replayer = await import(new URL("../../../conformance/cli-replay.mjs", import.meta.url).href);
 const KVCTL = fileURLToPath(new URL("../dist/main.js", import.meta.url));
 const [server] = findServers();
 

@@ -5,10 +5,10 @@ import { spawn, spawnSync } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { freePort } from "../../../scripts/free-port.mjs";
 import { Client } from "./client.ts";
 
 const START_TIMEOUT_MS = 20_000;
@@ -165,15 +165,4 @@ async function ready(server: ChildProcess): Promise<void> {
     }
   }
   throw new Error(`etcd ended before it was ready:\n${log}`);
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const address = server.address();
-  server.close();
-  await once(server, "close");
-  if (address === null || typeof address === "string")
-    throw new Error("the server does not listen on a port");
-  return address.port;
 }

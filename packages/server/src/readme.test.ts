@@ -5,22 +5,13 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { stripTypeScriptTypes } from "node:module";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { freePort } from "../../../scripts/free-port.mjs";
 import { createServer, requestListener } from "./index.ts";
 import { temporaryDirectory } from "./server.test.support.ts";
 
 const EXPORTED = { createServer, requestListener };
-
-async function freePort(): Promise<number> {
-  const probe = createHttpServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  const { port } = probe.address() as AddressInfo;
-  probe.close();
-  await once(probe, "close");
-  return port;
-}
 
 test("the example of the README runs and prints what a reader expects", async () => {
   await using directory = await temporaryDirectory();

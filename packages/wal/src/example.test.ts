@@ -5,11 +5,11 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
 import { createServer as createHttpServer } from "node:http";
-import { createServer, type AddressInfo } from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { freePort } from "../../../scripts/free-port.mjs";
 
 const EXAMPLE = path.join(import.meta.dirname, "../examples/store.mts");
 /** A dozen processes are started, on a machine that may be busy. */
@@ -40,14 +40,9 @@ afterEach(async () => {
   fs.rmSync(directory, { recursive: true });
 });
 
-/** Gives addresses that nobody has, all at once, so that none is given twice. */
+/** Gives addresses that nobody has. */
 async function move(...ids: readonly string[]): Promise<void> {
-  const probes = ids.map((id) => ({ id, server: createServer().listen(0, "127.0.0.1") }));
-  await Promise.all(probes.map(({ server }) => once(server, "listening")));
-  for (const { id, server } of probes) {
-    addresses.set(id, `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-    server.close();
-  }
+  for (const id of ids) addresses.set(id, `http://127.0.0.1:${await freePort()}`);
 }
 
 const listOf = (...ids: readonly string[]): string[] => ids.map((id) => `${id}=${addresses.get(id)}`);

@@ -1,0 +1,31 @@
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:net";
+import process from "node:process";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { freePort } from "./free-port.mjs";
+
+/** So many that chance alone would give some twice. */
+const COUNT = 300;
+
+test("no port is given twice, in one process or in two", async () => {
+  const program = `
+    import { freePort } from ${JSON.stringify(new URL("free-port.mjs", import.meta.url).href)};
+    for (let i = 0; i < ${COUNT}; i++) console.log(String(await freePort()));`;
+  const ports = [];
+
+  for (let i = 0; i < COUNT; i++) ports.push(await freePort());
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
+
+  expect(new Set([...ports, ...stdout.trim().split("\n").map(Number)]).size).toBe(2 * COUNT);
+});
+
+test("a server can listen on it", async () => {
+  const port = await freePort();
+
+  await using server = createServer().listen(port, "127.0.0.1");
+  await once(server, "listening");
+
+  expect(server.address()).toMatchObject({ port });
+});
