@@ -66,6 +66,18 @@ test.each([
 test.each([
   ["kv", listenKv],
   ["node", listenNode],
+])("%s: who never begins a handshake does not keep a descriptor", async (_, listen) => {
+  const tls = { key: TEST_KEY, cert: TEST_CERTIFICATE, handshakeTimeout: 50 };
+  await using listener = await listen(handler, { host: "127.0.0.1", port: 0, tls, logger: silentLogger });
+  const socket = connectTcp({ host: "127.0.0.1", port: Number(new URL(listener.url).port) });
+  socket.on("error", () => undefined).resume();
+
+  await expect.poll(() => socket.closed, { timeout: 10_000 }).toBe(true);
+});
+
+test.each([
+  ["kv", listenKv],
+  ["node", listenNode],
 ])("%s: a session does not outlive the certificate that it began with", async (_, listen) => {
   const warnings: (LogFields | undefined)[] = [];
   const logger = { ...silentLogger, warn: (_text: string, fields?: LogFields) => warnings.push(fields) };

@@ -46,6 +46,7 @@ export function tellRefusedClients(server: Server, logger: Logger): void {
     } else if (!HARMLESS.has(error.code ?? "")) {
       warnings.warn("a TLS handshake failed", { reason: error.code ?? error.message, from });
     }
+    socket.destroy(); // a TLS server leaves one open whose time is over
   });
   server.prependListener("secureConnection", (socket: unknown) => {
     if (!(socket instanceof TLSSocket) || !socket.isSessionReused()) return;
