@@ -43,6 +43,8 @@ export class SimCluster {
   readonly members: SimMember[] = [];
   readonly #deps: MemberDeps;
   readonly #clients: SimClients;
+  /** Asked for, whatever has come of it. */
+  readonly #promoted = new Set<NodeId>();
   #siege: Siege | null = null;
   #wrongJoinCount = 0;
   #joinedCount: number;
@@ -165,6 +167,7 @@ export class SimCluster {
         this.#add(deed.isLearner);
         return;
       case "promote":
+        this.#promoted.add(this.#member(deed.member).id);
         this.#change(ConfChangeType.AddNode, this.#member(deed.member).id);
         return;
       case "removeMember":
@@ -355,10 +358,12 @@ export class SimCluster {
 
   // Of a voter this may lose what is committed, whatever raft does.
   #loseLearnerDisk(): void {
-    const { learners = [] } = this.leader()?.life.node.appliedConfState ?? {};
+    const { voters = [], learners = [] } = this.leader()?.life.node.appliedConfState ?? {};
     const position = this.members.findIndex(({ id }) => learners.includes(id));
     const old = this.members[position];
     if (old === undefined) return;
+    // It may become the second of two voters, and then nobody can remove it.
+    if (voters.length < 2 && this.#promoted.has(old.id)) return;
     this.#deps.world.coverage.count("learnerDiskLost");
     old.crash();
     this.members.splice(position, 1);

@@ -66,3 +66,10 @@ test("a cluster of one that is added to another may have a leader in the same te
   expect(actions[0]?.deed).toEqual({ kind: "joinWrongly", how: "cluster" });
   expect(violation).toBeNull();
 });
+
+test("a learner that is about to be the second voter keeps its disk", async () => {
+  const { violation, actions } = await simulate({ seed: 8_197_436, profile: "modern", keep: [52, 91, 93] });
+
+  expect(actions.map(({ deed }) => deed.kind)).toEqual(["addMember", "promote", "loseLearnerDisk"]);
+  expect(violation).toBeNull();
+});
