@@ -28,3 +28,38 @@ test("what guests may write goes without a password, and a directory that is clo
 
   expect(asked).toEqual(["guest /closed/1", "root /closed/1", "guest /open/1", "root /closed/2"]);
 });
+
+test.each([
+  ["is left alone", null, { node: { dir: true } }, 0],
+  ["loses its TTL", null, { node: { dir: true, ttl: 9, expiration: "2100-01-01T00:00:00Z" } }, 1],
+  ["gets a TTL", 600, { node: { dir: true } }, 1],
+  ["is updated by who may not read it", null, { errorCode: 110, message: "no", index: 0 }, 1],
+])("a directory that is there %s", async (_, ttl, read, updateCount) => {
+  const updates: string[] = [];
+  const transport: Transport = {
+    send: async (request) => {
+      const isUpdate = JSON.stringify(request).includes("prevExist");
+      if (isUpdate) updates.push(request.path);
+      const done = (node: object) => [200, { action: "get", node: { key: "/d", ...node } }] as const;
+      const ofRead = "node" in read ? done(read.node) : ([401, read] as const);
+      const ofWrite = isUpdate
+        ? done({ dir: true })
+        : ([403, { errorCode: 102, message: "no", index: 0 }] as const);
+      const [status, answer] = request.method === "GET" ? ofRead : ofWrite;
+      const body = (async function* () {
+        yield Buffer.from(JSON.stringify(answer));
+      })();
+      return { status, header: () => "1", body };
+    },
+    close: async () => {},
+  };
+  await using client = new Client({ transport });
+
+  await writeEntries(client, [{ key: "/d", value: null, ttl }], {
+    root: "",
+    concurrency: 1,
+    onWritten: () => {},
+  });
+
+  expect(updates).toHaveLength(updateCount);
+});

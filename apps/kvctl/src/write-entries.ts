@@ -154,17 +154,29 @@ async function writeDirectory(client: Client, path: string, ttl: number | null):
     await client.keys.setDir(path, { ttl: ttl ?? undefined, idempotent: true }); // also in place of a file, which an update would only empty
   } catch (error) {
     if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotFile)) throw error;
-    await setEnd(client, path, ttl);
+    if (ttl !== null || (await mayEnd(client, path))) await setEnd(client, path, ttl);
   }
 }
 
-/** Of a directory that is there. etcd 3.5 refuses each update of one, as if the cluster had failed. */
+/** Whether a directory has a TTL, or the user may write it and not read. */
+async function mayEnd({ keys }: Client, path: string): Promise<boolean> {
+  try {
+    return (await keys.get(path, { quorum: true })).node.expiration !== null;
+  } catch (error) {
+    if (error instanceof EtcdError && error.status === 401) return true;
+    throw error;
+  }
+}
+
+/**
+ * Of a directory that is there. etcd 3.5 refuses each update of one, as if the cluster had failed, and loses other writes by
+ * one that it finds in the log of 3.4: so none is sent that changes nothing.
+ */
 async function setEnd({ keys }: Client, path: string, ttl: number | null): Promise<void> {
   try {
     await keys.updateDir(path, { ttl: ttl ?? undefined, idempotent: true });
   } catch (cause) {
     if (!isRefusedUpdate(cause)) throw cause;
-    if (ttl === null && (await keys.get(path, { quorum: true })).node.expiration === null) return;
     const cure = "unless it has other keys that are needed, remove it there, and try again";
     throw new KvctlError(
       "E_COMMAND",
