@@ -106,6 +106,11 @@ function notesOn(
           "these are the keys of etcd's v2 API: after 'gateway to-v3' they are old ones, and its v3 API has the present ones",
         ]
       : []),
+    ...(state.revisedAt === null
+      ? []
+      : [
+          `at its upgrade etcd 3.5 has left out earlier updates of directories, and may have lost other writes by that: these are the keys that it serves, and --before ${state.revisedAt} has those that 3.4 would`,
+        ]),
     ...(expiredCount === 0 ? [] : [`${counted(expiredCount, "key")} left out whose TTL is over`]),
   ];
 }

@@ -62,7 +62,8 @@ export async function readMember(place: MemberPlace, until: number = Infinity): 
     const before = filesOf(place);
     const isLast = (): boolean => attempt === ATTEMPTS_MAX || filesOf(place) === before;
     try {
-      const data = await readOnce(place, until);
+      let data = await readOnce(place, until, { isEtcd35: false });
+      if (data.state.revisedAt !== null) data = await readOnce(place, until, { isEtcd35: true });
       if (data.log.error === null || isLast()) return data;
     } catch (error) {
       if (!(error instanceof WalError)) throw error;
@@ -82,8 +83,12 @@ function filesOf({ wal, snap }: MemberPlace): string {
     .join("\n");
 }
 
-async function readOnce(place: MemberPlace, until: number): Promise<MemberData> {
-  const state = new StoredState(() => BigInt(Date.now()) * 1_000_000n);
+async function readOnce(
+  place: MemberPlace,
+  until: number,
+  release: { readonly isEtcd35: boolean },
+): Promise<MemberData> {
+  const state = new StoredState(() => BigInt(Date.now()) * 1_000_000n, release);
   const upgrade = existsSync(place.v3Database) ? new UpgradeCheck() : null;
   let stateProblem: string | null = null;
   const attempt = (what: string, action: () => void): void => {

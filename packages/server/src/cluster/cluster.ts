@@ -32,6 +32,9 @@ export function attributesPath(id: NodeId): string {
 /** Where the leader writes the cluster's version. */
 export const VERSION_PATH: string = VERSION;
 
+/** The cluster version while all members are of that release. */
+export const ETCD_35 = "3.5.0";
+
 /** The membership of one cluster as one member has applied it. */
 export class Cluster {
   readonly id: NodeId;

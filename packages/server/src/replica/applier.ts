@@ -15,7 +15,7 @@ import {
 } from "@kv/raft";
 import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
 import { assert } from "../assert.ts";
-import { VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
+import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
 import type { Membership } from "../cluster/membership.ts";
 import type { IdGenerator } from "../requests/id-generator.ts";
 import { decodeMemberContext, learnerStepOf } from "../cluster/member.ts";
@@ -23,9 +23,6 @@ import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
 import type { Request } from "../requests/request.ts";
 import { MemberError, resultOf, type Member, type Result } from "../server-api.ts";
 import type { Wait, Waiter } from "../requests/wait.ts";
-
-/** The cluster version while all members are of that release. */
-const ETCD_35 = "3.5.0";
 
 /** What the network must follow, and who must stop. */
 export interface MembershipObserver {
@@ -47,6 +44,8 @@ export interface ApplierDeps {
   readonly members: MembershipObserver;
   /** Called once per process for an entry that is no v2 request; it changes nothing. */
   readonly onForeignEntry: (index: number) => void;
+  /** For who reads a log and knows how it goes on: asked before a directory is updated. Default: it may be. */
+  readonly mayUpdateDirectory?: () => boolean;
 }
 
 /** Applies entries in order. `index` and `term` are those of the last one. */
@@ -178,13 +177,21 @@ export class Applier {
       return store.compareAndSwap(path, { prevValue, prevIndex, value, expiration, refresh });
     }
     if (prevExist === true) {
-      // etcd 3.5 refuses that, and the entry stays in its log: carried out here, a TTL would end a directory that it has kept.
-      if (store.peek(VERSION_PATH) === ETCD_35 && (store.look(cleanPath(path))?.children ?? null) !== null)
+      if (value === "" && this.#isRefusedDirectory(path))
         throw new EtcdError(ErrorCode.NotAFile, path, store.index);
       return store.update(path, { value, expiration, refresh });
     }
     if (path.includes("/0/") && !cluster.beforePut(path, value)) return null;
     return store.set(path, { dir, value, expiration, refresh });
+  }
+
+  /** etcd 3.5 updates no directory, and the entry stays in its log: carried out here, a TTL would end one that it has kept. */
+  #isRefusedDirectory(path: string): boolean {
+    const { store, mayUpdateDirectory } = this.#deps;
+    const isEtcd35 = store.peek(VERSION_PATH) === ETCD_35;
+    if (!isEtcd35 && mayUpdateDirectory === undefined) return false;
+    const isDirectory = (store.look(cleanPath(path))?.children ?? null) !== null;
+    return isDirectory && (isEtcd35 || mayUpdateDirectory?.() === false);
   }
 
   #changeMembership(change: ConfChange): ConfChangeOutcome {

@@ -36,6 +36,7 @@ import { formerOthers } from "./beside.ts";
 import { membersAfter, refuseWhileOthersLead } from "./others-run.ts";
 import type { Member } from "../server-api.ts";
 import { MemberDisk, type MemberStorage } from "./storage.ts";
+import { openSettled } from "./upgraded-log.ts";
 
 /** What a member starts from. */
 export interface Bootstrapped {
@@ -226,7 +227,9 @@ async function restart(
   deps: BootstrapDeps,
 ): Promise<Bootstrapped> {
   const fsyncDurations = slowHistogram();
-  const found = await reopenStorage(paths, { ...storageOptions(deps, fsyncDurations), leavesState: true });
+  const options = { ...storageOptions(deps, fsyncDurations), leavesState: true };
+  const open = (): Promise<OpenedStorage> => reopenStorage(paths, options);
+  const found = await (config.takeOverV3Data ? openSettled(open, deps) : open());
   const { stable, metadata, snapshot } = found;
   try {
     const again = found.isNew && !config.forceNewCluster ? await planAgain(metadata, config, deps) : null;

@@ -88,3 +88,20 @@ test.each([
 
   expect(state.store.peek("/1/app/port")).toBe(left);
 });
+
+test("an upgrade to etcd 3.5 revises the updates of directories before it, until the version is another", () => {
+  const log = new Log();
+  log.put("/0/version", { val: "3.4.0" });
+  log.put("/1/app/port", { val: "1" });
+  log.put("/1/app", { dir: true, prevExist: true });
+  log.put("/0/version", { val: "3.5.0" });
+  const [asWritten, asServed] = [new StoredState(() => 0n), new StoredState(() => 0n, { isEtcd35: true })];
+
+  for (const state of [asWritten, asServed]) for (const entry of log.entries) state.apply(entry);
+
+  expect([asWritten.revisedAt, asServed.revisedAt]).toEqual([4, 4]);
+  expect(asServed.store.index).toBe(asWritten.store.index - 1);
+  log.put("/0/version", { val: "2.3.0" });
+  asWritten.apply(log.entries.at(-1)!);
+  expect(asWritten.revisedAt).toBeNull();
+});

@@ -13,7 +13,7 @@ import {
 } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import { Store, type UnixNanos } from "@kv/store";
-import { Cluster, NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
+import { Cluster, ETCD_35, NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
 import { RELEASE } from "../config.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Wait } from "../requests/wait.ts";
@@ -27,9 +27,14 @@ export class StoredState {
   readonly #applier: Applier;
   readonly #voters = new Set<NodeId>();
   #learners = new Set<NodeId>();
+  #hasEarlyUpdate = false;
+  #revisedAt: number | null = null;
 
-  /** `now` is for the seconds that are left of a TTL. */
-  constructor(now: () => UnixNanos) {
+  /**
+   * `now` is for the seconds that are left of a TTL. With `isEtcd35` all entries are applied as by that release, also those
+   * from before an upgrade to it: see {@link StoredState.revisedAt}.
+   */
+  constructor(now: () => UnixNanos, { isEtcd35 = false }: { readonly isEtcd35?: boolean } = {}) {
     this.store = new Store({ namespaces: NAMESPACES, now });
     this.#cluster = new Cluster(NONE, this.store, {
       onVersion: nobodyListens,
@@ -45,6 +50,10 @@ export class StoredState {
         membership: { settle: () => undefined },
         members: { memberAdded: nobodyListens, memberUpdated: nobodyListens, memberRemoved: nobodyListens },
         onForeignEntry: nobodyListens,
+        mayUpdateDirectory: () => {
+          this.#hasEarlyUpdate = true;
+          return !isEtcd35;
+        },
       },
       { index: 0, term: 0 },
     );
@@ -81,6 +90,15 @@ export class StoredState {
     return this.store.peek(VERSION_PATH);
   }
 
+  /**
+   * The entry that tells of an upgrade to etcd 3.5, if directories were updated in the entries before it. That release refuses
+   * such updates when it reads them anew, so what it serves is the state with `isEtcd35`. Null where both are the same, and
+   * when the cluster has left that version.
+   */
+  get revisedAt(): number | null {
+    return this.clusterVersion === ETCD_35 ? this.#revisedAt : null;
+  }
+
   /** Whether the cluster has removed the member; its id is never used again. */
   isRemoved(id: NodeId): boolean {
     return this.#cluster.isRemoved(id);
@@ -91,6 +109,8 @@ export class StoredState {
     this.store.recover(data ?? new Uint8Array());
     this.#cluster.recover();
     this.#applier.restored(meta);
+    this.#hasEarlyUpdate = false;
+    this.#revisedAt = null;
     this.#voters.clear();
     for (const id of (meta.confState ?? EMPTY_CONF_STATE).voters) this.#voters.add(id);
     this.#learners = new Set(meta.confState?.learners);
@@ -99,6 +119,7 @@ export class StoredState {
   /** @throws {Error} when a member could not go on either. */
   apply(entry: Entry): void {
     this.#applier.apply([entry]);
+    if (this.#hasEarlyUpdate && this.clusterVersion === ETCD_35) this.#revisedAt ??= entry.index;
     if (entry.type !== EntryType.ConfChange || entry.data === null) return;
     this.#noteChange(this.#applier.applyConfChange(decodeConfChange(entry.data)));
   }
