@@ -10,6 +10,7 @@
 //   .kvd/post/a       when POST last made a key in /a    .kvd/move         who moves keys; others wait
 //   .kvd/listed       they came from v2 by a listing     .kvd/v2-index     where v2 stood when they came
 //   .kvd/way-back     where v3 stood when they first began to go back
+//   .kvd/v2-digests   what v2 held when they came
 
 import { bytesToText, cleanPath, EtcdError, textToBytes } from "@kv/store";
 import type { KeyRange } from "./etcd/messages.ts";
@@ -75,6 +76,7 @@ export class Layout {
   readonly move: Uint8Array;
   readonly listed: Uint8Array;
   readonly v2Index: Uint8Array;
+  readonly v2Digests: Uint8Array;
   readonly wayBack: Uint8Array;
   /** What the gateways that run say of themselves. */
   readonly gateways: KeyRange;
@@ -90,6 +92,7 @@ export class Layout {
     this.move = textToBytes(`${prefix}${OWN}move`);
     this.listed = textToBytes(`${prefix}${OWN}listed`);
     this.v2Index = textToBytes(`${prefix}${OWN}v2-index`);
+    this.v2Digests = textToBytes(`${prefix}${OWN}v2-digests`);
     this.wayBack = textToBytes(`${prefix}${OWN}way-back`);
     this.gateways = below(`${prefix}${GATEWAYS.slice(0, -1)}`);
   }

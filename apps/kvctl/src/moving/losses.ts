@@ -2,6 +2,7 @@
 // and programs have gone on with the other.
 
 import type { Difference, MovedNode, NodeMap, V3Picture } from "@kv/gateway/moving";
+import { isMissingIn } from "./digests.ts";
 import { INDEX_KEY } from "./index-key.ts";
 import { failure, namesOf, unixNanos } from "./sides.ts";
 import { asksForUsers } from "./users.ts";
@@ -55,6 +56,19 @@ export function refuseRemoved(
   throw failure(`gateways serve v3 already, and ${what}. ${WHICH_COUNTS}`);
 }
 
+/** Values that v2 had at its move would replace those that v3 has got since, and that a move with `--from` makes look old. */
+export function refuseOlder({ changed }: Difference, { tree, found }: Both): void {
+  if (!servesMoved(found) || found.v2Index === null || found.backFrom !== null) return;
+  const older = changed.filter((node) => {
+    const served = found.nodes.get(node.path)?.value ?? null;
+    const isOther = isFileOfClients(node) && served !== null && served !== node.value;
+    return isOther && !hasStayed(node, found) && !isWrittenSince(node.path, { tree, found });
+  });
+  if (older.length === 0) return;
+  const names = namesOf({ gone: [], changed: older });
+  throw failure(`gateways serve v3 already, and have newer values of ${names}. ${WHICH_COUNTS}`);
+}
+
 /** Programs have gone on with v2, as after a `to-v3` that was only a rehearsal. v2 keeps no old values. */
 export function refuseWrittenToV2({ gone, changed }: Difference, both: Both): void {
   const what = lossOfV2([...gone, ...changed], both);
@@ -89,17 +103,20 @@ function hasStayed({ path, value }: MovedNode, found: V3Picture): boolean {
 /** Names those of `nodes` that have a value in v2 which is newer than the move, and not in v3; null: none has. */
 function lossOfV2(nodes: readonly MovedNode[], { tree, found }: Both): string | null {
   const { backFrom } = found;
-  const isRestored = tree.index < (found.v2Index ?? 0); // v2 has begun anew, with no keys
+  const isUnknown = found.v2Digests.length === 0 && tree.index < (found.v2Index ?? 0);
   const lost = nodes.filter(({ path }) => {
     const [value, served] = [tree.nodes.get(path)?.value ?? null, found.nodes.get(path)];
     if (!isFileOfClients({ path, value }) || value === served?.value) return false;
     // A way back that has failed leaves values which clients of gateways have replaced since.
     const isOldCopy = backFrom !== null && served !== undefined && served.revision > backFrom;
-    return !isOldCopy && (isRestored || isWrittenSince(path, { tree, found }));
+    return !isOldCopy && (isUnknown || isWrittenSince(path, { tree, found }));
   });
   if (lost.length === 0) return null;
   const by = backFrom === null ? "" : " by a program, or by a to-v2 that has failed";
-  return `v2 would lose ${namesOf({ gone: lost, changed: [] })}, written there since the move${by}`;
+  const when = isUnknown
+    ? "which may be older or newer than the move, as its index has gone back by a restore or an upgrade to 3.5"
+    : `written there since the move${by}`;
+  return `v2 would lose ${namesOf({ gone: lost, changed: [] })}, ${when}`;
 }
 
 /**
@@ -160,7 +177,8 @@ export function refuseOtherUsers({ gone, changed }: Difference, found: V3Picture
   const others = [...changed, ...gone].filter(({ path }) => path.startsWith("/2/"));
   if (others.length === 0) return;
   const names = namesOf({ gone: [], changed: others });
-  throw failure(`gateways serve v3 already, and v2 has other users or roles (${names}). ${WHICH_COUNTS}`);
+  const what = `v2 has other users or roles (${names}), which would count for all keys of gateways`;
+  throw failure(`gateways serve v3 already, and ${what}. ${WHICH_COUNTS}`);
 }
 
 /** Gateways would show a directory in the place of the file, and `to-v2` then remove the file from v2. */
@@ -177,7 +195,9 @@ export function refuseHidden(nodes: NodeMap, kept: readonly MovedNode[]): void {
 }
 
 function isWrittenSince(path: string, { tree, found }: Both): boolean {
-  return found.v2Index !== null && (tree.nodes.get(path)?.modifiedIndex ?? 0) > found.v2Index;
+  const node = tree.nodes.get(path);
+  if (found.v2Index === null || node === undefined) return false;
+  return node.modifiedIndex > found.v2Index || isMissingIn(found.v2Digests, node);
 }
 
 function isLastingFile(node: MovedNode): boolean {

@@ -9,11 +9,13 @@ import type { ExitCode } from "../exit-codes.ts";
 import type { Printer } from "../print.ts";
 import { Progress } from "../progress.ts";
 import { Copies, isCopied } from "./copies.ts";
+import { digestsOf } from "./digests.ts";
 import {
   refuseEmpty,
   refuseHidden,
   refuseMostlyEmpty,
   refuseNewer,
+  refuseOlder,
   refuseOpen,
   refuseOtherUsers,
   refuseRemoved,
@@ -122,6 +124,7 @@ async function copyAndSwitch(call: Call, sides: Sides, copies: Copies): Promise<
       // The indexes of another cluster do not tell what is newer than a move.
       const known = own === null ? found : { ...found, v2Index: null };
       refuseRemoved(difference, { tree, found: known, moved: moved?.nodes ?? null });
+      refuseOlder(difference, { tree, found: known });
       refuseEmpty(difference, tree.nodes, "v2");
       if (found.isMoved) refuseMostlyEmpty(difference, found.nodes, "v2");
     }
@@ -141,9 +144,12 @@ async function copyAndSwitch(call: Call, sides: Sides, copies: Copies): Promise<
       if (trail === null) await copy(tree, await v3.read());
       else await trail.follow(tree);
       const v2Index = await refuseLate(tree, v2);
-      const ownIndex = own === null ? v2Index : (before.v2Index ?? 0);
-      const indexes = { index: Math.max(v2Index, before.index), v2Index: ownIndex, since: before.revision };
-      return { tree, switchedAt: await v3.serveV3(move, { ...indexes, isListed: isPartial }) };
+      const ofOwn =
+        own === null
+          ? { v2Index, v2Digests: digestsOf(tree.nodes, v2) }
+          : { v2Index: before.v2Index ?? 0, v2Digests: before.v2Digests };
+      const indexes = { index: Math.max(v2Index, before.index), since: before.revision };
+      return { tree, switchedAt: await v3.serveV3(move, { ...indexes, ...ofOwn, isListed: isPartial }) };
     };
     // Clients that are served from v3 write among the copies when a hold ends.
     const { tree, switchedAt } = await v3.whileHeld(move, finish, { isOnce: trail === null });

@@ -70,7 +70,7 @@ export function directoryReader(place: MemberPlace, client: Client): V2Reader {
           return tree;
         }
         if (looks >= LOOKS_MIN && performance.now() > deadlineMs) {
-          const reason = `it ends at index ${tree.index}, and the server is at ${wanted}: is it that of a stopped or removed member, or of another cluster?`;
+          const reason = `it ends at index ${tree.index}, and the server is at ${wanted}: is it that of a stopped or removed member, or of another cluster? If its member runs, name that as the only endpoint`;
           throw new KvctlError("E_COMMAND", `Error:  ${place.directory}: ${reason}`);
         }
         await delay(LOOK_INTERVAL_MS);

@@ -51,6 +51,8 @@ export interface V3Picture extends LastMove {
   readonly isListed: boolean;
   /** The index of v2 when the keys left it; null: not known. */
   readonly v2Index: number | null;
+  /** What the last switch has noted of the files of v2; empty: nothing. */
+  readonly v2Digests: Uint8Array;
   /** The revision that the first way back since then has begun to copy; null: none has. */
   readonly backFrom: number | null;
   readonly nodes: ReadonlyMap<string, V3Node>;
@@ -65,6 +67,8 @@ export interface SwitchOptions {
   readonly isListed?: boolean;
   /** The index of v2 itself; default: `index`. */
   readonly v2Index?: number;
+  /** Kept for later moves, up to some hundred kilobytes; default: nothing. */
+  readonly v2Digests?: Uint8Array;
 }
 
 /** How a difference is written. */
@@ -208,7 +212,7 @@ export class V3Keys implements AsyncDisposable {
    */
   async serveV3(
     move: Move,
-    { index, since, isListed = false, v2Index = index }: SwitchOptions,
+    { index, since, isListed = false, v2Index = index, v2Digests = new Uint8Array() }: SwitchOptions,
   ): Promise<number> {
     const offset = Buffer.from(String(Math.max(0, index - since)));
     const { listed } = this.#layout;
@@ -218,6 +222,7 @@ export class V3Keys implements AsyncDisposable {
       [
         { key: this.#layout.offset, value: offset, lease: 0n },
         { key: this.#layout.v2Index, value: Buffer.from(String(v2Index)), lease: 0n },
+        { key: this.#layout.v2Digests, value: v2Digests, lease: 0n },
         { key: this.#layout.wayBack, end: null, value: null },
         { key: this.#layout.serves, end: null, value: null },
         isListed
@@ -270,6 +275,7 @@ export class V3Keys implements AsyncDisposable {
     const mark = { key: this.#layout.listed, end: null, countOnly: true, revision: move.revision };
     const isListed = (await this.#client.range(mark)).count > 0;
     const v2Index = await this.#numberAt(this.#layout.v2Index, move.revision);
+    const v2Digests = (await this.#valueAt(this.#layout.v2Digests, move.revision)) ?? new Uint8Array();
     const backFrom = await this.#numberAt(this.#layout.wayBack, move.revision);
     const picture = await loadAt(this.#client, this.#layout, [this.#layout.all], move.revision);
     const { leased, offset, notices, unmarked } = picture;
@@ -283,12 +289,26 @@ export class V3Keys implements AsyncDisposable {
     }
     const { servesV2, gateways } = notices;
     const index = move.revision + offset;
-    return { ...move, index, servesV2, gatewayCount: gateways.size, isListed, v2Index, backFrom, nodes };
+    return {
+      ...move,
+      index,
+      servesV2,
+      gatewayCount: gateways.size,
+      isListed,
+      v2Index,
+      v2Digests,
+      backFrom,
+      nodes,
+    };
   }
 
   async #numberAt(key: Uint8Array, revision: number): Promise<number | null> {
-    const [found] = (await this.#client.range({ key, end: null, revision })).kvs;
-    return found === undefined ? null : Number(found.value.toString());
+    const value = await this.#valueAt(key, revision);
+    return value === null ? null : Number(value.toString());
+  }
+
+  async #valueAt(key: Uint8Array, revision: number): Promise<Buffer | null> {
+    return (await this.#client.range({ key, end: null, revision })).kvs[0]?.value ?? null;
   }
 
   /** That nobody has written a file since. It may have ended: of what is not there the revision is 0. */
