@@ -208,25 +208,28 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow("have newer values of /own.");
   });
 
-  test.for([[], ["--data-dir"]])("for good by what v2 held, and not by its index %s", async (flags) => {
-    const etcd = await etcdWithV2();
-    const more = flags.flatMap((flag) => [flag, etcd.dataDir]);
-    const clear = (): Promise<string> =>
-      kvctl(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", ...more);
-    for (const key of ["/changed", "/gone"]) await put(etcd.clientUrl, key, "old");
-    await kvctl(etcd.clientUrl, "gateway", "to-v3");
-    await v3(etcd, "put", "/changed", "new");
-    await v3(etcd, "del", "/gone");
-    // As if the index had gone back, and come as far again by a heartbeat.
-    const { modifiedIndex } = await put(etcd.clientUrl, "/forgotten", "1");
-    await v3(etcd, "put", ".kvd/v2-index", String(modifiedIndex));
+  test.for(["a listing", "its files"])(
+    "for good by what v2 held, and not by its index: %s",
+    async (source) => {
+      const etcd = await etcdWithV2();
+      const more = source === "a listing" ? [] : ["--data-dir", etcd.dataDir];
+      const clear = (): Promise<string> =>
+        kvctl(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", ...more);
+      for (const key of ["/changed", "/gone"]) await put(etcd.clientUrl, key, "old");
+      await kvctl(etcd.clientUrl, "gateway", "to-v3");
+      await v3(etcd, "put", "/changed", "new");
+      await v3(etcd, "del", "/gone");
+      // As if the index had gone back, and come as far again by a heartbeat.
+      const { modifiedIndex } = await put(etcd.clientUrl, "/forgotten", "1");
+      await v3(etcd, "put", ".kvd/v2-index", String(modifiedIndex));
 
-    await expect(clear()).rejects.toThrow("v2 would lose /forgotten, written there since the move");
+      await expect(clear()).rejects.toThrow("v2 would lose /forgotten, written there since the move");
 
-    await keys("DELETE", etcd.clientUrl, "/forgotten");
-    await v3(etcd, "put", ".kvd/v2-index", "1000");
-    expect(await clear()).toContain("removed the 2 keys");
-  });
+      await keys("DELETE", etcd.clientUrl, "/forgotten");
+      await v3(etcd, "put", ".kvd/v2-index", "1000");
+      expect(await clear()).toContain("removed the 2 keys");
+    },
+  );
 
   test.for(["came from another cluster", "was restored"])(
     "not for good over newer keys of v2 whose indexes are low as v3 %s",
