@@ -62,6 +62,9 @@ describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", 
       for (const start of ["first", "second"]) {
         member = await replaced(member, [...serverCommand(), "--take-over-v3-data"]);
         expect(await get(member.clientUrl, "/count"), `${start} start`).toStrictEqual(served);
+        expect(member.process.log.includes("give kvctl data inspect the directories of all")).toBe(
+          start === "first",
+        );
         await put(member.clientUrl, "/other", start);
       }
     },

@@ -21,8 +21,9 @@ export async function openSettled(
   try {
     const raftIndex = await settleUpgrade(found, now);
     if (raftIndex === null) return found;
-    logger.notice(
-      "at its upgrade etcd 3.5 has left out earlier updates of directories: the keys stay as it has served them",
+    logger.warn(
+      "at its upgrade etcd 3.5 has left out earlier updates of directories. The keys stay as it has served them, and its members may have had different ones: " +
+        "give kvctl data inspect the directories of all. If they differ, keep one with --force-new-cluster, and add the others anew",
       { raftIndex },
     );
   } catch (error) {
