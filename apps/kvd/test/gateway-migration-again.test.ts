@@ -197,15 +197,18 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     await expect(fetchOthers()).rejects.toThrow("/other went since");
   });
 
-  test("not once more over newer values, also when keys of another cluster have come between", async () => {
+  test.for([
+    { words: ["put", "/own", "new"], refusal: "may have newer values of /own." },
+    { words: ["del", "/own"], refusal: "/own went since." },
+  ])("not once more when keys of another cluster have come between: $refusal", async ({ words, refusal }) => {
     const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
     await put(etcd.clientUrl, "/own", "old");
     await put(other.clientUrl, "/other", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
-    await v3(etcd, "put", "/own", "new");
+    await v3(etcd, ...words);
     await kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl, "--overwrite");
 
-    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow("have newer values of /own.");
+    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow(refusal);
   });
 
   test.for(["a listing", "its files"])(

@@ -54,16 +54,22 @@ const BEGINNING = { index: 0, term: 0 };
 
 /**
  * `until`: the state is that of this entry, if the files go back so far; default: the last one that is committed.
+ * `isEtcd35`: whether `state.revisedAt` is expected to be set; where that is wrong, all is read twice.
  *
  * @throws {DataError} when a file cannot be read
  */
-export async function readMember(place: MemberPlace, until: number = Infinity): Promise<MemberData> {
+export async function readMember(
+  place: MemberPlace,
+  until: number = Infinity,
+  { isEtcd35 }: { readonly isEtcd35: boolean } = { isEtcd35: false },
+): Promise<MemberData> {
   for (let attempt = 1; ; attempt++) {
     const before = filesOf(place);
     const isLast = (): boolean => attempt === ATTEMPTS_MAX || filesOf(place) === before;
     try {
-      let data = await readOnce(place, until, { isEtcd35: false });
-      if (data.state.revisedAt !== null) data = await readOnce(place, until, { isEtcd35: true });
+      let data = await readOnce(place, until, { isEtcd35 });
+      const isRevised = data.state.revisedAt !== null;
+      if (isRevised !== isEtcd35) data = await readOnce(place, until, { isEtcd35: isRevised });
       if (data.log.error === null || isLast()) return data;
     } catch (error) {
       if (!(error instanceof WalError)) throw error;

@@ -45,7 +45,11 @@ export function refuseRemoved(
   const mayHaveCome = (path: string): boolean => {
     if (moved === null) return !found.isListed || (isListed(path) && path.isWellFormed());
     const old = moved.get(path);
-    return old !== undefined && (old.expiration === null || old.expiration > now);
+    if (old !== undefined) return old.expiration === null || old.expiration > now;
+    // The last switch may have been one with `--from`, when it had gone already.
+    const node = tree.nodes.get(path);
+    const isNoted = found.v2Index !== null && found.v2Digests.length > 0;
+    return isNoted && node !== undefined && isLastingFile(node) && isListed(path) && path.isWellFormed();
   };
   // A way back that has failed has written to v2, too, and v3 may have had that at any time.
   const mayBeOld = (path: string): boolean =>
@@ -56,17 +60,20 @@ export function refuseRemoved(
   throw failure(`gateways serve v3 already, and ${what}. ${WHICH_COUNTS}`);
 }
 
-/** Values that v2 had at its move would replace those that v3 has got since, and that a move with `--from` makes look old. */
+/**
+ * Values that v2 had at its move would replace those that v3 has got since, and that a move with `--from` makes look old. Digests
+ * do not count here: an upgrade to 3.5 may have set a value of v2 back.
+ */
 export function refuseOlder({ changed }: Difference, { tree, found }: Both): void {
   if (!servesMoved(found) || found.v2Index === null || found.backFrom !== null) return;
   const older = changed.filter((node) => {
     const served = found.nodes.get(node.path)?.value ?? null;
     const isOther = isFileOfClients(node) && served !== null && served !== node.value;
-    return isOther && !hasStayed(node, found) && !isWrittenSince(node.path, { tree, found });
+    return isOther && !hasStayed(node, found) && !hasLaterIndex(node.path, { tree, found });
   });
   if (older.length === 0) return;
   const names = namesOf({ gone: [], changed: older });
-  throw failure(`gateways serve v3 already, and have newer values of ${names}. ${WHICH_COUNTS}`);
+  throw failure(`gateways serve v3 already, and may have newer values of ${names}. ${WHICH_COUNTS}`);
 }
 
 /** Programs have gone on with v2, as after a `to-v3` that was only a rehearsal. v2 keeps no old values. */
@@ -113,10 +120,9 @@ function lossOfV2(nodes: readonly MovedNode[], { tree, found }: Both): string | 
   });
   if (lost.length === 0) return null;
   const by = backFrom === null ? "" : " by a program, or by a to-v2 that has failed";
-  const when = isUnknown
-    ? "which may be older or newer than the move, as its index has gone back by a restore or an upgrade to 3.5"
-    : `written there since the move${by}`;
-  return `v2 would lose ${namesOf({ gone: lost, changed: [] })}, ${when}`;
+  const isSure = lost.every(({ path }) => hasLaterIndex(path, { tree, found }));
+  const doubt = isSure ? "" : ", or older ones, as its index has gone back by a restore or an upgrade to 3.5";
+  return `v2 would lose ${namesOf({ gone: lost, changed: [] })}, written there since the move${by}${doubt}`;
 }
 
 /**
@@ -197,7 +203,11 @@ export function refuseHidden(nodes: NodeMap, kept: readonly MovedNode[]): void {
 function isWrittenSince(path: string, { tree, found }: Both): boolean {
   const node = tree.nodes.get(path);
   if (found.v2Index === null || node === undefined) return false;
-  return node.modifiedIndex > found.v2Index || isMissingIn(found.v2Digests, node);
+  return hasLaterIndex(path, { tree, found }) || isMissingIn(found.v2Digests, node);
+}
+
+function hasLaterIndex(path: string, { tree, found }: Both): boolean {
+  return found.v2Index !== null && (tree.nodes.get(path)?.modifiedIndex ?? 0) > found.v2Index;
 }
 
 function isLastingFile(node: MovedNode): boolean {

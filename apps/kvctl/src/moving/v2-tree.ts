@@ -6,6 +6,7 @@ import type { Client, Node } from "@kv/client";
 import type { MovedNode } from "@kv/gateway/moving";
 import type { MemberPlace } from "../data/place.ts";
 import { readMember } from "../data/read-member.ts";
+import type { MemberData } from "../data/read-member.ts";
 import { KvctlError } from "../errors.ts";
 import { ExitCode } from "../exit-codes.ts";
 
@@ -56,6 +57,7 @@ export function listingReader(client: Client): V2Reader {
 
 /** What a member has on its disk; as new as the server, if there is one that speaks v2. */
 export function directoryReader(place: MemberPlace, client: Client): V2Reader {
+  let isEtcd35 = false; // known from the first reading on, so that those for which gateways wait are quick
   return {
     seesAll: true,
     index: async () => (await indexOf(client)) ?? 0,
@@ -63,7 +65,9 @@ export function directoryReader(place: MemberPlace, client: Client): V2Reader {
       const wanted = await indexOf(client);
       const deadlineMs = performance.now() + PATIENCE_MS;
       for (let looks = 1; ; looks++) {
-        const tree = await treeIn(place);
+        const data = await readMember(place, Infinity, { isEtcd35 });
+        isEtcd35 = data.state.revisedAt !== null;
+        const tree = treeOf(data);
         if (wanted === null || tree.index === wanted) return tree;
         if (tree.index > wanted) {
           refuseAhead(place, tree, await indexOf(client));
@@ -118,8 +122,7 @@ async function indexOf(client: Client): Promise<number | null> {
   }
 }
 
-async function treeIn(place: MemberPlace): Promise<V2Tree> {
-  const { log, state, stateProblem } = await readMember(place);
+function treeOf({ place, log, state, stateProblem }: MemberData): V2Tree {
   const damage = log.error?.message ?? stateProblem;
   if (damage !== null) {
     throw new KvctlError("E_FILE", `Error:  ${place.directory} is damaged: ${damage}`, {
