@@ -30,7 +30,7 @@ export async function withSrvCluster(config: KvdConfig, logger: Logger): Promise
   if (parseInitialCluster(initialCluster).has(server.name)) return { ...server, initialCluster };
   throw new KvdError(
     "E_CLUSTER",
-    `error setting up initial cluster: cannot find local etcd member "${server.name}" in SRV records`,
+    `error setting up initial cluster: cannot find local etcd member "${server.name}" in SRV records: none is for ${server.initialAdvertisePeerUrls.join(",")} (--initial-advertise-peer-urls)`,
   );
 }
 
