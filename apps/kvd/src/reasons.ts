@@ -66,7 +66,7 @@ const NO_BEGINNING = `is the disk of --data-dir mounted? If it is not, mount it,
 const LOG_LOST =
   "was --wal-dir forgotten, or is its disk not mounted? Only if the log is gone for good, and while other members run, remove this member, empty its directory, and add it anew";
 const OF_TWO_MOMENTS =
-  "log and snapshots are not of one moment. Is the disk of --wal-dir mounted? If it is, this is a copy that was made while the member ran: `kvctl backup` makes a copy of it that can be restored; but while other members run, remove this one, empty its directory, and that of --wal-dir, and add it anew";
+  "log and snapshots are not of one moment. Is the disk of --wal-dir mounted? Of an etcd 3 that was killed: start that once more, and stop it. Else this is a copy that was made while the member ran: `kvctl backup` makes a copy of it that can be restored; but while other members run, remove this one, empty its directory, and that of --wal-dir, and add it anew";
 
 /** What helps, by the code of an error. */
 const CURES: Readonly<Record<string, string>> = {

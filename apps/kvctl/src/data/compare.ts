@@ -38,18 +38,15 @@ export async function compare(members: readonly Member[]): Promise<Comparison> {
   const none = { raftIndex: null, equal: [], different: [], behind: [] };
   const applied = members.map(({ report }) => report.keys.raftIndex);
   const raftIndex = Math.min(...applied);
-  // A state before the snapshot cannot be had any more.
-  const isReachable = members.every(({ report }) => oldest(report) <= raftIndex);
   if (reasons.length > 0 || members.length < 2) return { fits: reasons.length === 0, reasons, ...none };
   const last = Math.max(...applied);
   const behind = members
     .map(({ place, report }) => ({ directory: place.directory, entryCount: last - report.keys.raftIndex }))
     .filter(({ entryCount }) => entryCount > 0);
-  if (!isReachable) return { fits: true, reasons, ...none, behind };
 
   const digests: string[] = [];
   for (const member of members) digests.push((await digestAt(member, raftIndex)) ?? "");
-  // A server that runs may have gone on from there.
+  // The files of a member may not go back so far.
   if (digests.includes("")) return { fits: true, reasons, ...none, behind };
   const equal: string[] = [];
   const different: { directory: string; paths: readonly string[] }[] = [];
@@ -96,10 +93,6 @@ function strangers(members: readonly Member[]): readonly string[] {
     reasons.push(`SAME member ${report.memberId}: ${directories}; at most one of them may be started`);
   }
   return reasons;
-}
-
-function oldest({ snapshots }: Report): number {
-  return snapshots.find(({ problem }) => problem === null)?.index ?? 0;
 }
 
 /** Null when the state cannot be taken back to that entry. */

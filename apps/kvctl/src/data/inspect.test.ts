@@ -1,7 +1,11 @@
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { EMPTY_CONF_STATE } from "@kv/raft";
+import { pathsOf, reopenStorage } from "@kv/wal";
 import { kvctl, request, temporaryDirectory, writeMember } from "./data.test.support.ts";
+import { findMember } from "./place.ts";
+import { readMember } from "./read-member.ts";
 
 const DIFFERENT = 6;
 const [A, B, C] = ["a", "b", "c"];
@@ -124,6 +128,24 @@ test("a member that is behind is compared where it is, and a key that differs is
     `DIFFERENT at entry 5: ${three} and ${one}, at /1/y`,
     "",
   ]);
+});
+
+test("a member that has a snapshot beyond the end of another is compared by its log", async () => {
+  using directory = temporaryDirectory();
+  const [one = "", two = ""] = [A, B].map((name) => join(directory.path, name));
+  await writeMember(one, [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1")], { ...CLUSTER, id: A });
+  await writeMember(two, [request("PUT", "/1/x", "2")], { ...CLUSTER, id: B });
+  const { state } = await readMember(await findMember(one, ""));
+  const meta = { index: state.index, term: 1, confState: { ...EMPTY_CONF_STATE, voters: state.voters } };
+  const data = Buffer.concat([...state.store.freeze().slices()].filter((chunk) => chunk !== null));
+  const { stable } = await reopenStorage(pathsOf(one));
+  await stable.saveSnapshot({ meta, data });
+  await stable.close();
+
+  const { exitCode, stdout } = await kvctl("data", "inspect", one, two);
+
+  expect(stdout).toContain(`DIFFERENT at entry 4: ${two} and ${one}, at /1/x`);
+  expect(exitCode).toBe(DIFFERENT);
 });
 
 test("strangers and twins do not fit together", async () => {

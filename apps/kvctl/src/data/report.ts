@@ -168,6 +168,7 @@ async function problemsOf(data: MemberData): Promise<readonly Problem[]> {
     const message = `the log knows nothing of the snapshot ${base.index}: the files are not of one moment`;
     add("incomplete", "E_NO_SNAPSHOT", message, [
       ...(data.place.walDir === "" ? [] : ["is the disk of --wal-dir mounted? If not, nothing is lost"]),
+      ...(log.hasPadding ? ["if etcd was killed just then, start it once more, and stop it"] : []),
       COPY_AGAIN,
       "if there is nothing to copy any more, restore what kvctl backup makes of this one",
     ]);
