@@ -3,6 +3,7 @@
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { TestGateway } from "./harness/gateway.ts";
 import { get, keys, put } from "./harness/keys.ts";
 import {
   allOf,
@@ -15,6 +16,7 @@ import {
   inFrontOf,
   kvctl,
   newGateway,
+  used,
   v3,
   withV3Of,
 } from "./harness/moves.ts";
@@ -270,6 +272,23 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     await move("to-v2");
 
     expect(Number(/"ttl":(\d+)/.exec(await kvctl(old, "export", "/short"))?.[1])).toBeGreaterThan(700);
+  });
+
+  test("and back with a word on backups, and what a snapshot has left can be served", async () => {
+    const etcd = await etcdWithV2();
+    const move = (way: string): Promise<string> => allOf(etcd.clientUrl, "gateway", way, "--prefix=/p");
+    await put(etcd.clientUrl, "/a", "1");
+    const gateway = await used(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix=/p"])).start();
+    await move("to-v3");
+    expect(await move("to-v2")).toContain("back up with kvctl backup again");
+    await keys("DELETE", etcd.clientUrl, "/a"); // a restore leaves v2 without keys
+
+    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--prefix=/p")).rejects.toThrow(
+      "If etcd was restored from a snapshot, 'etcdctl del /p.kvd/serves'",
+    );
+
+    await v3(etcd, "del", "/p.kvd/serves");
+    expect((await until("the key of v3", () => get(gateway.clientUrl, "/a"))).value).toBe("1");
   });
 
   test("and back by a listing, and a hidden key that is newer in v2 stays", async () => {

@@ -148,13 +148,30 @@ export function refuseEmpty({ gone }: Difference, source: NodeMap, from: "v2" | 
 }
 
 /** The same where a program has written a few keys there since. What has a TTL goes in any case, and does not count. */
-export function refuseMostlyEmpty({ gone }: Difference, target: NodeMap, from: "v2" | "v3"): void {
-  const lost = gone.filter(isLastingFile);
-  if (lost.length * 2 <= [...target.values()].filter(isLastingFile).length) return;
+export function refuseMostlyEmpty(difference: Difference, target: NodeMap, from: "v2" | "v3"): void {
+  const lost = mostOf(target, difference);
+  if (lost.length === 0) return;
   const effect = `${from === "v2" ? "v3" : "v2"} would lose most of its keys (${namesOf({ gone: lost, changed: [] })})`;
   throw failure(
     `nothing was copied: ${effect}, which ${from} does not have: if programs have removed them there, --overwrite accepts that`,
   );
+}
+
+/** The same after a way back. A snapshot of etcd has nothing of v2, but the note that sends gateways there. */
+export function refuseRestored(difference: Difference, found: V3Picture, prefix: string): void {
+  const lost = found.isMoved && found.servesV2 ? mostOf(found.nodes, difference) : [];
+  if (lost.length === 0) return;
+  const effect = `v3 would lose most of its keys (${namesOf({ gone: lost, changed: [] })}), which v2 does not have`;
+  const cure = `'etcdctl del ${prefix}.kvd/serves' lets gateways serve the keys and users that v3 had at the way back`;
+  throw failure(
+    `nothing was copied: ${effect}. If etcd was restored from a snapshot, ${cure}; if programs have removed them, --overwrite accepts that`,
+  );
+}
+
+/** The files without a TTL that go, if those are most of what `target` has; else none. */
+function mostOf(target: NodeMap, { gone }: Difference): readonly MovedNode[] {
+  const lost = gone.filter(isLastingFile);
+  return lost.length * 2 > [...target.values()].filter(isLastingFile).length ? lost : [];
 }
 
 /** `clear-v2` switches authentication off in v2, and that is a key like the others. No flag accepts this. */

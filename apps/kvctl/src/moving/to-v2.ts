@@ -118,6 +118,9 @@ export function moveToV2(call: Call): Promise<ExitCode> {
       const cure = "to-v3 takes them along with --data-dir";
       printer.error(`Warning:  v2 keeps its hidden keys, which had not come to v3: ${cure}`);
     }
+    printer.error(
+      "Warning:  snapshots of etcd have only old keys from now on: back up with kvctl backup again",
+    );
   });
 }
 

@@ -19,6 +19,7 @@ import {
   refuseOpen,
   refuseOtherUsers,
   refuseRemoved,
+  refuseRestored,
   refuseUnguarded,
   servesMoved,
 } from "./losses.ts";
@@ -116,6 +117,7 @@ async function copyAndSwitch(call: Call, sides: Sides, copies: Copies): Promise<
     const difference = steps.to(tree, found);
     refuseHidden(tree.nodes, steps.kept);
     refuseOtherGateways(difference);
+    if (isCareful) refuseRestored(difference, found, flags.text("prefix") ?? "");
     refuseOpen(difference, found);
     if (!mayCopyUsers) refuseUnguarded(difference);
     if (isCareful) {
