@@ -1,5 +1,5 @@
 // Whether several directories are those of members of one cluster that agree: the same entries give the same keys,
-// byte for byte, so the states are compared at the newest entry that all of them have.
+// byte for byte, so the states are compared at the newest entry that all of them have. Who is too far behind is left out.
 
 import { createHash } from "node:crypto";
 import type { Store, WalkedNode } from "@kv/store";
@@ -17,7 +17,7 @@ export interface Comparison {
   readonly fits: boolean;
   /** Why they are not those of one cluster. */
   readonly reasons: readonly string[];
-  /** The entry at which the keys were compared; null when there was none that all have. */
+  /** The entry at which the keys were compared; null when there was none that two have. */
   readonly raftIndex: number | null;
   /** Directories whose keys are those of the first one, which is among them. */
   readonly equal: readonly string[];
@@ -37,23 +37,25 @@ export async function compare(members: readonly Member[]): Promise<Comparison> {
   const reasons = strangers(members);
   const none = { raftIndex: null, equal: [], different: [], behind: [] };
   const applied = members.map(({ report }) => report.keys.raftIndex);
-  const raftIndex = Math.min(...applied);
   if (reasons.length > 0 || members.length < 2) return { fits: reasons.length === 0, reasons, ...none };
   const last = Math.max(...applied);
   const behind = members
     .map(({ place, report }) => ({ directory: place.directory, entryCount: last - report.keys.raftIndex }))
     .filter(({ entryCount }) => entryCount > 0);
+  const near = nearOnes(members);
+  if (near.length < 2) return { fits: true, reasons, ...none, behind };
 
+  const raftIndex = Math.min(...near.map(({ report }) => report.keys.raftIndex));
   const digests: string[] = [];
-  for (const member of members) digests.push((await digestAt(member, raftIndex)) ?? "");
-  // The files of a member may not go back so far.
+  for (const member of near) digests.push((await digestAt(member, raftIndex)) ?? "");
+  // A server that runs may have gone on from there.
   if (digests.includes("")) return { fits: true, reasons, ...none, behind };
   const equal: string[] = [];
   const different: { directory: string; paths: readonly string[] }[] = [];
-  for (const [i, member] of members.entries()) {
+  for (const [i, member] of near.entries()) {
     const { directory } = member.place;
     if (digests[i] === digests[0]) equal.push(directory);
-    else different.push({ directory, paths: await differences(members[0]!, member, raftIndex) });
+    else different.push({ directory, paths: await differences(near[0]!, member, raftIndex) });
   }
   return { fits: different.length === 0, reasons, raftIndex, equal, different, behind };
 }
@@ -67,11 +69,12 @@ export function comparisonLines({
   behind,
 }: Comparison): readonly string[] {
   if (reasons.length > 0) return reasons;
+  const compared = [...equal, ...different.map(({ directory }) => directory)];
   return [
-    ...behind.map(
-      ({ directory, entryCount }) =>
-        `${directory} is ${counted(entryCount, "committed entry", "committed entries")} behind`,
-    ),
+    ...behind.map(({ directory, entryCount }) => {
+      const tooFar = raftIndex === null || compared.includes(directory) ? "" : ", too far to be compared";
+      return `${directory} is ${counted(entryCount, "committed entry", "committed entries")} behind${tooFar}`;
+    }),
     ...(raftIndex === null
       ? ["the keys cannot be compared: there is no entry that all of them can be taken back to"]
       : []),
@@ -93,6 +96,17 @@ function strangers(members: readonly Member[]): readonly string[] {
     reasons.push(`SAME member ${report.memberId}: ${directories}; at most one of them may be started`);
   }
   return reasons;
+}
+
+/**
+ * Those that have come as far as the newest snapshot of all. An older one would not do: a difference may be in the snapshots alone, and
+ * the log gives the same keys everywhere.
+ */
+function nearOnes(members: readonly Member[]): readonly Member[] {
+  const newest = members.map(
+    ({ report }) => report.snapshots.find(({ problem }) => problem === null)?.index ?? 0,
+  );
+  return members.filter(({ report }) => report.keys.raftIndex >= Math.max(...newest));
 }
 
 /** Null when the state cannot be taken back to that entry. */

@@ -130,22 +130,30 @@ test("a member that is behind is compared where it is, and a key that differs is
   ]);
 });
 
-test("a member that has a snapshot beyond the end of another is compared by its log", async () => {
+test("members are compared by their newest snapshots, without one that ends before those", async () => {
   using directory = temporaryDirectory();
-  const [one = "", two = ""] = [A, B].map((name) => join(directory.path, name));
-  await writeMember(one, [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1")], { ...CLUSTER, id: A });
-  await writeMember(two, [request("PUT", "/1/x", "2")], { ...CLUSTER, id: B });
+  const [one = "", two = "", three = ""] = [A, B, C].map((name) => join(directory.path, name));
+  const requests = [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1")];
+  await writeMember(one, requests, { ...CLUSTER, id: A });
+  await writeMember(two, requests, { ...CLUSTER, id: B });
+  await writeMember(three, requests.slice(0, 1), { ...CLUSTER, id: C });
   const { state } = await readMember(await findMember(one, ""));
+  state.store.set("/1/x", { value: "only in the snapshot", dir: false, expiration: null, refresh: false });
   const meta = { index: state.index, term: 1, confState: { ...EMPTY_CONF_STATE, voters: state.voters } };
   const data = Buffer.concat([...state.store.freeze().slices()].filter((chunk) => chunk !== null));
   const { stable } = await reopenStorage(pathsOf(one));
   await stable.saveSnapshot({ meta, data });
   await stable.close();
 
-  const { exitCode, stdout } = await kvctl("data", "inspect", one, two);
+  const { exitCode, stdout } = await kvctl("data", "inspect", three, one, two);
 
-  expect(stdout).toContain(`DIFFERENT at entry 4: ${two} and ${one}, at /1/x`);
+  expect(stdout.split("\n").slice(-3)).toEqual([
+    `${three} is 1 committed entry behind, too far to be compared`,
+    `DIFFERENT at entry 5: ${two} and ${one}, at /1/x`,
+    "",
+  ]);
   expect(exitCode).toBe(DIFFERENT);
+  expect((await kvctl("data", "inspect", one, three)).stdout).toContain("the keys cannot be compared");
 });
 
 test("strangers and twins do not fit together", async () => {
