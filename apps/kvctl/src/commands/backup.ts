@@ -45,7 +45,7 @@ export const backup: Command = {
       );
       if (existsSync(source.v3Database) && (await mayHaveV3Keys(dataDir, flags.text("wal-dir") ?? ""))) {
         printer.error(
-          "Warning:  the keys of etcd's v3 API are not in it, nor what gateways serve after 'gateway to-v3': etcdctl snapshot save copies those",
+          "Warning:  the keys of etcd's v3 API are not in it, nor what gateways serve after 'gateway to-v3': etcdctl snapshot save copies those. After 'gateway to-v2' it has what gateways serve",
         );
       }
       return ExitCode.Success;

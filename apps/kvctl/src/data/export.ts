@@ -35,8 +35,12 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
     printer.error(`Warning:  ${text}`);
 
   const lines = new ManyLines(printer);
+  let hiddenCount = 0;
   for (const node of nodesAt(store, root)) {
-    if (node.isHidden && !flags.has("hidden")) continue;
+    if (node.isHidden && !flags.has("hidden")) {
+      hiddenCount++;
+      continue;
+    }
     const entry = {
       key: node.path.slice(root.length),
       value: node.value?.toWellFormed() ?? null,
@@ -50,6 +54,16 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
     }
   }
   lines.end();
+  if (hiddenCount > 0)
+    printer.error(
+      `Warning:  ${counted(hiddenCount, "hidden key")} left out, directories included: --hidden prints them`,
+    );
+  // Who exports everything may take it for a backup, and restore into a server that asks nobody.
+  if (root === NAMESPACE && store.peek("/2/enabled") === "true") {
+    printer.error(
+      "Warning:  users guard these keys, and no export has users or roles: switch authentication on where you import them",
+    );
+  }
   if (data.log.error === null && data.stateProblem === null) return ExitCode.Success;
   return data.log.error !== null && isIncomplete(data.log.error) ? ExitCode.Incomplete : ExitCode.Unhealthy;
 }
