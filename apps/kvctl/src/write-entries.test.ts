@@ -29,6 +29,8 @@ test("what guests may write goes without a password, and a directory that is clo
   expect(asked).toEqual(["guest /closed/1", "root /closed/1", "guest /open/1", "root /closed/2"]);
 });
 
+const done = (node: object) => [200, { action: "get", node: { key: "/d", ...node } }] as const;
+
 test.each([
   ["is left alone", null, { node: { dir: true } }, 0],
   ["loses its TTL", null, { node: { dir: true, ttl: 9, expiration: "2100-01-01T00:00:00Z" } }, 1],
@@ -40,7 +42,6 @@ test.each([
     send: async (request) => {
       const isUpdate = JSON.stringify(request).includes("prevExist");
       if (isUpdate) updates.push(request.path);
-      const done = (node: object) => [200, { action: "get", node: { key: "/d", ...node } }] as const;
       const ofRead = "node" in read ? done(read.node) : ([401, read] as const);
       const ofWrite = isUpdate
         ? done({ dir: true })

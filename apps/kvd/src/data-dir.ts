@@ -8,7 +8,7 @@ import type { ServerConfig } from "@kv/server";
 import { KvdError } from "./errors.ts";
 import { quote } from "./flag-set.ts";
 import type { Logger } from "./logger.ts";
-import { isSystemError, systemErrorReason } from "./system-error.ts";
+import { isSystemError, systemErrorText } from "./system-error.ts";
 
 const PROBE_FILE = ".touch";
 
@@ -90,7 +90,7 @@ export async function ensureWritable(dir: string): Promise<boolean> {
     await rm(probe);
   } catch (error) {
     if (!isSystemError(error)) throw error;
-    const reason = `${error.syscall} ${error.path}: ${systemErrorReason(error)}`;
+    const reason = systemErrorText(error);
     throw new KvdError("E_DATA_DIR", `cannot access data directory: ${reason}`, { cause: error });
   }
   return isNew;

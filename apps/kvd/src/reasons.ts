@@ -4,7 +4,7 @@
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import process from "node:process";
-import { isSystemError, systemErrorReason } from "./system-error.ts";
+import { isSystemError, systemErrorReason, systemErrorText } from "./system-error.ts";
 
 /** An error and its causes, outermost first; of several at once the first. Ends where a chain bites its tail. */
 function chainOf(error: unknown): readonly unknown[] {
@@ -48,7 +48,7 @@ function textBehind(said: string, error: unknown): string {
   if (isSystemError(error)) {
     const reason = systemErrorReason(error);
     if (said.includes(reason) || (error.path !== undefined && said.includes(error.path))) return reason;
-    return `${[error.syscall, error.path].filter((word) => word !== undefined).join(" ")}: ${reason}`;
+    return systemErrorText(error);
   }
   return error instanceof TypeError || error instanceof RangeError || error instanceof ReferenceError
     ? `${error.name}: ${error.message}` // the text of a bug alone says little

@@ -22,6 +22,12 @@ export function systemErrorReason(error: SystemError): string {
   return GO_TEXTS[error.code] ?? getSystemErrorMap().get(error.errno ?? 0)?.[1] ?? error.code;
 }
 
+/** The same behind the call, and its file if it names one: `open /a: permission denied`. */
+export function systemErrorText(error: SystemError): string {
+  const call = [error.syscall, error.path].filter((word) => word !== undefined).join(" ");
+  return `${call}: ${systemErrorReason(error)}`;
+}
+
 /** How Go calls a connection that was not made: `dial tcp 127.0.0.1:2379: connect: connection refused`; null for anything else. */
 export function dialErrorText(error: unknown): string | null {
   // A host with several addresses: one error per address.

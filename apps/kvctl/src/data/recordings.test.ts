@@ -131,11 +131,13 @@ function countsOf({ body }: RecordedState): { readonly count: number; readonly d
   return { count: lines.length - directories, directories };
 }
 
+async function warningsOf({ path }: { readonly path: string }, ...more: string[]): Promise<string> {
+  return (await kvctl("export", "--data-dir", join(path, "data"), ...more)).stderr;
+}
+
 test("an export says what it leaves out: hidden keys, and of everything the users", async () => {
   using basic = temporaryDirectory("v238-basic");
   using guarded = temporaryDirectory("v238-auth");
-  const warningsOf = async ({ path }: { readonly path: string }, ...more: string[]): Promise<string> =>
-    (await kvctl("export", "--data-dir", join(path, "data"), ...more)).stderr;
 
   expect(await warningsOf(basic)).toMatch(/hidden keys? left out/);
   expect(await warningsOf(basic, "--hidden")).not.toMatch(/hidden|users/);

@@ -5,7 +5,7 @@ import { mkdir, open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { KvdError } from "../errors.ts";
-import { isSystemError, systemErrorReason } from "../system-error.ts";
+import { isSystemError, systemErrorText } from "../system-error.ts";
 
 const DIRECTORY_MODE = 0o700;
 const FILE_MODE = 0o600;
@@ -35,7 +35,7 @@ export class ClusterFile {
     } catch (error) {
       if (!isSystemError(error)) throw error;
       if (error.code === "ENOENT") return null;
-      const reason = `${error.syscall} ${error.path}: ${systemErrorReason(error)}`;
+      const reason = systemErrorText(error);
       throw new KvdError("E_DATA_DIR", `cannot access data directory: ${reason}`, { cause: error });
     }
     const parsed = content.safeParse(parseJson(text));
