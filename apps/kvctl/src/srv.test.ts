@@ -59,3 +59,9 @@ const resolveRoot: ResolveSrv = () => Promise.resolve([{ name: "", port: 0, prio
 test("a domain that offers neither service has no endpoints", async () => {
   await expect(srvEndpoints("example.test", resolveRoot)).rejects.toMatchObject({ code: "E_COMMAND" });
 });
+
+const resolveUnreadable: ResolveSrv = (name) => Promise.reject(new Error(`querySrv EBADRESP ${name}`));
+
+test("an answer that Node.js does not read comes with what helps", async () => {
+  await expect(srvEndpoints("example.test", resolveUnreadable)).rejects.toThrow("names: use --endpoints");
+});

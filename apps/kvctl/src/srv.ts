@@ -37,7 +37,10 @@ export async function srvEndpoints(domain: string, resolve: ResolveSrv): Promise
   const found = await Promise.allSettled(LOOKUPS.map(({ service }) => resolve(`${service}.${domain}`)));
   const reasons = found.flatMap((lookup) => (lookup.status === "rejected" ? [String(lookup.reason)] : []));
   if (reasons.length === LOOKUPS.length) {
-    throw new KvctlError("E_COMMAND", `Error:  no endpoints of ${domain}: ${reasons.join("; ")}`);
+    const cure = reasons.some((reason) => reason.includes("EBADRESP"))
+      ? ": some releases of Node.js refuse SRV answers with compressed names: use --endpoints, or another Node.js"
+      : "";
+    throw new KvctlError("E_COMMAND", `Error:  no endpoints of ${domain}: ${reasons.join("; ")}${cure}`);
   }
   const endpoints = found.flatMap((lookup, offset) => {
     // A service without records is an error of the resolver, and usual for one of the two.

@@ -114,6 +114,13 @@ test("a machine that has no address yet is a member of a new cluster; one that r
 });
 
 describe("failures", () => {
+  test("an answer that Node.js does not read comes with what helps", async () => {
+    server.zone = TWO_MEMBERS;
+    resolver.resolveSrv = () => Promise.reject(Object.assign(new Error("…"), { code: "EBADRESP" }));
+
+    await expect(find("s1", "http://s1.example.test:22801")).rejects.toThrow("names: use --initial-cluster");
+  });
+
   test("no records of either kind", async () => {
     server.zone = { "s1.example.test": { a: ["127.0.0.1"] } };
 

@@ -146,5 +146,7 @@ function isDnsError(error: unknown): error is Error & { readonly code: string } 
 
 function reasonOf(error: { readonly code: string }): string {
   if (error.code === "EBADNAME") return "this is no name of a domain";
+  if (error.code === "EBADRESP")
+    return "EBADRESP: some releases of Node.js refuse SRV answers with compressed names: use --initial-cluster, or another Node.js";
   return error.code === "ENOTFOUND" || error.code === "ENODATA" ? "no such host" : error.code;
 }
