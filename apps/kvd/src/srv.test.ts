@@ -116,7 +116,8 @@ test("a machine that has no address yet is a member of a new cluster; one that r
 describe("failures", () => {
   test("an answer that Node.js does not read comes with what helps", async () => {
     server.zone = TWO_MEMBERS;
-    resolver.resolveSrv = () => Promise.reject(Object.assign(new Error("…"), { code: "EBADRESP" }));
+    resolver.resolveSrv = () =>
+      Promise.reject(Object.assign(new Error("…"), { code: "EBADRESP", syscall: "querySrv" }));
 
     await expect(find("s1", "http://s1.example.test:22801")).rejects.toThrow("names: use --initial-cluster");
   });

@@ -1,6 +1,8 @@
 // An etcd 3.4 that was upgraded to 3.5, which reads the log anew and refuses the updates of directories in it: indexes are others
 // from there on, and so is what comes of writes with `prevIndex`. KV_NEWER_ETCD names the program of 3.5.
 
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
 import { get, keys, put } from "./harness/keys.ts";
@@ -73,8 +75,9 @@ describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", 
   test("nothing is lost by an import into a directory that was there", async () => {
     const old = await etcdWithV2();
     await put(old.clientUrl, "/config/port", "1");
-    await allOf(old.clientUrl, "export", "/config", `>${old.dir}/keys`);
-    await kvctl(old.clientUrl, "import", "--file", `${old.dir}/keys`, "/config");
+    const file = join(old.dir, "keys");
+    writeFileSync(file, await kvctl(old.clientUrl, "export", "/config"));
+    await kvctl(old.clientUrl, "import", "--file", file, "/config");
     await put(old.clientUrl, "/count", "0");
     await swap(old, "/count", "1");
 
