@@ -5,8 +5,10 @@ import process from "node:process";
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
 import { startCluster } from "./harness/cluster.ts";
-import { keys } from "./harness/keys.ts";
+import { get, keys, put } from "./harness/keys.ts";
+import { kvctl } from "./harness/moves.ts";
 import { SteadyWriters, type WriteInOrder } from "./harness/steady-writers.ts";
+import { until } from "./harness/until.ts";
 
 const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 1);
 const ROUND_TIMEOUT_MS = 120_000;
@@ -14,6 +16,23 @@ const CLIENTS = 4;
 /** 20 writes a second. */
 const WRITE_EVERY_MS = 50;
 const NOTHING = { lost: [], doubled: [] };
+
+// By the command line, whose requests have what those of etcd's Go client have, and not by URLs made for the test.
+test("the only member that is back after a power cut lets its keys be read", async () => {
+  await using cluster = await startCluster(3);
+  const [back] = cluster.members;
+  if (back === undefined) throw new Error("there are three");
+  await put(back.clientUrl, "/app/port", "8080");
+  await put(back.clientUrl, "/later", "with this entry the log says that the first is agreed on");
+  await Promise.all(cluster.members.map((member) => member.crash()));
+
+  back.spawn();
+  await until("the key", () => get(back.clientUrl, "/app/port"));
+
+  expect(await kvctl(back.clientUrl, "get", "/app/port")).toBe("8080\n");
+  expect(await kvctl(back.clientUrl, "ls", "/app")).toBe("/app/port\n");
+  expect(await kvctl(back.clientUrl, "export", "/app/port")).toContain('"value":"8080"');
+});
 
 test(
   `restarting each of three members in turn, ${ROUNDS} times, costs no client a write or its lock`,

@@ -97,6 +97,19 @@ test("what needs the others is told apart from what this member has", async () =
   expect(needs).toEqual(["state", "log", "log", "log", "log"]);
 });
 
+test.each(["quorum=false&recursive=false&sorted=false", "quorum=False", "quorum=0", "cache=%2F", "%zz"])(
+  "a read with %s needs no others",
+  async (query) => {
+    const { ask, needs, becomeReady } = starting();
+
+    const answer = ask("GET", `/v2/keys/a?${query}`);
+    becomeReady();
+    await answer;
+
+    expect(needs).toEqual(["state"]);
+  },
+);
+
 test("who waited for nothing is told why, in the form of the resource", async () => {
   const { ask, refuse } = starting();
   refuse("no leader yet");

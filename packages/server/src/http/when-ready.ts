@@ -3,6 +3,7 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { Need, Readiness } from "../server-api.ts";
+import { asksForQuorum } from "./keys/parse-key-request.ts";
 
 /** A handler that waits with each request as long as it has to; `refuse` answers those that waited for nothing. */
 export function whenReady(
@@ -17,8 +18,8 @@ export function whenReady(
   return (request) => (readiness.isReady ? handler(request) : handleLater(request));
 }
 
-/** A read with `quorum` is decided by the others too. Its name may be written with escapes: rather wait for nothing. */
+/** A read with `quorum` is decided by the others too. Most clients say `quorum=false` with each other one. */
 function needOf({ method, query }: HttpRequest): Need {
   const isRead = method === "GET" || method === "HEAD";
-  return isRead && !/quorum|%/.test(query) ? "state" : "log";
+  return isRead && !asksForQuorum(query) ? "state" : "log";
 }

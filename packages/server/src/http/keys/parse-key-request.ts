@@ -50,6 +50,18 @@ export function parseKeyRequest(raw: RawKeyRequest, now: () => bigint): KeyReque
   return keyRequestOf(raw, form, now);
 }
 
+/** Whether a read with this query goes through the log. One that is refused does not. */
+export function asksForQuorum(query: string): boolean {
+  const form = new KeyForm();
+  try {
+    form.read(query);
+  } catch (error) {
+    if (error instanceof EtcdError) return false;
+    throw error;
+  }
+  return form.quorum !== null && parseBoolean(form.quorum) === true;
+}
+
 /** Whether what is to be decoded is so long that others should have their turn meanwhile. */
 export function isLongKeyRequest({ query, form }: RawKeyRequest): boolean {
   return query.length + (form === null ? 0 : form.length) > SLICE_UNITS;
