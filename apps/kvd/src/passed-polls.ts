@@ -2,8 +2,7 @@
 // until then nothing of those that have ended may stay.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-
-type Piece = Uint8Array | string;
+import { tellingItsEnd } from "./watched-body.ts";
 
 /** Passes `request` on as long as `moved` is not aborted. */
 export async function passPollOn(
@@ -20,47 +19,10 @@ export async function passPollOn(
   request.signal.addEventListener("abort", forget, { once: true });
   try {
     const response = await passOn(withSignal(request, AbortSignal.any([request.signal, end.signal])));
-    const { status, headers, body } = response;
-    if (typeof body === "object" && body !== null && Symbol.asyncIterator in body)
-      return { status, headers, body: new WatchedBody(body, forget) };
-    forget();
-    return response;
+    return tellingItsEnd(response, forget);
   } catch (error) {
     forget();
     throw error;
-  }
-}
-
-/** A body that tells when nobody reads it any more. */
-class WatchedBody implements AsyncIterableIterator<Piece, undefined> {
-  readonly #pieces: AsyncIterator<Piece>;
-  readonly #onEnd: () => void;
-
-  constructor(pieces: AsyncIterable<Piece>, onEnd: () => void) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
-    this.#onEnd = onEnd;
-  }
-
-  [Symbol.asyncIterator](): this {
-    return this;
-  }
-
-  async next(): Promise<IteratorResult<Piece, undefined>> {
-    try {
-      const result = await this.#pieces.next();
-      if (result.done !== true) return result;
-      this.#onEnd();
-      return { done: true, value: undefined };
-    } catch (error) {
-      this.#onEnd();
-      throw error;
-    }
-  }
-
-  async return(): Promise<IteratorResult<Piece, undefined>> {
-    this.#onEnd();
-    await this.#pieces.return?.();
-    return { done: true, value: undefined };
   }
 }
 

@@ -13,6 +13,7 @@ import { EtcdEndpoints, onlyWithV2, throughGate, withClusterId } from "./gateway
 import { openDoors } from "./lent-rights.ts";
 import { Listeners } from "./listeners.ts";
 import type { RootLogger } from "./logger.ts";
+import { OwedAnswers } from "./owed-answers.ts";
 import { readPassword } from "./password-file.ts";
 import { processView } from "./process-view.ts";
 import { proxyHandler } from "./proxy/proxy-handler.ts";
@@ -28,6 +29,9 @@ const UPSTREAM_TIMEOUTS = { dialMs: 1_000, writeMs: 5_000, readMs: 0 };
 
 /** Then it counts as started without etcd: whoever waits for it, as a machine that boots, may have to start that. */
 const READY_MAX_MS = 5_000;
+
+/** Clients that send more often than this lose no request when a gateway of several stops. */
+const CLIENTS_LEAVE_MS = 1_000;
 
 /** For clients to read the last answers. */
 const ANSWERS_READ_MS = 2_000;
@@ -100,12 +104,13 @@ export async function startGateway(
     logger: logger.child({ pkg: "gateway" }),
   });
   const handler = throughGate(gateway, { own, passOn: withClusterId(passOn, gateway.clusterId) });
+  const owed = new OwedAnswers(systemClock);
   const checks = { origins: config.cors, hosts: config.hostWhitelist };
   try {
     await clients.listen(
       config.listenClientUrls,
       withRequestLog(
-        withBrowserChecks(withCors(handler, config.cors), checks),
+        withBrowserChecks(withCors(owed.counting(handler), config.cors), checks),
         logger.child({ pkg: "etcdhttp" }),
       ),
       listening.listen,
@@ -137,6 +142,9 @@ export async function startGateway(
     async close() {
       listening.close();
       etcd.close();
+      // Clients go elsewhere, if they can, and get their answers while everything still works.
+      await clients.drain(gateway.members().length > 1 ? CLIENTS_LEAVE_MS : 0);
+      await owed.given();
       const left = clients.close(ANSWERS_READ_MS);
       await gateway.close();
       await left;

@@ -12,6 +12,7 @@ import { openConnectionLimits } from "./file-descriptors.ts";
 import { peerUrlsForProxy } from "./first-members.ts";
 import { Listeners } from "./listeners.ts";
 import type { Logger } from "./logger.ts";
+import { OwedAnswers } from "./owed-answers.ts";
 import { ClusterFile } from "./proxy/cluster-file.ts";
 import { ProxyEndpoints } from "./proxy/endpoints.ts";
 import { proxyHandler } from "./proxy/proxy-handler.ts";
@@ -68,9 +69,12 @@ export async function startProxy(config: KvdConfig, logger: Logger): Promise<Run
     limit: openConnectionLimits(log, { perClient: 2 }).clients, // one to the client, one to a member
     logger: logger.child({ pkg: "etcdmain: proxy" }),
   });
+  const owed = new OwedAnswers(systemClock);
   const close = async (): Promise<void> => {
     members.close();
     own.close();
+    await clients.drain(0);
+    await owed.given();
     await Promise.all([clients.close(), endpoints.close()]);
     await upstream.close();
   };
@@ -83,7 +87,7 @@ export async function startProxy(config: KvdConfig, logger: Logger): Promise<Run
       logger: logger.child({ pkg: "proxy" }),
     });
     const checks = { origins: config.cors, hosts: config.hostWhitelist };
-    const checked = withBrowserChecks(withCors(handler, config.cors), checks);
+    const checked = withBrowserChecks(withCors(owed.counting(handler), config.cors), checks);
     const logged = withRequestLog(checked, logger.child({ pkg: "proxy" }));
     await clients.listen(config.listenClientUrls, logged, own.listen);
     own.watch((tls) => clients.useCertificates(tls));
