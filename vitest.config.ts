@@ -1,7 +1,6 @@
 // The only test configuration: one project per package and app, one for the repository itself.
 import { globSync } from "node:fs";
 import { join } from "node:path";
-import process from "node:process";
 import { defineConfig } from "vitest/config";
 
 // Packages resolve each other's src/ through this condition, so unit tests need no build.
@@ -15,9 +14,6 @@ const UNIT_TEST_TIMEOUT_MS = 30_000;
 
 // Whole-process tests mostly wait, so some files run at the same time; there is room for slow disks and busy machines.
 const PROCESS_TEST_TIMEOUT_MS = 180_000;
-
-// The gate has time: there they own the machine.
-const isGate = process.env["KV_CASES"] === "all";
 
 export default defineConfig({
   resolve: { conditions },
@@ -41,7 +37,6 @@ export default defineConfig({
           name: root,
           root,
           include: ["**/*.test.ts"],
-          fileParallelism: !isGate,
           testTimeout: PROCESS_TEST_TIMEOUT_MS,
           hookTimeout: PROCESS_TEST_TIMEOUT_MS,
         },
