@@ -43,3 +43,11 @@ test("each long answer is owed until it is read or let go", async () => {
   await dropped.return?.();
   expect(await isOver(given)).toBe(true);
 });
+
+test("who passes the last answer on is done before the stop goes on", async () => {
+  const { owed, longBody } = setUp();
+  const body = await longBody();
+  const given = owed.given().then(() => "stopped");
+
+  expect(await Promise.race([given, text(body).then(() => "passed on")])).toBe("passed on");
+});

@@ -1,5 +1,6 @@
-// Gateways and proxies that are stopped cleanly while clients use them, as in an upgrade.
+// Gateways and proxies that are stopped cleanly while clients use them, as in an upgrade. Gateways need an installed etcd.
 
+import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { Client } from "@kv/client";
 import { describe, expect, test } from "vitest";
@@ -43,6 +44,17 @@ async function writeOnItsWay(url: string, line: Relay): Promise<{ outcome: Promi
   return { outcome };
 }
 
+function isRefused(url: string): Promise<boolean> {
+  const { hostname, port } = new URL(url);
+  return new Promise((resolve) => {
+    const socket = connect(Number(port), hostname, () => {
+      socket.destroy();
+      resolve(false);
+    });
+    socket.on("error", (error: NodeJS.ErrnoException) => resolve(error.code === "ECONNREFUSED"));
+  });
+}
+
 describe.each(["kv", "node"])("with the engine %s", (engine) => {
   const flags = ["--http-engine", engine];
 
@@ -50,19 +62,22 @@ describe.each(["kv", "node"])("with the engine %s", (engine) => {
     ["a proxy", () => proxy(flags), true],
     ["a gateway", () => gatewayOf("v3", flags), hasEtcd],
     ["a gateway to etcd's own v2 API", () => gatewayOf("v2", flags), hasEtcd],
-  ] as const)("%s that stops answers a slow write", async ([, start, canRun], { skip }) => {
-    skip(!canRun);
-    const { line, front } = await start();
-    const { outcome } = await writeOnItsWay(front.clientUrl, line);
+  ] as const)(
+    "%s that stops lets nobody in and answers a slow write",
+    async ([, start, canRun], { skip }) => {
+      skip(!canRun);
+      const { line, front } = await start();
+      const { outcome } = await writeOnItsWay(front.clientUrl, line);
 
-    const ended = front.process.kill("SIGTERM");
-    await front.process.logged(/shutting down/);
-    await delay(SLOW_MS);
-    line.mend();
+      const ended = front.process.kill("SIGTERM");
+      await until("a closed port", async () => (await isRefused(front.clientUrl)) || null);
+      await delay(SLOW_MS);
+      line.mend();
 
-    expect(await outcome).toBe("acknowledged");
-    expect(await ended).toStrictEqual(CLEAN_END);
-  });
+      expect(await outcome).toBe("acknowledged");
+      expect(await ended).toStrictEqual(CLEAN_END);
+    },
+  );
 });
 
 test("a proxy stops although its member stays silent and a client watches", async () => {
