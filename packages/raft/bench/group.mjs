@@ -1,12 +1,15 @@
-// Members of one group in one thread, with storage and network in memory: what a proposal costs when
-// nothing else does. Messages are handed over as they are, without the codec.
+// Runs a raft group in one thread with in-memory storage and network, to measure the core's cost in
+// isolation. Messages bypass the codec.
 
 import { MemoryStorage, NONE, parseNodeId, RawNode } from "../src/index.ts";
 
-/** Rounds between two compactions, so that the logs stay short. */
+/** Compaction interval in rounds, to keep the logs short. */
 const ROUNDS_PER_COMPACTION = 256;
 
-/** A group of voters with a leader, driven by hand. Learners are only names: what is sent to them is lost. */
+/**
+ * A manually driven group of voters with a leader. Learners exist only as IDs, and messages to them are
+ * dropped.
+ */
 export class Group {
   #members;
   #rounds = 0;
@@ -28,17 +31,17 @@ export class Group {
     return this.#members[0].raw;
   }
 
-  /** The nodes themselves, the leader first. */
+  /** The nodes, with the leader first. */
   get nodes() {
     return this.#members.map(({ raw }) => raw);
   }
 
-  /** Entries that all members have applied. */
+  /** The highest index that all members have applied. */
   get applied() {
     return Math.min(...this.#members.map(({ raw }) => raw.applied));
   }
 
-  /** Delivers, persists and applies until nobody has anything to do. */
+  /** Delivers, persists and applies until no node has work left. */
   settle() {
     let isBusy = true;
     while (isBusy) {

@@ -1,4 +1,4 @@
-// What is measured: proposals through whole groups, and single operations.
+// The benchmark workloads: proposal throughput of whole groups, and the cost of single operations.
 
 import { decodeMessage, encodeMessage } from "../src/codec/index.ts";
 import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId, RawNode } from "../src/index.ts";
@@ -6,14 +6,14 @@ import { Group } from "./group.mjs";
 import { bytesPerOperation, heldBytes, operationsPerSecond } from "./measure.mjs";
 
 const PAYLOAD = new Uint8Array(100).fill(120);
-/** Operations between two looks at the clock. */
+/** Operations between clock readings. */
 const CHUNK = 4_096;
-/** No chance: each node has the shortest timeout. */
+/** A `random` function that gives every node the shortest election timeout. */
 const FIRST = () => 0;
 const IDLE_GROUP_COUNT = 10_000;
 const KIBI = 1_024;
 
-/** Proposals per CPU second: `size` members, `count` proposals a round, as single ones or as one batch. */
+/** Throughput workloads: `size` members and `count` proposals per round, proposed singly or as one batch. */
 const THROUGHPUT = [
   { name: "3 nodes, one proposal at a time", size: 3, count: 1, isBatch: false, target: 150_000 },
   { name: "3 nodes, 16 single proposals a round", size: 3, count: 16, isBatch: false, target: 400_000 },
@@ -48,7 +48,7 @@ function throughput({ name, size, count, isBatch, target }) {
   };
 }
 
-/** Nanoseconds of one of `count` operations that `work` does. */
+/** Measures the nanoseconds per operation, where `work` performs CHUNK operations. */
 function operation(name, target, work) {
   return {
     name,
@@ -65,7 +65,7 @@ function repeat(act) {
   };
 }
 
-/** A follower that never campaigns, because it is no member. */
+/** Measures a follower's tick. The node is not a member, so it never campaigns. */
 function idleTick() {
   const node = new RawNode({ id: parseNodeId("9"), storage: idleStorage(), random: FIRST });
   return operation(
@@ -81,7 +81,7 @@ function leaderTick() {
     group.leader.tick();
     group.settle();
   });
-  const all = operation("leader tick with 4 peers, answers and all", null, work);
+  const all = operation("leader tick with 4 peers and responses", null, work);
   const alone = new Group(5);
   const tick = operation(
     "leader tick with 4 peers",
@@ -89,29 +89,29 @@ function leaderTick() {
     repeat(() => {
       alone.leader.tick();
       alone.leader.advance(alone.leader.ready());
-      // What a round of heartbeats' answers would do: without it the leader steps down.
+      // Simulate heartbeat responses, because the leader would otherwise step down.
       for (const from of alone.nodes.slice(1)) {
-        const answer = new Message(MessageType.HeartbeatResp, alone.leader.id, from.id, alone.leader.term);
-        alone.leader.step(answer);
+        const response = new Message(MessageType.HeartbeatResp, alone.leader.id, from.id, alone.leader.term);
+        alone.leader.step(response);
       }
     }),
   );
   return [tick, all];
 }
 
-/** Acknowledgements of one entry each, by a learner: they move its window and commit nothing. */
+/** Measures single-entry acknowledgements from a learner, which advance its window but commit nothing. */
 function acknowledgement() {
   const learner = parseNodeId("2");
   const group = new Group(1, [learner]);
   const { leader } = group;
-  const answer = new Message(MessageType.AppResp, leader.id, learner, leader.term);
+  const response = new Message(MessageType.AppResp, leader.id, learner, leader.term);
   const batch = Array.from({ length: CHUNK }, () => PAYLOAD);
   const work = () => {
     const { index } = leader.proposeBatch(batch);
     group.settle();
     for (let i = 0; i < CHUNK; i++) {
-      answer.index = index + i;
-      leader.step(answer);
+      response.index = index + i;
+      leader.step(response);
     }
   };
   return operation("accepted AppResp, and its entry's append", 1_000, work);
@@ -146,7 +146,7 @@ function idleStorage() {
   return storage;
 }
 
-/** Heap of a node in a group of three, without its storage. */
+/** Measures the heap size of a node in a three-member group, excluding its storage. */
 function idleGroup() {
   const storages = Array.from({ length: IDLE_GROUP_COUNT }, idleStorage);
   const id = parseNodeId("1");
@@ -156,7 +156,10 @@ function idleGroup() {
   return { name: "heap of an idle node with 3 members", unit: "bytes", value, target: 2 * KIBI, bytes: null };
 }
 
-/** Measures everything: name, unit, value, target (null if there is none) and bytes allocated per operation. */
+/**
+ * Runs all workloads. Each result has a name, unit, value, target (or null) and the bytes allocated per
+ * operation.
+ */
 export function measureAll() {
   return [
     ...THROUGHPUT.map(throughput),

@@ -1,10 +1,10 @@
-// The cost of the core on this machine, beside its targets:
+// Benchmarks the core and prints each result next to its target.
 //
-//   pnpm --filter @kv/raft run bench                 print
-//   pnpm --filter @kv/raft run bench --compare       and fail if anything is 20 % worse than baseline.json
-//   pnpm --filter @kv/raft run bench --save          and make it the baseline
+//   pnpm --filter @kv/raft run bench                 print the results
+//   pnpm --filter @kv/raft run bench --compare       also fail if any is 20% worse than baseline.json
+//   pnpm --filter @kv/raft run bench --save          also save them as the baseline
 //
-// A baseline is worth something on its own machine only; both print theirs.
+// A baseline is valid only on the machine that produced it, so the output names both machines.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -21,10 +21,10 @@ const { values: options } = parseArgs({
   options: { compare: { type: "boolean" }, save: { type: "boolean" } },
 });
 
-/** Whether more is better. */
+/** Returns whether higher values are better. */
 const isRate = (unit) => unit.endsWith("/s");
 
-/** How much worse than before: 0.2 is 20 % fewer, or 20 % longer. */
+/** Returns the relative regression: 0.2 means 20% less throughput or 20% more time. */
 function loss(result, before) {
   return isRate(result.unit) ? 1 - result.value / before.value : result.value / before.value - 1;
 }

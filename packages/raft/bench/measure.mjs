@@ -1,5 +1,5 @@
-// CPU time and allocation of a function, on a machine that others use too. CPU time, not wall time; the
-// best of several samples, because whatever disturbs makes it slower and never faster.
+// Measures a function's CPU time and allocation on a shared machine. It uses CPU time instead of wall time,
+// and the best of several samples, because interference only ever slows a run down.
 
 import process from "node:process";
 
@@ -7,29 +7,31 @@ const SAMPLE_COUNT = 4;
 const SAMPLE_CPU_MS = 200;
 const ALLOCATION_SAMPLE_COUNT = 3;
 
-/** Twice the young generation that the package script asks for. */
+/** Twice the young generation size that the package script sets. */
 const WARM_UP_BYTES = 1024 * 1024 * 1024;
-const WARM_UP_PIECE_BYTES = 8_192;
+const WARM_UP_CHUNK_BYTES = 8_192;
 
 /**
- * Uses all of the young generation once: its pages come from the system at their first use, which on a virtual
- * machine costs more than what is measured, and the first loads would pay for all.
+ * Touches the whole young generation once. On a virtual machine, its first page faults cost more than the
+ * measured work and would distort the first workloads.
  */
 export function warmUp() {
   let last = null;
-  for (let bytes = 0; bytes < WARM_UP_BYTES; bytes += WARM_UP_PIECE_BYTES) {
-    last = Array.from({ length: WARM_UP_PIECE_BYTES / 8 }, () => 0.5);
+  for (let bytes = 0; bytes < WARM_UP_BYTES; bytes += WARM_UP_CHUNK_BYTES) {
+    last = Array.from({ length: WARM_UP_CHUNK_BYTES / 8 }, () => 0.5);
   }
   return last;
 }
 
-/** CPU milliseconds of this process. */
+/** Returns this process's CPU time in milliseconds. */
 function cpuMs() {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1_000;
 }
 
-/** Runs `work`, which does `count` operations, for about a second; the best operations per CPU second. */
+/**
+ * Runs `work`, which performs `count` operations, for about a second. Returns the best rate per CPU second.
+ */
 export function operationsPerSecond(count, work) {
   let best = 0;
   for (let sample = 0; sample < SAMPLE_COUNT; sample++) {
@@ -46,7 +48,10 @@ export function operationsPerSecond(count, work) {
   return best;
 }
 
-/** Heap bytes allocated per operation, kept or not. Needs --expose-gc and a young generation that holds them all. */
+/**
+ * Returns the heap bytes allocated per operation, including garbage. Needs --expose-gc and a young generation
+ * large enough for all of them.
+ */
 export function bytesPerOperation(count, work) {
   let least = Number.POSITIVE_INFINITY;
   for (let sample = 0; sample < ALLOCATION_SAMPLE_COUNT; sample++) {
@@ -58,14 +63,13 @@ export function bytesPerOperation(count, work) {
   return Math.max(0, least);
 }
 
-/** Heap bytes that each of the `count` objects holds which `make` returns. Needs --expose-gc. */
+/** Returns the heap bytes retained by each of the `count` objects that `make` returns. Needs --expose-gc. */
 export function heldBytes(count, make) {
   globalThis.gc();
   const before = process.memoryUsage().heapUsed;
   const objects = make();
   globalThis.gc();
   const held = process.memoryUsage().heapUsed - before;
-  if (objects.length !== count)
-    throw new Error(`${count} objects were to be made, there are ${objects.length}`);
+  if (objects.length !== count) throw new Error(`${count} objects expected, got ${objects.length}`);
   return held / count;
 }

@@ -1,9 +1,10 @@
-// A counter on several machines, over TCP or local sockets:
+// A replicated counter over TCP or Unix sockets:
 //
-//   node examples/counter.mts 1 1=7001 2=7002 3=7003        (and the same with 2 and 3 in front)
+//   node examples/counter.mts 1 1=7001 2=7002 3=7003        (likewise for members 2 and 3)
 //
-// A line on standard input is a number to add; the leader answers with the new value, the others say whom
-// to ask. The members keep everything in memory: one that ends must not come back. `@kv/wal` is a disk.
+// Each line on stdin is a number to add. The leader prints the new value, and a follower prints the leader's
+// ID. Members keep their state in memory, so a member that exits must not be restarted. Use `@kv/wal` for
+// durable storage.
 
 import { connect, createServer } from "node:net";
 import type { Socket } from "node:net";
@@ -34,7 +35,7 @@ class Counter implements StateMachine {
   }
 }
 
-/** One direction of a link: a frame is the length of a message and the message. What cannot be sent is lost. */
+/** An outgoing connection that sends length-prefixed messages. Drops messages while disconnected. */
 class Link {
   readonly #address: string;
   readonly #onLost: () => void;
@@ -70,7 +71,7 @@ class Link {
   }
 }
 
-/** Calls `onMessage` for each whole frame that arrives. */
+/** Calls `onMessage` for each complete frame. */
 function receive(socket: Socket, onMessage: (message: Message) => void): void {
   let rest: Buffer = Buffer.alloc(0);
   socket.on("data", (chunk: Buffer) => {

@@ -1,8 +1,8 @@
-// Rows 49 to 58 of the mutation table (raft-tests.md, part IV): what must be durable before what,
-// in the driver and in the storage. The form is that of elections-and-log.mjs.
+// Rows 49 to 58 of the mutation table (raft-tests.md, part IV): write ordering and durability in the driver
+// and storage. mutation.d.mts describes the format.
 //
-// Row 52 is about two files; here its place is the driver, which may refer to an own snapshot only
-// when all of it is durable. Row 53 is about a log on disk; its place is the storage that raft reads.
+// This package writes no files, so two rows are adapted. Row 52 makes the driver use a local snapshot before
+// it is durable. Row 53 skips truncation in MemoryStorage.
 
 /** @type {import("./mutation.d.mts").Mutation[]} */
 export const DURABILITY = [
@@ -13,7 +13,7 @@ export const DURABILITY = [
         "node/loop.ts",
         "this.#appends.add(ready);",
         `const acks = (ready.appendRequest?.responses ?? []).filter((one) => one.type === 4 && one.to !== raft.id);
-    if (acks.length > 0) transport.send(acks);
+    if (acks.length > 0) this.#send(acks);
     this.#appends.add(ready);`,
       ],
     ],
@@ -63,7 +63,7 @@ export const DURABILITY = [
   {
     row: 54,
     edits: [["raft.ts", "this.log.appliedTo(options.applied, 0);", ""]],
-    tests: ["membership", "ready"],
+    tests: ["apply-conf-change", "ready"],
   },
   {
     row: 55,
@@ -72,7 +72,7 @@ export const DURABILITY = [
         "node/loop.ts",
         "#save(batch: AppendBatch): void {",
         `#save(batch: AppendBatch): void {
-    this.#options.transport.send(batch.responses.filter((one) => one.to !== this.#options.raft.id));`,
+    this.#send(batch.responses.filter((one) => one.to !== this.#options.raft.id));`,
       ],
     ],
     tests: ["node/node"],
@@ -85,9 +85,9 @@ export const DURABILITY = [
         "while (!disk.isSaving && !this.#appends.isEmpty) {",
         "while (!this.#appends.isEmpty) {",
       ],
-      ["node/disk.ts", 'assert(!this.#isSaving, "at most one save is in flight");', ""],
+      ["node/write-serializer.ts", 'assert(!this.#isSaving, "at most one save is in flight");', ""],
     ],
-    tests: ["node/node", "node/disk"],
+    tests: ["node/node", "node/write-serializer"],
   },
   {
     row: 57,
@@ -104,7 +104,7 @@ export const DURABILITY = [
     row: 58,
     edits: [
       [
-        "node/pending.ts",
+        "node/pending-proposals.ts",
         "if (term === entry.term) proposal.applied(applied);",
         "if (term >= 0) proposal.applied(applied);",
       ],

@@ -1,7 +1,5 @@
-// Rows 1 to 24 of the mutation table (raft-tests.md, part IV): who leads, and what the log holds.
-//
-// Each is a small change of the sources: in `file`, `find` (which stands there exactly once) becomes
-// `replace`. `tests` are the files of tests that must notice.
+// Rows 1 to 24 of the mutation table (raft-tests.md, part IV): elections and log replication. mutation.d.mts
+// describes the format.
 
 /** @type {import("./mutation.d.mts").Mutation[]} */
 export const ELECTIONS_AND_LOG = [
@@ -47,7 +45,7 @@ export const ELECTIONS_AND_LOG = [
       ],
       [
         "election.ts",
-        'assert(raft.vote === NONE || raft.vote === message.from, "a vote is given once in a term");',
+        'assert(raft.vote === NONE || raft.vote === message.from, "a node votes at most once per term");',
         "",
       ],
     ],
@@ -139,7 +137,7 @@ export const ELECTIONS_AND_LOG = [
     edits: [
       [
         "step-follower.ts",
-        "hearLeader(raft, message);\n      handleHeartbeat(raft, message);",
+        "onLeaderMessage(raft, message);\n      handleHeartbeat(raft, message);",
         "raft.lead = message.from;\n      handleHeartbeat(raft, message);",
       ],
     ],
@@ -207,7 +205,11 @@ export const ELECTIONS_AND_LOG = [
   {
     row: 21,
     edits: [
-      ["raft.ts", "(this.isVoteLeaseOn && this.#isInTouch()) || this.hasPromised()", "this.hasPromised()"],
+      [
+        "raft.ts",
+        "(this.isVoteLeaseOn && this.#inLease(message.from)) || this.hasPromised()",
+        "this.hasPromised()",
+      ],
     ],
     tests: ["election"],
   },

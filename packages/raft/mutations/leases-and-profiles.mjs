@@ -1,24 +1,23 @@
-// Rows 101 and up: deliberate bugs beyond the table of raft-tests.md, in reads by lease and in
-// the switch between the profiles. Each has its name here. Where no small test can notice one, the simulator
-// does, among the seeds of sim/lease-reads. The form is that of elections-and-log.mjs.
+// Mutations 101 and up: lease reads and switching between compatibility modes. The simulator's seeds in
+// sim/lease-reads catch those that no unit test can. mutation.d.mts describes the format.
 
 /** @type {(import("./mutation.d.mts").Mutation & { readonly name: string })[]} */
 export const LEASES_AND_PROFILES = [
   {
     row: 101,
-    name: "the lease lasts as long as the leader leads",
+    name: "the lease never expires",
     edits: [
       [
         "read-lease.ts",
-        "!this.#isGivenUp && this.#now - this.#heldFrom < this.#leaseTicks",
-        "!this.#isGivenUp && this.#heldFrom >= -this.#leaseTicks",
+        "!this.#isRevoked && this.#now - this.#heldFrom < this.#leaseTicks",
+        "!this.#isRevoked && this.#heldFrom >= -this.#leaseTicks",
       ],
     ],
     tests: ["sim/lease-reads"],
   },
   {
     row: 102,
-    name: "one answer renews the lease",
+    name: "a single acknowledgement renews the lease",
     edits: [
       [
         "read-index.ts",
@@ -30,25 +29,25 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 103,
-    name: "a voter that starts again owes nothing",
+    name: "a voter forgets its promise on restart",
     edits: [["read-lease.ts", "#promisedAt = 0;", "#promisedAt = Number.NEGATIVE_INFINITY;"]],
     tests: ["read-lease"],
   },
   {
     row: 104,
-    name: "a voter that is told to campaign does so in spite of its promise",
+    name: "campaign() overrides a voter's promise",
     edits: [["election.ts", `if (kind !== "transfer" && raft.hasPromised()) return;`, ""]],
     tests: ["sim/lease-reads"],
   },
   {
     row: 105,
-    name: "the lease outlives the order to take over",
-    edits: [["step-leader.ts", "if (raft.lease !== null) raft.lease.giveUp();", ""]],
+    name: "the lease survives TimeoutNow",
+    edits: [["step-leader.ts", "if (raft.lease !== null) raft.lease.revoke();", ""]],
     tests: ["sim/lease-reads"],
   },
   {
     row: 106,
-    name: "a voter under the rules of etcd 2 counts for the lease",
+    name: "a voter in etcd2 mode counts towards the lease",
     edits: [
       ["step-follower.ts", `if (compat === "etcd2") return null;`, `if (compat === "etcd2") return context;`],
     ],
@@ -56,7 +55,7 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 107,
-    name: "the lease counts from the answer, not from the heartbeat",
+    name: "the lease starts at the response instead of the heartbeat",
     edits: [
       [
         "read-lease.ts",
@@ -68,13 +67,13 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 108,
-    name: "a promise ends with its term",
+    name: "a promise expires with its term",
     edits: [["raft.ts", "if (this.hasPromised() && !isTransferCampaign(message)) return true;", ""]],
     tests: ["read-lease"],
   },
   {
     row: 109,
-    name: "time in which a process stood still does not count for its lease",
+    name: "a process pause does not count against the lease",
     edits: [
       [
         "node/loop.ts",
@@ -86,7 +85,7 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 110,
-    name: "votes are withheld under the rules of etcd 2",
+    name: "the vote lease applies in etcd2 mode",
     edits: [
       [
         "raft.ts",
@@ -98,7 +97,7 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 111,
-    name: "pre-votes are asked for under the rules of etcd 2",
+    name: "PreVote is used in etcd2 mode",
     edits: [
       [
         "raft.ts",
@@ -110,7 +109,7 @@ export const LEASES_AND_PROFILES = [
   },
   {
     row: 112,
-    name: "a pre-election goes on under the rules of etcd 2",
+    name: "a pre-election continues after switching to etcd2 mode",
     edits: [["raft.ts", "if (this.role === Role.PreCandidate) this.becomeFollower(this.term, NONE);", ""]],
     tests: ["raw-node"],
   },

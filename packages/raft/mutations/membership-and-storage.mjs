@@ -1,5 +1,5 @@
-// Rows 25 to 48 of the mutation table (raft-tests.md, part IV): reads, membership, snapshots,
-// what is durable, timeouts. The form is that of elections-and-log.mjs.
+// Rows 25 to 48 of the mutation table (raft-tests.md, part IV): reads, membership, snapshots, durability and
+// timeouts. mutation.d.mts describes the format.
 
 /** @type {import("./mutation.d.mts").Mutation[]} */
 export const MEMBERSHIP_AND_STORAGE = [
@@ -23,14 +23,14 @@ export const MEMBERSHIP_AND_STORAGE = [
         "progress.isLearner = learners.length < 0;",
       ],
     ],
-    tests: ["snapshot", "membership", "election"],
+    tests: ["snapshot", "apply-conf-change", "election"],
   },
   {
     row: 27,
     edits: [
       ["tracker.ts", "return Math.min(incoming, this.#majorityMatch(this.#outgoing));", "return incoming;"],
     ],
-    tests: ["tracker", "membership"],
+    tests: ["tracker", "apply-conf-change"],
   },
   {
     row: 28,
@@ -46,7 +46,7 @@ export const MEMBERSHIP_AND_STORAGE = [
   {
     row: 29,
     edits: [["propose.ts", "if (pendingConfIndex > raft.log.applied) return false;", ""]],
-    tests: ["membership"],
+    tests: ["apply-conf-change"],
   },
   {
     row: 30,
@@ -83,8 +83,8 @@ export const MEMBERSHIP_AND_STORAGE = [
     edits: [
       [
         "raft.ts",
-        "// The entries may have been overwritten since; the snapshot was not.",
-        "if (message.index !== 0) this.log.unstable.stableTo(message.index, message.logTerm);",
+        "#stepStaleTerm(message: Message): void {",
+        "#stepStaleTerm(message: Message): void {\n    if (message.index !== 0) this.log.unstable.stableTo(message.index, message.logTerm);",
       ],
     ],
     tests: ["ready"],
@@ -213,6 +213,6 @@ export const MEMBERSHIP_AND_STORAGE = [
   {
     row: 48,
     edits: [["raft.ts", "this.step(leave);", "if (leave.entries.length === 0) this.step(leave);"]],
-    tests: ["membership"],
+    tests: ["apply-conf-change"],
   },
 ];

@@ -1,9 +1,9 @@
-/** One row of the mutation table as a change of the sources. */
+/** A deliberate bug, expressed as edits to the sources. */
 export interface Mutation {
-  /** Its number in the table. */
+  /** The mutation's number. Rows 1 to 58 are described in raft-tests.md. */
   readonly row: number;
-  /** File below src, what stands there exactly once, and what takes its place. */
+  /** Each edit names a file under src, text that must occur there exactly once, and its replacement. */
   readonly edits: readonly (readonly [file: string, find: string, replace: string])[];
-  /** Names of test files below src, without `.test.ts`; at least one test in them must fail. */
+  /** Test files under src, without `.test.ts`. At least one of their tests must fail. */
   readonly tests: readonly string[];
 }

@@ -1,5 +1,4 @@
-// Rows 201 and up: deliberate bugs beyond the table of raft-tests.md, in how members start, join, lead after
-// another one and go. Each has its name here. The form is that of elections-and-log.mjs.
+// Mutations 201 and up: startup, joining, failover and removal. mutation.d.mts describes the format.
 
 /** @type {(import("./mutation.d.mts").Mutation & { readonly name: string })[]} */
 export const STARTS_AND_JOINS = [
@@ -11,7 +10,7 @@ export const STARTS_AND_JOINS = [
   },
   {
     row: 202,
-    name: "changes of membership between the snapshot and `applied` are forgotten",
+    name: "configuration changes between the snapshot and `applied` are ignored",
     edits: [
       [
         "options.ts",
@@ -23,86 +22,84 @@ export const STARTS_AND_JOINS = [
   },
   {
     row: 203,
-    name: "the state machine does not get the snapshot that the node starts from",
+    name: "the state machine is not restored from the snapshot at startup",
     edits: [["node/start.ts", "isBehind ? restore(options) : null", "null"]],
     tests: ["node/start"],
   },
   {
     row: 204,
-    name: "a leader of etcd 2.x hears that its term is over",
+    name: "a stale etcd 2.x leader receives a response",
     edits: [
-      [
-        "former-term.ts",
-        `isAllowed === null ? compat === "modern"`,
-        "isAllowed === null ? compat.length > 0",
-      ],
+      ["stale-term.ts", `isAllowed === null ? compat === "modern"`, "isAllowed === null ? compat.length > 0"],
     ],
     tests: ["election"],
   },
   {
     row: 205,
-    name: "a broken link is enough for an election",
-    edits: [["succession.ts", `hup(raft, "preElection");`, `hup(raft, "election");`]],
-    tests: ["succession"],
+    name: "fast failover skips PreVote",
+    edits: [["fast-failover.ts", `hup(raft, "preElection");`, `hup(raft, "election");`]],
+    tests: ["fast-failover"],
   },
   {
     row: 206,
-    name: "a link that breaks again and again causes as many pre-elections",
-    edits: [["succession.ts", "this.#restFor = raft.options.electionTick;", ""]],
-    tests: ["succession"],
+    name: "a flapping link causes a pre-election on every flap",
+    edits: [["fast-failover.ts", "this.#cooldownTicks = raft.options.electionTick;", ""]],
+    tests: ["fast-failover"],
   },
   {
     row: 207,
-    name: "an append that contradicts a committed entry is confirmed",
+    name: "an append that conflicts with a committed entry is acknowledged",
     edits: [
       [
         "step-follower.ts",
-        "if (raft.beginnings.acceptedAppendTerm !== raft.term && isContradictory(raft, message)) return;",
-        "",
+        "if (raft.regressionGuard.acceptedAppendTerm !== raft.term && conflictsWithCommitted(raft, message))",
+        "if (false)",
       ],
     ],
     tests: ["joining"],
   },
   {
     row: 208,
-    name: "the log of another cluster is taken for the own one if the terms agree",
-    edits: [["contradiction.ts", "refuseStranger(raft, from);\n  return true;", "return true;"]],
+    name: "another cluster's log is accepted if the terms match",
+    edits: [["log-conflict.ts", "assertLeaderWasMember(raft, from);\n  return true;", "return true;"]],
     tests: ["joining"],
   },
   {
     row: 209,
-    name: "a used id with an empty disk is called forged",
-    edits: [["beginnings.ts", "if (this.wasEmpty && this.acceptedAppendTerm === 0) return false;", ""]],
+    name: "a reused ID with empty storage is reported as a forged message",
+    edits: [
+      ["commit-regression.ts", "if (this.wasEmpty && this.acceptedAppendTerm === 0) return false;", ""],
+    ],
     tests: ["joining"],
   },
   {
     row: 210,
-    name: "a leader that removed itself decides alone when one voter is left",
+    name: "a removed leader confirms reads alone if one voter remains",
     edits: [["tracker.ts", " && this.#incoming[0]!.id === id", " && id !== this.config.learners[0]"]],
     tests: ["read-index"],
   },
   {
     row: 211,
-    name: "a snapshot from inside of `apply` gets the index before it",
-    edits: [["node/create-snapshot.ts", "if (isInMachine) {", "if (isInMachine && index < 0) {"]],
+    name: "a snapshot created inside `apply` gets the previous index",
+    edits: [["node/create-snapshot.ts", "if (isBusy) {", "if (isBusy && index < 0) {"]],
     tests: ["node/membership"],
   },
   {
     row: 212,
-    name: "an order to take over is forgotten while a change of membership is not applied",
-    edits: [["node/loop.ts", "if (this.#order !== null) this.#repeatOrder(this.#order);", ""]],
+    name: "TimeoutNow is dropped while a configuration change is unapplied",
+    edits: [["node/loop.ts", "if (this.#timeoutNow !== null) this.#retryTimeoutNow(this.#timeoutNow);", ""]],
     tests: ["node/membership"],
   },
   {
     row: 213,
     name: "a learner is promoted before it has caught up",
-    edits: [["node/add-member.ts", "await keepsUp(parts, nodeId, limits);", ""]],
+    edits: [["node/add-member.ts", "await waitForCatchUp(parts, nodeId, limits);", ""]],
     tests: ["node/membership"],
   },
   {
     row: 214,
-    name: "a member votes by a configuration from two changes ago when the commit index was lost",
-    edits: [["conf-entries.ts", "agreed = changed;", ""]],
+    name: "a member that lost its commit index uses a configuration that is two changes old",
+    edits: [["conf-entries.ts", "committed = lastChange;", ""]],
     tests: ["torn-batch"],
   },
 ];

@@ -1,6 +1,6 @@
-// A million hostile messages through `step`, and a million strings of random bytes through the codec:
-// nothing may come of them but documented errors. One line per seed; the last line is
-// "N passed, N failed". The argument is the first seed, to repeat one that has failed.
+// Feeds a million forged messages to `step` and a million random byte strings to the codec, and fails on any
+// undocumented error. Prints one line per seed, then "N passed, N failed". To reproduce a failure, pass its
+// seed as the argument.
 
 import { decodeMessage } from "../src/codec/index.ts";
 import { fuzz } from "../src/fuzz.test.support.ts";
@@ -10,10 +10,10 @@ import { RaftError } from "../src/errors.ts";
 const SEED_COUNT = 10;
 const COUNT_PER_SEED = 100_000;
 const MAX_BYTES = 200;
-/** The other bytes are of earlier strings: nobody reads far into random bytes. */
+/** Decoding random bytes fails early, so only this many leading bytes change between inputs. */
 const NEW_BYTES = 12;
 
-/** What came of random bytes, by error code. Any other error goes up. */
+/** Decodes random bytes and counts the outcomes by error code. Rethrows anything but a RaftError. */
 function fuzzCodec(seed, count) {
   const random = pseudoRandom(seed);
   const buffer = new Uint8Array(MAX_BYTES);

@@ -1,5 +1,5 @@
-// Replays recorded raft executions and prints one line for each; the last line is "N passed, N failed".
-// KV_RAFT_TRACES names another directory of recordings.
+// Replays recorded raft executions. Prints one line per trace, then "N passed, N failed". Set KV_RAFT_TRACES
+// to use another trace directory.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { parseTrace } from "../src/traces/trace-format.ts";
 const directory = process.env.KV_RAFT_TRACES ?? join(import.meta.dirname, "../../../conformance/raft-traces");
 const files = readdirSync(directory).filter((file) => file.endsWith(".jsonl.gz"));
 
-/** A replay that throws has failed too: the others still get their turn. */
+/** Replays one file. An exception counts as a failure, so that the remaining files still run. */
 function judgeFile(file) {
   try {
     return judge(parseTrace(gunzipSync(readFileSync(join(directory, file))).toString()));

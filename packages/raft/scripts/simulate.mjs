@@ -1,12 +1,12 @@
-// Runs seeded simulations of whole clusters; the last line is "N passed, N failed". Each failing seed is
-// shrunk and gives one line, a command that runs it again.
+// Runs seeded cluster simulations and ends with "N passed, N failed". For each failing seed, it shrinks the
+// schedule and prints a command that reproduces the failure.
 //
-//   --seeds N      how many seeds, a quarter of them of each profile (20000)
-//   --from N       the first seed (1)
-//   --seed N       one seed only, with its schedule
-//   --profile P    modern, etcd2, lease or rolling instead of all in turns
-//   --keep N,N     only these actions of the plan
-//   --ticks N,N    election timeouts that members take in turns (10), with `keepElectionTimer` as in a server
+//   --seeds N      number of seeds, split evenly between the profiles (default 20000)
+//   --from N       first seed (default 1)
+//   --seed N       run one seed and print its schedule
+//   --profile P    use only modern, etcd2, lease or rolling
+//   --keep N,N     run only these actions of the plan
+//   --ticks N,N    election timeouts, assigned round-robin (default 10); enables `keepElectionTimer`, as kvd does
 
 import { parseArgs } from "node:util";
 import { Coverage, shrink, SIM_PROFILES, simulate } from "../src/sim/index.ts";
@@ -29,7 +29,7 @@ const keep = values.keep?.split(",").filter(Boolean).map(Number);
 const wrap = values.ticks === undefined ? undefined : withTimeouts(values.ticks.split(",").map(Number));
 const print = (line) => process.stdout.write(`${line}\n`);
 
-/** Seeds take the profiles in turns, so that each sees its own share. */
+/** Assigns profiles to seeds round-robin. */
 const profileOf = (seed) => values.profile ?? SIM_PROFILES[seed % SIM_PROFILES.length];
 
 const command = ({ seed, profile }, actions) =>
@@ -59,7 +59,7 @@ async function runOne(seed) {
 
 async function runMany(first, count) {
   const coverage = new Coverage();
-  const restsMs = [];
+  const recoveryTimesMs = [];
   const startMs = performance.now();
   let [passed, failed, steps, simulatedMs] = [0, 0, 0, 0];
   for (let seed = first; seed < first + count && failed < MAX_FAILURES; seed++) {
@@ -69,13 +69,13 @@ async function runMany(first, count) {
     simulatedMs += result.simulatedMs;
     if (result.violation === null) {
       passed++;
-      restsMs.push(result.simulatedMs - FAULTS_END_MS);
+      recoveryTimesMs.push(result.simulatedMs - FAULTS_END_MS);
       continue;
     }
     failed++;
     const short = await shrink(options, result);
     print(
-      `FAILED ${result.violation.invariant}: ${result.violation.text}; again: ${command(options, short.keep)}`,
+      `FAILED ${result.violation.invariant}: ${result.violation.text}; reproduce: ${command(options, short.keep)}`,
     );
   }
   const seconds = (performance.now() - startMs) / 1000;
@@ -88,15 +88,18 @@ async function runMany(first, count) {
     `${passed + failed} seeds, ${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${steps} steps ` +
       `in ${seconds.toFixed(0)} s: ${Math.round(steps / seconds)} steps/s`,
   );
-  if (passed > 0) print(`at rest after the last fault: ${spreadOf(restsMs)}`);
-  // A fault that never happens finds nothing: that is a failure of the simulator.
+  if (passed > 0) print(`convergence time after the last fault: ${spreadOf(recoveryTimesMs)}`);
+  // A fault that was never injected finds no bugs, so count it as a failure of the simulator.
   const missing = values.profile === undefined && count >= 1000 ? coverage.missing() : [];
   for (const kind of missing) print(`FAILED: ${kind} never happened`);
   print(`${passed} passed, ${failed + missing.length} failed`);
   return failed === 0 && missing.length === 0;
 }
 
-/** A rule of elections may break nothing, and still leave a cluster without a leader for longer. */
+/**
+ * Summarizes recovery times. An election rule can keep every invariant and still prolong the time without a
+ * leader.
+ */
 function spreadOf(timesMs) {
   const sorted = timesMs.toSorted((a, b) => a - b);
   const at = (share) => `${sorted[Math.ceil(share * sorted.length) - 1] / 1000} s`;

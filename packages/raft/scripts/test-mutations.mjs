@@ -1,13 +1,15 @@
-// Puts each deliberate bug of the mutation table, and our own beyond it, into a copy of the sources and shows that the tests
-// notice: one line per row, and "N passed, N failed" at the end. Arguments are rows to run alone.
+// Mutation testing: applies each deliberate bug in mutations/ to a copy of the sources and checks that a test
+// fails. Prints one line per row, then "N passed, N failed". Pass row numbers to run only those, or
+// `--every N` for a fixed sample of one row in N.
 //
 //   table in raft-tests.md ─┐
-//   mutations/*.mjs ────────┴─► copy of src ─► vitest of a few files, up to the first failure
+//   mutations/*.mjs ────────┴─► copy of src ─► vitest on the listed files, until the first failure
 
 import { spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { parseArgs } from "node:util";
 import { DRIVER } from "../mutations/driver.mjs";
 import { DURABILITY } from "../mutations/durability.mjs";
 import { ELECTIONS_AND_LOG } from "../mutations/elections-and-log.mjs";
@@ -17,18 +19,18 @@ import { STARTS_AND_JOINS } from "../mutations/starts-and-joins.mjs";
 
 const PACKAGE = resolve(import.meta.dirname, "..");
 const REPOSITORY = resolve(PACKAGE, "../..");
-/** Those that are not in the table have their names beside them. */
+/** Mutations that are not in the table, and so carry their own names. */
 const NAMED = [...LEASES_AND_PROFILES, ...STARTS_AND_JOINS, ...DRIVER];
 const MUTATIONS = [...ELECTIONS_AND_LOG, ...MEMBERSHIP_AND_STORAGE, ...DURABILITY, ...NAMED];
 const WORKER_COUNT = 2;
-/** As in the project's own configuration: a slow machine must not pass for a test that notices. */
+/** Matches the project's timeout, so that a slow machine is not mistaken for a caught mutation. */
 const TEST_TIMEOUT_MS = 30_000;
-/** A mutation may make a test go round for ever. */
+/** Limits each run, because a mutation can cause an infinite loop. */
 const RUN_TIMEOUT_MS = 60_000;
-/** For all files at once, which no defect of ours makes run without end. */
+/** Limits the baseline run, which covers all test files without a mutation. */
 const ALL_TIMEOUT_MS = 10 * RUN_TIMEOUT_MS;
 
-/** The rows of the table: number and name. */
+/** Returns the number and name of each row in the mutation table. */
 function readTable() {
   const spec = readFileSync(join(PACKAGE, "raft-tests.md"), "utf8");
   const [, table = ""] = spec.split("# Part IV");
@@ -38,7 +40,9 @@ function readTable() {
   }));
 }
 
-/** A copy in which nothing that a mutation does can hurt: sources, what their tests read, and the libraries. */
+/**
+ * Creates a disposable copy of the sources, with links to the fixtures and dependencies that the tests need.
+ */
 function copySources(directory) {
   const copy = join(directory, "packages/raft");
   mkdirSync(copy, { recursive: true });
@@ -56,19 +60,22 @@ function copySources(directory) {
   return copy;
 }
 
-/** The changed text of each file that the edits are about. */
+/** Returns the mutated text of each edited file. */
 function editedFiles(copy, edits) {
   const files = new Map();
   for (const [file, find, replace] of edits) {
     const path = join(copy, "src", file);
     const parts = (files.get(path) ?? readFileSync(path, "utf8")).split(find);
-    if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${find}`);
+    if (parts.length !== 2)
+      throw new Error(`${file} has ${parts.length - 1} matches instead of 1 for: ${find}`);
     files.set(path, parts.join(replace));
   }
   return files;
 }
 
-/** Runs files of tests in a copy, up to the first failure; the report of vitest, or null if it made none in time. */
+/**
+ * Runs test files in a copy until the first failure. Resolves to vitest's report, or null if there is none.
+ */
 function runTests(copy, tests, timeoutMs = RUN_TIMEOUT_MS) {
   const report = join(copy, "report.json");
   rmSync(report, { force: true });
@@ -78,7 +85,7 @@ function runTests(copy, tests, timeoutMs = RUN_TIMEOUT_MS) {
   const child = spawn(process.execPath, [vitest, "run", ...options, ...files], {
     cwd: copy,
     stdio: "ignore",
-    env: { ...process.env, KV_CASES: "all" }, // some bugs show in one seed of a hundred
+    env: { ...process.env, KV_CASES: "all" }, // some bugs appear in only one seed in a hundred
   });
   const timer = setTimeout(() => child.kill("SIGKILL"), timeoutMs);
   return new Promise((settle) => {
@@ -93,11 +100,11 @@ function readReport(path) {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
   } catch {
-    return null; // it was killed before it could report
+    return null; // vitest was killed before it wrote the report
   }
 }
 
-/** Whether a test noticed: a file that cannot be loaded, or a run without end, proves nothing. */
+/** Returns whether a test caught the mutation. A load error or a hung run does not count. */
 function judge(report) {
   if (report === null) return { isCaught: false, text: "no report" };
   const failed = report.testResults
@@ -122,9 +129,14 @@ async function tryMutation(copy, { edits, tests }) {
 
 const table = readTable();
 const missing = table.filter(({ row }) => !MUTATIONS.some((mutation) => mutation.row === row));
-const chosen = process.argv.slice(2).map(Number);
+const { values, positionals } = parseArgs({
+  options: { every: { type: "string", default: "1" } },
+  allowPositionals: true,
+});
+const chosen = positionals.map(Number);
 const rows = [...table, ...NAMED.map(({ row, name }) => ({ row, name }))];
 const queue = rows.flatMap(({ row, name }) => {
+  if (row % Number(values.every) !== 0) return [];
   if (chosen.length > 0 && !chosen.includes(row)) return [];
   return MUTATIONS.filter((mutation) => mutation.row === row).map((mutation) => ({ ...mutation, name }));
 });
@@ -148,11 +160,11 @@ async function work(copy) {
 try {
   for (const { row, name } of missing) print(false, row, `${name} — no mutation for this row`);
   const copies = Array.from({ length: WORKER_COUNT }, (_, i) => copySources(join(directory, `${i}`)));
-  // Without a mutation all of the files pass: what fails below fails because of the mutation.
+  // Check that the unmodified sources pass, so that later failures are due to the mutations.
   const all = [...new Set(queue.flatMap(({ tests }) => tests))];
   const report = await runTests(copies[0], all, ALL_TIMEOUT_MS);
   const isSound = report?.success === true;
-  print(isSound, 0, `the sources as they are${isSound ? "" : ` — ${judge(report).text}`}`);
+  print(isSound, 0, `unmodified sources${isSound ? "" : ` — ${judge(report).text}`}`);
   await Promise.all(copies.map(work));
 } finally {
   rmSync(directory, { recursive: true, force: true });

@@ -1,5 +1,5 @@
-// Changes of membership as a cluster lives through them: group F of raft-tests.md. The pure part is
-// in conf-change.test.ts and tracker.test.ts.
+// Configuration changes in a running cluster (group F of raft-tests.md). conf-change.test.ts and
+// tracker.test.ts cover the pure functions.
 
 import { describe, expect, test } from "vitest";
 import { decodeConfChangeV2, encodeConfChange } from "./codec/index.ts";
@@ -40,7 +40,7 @@ function ledCluster(count = 3): { cluster: TestCluster; lead: TestNode } {
   return { cluster, lead: cluster.node("1") };
 }
 
-/** A leader that has the answers of the given nodes to everything it has appended. */
+/** Makes the given peers acknowledge the leader's whole log. */
 function acknowledgeAll(node: TestNode, froms: readonly string[]): void {
   const { term, lastIndex: index } = node.raw.status();
   for (const from of froms) node.raw.step(message(AppResp, { from, to: node.id, term, index }));
@@ -54,7 +54,7 @@ function lastEntry(node: TestNode): unknown {
 
 const NO_OP = { type: EntryType.Normal, data: null };
 
-test("F-01: an added voter is in the configuration when the change is applied, and is probed at once", () => {
+test("F-01: adds a voter when the change is applied and probes it immediately", () => {
   const node = new TestNode().lead();
   node.drain();
   node.raw.proposeConfChange(change(AddNode, "4"));
@@ -67,7 +67,7 @@ test("F-01: an added voter is in the configuration when the change is applied, a
   expect(sent.filter((one) => one.to === "4")).toMatchObject([{ type: App, index: lastIndex - 1 }]);
 });
 
-test("F-02, F-03: a second change before the first is applied becomes a no-op, the next one is taken", () => {
+test("F-02, F-03: turns a change into a no-op while another is pending, and accepts the next one", () => {
   const { cluster, lead } = ledCluster();
   lead.raw.proposeConfChange(change(AddNode, "4"));
   const index = lead.raw.status().lastIndex;
@@ -79,7 +79,7 @@ test("F-02, F-03: a second change before the first is applied becomes a no-op, t
   expect(lastEntry(lead)).not.toEqual(NO_OP);
 });
 
-test("F-04, F-40: a new leader takes no change before its tail is applied", () => {
+test("F-04, F-40: a new leader accepts no change until it has applied its inherited entries", () => {
   const node = new TestNode({ log: [1, 1], term: 1 }).lead();
   expect(node.raw.status().pendingConfIndex).toBe(2);
 
@@ -93,7 +93,7 @@ test("F-04, F-40: a new leader takes no change before its tail is applied", () =
   expect(lastEntry(node)).not.toEqual(NO_OP);
 });
 
-test("F-05, F-11: a change that changes nothing keeps all progress and lets the next one in", () => {
+test("F-05, F-11: a change with no effect keeps all progress and does not block the next change", () => {
   const { cluster, lead } = ledCluster();
   const before = lead.raw.status().progress;
 
@@ -107,7 +107,7 @@ test("F-05, F-11: a change that changes nothing keeps all progress and lets the 
   expect(lead.raw.confState.voters).toEqual(["1", "2", "3"]);
 });
 
-test("F-06: with a voter removed, what the smaller majority has is committed and told at once", () => {
+test("F-06: removing a voter immediately commits and broadcasts what the smaller quorum has", () => {
   const node = new TestNode({ voters: ["1", "2", "3", "4"], log: [1], term: 1, commit: 1 }).lead();
   node.drain();
   acknowledgeAll(node, ["2"]);
@@ -120,25 +120,28 @@ test("F-06: with a voter removed, what the smaller majority has is committed and
   expect(node.drain().map((one) => [one.to, one.commit])).toContainEqual(["2", 2]);
 });
 
-test.for([true, false])("F-07: a leader that is removed, with stepDownOnRemoval %s", (stepDownOnRemoval) => {
-  const cluster = TestCluster.of(3, { stepDownOnRemoval });
-  cluster.campaign("1");
-  const lead = cluster.node("1");
+test.for([true, false])(
+  "F-07: a removed leader drops proposals (stepDownOnRemoval: %s)",
+  (stepDownOnRemoval) => {
+    const cluster = TestCluster.of(3, { stepDownOnRemoval });
+    cluster.campaign("1");
+    const lead = cluster.node("1");
 
-  lead.raw.proposeConfChange(change(RemoveNode, "1"));
-  cluster.settle();
+    lead.raw.proposeConfChange(change(RemoveNode, "1"));
+    cluster.settle();
 
-  expect(lead.raw.role).toBe(stepDownOnRemoval ? Role.Follower : Role.Leader);
-  expect(lead.raw.propose(bytes("x")).ok).toBe(false);
-  if (stepDownOnRemoval) return;
-  lead.raw.tick();
-  expect(lead.drain().map((one) => [one.type, one.to])).toEqual([
-    [Heartbeat, "2"],
-    [Heartbeat, "3"],
-  ]);
-});
+    expect(lead.raw.role).toBe(stepDownOnRemoval ? Role.Follower : Role.Leader);
+    expect(lead.raw.propose(bytes("x")).ok).toBe(false);
+    if (stepDownOnRemoval) return;
+    lead.raw.tick();
+    expect(lead.drain().map((one) => [one.type, one.to])).toEqual([
+      [Heartbeat, "2"],
+      [Heartbeat, "3"],
+    ]);
+  },
+);
 
-test("F-08: a leader that is left alone commits alone", () => {
+test("F-08: a leader commits alone after the only other voter is removed", () => {
   const { cluster, lead } = ledCluster(2);
   lead.raw.proposeConfChange(change(RemoveNode, "2"));
   cluster.settle();
@@ -149,7 +152,7 @@ test("F-08: a leader that is left alone commits alone", () => {
   expect(lead.applied.at(-1)?.data).toEqual(bytes("alone"));
 });
 
-test("F-09, J-39: removing the last voter has no effect, and every replica goes on", () => {
+test("F-09, J-39: removing the last voter has no effect and does not fail the node", () => {
   const node = new TestNode({ voters: ["1"] }).lead();
   node.drain();
 
@@ -162,7 +165,7 @@ test("F-09, J-39: removing the last voter has no effect, and every replica goes 
   expect(node.applied.at(-1)?.data).toEqual(bytes("x"));
 });
 
-test("F-12: applying a bootstrap list again changes nothing", () => {
+test("F-12: applying the bootstrap entries again is idempotent", () => {
   const node = new TestNode({ voters: [] });
   node.raw.bootstrap(["1", "2", "3"].map((one) => ({ id: id(one) })));
   const before = node.raw.confState;
@@ -173,7 +176,7 @@ test("F-12: applying a bootstrap list again changes nothing", () => {
   expect(node.raw.confState).toEqual(before);
 });
 
-test("F-13, J-23: a restart goes from the snapshot's configuration through the changes behind it", () => {
+test("F-13, J-23: a restart replays later changes on top of the snapshot's configuration", () => {
   const node = new TestNode({ voters: [] });
   node.storage.applySnapshot(snapshotAt(5, 1, ["1", "2"]));
   const data = encodeConfChange(change(AddNode, "3"));
@@ -187,7 +190,7 @@ test("F-13, J-23: a restart goes from the snapshot's configuration through the c
   expect(restarted.raw.confState.voters).toEqual(["1", "2", "3"]);
 });
 
-test("F-14, J-06: a restart with applied past a change does not hand it out again", () => {
+test("F-14, J-06: a restart does not return entries at or below `applied` again", () => {
   const node = new TestNode({ log: [1, 1, 1], commit: 3, applied: 2 });
 
   node.drain();
@@ -196,7 +199,7 @@ test("F-14, J-06: a restart with applied past a change does not hand it out agai
   expect(node.raw.applied).toBe(3);
 });
 
-test("F-15: a change that is committed and not applied when its leader dies is applied by the next", () => {
+test("F-15: the next leader applies a change that its crashed predecessor replicated", () => {
   const { cluster, lead } = ledCluster();
   lead.raw.proposeConfChange(change(AddNode, "4"));
   const ready = lead.raw.ready();
@@ -209,7 +212,7 @@ test("F-15: a change that is committed and not applied when its leader dies is a
   expect(cluster.node("2").raw.confState.voters).toEqual(["1", "2", "3", "4"]);
 });
 
-test("F-16, F-17: a learner gets everything and counts for nothing, until it is promoted", () => {
+test("F-16, F-17: a learner receives the log but counts towards the quorum only after promotion", () => {
   const node = new TestNode({ voters: ["1", "2"], learners: ["3"], term: 1 }).lead();
   node.drain();
   acknowledgeAll(node, ["3"]);
@@ -228,7 +231,7 @@ test("F-16, F-17: a learner gets everything and counts for nothing, until it is 
   expect(node.raw.commit).toBe(2);
 });
 
-test("F-20: a forged V1 form with two differences cannot exist, and a V2 form with two goes joint", () => {
+test("F-20: a ConfChangeV2 that changes two voters enters a joint configuration", () => {
   const { cluster, lead } = ledCluster();
 
   lead.raw.proposeConfChange(
@@ -245,7 +248,7 @@ test("F-20: a forged V1 form with two differences cannot exist, and a V2 form wi
   expect(lead.raw.confState).toMatchObject({ voters: ["1", "2", "4"], votersOutgoing: ["1", "2", "3"] });
 });
 
-/** Member 4 is to take the place of 3, through a joint configuration that nobody has acknowledged yet. */
+/** Returns a leader that has proposed replacing 3 with 4. No peer has acknowledged the joint change yet. */
 function leaderThatReplaces(): TestNode {
   const node = new TestNode().lead();
   node.drain();
@@ -262,7 +265,7 @@ function leaderThatReplaces(): TestNode {
 }
 
 describe("joint configurations", () => {
-  test("F-21: commits need both halves until the joint configuration is left", () => {
+  test("F-21: require a majority of both voter sets to commit", () => {
     const { cluster, lead } = ledCluster();
     const explicit = joint(
       [
@@ -292,7 +295,7 @@ describe("joint configurations", () => {
     expect(lead.raw.confState).toMatchObject({ voters: ["1", "4", "5"], votersOutgoing: [] });
   });
 
-  test("F-22, F-25: an automatic one is left by an entry of the leader, once", () => {
+  test("F-22, F-25: with autoLeave, the leader proposes leaving exactly once", () => {
     const { cluster, lead } = ledCluster();
 
     lead.raw.proposeConfChange(
@@ -309,7 +312,7 @@ describe("joint configurations", () => {
     expect(decodeConfChangeV2(new Uint8Array(0))).toEqual(LEAVE);
   });
 
-  test("F-23, J-42: leaving that a transfer has prevented is tried again", () => {
+  test("F-23, J-42: the leader retries an automatic leave that a transfer blocked", () => {
     const node = leaderThatReplaces();
     node.raw.transferLeader(id("3"));
     acknowledgeAll(node, ["2"]);
@@ -326,7 +329,7 @@ describe("joint configurations", () => {
     expect(lastEntry(node)).toEqual({ type: EntryType.ConfChangeV2, data: null });
   });
 
-  test("one that members of etcd 2.x do not understand stays, without an entry, until they are gone", () => {
+  test("in etcd2 mode, the leader postpones an automatic leave without appending entries", () => {
     const node = leaderThatReplaces();
     node.raw.setCompat("etcd2");
     const { lastIndex } = node.raw.status();
@@ -337,7 +340,7 @@ describe("joint configurations", () => {
     expect(node.raw.confState.autoLeave).toBe(true);
     expect(node.raw.status().lastIndex).toBe(lastIndex);
 
-    node.raw.setCompat("modern"); // and nobody writes
+    node.raw.setCompat("modern"); // no proposal is needed to trigger the leave
     node.raw.setCompat("modern");
     node.drain();
 
@@ -345,7 +348,7 @@ describe("joint configurations", () => {
     expect(lastEntry(node)).toEqual({ type: EntryType.ConfChangeV2, data: null });
   });
 
-  test("F-24: one whose leader dies is left by the next leader", () => {
+  test("F-24: the next leader completes an automatic leave after a crash", () => {
     const cluster = TestCluster.of(3);
     cluster.campaign("1");
     const lead = cluster.node("1");
@@ -375,7 +378,7 @@ describe("joint configurations", () => {
     expect(cluster.node("2").raw.confState).toMatchObject({ voters: ["1", "2", "4"], votersOutgoing: [] });
   });
 
-  test("F-26, F-27: any other change while joint, and a leave while not, become no-ops", () => {
+  test("F-26, F-27: only a leave is accepted while joint, and a leave is a no-op otherwise", () => {
     const { cluster, lead } = ledCluster();
     lead.raw.proposeConfChange(LEAVE);
     expect(lastEntry(lead)).toEqual(NO_OP);
@@ -387,7 +390,7 @@ describe("joint configurations", () => {
     expect(lastEntry(lead)).toEqual(NO_OP);
   });
 
-  test("F-33: a leader that is replaced steps down exactly when the outgoing half is left", () => {
+  test("F-33: a removed leader steps down only when the joint configuration is left", () => {
     const cluster = TestCluster.of(3, { stepDownOnRemoval: true });
     cluster.campaign("1");
     const lead = cluster.node("1");
@@ -400,7 +403,7 @@ describe("joint configurations", () => {
     expect(lead.raw.role).toBe(Role.Follower);
   });
 
-  test("F-34: three voters are replaced by three others with one old node down", () => {
+  test("F-34: can replace all three voters while one old voter is down", () => {
     const { cluster, lead } = ledCluster();
     cluster.isolate("3");
     for (const one of ["4", "5", "6"]) {
@@ -428,7 +431,10 @@ describe("joint configurations", () => {
   });
 });
 
-/** 1, 2, 3 became 1 to 5 while 3 was cut off: it still believes in a majority of two of three. */
+/**
+ * Returns a cluster that grew from 3 to 5 voters while node 3 was partitioned. Node 3 still assumes a quorum
+ * of two.
+ */
 function grown(): TestCluster {
   const { cluster } = ledCluster();
   cluster.isolate("3");
@@ -443,10 +449,10 @@ function grown(): TestCluster {
   return cluster;
 }
 
-describe("F-38: with a voter that missed two changes, no way to part the members makes two majorities", () => {
+describe("F-38: no partition causes split brain after a voter has missed two changes", () => {
   const ids = ["1", "2", "3", "4", "5"];
 
-  function part(cluster: TestCluster, side: ReadonlySet<string>): void {
+  function partition(cluster: TestCluster, side: ReadonlySet<string>): void {
     cluster.heal();
     for (const a of ids) for (const b of ids) if (side.has(a) !== side.has(b)) cluster.cut.add(`${a}>${b}`);
   }
@@ -457,11 +463,11 @@ describe("F-38: with a voter that missed two changes, no way to part the members
   ]);
 
   test.for(sides.map((side) => [side.join(" "), new Set(side)] as const))(
-    "%s apart from the others",
+    "%s partitioned from the others",
     ([, side]) => {
       const cluster = grown();
       const before = cluster.node("1").raw.commit;
-      part(cluster, side);
+      partition(cluster, side);
 
       for (let round = 0; round < 3; round++) {
         for (const one of ids) {
@@ -474,7 +480,7 @@ describe("F-38: with a voter that missed two changes, no way to part the members
       const committing = [side, new Set(ids.filter((one) => !side.has(one)))].filter((half) =>
         [...half].some((one) => cluster.node(one).raw.commit > before),
       );
-      // Three of five can go on, and nobody else.
+      // Only the side with at least three of the five voters commits.
       expect(committing).toHaveLength(1);
       expect(committing[0]!.size).toBeGreaterThanOrEqual(3);
       cluster.heal();
@@ -489,7 +495,7 @@ describe("F-38: with a voter that missed two changes, no way to part the members
   );
 });
 
-test("F-37: without validation anything is appended, and a bad change fails when it is applied", () => {
+test("F-37: without validation, an invalid change is appended and returns an error when applied", () => {
   const cluster = TestCluster.of(3, { disableConfChangeValidation: true });
   cluster.campaign("1");
   const lead = cluster.node("1");
@@ -502,7 +508,7 @@ test("F-37: without validation anything is appended, and a bad change fails when
   expect(lead.raw.failure).toBeNull();
 });
 
-test("F-39: a node with empty storage gets the whole log from the beginning", () => {
+test("F-39: a new node with empty storage receives the whole log", () => {
   const { cluster, lead } = ledCluster();
   cluster.propose("1", "x");
   cluster.nodes.set(id("4"), new TestNode({ id: "4", voters: [] }));
@@ -517,22 +523,22 @@ test("F-39: a node with empty storage gets the whole log from the beginning", ()
 test.for([
   ["a learner", change(AddLearner, "4")],
   ["a V2 form", joint([[AddNode, "4"]])],
-] as const)("F-41: with etcd 2.x members %s is refused and nothing is appended", ([, refused]) => {
+] as const)("F-41: rejects %s in etcd2 mode without appending an entry", ([, unsupported]) => {
   const node = new TestNode({ compat: "etcd2" }).lead();
   node.drain();
   acknowledgeAll(node, ["2", "3"]);
   node.drain();
   const { lastIndex } = node.raw.status();
 
-  expect(node.raw.proposeConfChange(refused)).toMatchObject({ ok: false, code: "E_CONF_CHANGE" });
+  expect(node.raw.proposeConfChange(unsupported)).toMatchObject({ ok: false, code: "E_CONF_CHANGE" });
 
   expect(node.raw.status().lastIndex).toBe(lastIndex);
   expect(node.raw.proposeConfChange(change(AddNode, "4")).ok).toBe(true);
 });
 
-test("a change that another member forwards in damaged bytes becomes a no-op", () => {
+test("turns a forwarded change with malformed data into a no-op", () => {
   const { lead } = ledCluster();
-  const entries = [{ term: 0, index: 0, type: EntryType.ConfChange, data: bytes("\u0007damaged") }];
+  const entries = [{ term: 0, index: 0, type: EntryType.ConfChange, data: bytes("\u0007corrupt") }];
 
   lead.raw.step(message(MessageType.Prop, { from: "2", to: "1", entries }));
 

@@ -1,5 +1,5 @@
-// Applying a committed change of membership: the configuration takes effect here, when the entry is
-// applied, not when it is appended.
+// Applies committed configuration changes. A change takes effect when its entry is applied, not when it is
+// appended.
 
 import { changeConfiguration } from "./conf-change.ts";
 import type { RaftError } from "./errors.ts";
@@ -8,8 +8,8 @@ import { broadcastAppend, sendNextEntries } from "./replication.ts";
 import { NONE, Role, type ConfChange, type ConfChangeV2 } from "./types.ts";
 
 /**
- * Puts a change into force. An impossible one has no effect and is returned as an error, never thrown:
- * every replica must make the same decision and go on.
+ * Applies a configuration change. An invalid change has no effect and is returned as an error instead of
+ * thrown, because every replica must reach the same decision and keep running.
  */
 export function applyChange(raft: Raft, change: ConfChange | ConfChangeV2): RaftError | null {
   const result = changeConfiguration(raft.tracker.config, change);
@@ -25,7 +25,7 @@ function adaptLeader(raft: Raft): void {
     if (raft.options.stepDownOnRemoval) raft.becomeFollower(raft.term, NONE);
     return;
   }
-  // A smaller quorum may already have more; a new peer is probed at once.
+  // A smaller quorum may commit more entries. Otherwise, probe newly added peers immediately.
   if (raft.maybeCommit()) {
     broadcastAppend(raft);
   } else {

@@ -1,18 +1,18 @@
-// Assertions stay on in production: an integer compare costs nothing next to a wrong commit.
-// What fails here is damaged state of this node, so the error is fatal.
+// Assertions stay enabled in production, because an integer comparison is cheap compared with a wrong commit.
+// A failed assertion means that this node's state is corrupt, so the error is fatal.
 
 import { RaftError } from "./errors.ts";
 
 /**
- * States what must be true because of this package's own code.
+ * Asserts an internal invariant of this package.
  *
- * @throws {RaftError} E_FATAL with `message` if it is not.
+ * @throws {RaftError} E_FATAL with `message` if `condition` is false.
  */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw fatal(message);
 }
 
-/** The error that makes a node failed: it must neither vote nor answer afterwards. */
+/** Creates an E_FATAL error. A node that has thrown one must not vote or respond again. */
 export function fatal(
   message: string,
   options: { details?: Readonly<Record<string, unknown>>; cause?: unknown } = {},

@@ -1,12 +1,12 @@
-// The beginning of a cluster: every member starts with the same entries, one for each member, which
-// count as committed. This is how clusters of etcd 2.x begin.
+// Bootstraps a new cluster the way etcd 2.x does: every member starts with the same committed entries, one
+// AddNode change per member.
 
 import { encodeConfChange } from "./codec/index.ts";
-import { applyChange } from "./membership.ts";
+import { applyChange } from "./apply-conf-change.ts";
 import type { Raft } from "./raft.ts";
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "./types.ts";
 
-/** A member of a new cluster; `context` belongs to the application. */
+/** A member of a new cluster. `context` is opaque application data. */
 export interface BootstrapPeer {
   readonly id: NodeId;
   readonly context?: Uint8Array;
@@ -14,7 +14,7 @@ export interface BootstrapPeer {
 
 const FIRST_TERM = 1;
 
-/** Gives an empty node the log of a new cluster of these members. */
+/** Initializes an empty node's log with the given peers. */
 export function bootstrap(raft: Raft, peers: readonly BootstrapPeer[]): void {
   const changes = peers.map((peer): ConfChange => ({
     id: NONE,
@@ -31,7 +31,8 @@ export function bootstrap(raft: Raft, peers: readonly BootstrapPeer[]): void {
   raft.becomeFollower(FIRST_TERM, NONE);
   raft.log.append(entries);
   raft.log.commitTo(entries.length);
-  // In force now, so that the node can campaign; applied again when the entries come through Ready.
+  // Apply the changes now so that the node can campaign. The application applies them again when they arrive
+  // in a Ready.
   for (const change of changes) {
     const error = applyChange(raft, change);
     if (error !== null) throw error;

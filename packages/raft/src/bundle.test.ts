@@ -1,12 +1,12 @@
-// The core anywhere: bundled into one script, it elects a leader in a context that has only the language
-// and the encoder that every browser has. No process, no Buffer, no timers.
+// Checks that the core does not depend on Node.js. It is bundled and run in a context with only ECMAScript
+// built-ins, TextEncoder and TextDecoder: no process, Buffer or timers.
 
 import { join } from "node:path";
 import { createContext, runInContext } from "node:vm";
 import { build } from "rolldown";
 import { expect, test } from "vitest";
 
-/** Elects node 1 of three, proposes an entry, and returns what all of them have applied. */
+/** A script that elects node 1 of three, proposes an entry, and returns what each node applied. */
 const ELECTION = `
   const voters = ["1", "2", "3"].map(raft.parseNodeId);
   const confState = { voters, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
@@ -38,7 +38,7 @@ const ELECTION = `
   JSON.stringify({ leads: nodes.map(({ raw }) => raw.lead), applied: nodes.map(({ applied }) => applied) });
 `;
 
-test("the core elects a leader and commits in a context without anything of Node.js", async () => {
+test("the core elects a leader and commits without any Node.js API", async () => {
   const { output } = await build({
     input: join(import.meta.dirname, "index.ts"),
     write: false,

@@ -1,5 +1,5 @@
-// The catalogue of raft-tests.md against the names of the tests beside this file: each
-// scenario is named by a test, or left to the simulator for a reason that stands here.
+// Checks raft-tests.md against the test titles in this package. Every scenario must appear in a title or be
+// listed here as simulator-only.
 
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,12 +8,9 @@ import { describe, expect, test } from "vitest";
 const CATALOGUE = join(import.meta.dirname, "../raft-tests.md");
 const SCENARIO_COUNT = 387;
 
-/** What no test of this catalogue can show without the simulator, and why. */
-const LEFT_TO_THE_SIMULATOR: ReadonlyMap<string, string> = new Map([
-  [
-    "J-44",
-    "that acknowledged writes are lost with a lying disk shows only where a disk forgets and clients remember",
-  ],
+/** Scenarios that only the simulator can cover, with the reason. */
+const SIMULATOR_ONLY: ReadonlyMap<string, string> = new Map([
+  ["J-44", "detecting lost acknowledged writes needs a disk that loses unsynced data and a client history"],
 ]);
 
 function catalogue(): string[] {
@@ -22,7 +19,7 @@ function catalogue(): string[] {
   return [...new Set([...numbers].map(([, number]) => number!))];
 }
 
-/** The scenarios that begin the name of a test: `"A-01: …"` or `"F-09, J-39: …"`. */
+/** Returns the scenario IDs that prefix test titles, as in `"A-01: …"` or `"F-09, J-39: …"`. */
 function namedScenarios(source: string): string[] {
   const prefixes = source.matchAll(/["'`]((?:[A-M]-\d\d(?:\([a-d]\))?(?:, )?)+): /g);
   return [...prefixes].flatMap(([, prefix]) => prefix!.match(/[A-M]-\d\d/g) ?? []);
@@ -33,22 +30,22 @@ const sources = globSync("**/*.test.ts", { cwd: import.meta.dirname }).map((file
 );
 const named = new Set(sources.flatMap(namedScenarios));
 
-describe("the catalogue of scenarios", () => {
-  test("is read whole", () => {
+describe("the scenario catalogue", () => {
+  test("is parsed completely", () => {
     expect(catalogue()).toHaveLength(SCENARIO_COUNT);
   });
 
-  test("has a test for each scenario that is not left to the simulator", () => {
-    const missing = catalogue().filter((number) => !named.has(number) && !LEFT_TO_THE_SIMULATOR.has(number));
+  test("has a test for every scenario that is not simulator-only", () => {
+    const missing = catalogue().filter((number) => !named.has(number) && !SIMULATOR_ONLY.has(number));
 
     expect(missing).toEqual([]);
   });
 
-  test("leaves nothing to the simulator that a test names", () => {
-    expect([...LEFT_TO_THE_SIMULATOR.keys()].filter((number) => named.has(number))).toEqual([]);
+  test("lists no scenario as simulator-only that has a test", () => {
+    expect([...SIMULATOR_ONLY.keys()].filter((number) => named.has(number))).toEqual([]);
   });
 
-  test("contains every scenario that a test names", () => {
+  test("contains every scenario that a test title references", () => {
     const known = new Set(catalogue());
 
     expect([...named].filter((number) => !known.has(number))).toEqual([]);

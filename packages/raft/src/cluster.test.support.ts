@@ -1,5 +1,5 @@
-// Nodes for tests: built in one line, driven by hand, connected by a network that loses what it is
-// told to lose. Time is ticks; the election timeout is forced. Not part of the public surface.
+// Test fixtures: manually driven nodes and an in-memory network with cuttable links. Election timeouts are
+// deterministic. Not part of the public API.
 
 import { decodeConfChange, decodeConfChangeV2 } from "./codec/index.ts";
 import { MemoryStorage } from "./memory-storage.ts";
@@ -17,29 +17,29 @@ import {
   type Snapshot,
 } from "./types.ts";
 
-/** Brands a string that a test states to be an id. */
+/** Casts a string literal to a NodeId. */
 export function id(text: string): NodeId {
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- tests write ids as literals
   return text as NodeId;
 }
 
-/** How a node of a test begins. Entries start at index 1; the configuration is in a snapshot at index 0. */
+/** The initial state of a test node. Entries start at index 1, and the configuration needs no snapshot. */
 export interface NodeSetup extends Partial<Omit<RaftOptions, "id" | "storage">> {
   readonly id?: string;
   readonly voters?: readonly string[];
   readonly learners?: readonly string[];
-  /** The log, as the terms of its entries. */
+  /** The terms of the log's entries. */
   readonly log?: readonly number[];
   readonly term?: number;
   readonly vote?: string;
   readonly commit?: number;
-  /** Replaces `MemoryStorage` by something built around it. */
+  /** Wraps or replaces the node's `MemoryStorage`. */
   readonly wrap?: (storage: MemoryStorage) => RaftOptions["storage"];
-  /** Goes on with the storage of an earlier node, which is what a restart does. */
+  /** Reuses an earlier node's storage, to simulate a restart. */
   readonly restartFrom?: MemoryStorage;
 }
 
-/** A storage whose first configuration needs no snapshot. */
+/** A storage with an initial configuration but no snapshot. */
 export class TestStorage extends MemoryStorage {
   readonly #confState: ConfState;
 
@@ -54,7 +54,7 @@ export class TestStorage extends MemoryStorage {
   }
 }
 
-/** A node with its storage, and everything it has sent and applied so far. */
+/** A node with its storage and a record of what it has sent and applied. */
 export class TestNode {
   readonly id: NodeId;
   readonly storage: MemoryStorage;
@@ -89,7 +89,7 @@ export class TestNode {
     });
   }
 
-  /** Takes one Ready, persists and applies it. Messages are collected in `sent`. */
+  /** Takes, persists and applies one Ready. Its messages are collected in `sent`. */
   handle(): Ready {
     const ready = this.raw.ready();
     this.persist(ready);
@@ -114,13 +114,13 @@ export class TestNode {
     }
   }
 
-  /** Handles Readys until there is none, and returns what was sent since the last call. */
+  /** Handles all pending Readys and returns the messages sent since the last call. */
   drain(): Message[] {
     while (this.raw.hasReady()) this.handle();
     return this.sent.splice(0);
   }
 
-  /** Campaigns and wins with the votes of all others; the messages of the election are dropped. */
+  /** Makes this node leader by simulating every peer's vote. The vote requests are discarded. */
   lead(): this {
     this.raw.campaign();
     this.drain();
@@ -131,14 +131,14 @@ export class TestNode {
     return this;
   }
 
-  /** The terms of the whole log, unstable entries included. */
+  /** Returns the terms of all entries, including unstable ones. */
   terms(): number[] {
     const { firstIndex, lastIndex } = this.raw.status();
     return this.raw.entries(firstIndex, lastIndex + 1).map((entry) => entry.term);
   }
 }
 
-/** Entries from index 1 on with these terms; the data is the index. */
+/** Creates entries with the given terms, starting at index `first`. Each entry's data is its index. */
 export function entriesOf(terms: readonly number[], first: number = 1): Entry[] {
   return terms.map((term, i) => entryAt(first + i, term, `${first + i}`));
 }
@@ -147,7 +147,7 @@ export function entryAt(index: number, term: number, text: string = ""): Entry {
   return { term, index, type: EntryType.Normal, data: text === "" ? null : bytes(text) };
 }
 
-/** A message with some of its fields set. */
+/** Creates a message with the given fields. */
 export function message(
   type: MessageType,
   fields: Partial<Omit<Message, "type" | "from" | "to">> & { from?: string; to?: string } = {},
@@ -164,10 +164,10 @@ export function bytes(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Several nodes and the network between them, which delivers in order of sending. */
+/** A set of nodes and a network that delivers messages in order. */
 export class TestCluster {
   readonly nodes: Map<NodeId, TestNode>;
-  /** Directed links that lose everything, as "from>to". */
+  /** Directed links that drop all messages, as "from>to". */
   readonly cut: Set<string> = new Set();
 
   constructor(nodes: readonly TestNode[]) {
@@ -191,7 +191,7 @@ export class TestCluster {
     }
   }
 
-  /** Whether a node is cut off from all others. */
+  /** Returns whether a node is partitioned from all others. */
   isDown(one: NodeId): boolean {
     return [...this.nodes.keys()].every((other) => other === one || this.cut.has(`${one}>${other}`));
   }
@@ -200,7 +200,7 @@ export class TestCluster {
     this.cut.clear();
   }
 
-  /** Delivers messages until nobody sends any more. */
+  /** Delivers messages until the cluster is quiescent. */
   settle(): void {
     for (let round = 0; round < 1_000; round++) {
       const messages = [...this.nodes.values()].flatMap((node) => node.drain());
@@ -209,7 +209,7 @@ export class TestCluster {
         if (!this.cut.has(`${one.from}>${one.to}`)) this.nodes.get(one.to)?.raw.step(one);
       }
     }
-    throw new Error("the cluster does not settle");
+    throw new Error("the cluster did not become quiescent");
   }
 
   campaign(text: string): void {
@@ -223,7 +223,7 @@ export class TestCluster {
   }
 }
 
-/** Numbers that look random and are the same in every run. */
+/** Returns a seeded pseudo-random generator. */
 export function pseudoRandom(seed: number): (n: number) => number {
   let state = seed;
   return (n) => {

@@ -16,7 +16,7 @@ const { AddNode, RemoveNode, UpdateNode, AddLearner } = ConfChangeType;
 
 const KINDS = { v: AddNode, r: RemoveNode, u: UpdateNode, l: AddLearner } as const;
 
-/** Changes in short: v1 adds voter 1, l a learner, r removes, u updates. */
+/** Parses a change: "v1" adds voter 1, "l1" adds a learner, "r1" removes and "u1" updates. */
 function change(text: string, transition: ConfChangeV2["transition"] = Auto): ConfChangeV2 {
   const changes = text
     .split(" ")
@@ -31,7 +31,7 @@ function kindOf(step: string): keyof typeof KINDS {
   throw new Error(`unknown step ${step}`);
 }
 
-/** A configuration as text: voters, & outgoing, learners=, next=, auto. */
+/** Formats a configuration as `(voters) &&(outgoing) learners=(…) next=(…) auto`. */
 function show(shown: ConfState): string {
   const parts = [`(${shown.voters.join(" ")})`];
   if (shown.votersOutgoing.length > 0) parts.push(`&&(${shown.votersOutgoing.join(" ")})`);
@@ -66,7 +66,7 @@ const WITH_LEARNER = config({ voters: "1 2", learners: "3" });
 describe("a simple change", () => {
   test.for([
     ["F-01: adds a voter", THREE, "v4", "(1 2 3 4)"],
-    ["F-05: of an existing voter has no effect", THREE, "v1", "(1 2 3)"],
+    ["F-05: ignores adding an existing voter", THREE, "v1", "(1 2 3)"],
     ["F-06: removes a voter", THREE, "r3", "(1 2)"],
     [
       "F-09, J-39: never removes the last voter",
@@ -74,14 +74,14 @@ describe("a simple change", () => {
       "r1",
       "E_CONF_CHANGE: removed all voters",
     ],
-    ["F-10: updates nothing", THREE, "u1", "(1 2 3)"],
+    ["F-10: keeps the configuration on an update", THREE, "u1", "(1 2 3)"],
     ["F-11: with node 0 does nothing", THREE, "v0", "(1 2 3)"],
     ["F-16: adds a learner", THREE, "l4", "(1 2 3) learners=(4)"],
     ["F-17: promotes a learner", WITH_LEARNER, "v3", "(1 2 3)"],
     ["F-18: demotes a voter", THREE, "l3", "(1 2) learners=(3)"],
-    ["F-19: of a learner that is one has no effect", WITH_LEARNER, "l3", "(1 2) learners=(3)"],
+    ["F-19: ignores adding an existing learner", WITH_LEARNER, "l3", "(1 2) learners=(3)"],
     ["removes a learner", WITH_LEARNER, "r3", "(1 2)"],
-    ["removes nobody who is absent", THREE, "r9", "(1 2 3)"],
+    ["ignores removing a non-member", THREE, "r9", "(1 2 3)"],
     [
       "is not allowed while joint",
       config({ voters: "1", votersOutgoing: "1 2" }),
@@ -106,17 +106,17 @@ describe("entering and leaving a joint configuration", () => {
     ["F-30: learner, then voter", THREE, "l4 v4", Auto, "(1 2 3 4) &&(1 2 3) auto"],
     ["F-30: demoted, then voter again", THREE, "l3 v3", Auto, "(1 2 3) &&(1 2 3) auto"],
     ["F-30: demoted, then removed", THREE, "l3 r3", Auto, "(1 2) &&(1 2 3) auto"],
-    ["F-34: replacing everybody", THREE, "v4 v5 v6 r1 r2 r3", Auto, "(4 5 6) &&(1 2 3) auto"],
+    ["F-34: replacing all voters", THREE, "v4 v5 v6 r1 r2 r3", Auto, "(4 5 6) &&(1 2 3) auto"],
     ["F-09: never removing all voters", THREE, "r1 r2 r3", Auto, "E_CONF_CHANGE: removed all voters"],
-    ["not twice", joint, "v4 v5", Auto, "E_CONF_CHANGE: the configuration is already joint"],
+    ["entering twice fails", joint, "v4 v5", Auto, "E_CONF_CHANGE: the configuration is already joint"],
     [
-      "not without voters",
+      "entering without voters fails",
       EMPTY_CONF_STATE,
       "v4 v5",
       Auto,
       "E_CONF_CHANGE: a configuration without voters cannot become joint",
     ],
-    ["F-28: leaving makes next learners learners", joint, "", Auto, "(2) learners=(1)"],
+    ["F-28: leaving turns learnersNext into learners", joint, "", Auto, "(2) learners=(1)"],
     [
       "leaving is not possible before entering",
       THREE,
@@ -128,7 +128,7 @@ describe("entering and leaving a joint configuration", () => {
     expect(after(before, change(by, transition))).toBe(expected);
   });
 
-  test("a learner that is removed and added again starts without progress, an outgoing voter keeps its own", () => {
+  test("re-adding a learner resets its progress, but re-adding an outgoing voter does not", () => {
     const learner = changeConfiguration(WITH_LEARNER, change("r3 l3"));
     expect("renewed" in learner && [...learner.renewed]).toEqual(["3"]);
 
@@ -136,13 +136,13 @@ describe("entering and leaving a joint configuration", () => {
     expect("renewed" in voter && [...voter.renewed]).toEqual([]);
   });
 
-  test("the configuration before is not changed, and an unknown kind of change is refused", () => {
+  test("does not modify its input, and rejects an unknown change type", () => {
     const before = show(THREE);
     const unknown: ConfChangeV2 = JSON.parse(
       '{"transition":0,"changes":[{"type":9,"nodeId":"4"}],"context":null}',
     );
 
-    expect(after(THREE, unknown)).toBe("E_CONF_CHANGE: unknown kind of change 9");
+    expect(after(THREE, unknown)).toBe("E_CONF_CHANGE: unknown change type 9");
     after(THREE, change("r1 r2"));
 
     expect(show(THREE)).toBe(before);
@@ -152,14 +152,17 @@ describe("entering and leaving a joint configuration", () => {
 test.for([
   [config({ voters: "1", learners: "1" }), "learner 1 is also a voter"],
   [config({ voters: "1", votersOutgoing: "2", learners: "2" }), "learner 2 is also a voter"],
-  [config({ voters: "1", votersOutgoing: "1", learnersNext: "2" }), "next learner 2 is no outgoing voter"],
+  [
+    config({ voters: "1", votersOutgoing: "1", learnersNext: "2" }),
+    "next learner 2 is not an outgoing voter",
+  ],
   [
     config({ voters: "1 2", votersOutgoing: "2", learnersNext: "2" }),
-    "next learner 2 is already something else",
+    "next learner 2 is already a voter or learner",
   ],
-  [config({ voters: "1", autoLeave: true }), "a configuration that is not joint cannot leave by itself"],
+  [config({ voters: "1", autoLeave: true }), "autoLeave requires a joint configuration"],
   [config({ voters: "1", votersOutgoing: "1 2", learnersNext: "2", learners: "3", autoLeave: true }), null],
-] as const)("F-35: of %o it is said: %s", ([broken, fault]) => {
+] as const)("F-35: validating %o reports: %s", ([broken, fault]) => {
   expect(findConfStateFault(broken)).toBe(fault);
 });
 
@@ -173,7 +176,7 @@ const anyChange: fc.Arbitrary<ConfChangeV2> = fc.record({
   context: fc.constant(null),
 });
 
-test("F-36: any sequence of changes keeps the configuration sound, sorted, and equal when it is restored", () => {
+test("F-36: any sequence of changes keeps the configuration valid and normalized", () => {
   fc.assert(
     fc.property(fc.array(anyChange, { maxLength: 12 }), (changes) => {
       let current = normalizeConfState(THREE);

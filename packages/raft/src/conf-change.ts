@@ -1,8 +1,9 @@
-// Entering and leaving configurations: pure functions from one configuration and a change to the
-// next. A configuration is a ConfState whose lists are sorted; it is joint when it has outgoing
-// voters. Raft paper §6 and Ongaro's thesis §4.
+// Pure functions that compute the next configuration from a configuration and a change (Raft paper §6;
+// Ongaro's thesis §4). A configuration is a ConfState with sorted lists. It is joint if it has outgoing
+// voters.
 //
-// Nothing here throws for content that came through the log: every replica must decide alike.
+// Invalid changes are returned as errors instead of thrown, because they come from the log and every replica
+// must handle them the same way.
 
 import { compareNodeIds } from "./codec/index.ts";
 import { RaftError } from "./errors.ts";
@@ -16,45 +17,46 @@ import {
   type NodeId,
 } from "./types.ts";
 
-/** One step of a change of membership. */
+/** A single operation within a configuration change (etcd's ConfChangeSingle). */
 export type ConfChangeStep = ConfChangeV2["changes"][number];
 
-/** A next configuration, or why there is none. */
+/** The next configuration, or the reason the change is invalid. */
 export type ConfChangeResult =
   | {
       readonly confState: ConfState;
-      /** Members that were gone in between: what is known of their logs does not count any more. */
+      /** Members that the change removed. If it also added them back, their progress must be reset. */
       readonly renewed: ReadonlySet<NodeId>;
     }
   | { readonly error: RaftError };
 
 const NO_IDS: readonly NodeId[] = Object.freeze([]);
 
-/** Whether decisions need a majority of two sets of voters. */
+/** Returns whether the configuration is joint, so that decisions need a majority of both voter sets. */
 export function isJoint(config: ConfState): boolean {
   return config.votersOutgoing.length > 0;
 }
 
-/** Whether a node takes part in a configuration, with or without a vote. */
+/** Returns whether `id` is a voter or a learner. */
 export function isMember({ voters, votersOutgoing, learners }: ConfState, id: NodeId): boolean {
   return voters.includes(id) || votersOutgoing.includes(id) || learners.includes(id);
 }
 
-/** Whether the change says of itself that it leaves a joint configuration. */
+/** Returns whether the change is a request to leave a joint configuration. */
 function isLeaveJoint(change: ConfChange | ConfChangeV2): boolean {
   return (
     !isSimpleForm(change) && change.transition === ConfChangeTransition.Auto && change.changes.length === 0
   );
 }
 
-/** The steps of a change in either form. */
+/** Returns the steps of a ConfChange or ConfChangeV2. */
 export function stepsOf(change: ConfChange | ConfChangeV2): readonly ConfChangeStep[] {
   return isSimpleForm(change) ? [{ type: change.type, nodeId: change.nodeId }] : change.changes;
 }
 
 /**
- * The configuration after `change`; `config` itself is not changed. The result depends on nothing else: members
- * that apply the same log in other company, or with other options, must have the same voters.
+ * Returns the configuration after `change`, without modifying `config`. The result must depend only on these
+ * two arguments, so that members that apply the same log agree on the voters whatever their options or
+ * `compat` setting.
  */
 export function changeConfiguration(config: ConfState, change: ConfChange | ConfChangeV2): ConfChangeResult {
   if (isLeaveJoint(change)) return leaveJoint(config);
@@ -66,20 +68,22 @@ export function changeConfiguration(config: ConfState, change: ConfChange | Conf
 }
 
 /**
- * Whether the change may leave no voter. etcd 2.x writes such ones for a cluster that is forced to begin anew:
- * removals of everybody, and behind them the addition of the one member that goes on. Nobody has proposed them, so
- * they carry no request id. Any other change that removes the last voter is a mistake, and has no effect.
+ * Returns whether the change may remove the last voter.
+ *
+ * etcd 2.x writes such changes for `--force-new-cluster`: it removes every member and then adds the surviving
+ * one. They were never proposed, so they have no request ID. Any other removal of the last voter is invalid
+ * and has no effect.
  */
 export function isForcedRemoval(change: ConfChange | ConfChangeV2): boolean {
   return isSimpleForm(change) && change.type === ConfChangeType.RemoveNode && change.id === NONE;
 }
 
-/** A configuration with its lists sorted and without duplicates. */
+/** Returns the configuration with its lists sorted and deduplicated. */
 export function normalizeConfState(config: ConfState): ConfState {
   return new Draft(config).finish(config.autoLeave);
 }
 
-/** What is wrong with a configuration, or null. */
+/** Returns a description of the first violated invariant, or null if the configuration is valid. */
 export function findConfStateFault(config: ConfState): string | null {
   const voters = new Set(config.voters);
   const outgoing = new Set(config.votersOutgoing);
@@ -88,11 +92,10 @@ export function findConfStateFault(config: ConfState): string | null {
     if (voters.has(id) || outgoing.has(id)) return `learner ${id} is also a voter`;
   }
   for (const id of config.learnersNext) {
-    if (!outgoing.has(id)) return `next learner ${id} is no outgoing voter`;
-    if (voters.has(id) || learners.has(id)) return `next learner ${id} is already something else`;
+    if (!outgoing.has(id)) return `next learner ${id} is not an outgoing voter`;
+    if (voters.has(id) || learners.has(id)) return `next learner ${id} is already a voter or learner`;
   }
-  if (outgoing.size === 0 && config.autoLeave)
-    return "a configuration that is not joint cannot leave by itself";
+  if (outgoing.size === 0 && config.autoLeave) return "autoLeave requires a joint configuration";
   return null;
 }
 
@@ -101,12 +104,12 @@ function simple(
   steps: readonly ConfChangeStep[],
   mayRemoveLast: boolean,
 ): ConfChangeResult {
-  if (isJoint(config)) return refuse("a simple change is not allowed in a joint configuration");
+  if (isJoint(config)) return invalid("a simple change is not allowed in a joint configuration");
   const draft = new Draft(config);
   const fault = draft.apply(steps, mayRemoveLast);
-  if (fault !== null) return refuse(fault);
+  if (fault !== null) return invalid(fault);
   if (countDifferences(config.voters, draft.voters) > 1) {
-    return refuse("more than one voter changes without a joint configuration");
+    return invalid("more than one voter changes without a joint configuration");
   }
   return { confState: draft.finish(false), renewed: draft.renewed };
 }
@@ -116,17 +119,17 @@ function enterJoint(
   steps: readonly ConfChangeStep[],
   autoLeave: boolean,
 ): ConfChangeResult {
-  if (isJoint(config)) return refuse("the configuration is already joint");
-  if (config.voters.length === 0) return refuse("a configuration without voters cannot become joint");
+  if (isJoint(config)) return invalid("the configuration is already joint");
+  if (config.voters.length === 0) return invalid("a configuration without voters cannot become joint");
   const draft = new Draft(config);
   for (const id of config.voters) draft.outgoing.add(id);
   const fault = draft.apply(steps, false);
-  if (fault !== null) return refuse(fault);
+  if (fault !== null) return invalid(fault);
   return { confState: draft.finish(autoLeave), renewed: draft.renewed };
 }
 
 function leaveJoint(config: ConfState): ConfChangeResult {
-  if (!isJoint(config)) return refuse("the configuration is not joint");
+  if (!isJoint(config)) return invalid("the configuration is not joint");
   const draft = new Draft(config);
   for (const id of draft.learnersNext) draft.learners.add(id);
   draft.learnersNext.clear();
@@ -134,11 +137,11 @@ function leaveJoint(config: ConfState): ConfChangeResult {
   return { confState: draft.finish(false), renewed: draft.renewed };
 }
 
-function refuse(reason: string): ConfChangeResult {
+function invalid(reason: string): ConfChangeResult {
   return { error: new RaftError("E_CONF_CHANGE", reason) };
 }
 
-/** A configuration being changed. */
+/** A mutable copy of a configuration. */
 class Draft {
   readonly voters: Set<NodeId>;
   readonly outgoing: Set<NodeId>;
@@ -153,7 +156,7 @@ class Draft {
     this.learnersNext = new Set(config.learnersNext);
   }
 
-  /** Applies the steps from left to right; returns what is wrong, or null. */
+  /** Applies the steps in order. Returns an error message, or null on success. */
   apply(steps: readonly ConfChangeStep[], mayRemoveLast: boolean): string | null {
     for (const step of steps) {
       if (step.nodeId === NONE) continue;
@@ -170,7 +173,7 @@ class Draft {
         case ConfChangeType.UpdateNode:
           break;
         default:
-          return `unknown kind of change ${String(step.type)}`;
+          return `unknown change type ${String(step.type)}`;
       }
     }
     return this.voters.size === 0 && !mayRemoveLast ? "removed all voters" : null;
@@ -196,7 +199,7 @@ class Draft {
     if (this.learners.has(id)) return;
     this.voters.delete(id);
     this.learnersNext.delete(id);
-    // While its vote still counts in the outgoing half it cannot be a learner yet.
+    // An outgoing voter becomes a learner only when the joint configuration is left.
     if (this.outgoing.has(id)) this.learnersNext.add(id);
     else this.learners.add(id);
   }
@@ -207,7 +210,7 @@ class Draft {
   }
 }
 
-/** Whether the change has the form of etcd 2.x, with exactly one step. */
+/** Returns whether the change is a single-step ConfChange, the only form that etcd 2.x knows. */
 function isSimpleForm(change: ConfChange | ConfChangeV2): change is ConfChange {
   return "nodeId" in change;
 }

@@ -1,5 +1,5 @@
-// Changes of membership as they stand in the log. What an entry means depends on its bytes and on the
-// configuration before it alone, so that every member that reads the same log has the same voters.
+// Reads configuration changes from the log. An entry's effect depends only on its bytes and the preceding
+// configuration, so members with the same log agree on the voters.
 
 import { decodeConfChange, decodeConfChangeV2 } from "./codec/index.ts";
 import { changeConfiguration } from "./conf-change.ts";
@@ -7,11 +7,11 @@ import { isEntries, isSnapshot, type RaftLog } from "./log.ts";
 import type { Storage } from "./storage.ts";
 import { EntryType, type ConfChange, type ConfChangeV2, type ConfState, type Entry } from "./types.ts";
 
-/** How many bytes of entries are looked through at once. */
-const PAGE_SIZE_BYTES = 1024 * 1024;
+/** The maximum size of the entries read at a time while scanning the log. */
+export const PAGE_SIZE_BYTES: number = 1024 * 1024;
 const NO_BYTES = new Uint8Array(0);
 
-/** What an entry of a configuration type says; null if its bytes are damaged, which is no reason to fail. */
+/** Decodes a configuration entry. Returns null if it is malformed, which must not fail the node. */
 export function changeIn(entry: Entry): ConfChange | ConfChangeV2 | null {
   const data = entry.data ?? NO_BYTES;
   try {
@@ -22,8 +22,8 @@ export function changeIn(entry: Entry): ConfChange | ConfChangeV2 | null {
 }
 
 /**
- * The configuration as of entry `applied`: that of the snapshot, and what the entries between them change.
- * Null if the storage does not have all of these.
+ * Returns the configuration at index `applied`, by replaying changes on top of the snapshot's configuration.
+ * Returns null if storage lacks the necessary entries or snapshot.
  */
 export function configurationAt(storage: Storage, applied: number): ConfState | null {
   let { confState } = storage.initialState();
@@ -35,7 +35,7 @@ export function configurationAt(storage: Storage, applied: number): ConfState | 
     if (!isEntries(page)) return null;
     for (const entry of page) {
       if (entry.type === EntryType.Normal) continue;
-      // Is the change behind the snapshot, or in it?
+      // Without the snapshot's index, we cannot tell whether its configuration includes this change.
       if (!hasSnapshot) return null;
       confState = configurationAfter(confState, entry);
     }
@@ -45,24 +45,25 @@ export function configurationAt(storage: Storage, applied: number): ConfState | 
 }
 
 /**
- * The index through which the log is committed by what it says itself: no leader proposes a change of membership before
- * the last one is, so all of them are but the last. That does not hold for the first members, whom nobody has proposed.
+ * Returns the commit index that the log's configuration changes imply. A leader proposes a change only after
+ * the previous one is committed, so every change but the last is committed. This does not hold for bootstrap
+ * entries, which were never proposed.
  */
-export function agreedByChanges(log: RaftLog): number {
-  let agreed = log.committed;
-  if (agreed === 0) return agreed;
-  let changed = agreed;
-  for (let next = agreed + 1; next <= log.lastIndex;) {
+export function impliedCommitIndex(log: RaftLog): number {
+  let committed = log.committed;
+  if (committed === 0) return committed;
+  let lastChange = committed;
+  for (let next = committed + 1; next <= log.lastIndex;) {
     const page = log.entries(next, PAGE_SIZE_BYTES);
-    if (!isEntries(page)) return agreed;
+    if (!isEntries(page)) return committed;
     for (const { type, index } of page) {
       if (type === EntryType.Normal) continue;
-      agreed = changed;
-      changed = index;
+      committed = lastChange;
+      lastChange = index;
     }
     next += page.length;
   }
-  return agreed;
+  return committed;
 }
 
 function configurationAfter(config: ConfState, entry: Entry): ConfState {

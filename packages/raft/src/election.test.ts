@@ -1,4 +1,4 @@
-// Elections, pre-votes, leases and disruption: group D of raft-tests.md.
+// Elections, PreVote, vote leases and disruptive nodes (group D of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
 import { MessageType } from "./message.ts";
@@ -19,7 +19,7 @@ import {
 
 const { App, AppResp, Heartbeat, PreVote, PreVoteResp, Vote, VoteResp, TimeoutNow } = MessageType;
 
-function ticksUntilItStands(node: TestNode): number {
+function ticksUntilCampaign(node: TestNode): number {
   const { term } = node.raw;
   let ticks = 0;
   for (; node.raw.term === term; ticks++) node.raw.tick();
@@ -30,7 +30,10 @@ function leaders(cluster: TestCluster): string[] {
   return [...cluster.nodes.values()].filter((node) => node.raw.role === Role.Leader).map((node) => node.id);
 }
 
-/** Ticks all nodes together until there is a leader, at most ten election timeouts; returns it. */
+/**
+ * Ticks all connected nodes until one leads, for at most ten election timeouts by default. Returns the
+ * leader's ID.
+ */
 function awaitLeader(cluster: TestCluster, ticks = 100): string {
   for (let tick = 0; tick < ticks; tick++) {
     for (const node of cluster.nodes.values()) if (!cluster.isDown(node.id)) node.raw.tick();
@@ -38,7 +41,7 @@ function awaitLeader(cluster: TestCluster, ticks = 100): string {
     const [leader] = leaders(cluster).filter((one) => !cluster.isDown(id(one)));
     if (leader !== undefined) return leader;
   }
-  return "nobody";
+  return "none";
 }
 
 function campaign(node: TestNode): TestNode {
@@ -61,7 +64,7 @@ function learner(): TestNode {
 }
 
 describe.for([false, true])("with preVote %s", (preVote) => {
-  test("D-01: each node that campaigns becomes leader in turn, and the logs end equal", () => {
+  test("D-01: each node can be elected in turn, and the logs converge", () => {
     const cluster = TestCluster.of(3, { preVote });
 
     for (const one of ["1", "2", "3", "1"]) {
@@ -76,7 +79,7 @@ describe.for([false, true])("with preVote %s", (preVote) => {
     expect(logs[2]).toEqual(logs[0]);
   });
 
-  test("D-02: a node with a stale log loses, one with a better log wins afterwards", () => {
+  test("D-02: a node with a stale log loses, and an up-to-date node then wins", () => {
     const setup = { voters: ["1", "2", "3"], preVote, term: 1 };
     const cluster = new TestCluster([
       new TestNode({ ...setup, id: "1", log: [1] }),
@@ -91,7 +94,7 @@ describe.for([false, true])("with preVote %s", (preVote) => {
     expect(leaders(cluster)).toEqual(["2"]);
   });
 
-  test("D-26: a single node becomes leader alone and never steps down", () => {
+  test("D-26: a single node elects itself and never steps down", () => {
     const node = new TestNode({ voters: ["1"], preVote, checkQuorum: true });
 
     node.raw.tick(10);
@@ -103,7 +106,7 @@ describe.for([false, true])("with preVote %s", (preVote) => {
   });
 });
 
-test("D-03: an election overwrites newer entries that were not committed", () => {
+test("D-03: a new leader overwrites uncommitted entries from a later term", () => {
   const setup = { voters: ["1", "2", "3", "4", "5"] };
   const cluster = new TestCluster([
     new TestNode({ ...setup, id: "1", log: [1], term: 1 }),
@@ -122,29 +125,26 @@ test("D-03: an election overwrites newer entries that were not committed", () =>
 });
 
 test.each([
-  ["former", 1],
-  ["present", 5],
-])(
-  "a member makes way for one that was added while it was away, and asks for its vote in a %s term",
-  (_, term) => {
-    const cluster = new TestCluster([
-      new TestNode({ id: "1", voters: ["1", "2", "3"], log: [1], term: 5 }), // 2 was replaced by 4, and 3 is lost
-      new TestNode({ id: "4", voters: ["1", "3", "4"], log: [1], term }),
-    ]);
-    cluster.campaign("1");
-    cluster.campaign("4");
-    expect([leaders(cluster), cluster.node("4").raw.term]).toEqual([[], 6]);
+  ["stale", 1],
+  ["current", 5],
+])("a candidate yields to a member added while it was down that requests votes in a %s term", (_, term) => {
+  const cluster = new TestCluster([
+    new TestNode({ id: "1", voters: ["1", "2", "3"], log: [1], term: 5 }), // 4 replaced 2, and 3 is down
+    new TestNode({ id: "4", voters: ["1", "3", "4"], log: [1], term }),
+  ]);
+  cluster.campaign("1");
+  cluster.campaign("4");
+  expect([leaders(cluster), cluster.node("4").raw.term]).toEqual([[], 6]);
 
-    for (let tick = 0; tick < 10; tick++) {
-      for (const node of cluster.nodes.values()) node.raw.tick();
-      cluster.settle();
-    }
+  for (let tick = 0; tick < 10; tick++) {
+    for (const node of cluster.nodes.values()) node.raw.tick();
+    cluster.settle();
+  }
 
-    expect(leaders(cluster)).toEqual(["4"]);
-  },
-);
+  expect(leaders(cluster)).toEqual(["4"]);
+});
 
-describe("D-04: a vote of a higher term is granted in any role", () => {
+describe("D-04: grants a higher-term vote request in any role", () => {
   test.for([
     ["follower", (node: TestNode) => node],
     ["pre-candidate", (node: TestNode) => campaign(node)],
@@ -168,7 +168,7 @@ test.for([
   [13, 13, true],
   [20, 19, true],
 ] as const)(
-  "D-05: after %i ticks with a timeout of %i a node campaigns: %s",
+  "D-05: after %i ticks with a timeout of %i, the node campaigns: %s",
   ([ticks, timeout, campaigns]) => {
     const node = new TestNode();
     node.raw.setRandomizedElectionTimeout(timeout);
@@ -179,7 +179,7 @@ test.for([
   },
 );
 
-test("D-06: a candidate whose election timeout passes campaigns anew in the next term", () => {
+test("D-06: a candidate that times out campaigns again in the next term", () => {
   const node = new TestNode();
   node.raw.tick(10);
   node.drain();
@@ -195,7 +195,7 @@ test("D-06: a candidate whose election timeout passes campaigns anew in the next
   ]);
 });
 
-test("D-07: votes of an older term, and votes for one who is no candidate, count nothing", () => {
+test("D-07: ignores votes from an older term and votes for a non-candidate", () => {
   const node = new TestNode({ term: 4 });
   node.raw.step(message(VoteResp, { from: "2", to: "1", term: 4 }));
   expect(node.raw.role).toBe(Role.Follower);
@@ -228,17 +228,20 @@ describe("checkQuorum", () => {
     [["1", "2", "3"], ["2"], true],
     [["1", "2", "3", "4", "5"], ["2"], false],
     [["1", "2", "3", "4", "5"], ["2", "3"], true],
-  ] as const)("D-09, D-10: a leader of %o that hears of %o stays: %s", ([voters, heard, stays]) => {
-    const node = new TestNode({ voters, checkQuorum: true }).lead();
-    for (const from of heard) node.raw.step(message(AppResp, { from, to: "1", term: 1, index: 1 }));
+  ] as const)(
+    "D-09, D-10: the leader of %o with responses from %o stays leader: %s",
+    ([voters, heard, stays]) => {
+      const node = new TestNode({ voters, checkQuorum: true }).lead();
+      for (const from of heard) node.raw.step(message(AppResp, { from, to: "1", term: 1, index: 1 }));
 
-    node.raw.tick(10);
+      node.raw.tick(10);
 
-    expect([node.raw.role, node.raw.term]).toEqual([stays ? Role.Leader : Role.Follower, 1]);
-    expect(node.raw.lead).toBe(stays ? "1" : "0");
-  });
+      expect([node.raw.role, node.raw.term]).toEqual([stays ? Role.Leader : Role.Follower, 1]);
+      expect(node.raw.lead).toBe(stays ? "1" : "0");
+    },
+  );
 
-  test("D-11: a follower in touch with its leader ignores a vote, and grants it when the lease is over", () => {
+  test("D-11: a follower ignores vote requests until its vote lease expires", () => {
     const node = new TestNode({ checkQuorum: true, term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1 }));
     node.raw.setRandomizedElectionTimeout(19);
@@ -254,7 +257,7 @@ describe("checkQuorum", () => {
     expect(node.drain()).toMatchObject([{ type: VoteResp, reject: false, term: 2 }]);
   });
 
-  test("D-11: by the rules of etcd 2.x it grants the vote at once, and asks for votes without a pre-election", () => {
+  test("D-11: in etcd2 mode, a follower has no vote lease and campaigns without PreVote", () => {
     const node = new TestNode({ checkQuorum: true, preVote: true, compat: "etcd2", term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1 }));
     node.drain();
@@ -266,7 +269,25 @@ describe("checkQuorum", () => {
     expect(node.drain().map(({ type }) => type)).toEqual([Vote, Vote]);
   });
 
-  test("D-12: a leader in touch with its quorum ignores a vote of a higher term", () => {
+  test("a leader that stepped down is re-elected by a follower whose lease has not expired", () => {
+    const setup = { voters: ["1", "2"], checkQuorum: true, preVote: true, exemptLeaderFromLease: true };
+    const cluster = new TestCluster([
+      new TestNode({ ...setup, id: "1" }),
+      new TestNode({ ...setup, id: "2", electionTick: 500 }),
+    ]);
+    cluster.campaign("1");
+    cluster.isolate("2");
+    cluster.node("1").raw.tick(20);
+    cluster.settle();
+    expect([leaders(cluster), cluster.node("2").raw.lead]).toEqual([[], "1"]);
+
+    cluster.heal();
+    cluster.campaign("1");
+
+    expect(leaders(cluster)).toEqual(["1"]);
+  });
+
+  test("D-12: a leader with an active quorum ignores a higher-term vote request", () => {
     const node = new TestNode({ checkQuorum: true }).lead();
     node.drain();
 
@@ -275,7 +296,7 @@ describe("checkQuorum", () => {
     expect([node.raw.role, node.raw.term, node.drain()]).toEqual([Role.Leader, 1, []]);
   });
 
-  test("D-13: a candidate that is stuck at a higher term is freed by its answer to the leader", () => {
+  test("D-13: a candidate stuck at a higher term rejoins by deposing the leader", () => {
     const cluster = TestCluster.of(3, { checkQuorum: true });
     cluster.campaign("1");
     cluster.isolate("3");
@@ -294,7 +315,7 @@ describe("checkQuorum", () => {
     expect([...cluster.nodes.values()].map((node) => node.raw.lead)).toEqual([leader, leader, leader]);
   });
 
-  test("D-27: of two nodes with one dead the other never leads, and does when it is back", () => {
+  test("D-27: a two-node cluster has no leader until its failed node returns", () => {
     const cluster = TestCluster.of(2, { checkQuorum: true });
     cluster.isolate("2");
     cluster.node("1").raw.tick(100);
@@ -303,11 +324,11 @@ describe("checkQuorum", () => {
 
     cluster.heal();
 
-    expect(awaitLeader(cluster, 40)).not.toBe("nobody");
+    expect(awaitLeader(cluster, 40)).not.toBe("none");
   });
 });
 
-test("D-14, J-40: a node outside of its own configuration follows and never campaigns", () => {
+test("D-14, J-40: a node missing from its own configuration follows but never campaigns", () => {
   const node = new TestNode({ id: "4", voters: ["1", "2", "3"], checkQuorum: true });
   node.raw.step(message(App, { from: "1", to: "4", term: 1, entries: [entryAt(1, 1)], commit: 1 }));
   node.drain();
@@ -321,7 +342,7 @@ test("D-14, J-40: a node outside of its own configuration follows and never camp
 test.for([
   [false, 1],
   [true, 0],
-] as const)("D-15, D-16: with preVote %s a node that returns causes %i elections", ([preVote, elections]) => {
+] as const)("D-15, D-16: with preVote %s, a rejoining node causes %i elections", ([preVote, elections]) => {
   const cluster = TestCluster.of(3, { checkQuorum: true, preVote });
   cluster.campaign("1");
   const before = cluster.node("1").raw.term;
@@ -346,7 +367,7 @@ test.for([
 });
 
 describe("preVote", () => {
-  test("D-17: a pre-election that is won leads to the real one, one that is lost changes no term", () => {
+  test("D-17: winning a pre-election starts an election, and losing one keeps the term", () => {
     const winner = preCandidate();
     winner.raw.step(message(PreVoteResp, { from: "2", to: "1", term: 2 }));
     expect([winner.raw.role, winner.raw.term]).toEqual([Role.Candidate, 2]);
@@ -362,7 +383,7 @@ describe("preVote", () => {
     expect([loser.raw.role, loser.raw.term]).toEqual([Role.Follower, 1]);
   });
 
-  test("D-18, D-19: a voter grants pre-votes to several candidates, and nothing of its own changes", () => {
+  test("D-18, D-19: a voter grants pre-votes to several candidates without changing its state", () => {
     const node = new TestNode({ preVote: true, term: 1, vote: "2" });
     node.raw.tick(3);
     const before = node.raw.status();
@@ -376,7 +397,7 @@ describe("preVote", () => {
     expect(node.raw.status()).toEqual(before);
   });
 
-  test("D-20: a refusal of a higher term makes a pre-candidate follower of that term", () => {
+  test("D-20: a higher-term rejection makes a pre-candidate a follower in that term", () => {
     const node = preCandidate();
 
     node.raw.step(message(PreVoteResp, { from: "2", to: "1", term: 7, reject: true }));
@@ -384,7 +405,7 @@ describe("preVote", () => {
     expect([node.raw.role, node.raw.term]).toEqual([Role.Follower, 7]);
   });
 
-  test("D-21: a pre-vote of an older term is refused with the own term", () => {
+  test("D-21: rejects a stale pre-vote request with the current term", () => {
     const node = new TestNode({ preVote: true, term: 5 });
 
     node.raw.step(message(PreVote, { from: "2", to: "1", term: 3, index: 9, logTerm: 3 }));
@@ -392,7 +413,7 @@ describe("preVote", () => {
     expect(node.drain()).toMatchObject([{ type: PreVoteResp, to: "2", term: 5, reject: true }]);
   });
 
-  test("D-22, J-08: a node without it and a higher term, and one with it and a longer log, elect a leader", () => {
+  test("D-22, J-08: elects a leader if the higher term is on a node without PreVote and the longer log on one with it", () => {
     const voters = ["1", "2", "3"];
     const random = pseudoRandom(3);
     const cluster = new TestCluster([
@@ -412,7 +433,7 @@ describe("preVote", () => {
     ["2", "3", "1"],
     ["3", "1", "2"],
     ["3", "2", "1"],
-  ])("D-22: nodes restarted with it in the order %s %s %s always elect a leader", (order) => {
+  ])("D-22: keeps electing leaders while PreVote is enabled by a rolling restart of %s %s %s", (order) => {
     const random = pseudoRandom(5);
     const cluster = TestCluster.of(3, { random });
     cluster.campaign("1");
@@ -426,7 +447,7 @@ describe("preVote", () => {
       cluster.nodes.set(id(one), new TestNode({ ...setup, restartFrom: storage }));
       cluster.heal();
 
-      expect(awaitLeader(cluster)).not.toBe("nobody");
+      expect(awaitLeader(cluster)).not.toBe("none");
     }
 
     cluster.propose(awaitLeader(cluster), "done");
@@ -435,7 +456,7 @@ describe("preVote", () => {
     expect(logs[2]).toEqual(logs[0]);
   });
 
-  test("D-22: a node that returns at term 1 when the leader of term 5 has just died gets a leader", () => {
+  test("D-22: elects a leader if a term-1 node rejoins just after the term-5 leader crashed", () => {
     const random = pseudoRandom(9);
     const voters = ["1", "2", "3"];
     const setup = { voters, random, preVote: true, checkQuorum: true };
@@ -449,15 +470,15 @@ describe("preVote", () => {
     expect(awaitLeader(cluster)).toBe("2");
   });
 
-  test.for(["nobody", "1", "3", "4", "6"])(
-    "D-22(d): six voters in a joint configuration, some with longer logs and others with higher terms, elect a leader with %s down",
+  test.for(["none", "1", "3", "4", "6"])(
+    "D-22(d): a six-voter joint configuration with mixed terms and logs elects a leader with %s down",
     (down) => {
       const ids = ["1", "2", "3", "4", "5", "6"];
       const entries = entriesOf([1, 1, 1]);
       const modern = { preVote: true, checkQuorum: true, stepDownOnRemoval: true };
       const cluster = new TestCluster(
         ids.map((one) => {
-          // 3 and 6 missed the last entry and have campaigned in vain since.
+          // 3 and 6 missed the last entry and have since raised their terms in failed campaigns.
           const isAhead = one === "3" || one === "6";
           const storage = new TestStorage({
             ...EMPTY_CONF_STATE,
@@ -471,7 +492,7 @@ describe("preVote", () => {
           return new TestNode({ id: one, restartFrom: storage, random, ...modern });
         }),
       );
-      if (down !== "nobody") cluster.isolate(down);
+      if (down !== "none") cluster.isolate(down);
 
       const leader = awaitLeader(cluster);
       cluster.heal();
@@ -480,8 +501,8 @@ describe("preVote", () => {
         cluster.settle();
       }
 
-      expect(leader).not.toBe("nobody");
-      // The leader of the joint configuration leaves it, and the new voters have one leader and one log.
+      expect(leader).not.toBe("none");
+      // The leader leaves the joint configuration, and the new voters converge on one leader and one log.
       const voters = ["4", "5", "6"].map((one) => cluster.node(one));
       expect(voters.map((node) => node.raw.confState)).toMatchObject(
         voters.map(() => ({ voters: ["4", "5", "6"], votersOutgoing: [] })),
@@ -491,7 +512,7 @@ describe("preVote", () => {
     },
   );
 
-  test("D-23: answers to the other kind of election are ignored", () => {
+  test("D-23: a pre-candidate ignores VoteResp, and a candidate ignores PreVoteResp", () => {
     const pre = preCandidate();
     pre.raw.step(message(VoteResp, { from: "2", to: "1", term: 1 }));
     expect(pre.raw.role).toBe(Role.PreCandidate);
@@ -503,103 +524,127 @@ describe("preVote", () => {
     expect(candidate.raw.role).toBe(Role.Candidate);
   });
 
-  test.for([App, Heartbeat])("D-24: a pre-candidate follows the sender of type %i of its term", (type) => {
-    const node = preCandidate();
+  test.for([App, Heartbeat])(
+    "D-24: a pre-candidate follows the sender of a type %i message in its term",
+    (type) => {
+      const node = preCandidate();
 
-    node.raw.step(message(type, { from: "2", to: "1", term: 1 }));
+      node.raw.step(message(type, { from: "2", to: "1", term: 1 }));
 
-    expect([node.raw.role, node.raw.lead]).toEqual([Role.Follower, "2"]);
-  });
-
-  test.for([App, Heartbeat])("D-25: type %i of an older leader is answered with the own term", (type) => {
-    const node = new TestNode({ preVote: true, term: 5 });
-
-    node.raw.step(message(type, { from: "2", to: "1", term: 3, index: 4, logTerm: 3 }));
-
-    expect(node.drain()).toMatchObject([{ type: AppResp, to: "2", term: 5, index: 0, reject: false }]);
-  });
+      expect([node.raw.role, node.raw.lead]).toEqual([Role.Follower, "2"]);
+    },
+  );
 
   test.for([App, Heartbeat])(
-    "D-39: among members of etcd 2.x only those that are known to be others hear that their term is over (type %i)",
+    "D-25: responds to a stale leader's type %i message with the current term",
+    (type) => {
+      const node = new TestNode({ preVote: true, term: 5 });
+
+      node.raw.step(message(type, { from: "2", to: "1", term: 3, index: 4, logTerm: 3 }));
+
+      expect(node.drain()).toMatchObject([{ type: AppResp, to: "2", term: 5, index: 0, reject: false }]);
+    },
+  );
+
+  test.for([App, Heartbeat])(
+    "D-39: in etcd2 mode, responds only to the stale leaders that mayReplyToStaleLeader allows (type %i)",
     (type) => {
       const modes = [
         [{ compat: "etcd2" }, []],
-        [{ compat: "etcd2", mayAnswerFormerLeader: (from: string) => from === "2" }, ["2"]],
+        [{ compat: "etcd2", mayReplyToStaleLeader: (from: string) => from === "2" }, ["2"]],
         [{ compat: "modern" }, ["2", "3"]],
       ] as const;
-      for (const [mode, answered] of modes) {
+      for (const [mode, recipients] of modes) {
         const node = new TestNode({ checkQuorum: true, preVote: true, term: 5, ...mode });
 
         node.raw.step(message(type, { from: "2", to: "1", term: 3, index: 4, logTerm: 3 }));
         node.raw.step(message(type, { from: "3", to: "1", term: 3, index: 4, logTerm: 3 }));
 
-        expect(node.drain().map(({ to }) => to)).toEqual(answered);
+        expect(node.drain().map(({ to }) => to)).toEqual(recipients);
       }
     },
   );
 
   test.for([true, false])(
-    "D-39: a member that starts by the rules of etcd 2.x in a later term joins the others if it may answer: %s",
-    (mayAnswer) => {
+    "D-39: an etcd2-mode member with a higher term rejoins only if it may respond to stale leaders: %s",
+    (mayReply) => {
       const options = { checkQuorum: true, preVote: true, random: pseudoRandom(39) };
       const cluster = TestCluster.of(3, options);
       cluster.campaign("1");
-      const stray = new TestNode({
+      const rejoining = new TestNode({
         ...options,
         id: "2",
         term: 5,
         compat: "etcd2",
-        mayAnswerFormerLeader: () => mayAnswer,
+        mayReplyToStaleLeader: () => mayReply,
       });
-      cluster.nodes.set(stray.id, stray);
+      cluster.nodes.set(rejoining.id, rejoining);
 
       for (let i = 0; i < 60; i++) {
         for (const node of cluster.nodes.values()) node.raw.tick();
         cluster.settle();
       }
 
-      expect(stray.raw.lead !== NONE).toBe(mayAnswer);
+      expect(rejoining.raw.lead !== NONE).toBe(mayReply);
     },
   );
 
-  describe("D-39: a member without pre-votes that has answered a former leader", () => {
-    const WITHOUT = { checkQuorum: true, compat: "etcd2", mayAnswerFormerLeader: () => true } as const;
+  test("the deprecated option mayAnswerFormerLeader still applies", () => {
+    const node = new TestNode({ checkQuorum: true, term: 5, mayAnswerFormerLeader: () => false });
 
-    /** Its log ends with entry 2 of term 3, and it has stood up to term 8. */
-    function answered(leaderTerms = [3, 4, 5], from = "9"): TestNode {
-      const node = new TestNode({ ...WITHOUT, term: 3, electionTick: 10 });
+    node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 4 }));
+
+    expect(node.drain()).toEqual([]);
+  });
+
+  describe("D-39: campaign backoff after deposing leaders without PreVote", () => {
+    const NO_PRE_VOTE = { checkQuorum: true, compat: "etcd2", mayReplyToStaleLeader: () => true } as const;
+
+    /**
+     * Returns a candidate at term 8, with a log ending at index 2 of term 3, that has responded to these
+     * stale leaders.
+     */
+    function deposer(leaderTerms = [3, 4, 5], from = "9"): TestNode {
+      const node = new TestNode({ ...NO_PRE_VOTE, term: 3, electionTick: 10 });
       const entries = [entryAt(1, 3), entryAt(2, 3)];
       node.raw.step(message(App, { from: "2", to: "1", term: 3, entries }));
       node.drain();
-      while (node.raw.term < 8) ticksUntilItStands(node);
+      while (node.raw.term < 8) ticksUntilCampaign(node);
       for (const term of leaderTerms) node.raw.step(message(Heartbeat, { from, to: "1", term }));
       return node;
     }
 
-    test.for([5, 40])("lets members that are %i times slower elect one that stays", (factor) => {
+    test.for([5, 40])("lets members with %i times longer timeouts keep a leader", (factor) => {
       const options = { checkQuorum: true, preVote: true, random: pseudoRandom(39) };
       const cluster = TestCluster.of(3, { ...options, electionTick: 10 * factor });
       cluster.campaign("1");
-      // Its own requests reach nobody, as with members that it does not know.
+      // Its configuration is outdated, so its vote requests reach no running member.
       const voters = ["2", "4", "5"];
-      const hasty = new TestNode({ ...options, ...WITHOUT, id: "2", term: 5, electionTick: 10, voters });
-      cluster.nodes.set(hasty.id, hasty);
+      const disruptor = new TestNode({
+        ...options,
+        ...NO_PRE_VOTE,
+        id: "2",
+        term: 5,
+        electionTick: 10,
+        voters,
+      });
+      cluster.nodes.set(disruptor.id, disruptor);
 
       for (let i = 0; i < 100 * factor; i++) {
         for (const node of cluster.nodes.values()) node.raw.tick();
         cluster.settle();
       }
 
-      expect(leaders(cluster)).toEqual([hasty.raw.lead]);
+      expect(leaders(cluster)).toEqual([disruptor.raw.lead]);
     });
 
     test.for([
-      ["one, which may be dead", [3, 3, 3], 0],
-      ["those that are older than its log", [1, 2, 3], 0],
+      ["one, which may have crashed", [3, 3, 3], 0],
+      ["leaders older than its log", [1, 2, 3], 0],
       ["two", [3, 4, 4, 3], 100],
       ["three", [3, 4, 5], 1_000],
-    ] as const)("waits the longer the more they were: %s", ([, terms, ticks]) => {
-      const waited = ticksUntilItStands(answered([...terms])) - ticks;
+    ] as const)("grows with the number of deposed leaders: %s", ([, terms, ticks]) => {
+      const waited = ticksUntilCampaign(deposer([...terms])) - ticks;
 
       expect(waited).toBeGreaterThanOrEqual(10);
       expect(waited).toBeLessThan(20);
@@ -608,27 +653,34 @@ describe("preVote", () => {
     test.for([
       ["a longer log", 3, 100],
       ["an equal log", 2, 0],
-    ] as const)("and then refuses a burst of requests with %s", ([, index, ticks]) => {
-      const node = answered([3]);
+    ] as const)(
+      "counts a burst of rejected requests once, and only for a longer log: %s",
+      ([, index, ticks]) => {
+        const node = deposer([3]);
 
-      for (const term of [5, 6, 7])
-        node.raw.step(message(PreVote, { from: "3", to: "1", term, index, logTerm: 3 }));
+        for (const term of [5, 6, 7])
+          node.raw.step(message(PreVote, { from: "3", to: "1", term, index, logTerm: 3 }));
 
-      const waited = ticksUntilItStands(node) - ticks;
-      expect(waited).toBeGreaterThanOrEqual(10);
-      expect(waited).toBeLessThan(20);
+        const waited = ticksUntilCampaign(node) - ticks;
+        expect(waited).toBeGreaterThanOrEqual(10);
+        expect(waited).toBeLessThan(20);
+      },
+    );
+
+    test("never reports a negative electionElapsed while it backs off", () => {
+      expect(deposer().raw.status().electionElapsed).toBe(0);
     });
 
-    test("stands as ever if it knows them: all who are left may have answered", () => {
-      const node = answered([3, 4, 5], "2");
+    test("does not apply to known leaders, because every survivor may have deposed them", () => {
+      const node = deposer([3, 4, 5], "2");
 
       node.raw.step(message(Vote, { from: "2", to: "1", term: 6, index: 3, logTerm: 3 }));
 
-      expect(ticksUntilItStands(node)).toBeLessThan(20);
+      expect(ticksUntilCampaign(node)).toBeLessThan(20);
     });
 
-    test("tells a candidate of its term, which that one would have to count up to", () => {
-      const node = answered();
+    test("sends the current term to a stale candidate", () => {
+      const node = deposer();
       node.drain();
 
       node.raw.step(message(Vote, { from: "3", to: "1", term: 6, index: 2, logTerm: 3 }));
@@ -636,16 +688,16 @@ describe("preVote", () => {
       expect(node.drain()).toMatchObject([{ type: Vote, to: "3", term: 8 }]);
     });
 
-    test("counts anew when it has followed one", () => {
-      const node = answered();
+    test("resets after following a leader", () => {
+      const node = deposer();
       const entries = [entryAt(3, 9)];
       node.raw.step(message(App, { from: "2", to: "1", term: 9, index: 2, logTerm: 3, entries }));
       node.drain();
-      ticksUntilItStands(node);
+      ticksUntilCampaign(node);
 
       node.raw.step(message(Heartbeat, { from: "9", to: "1", term: 9 }));
 
-      expect(ticksUntilItStands(node)).toBeLessThan(20);
+      expect(ticksUntilCampaign(node)).toBeLessThan(20);
     });
 
     test.for([
@@ -653,19 +705,22 @@ describe("preVote", () => {
       [Vote, 8],
       [PreVote, 7],
       [PreVote, 9],
-    ] as const)("stands soon against who lacks its entries (type %i, term %i)", ([type, term]) => {
-      const [behind, level] = [answered(), answered()];
+    ] as const)(
+      "ends when a candidate with an outdated log requests a vote (type %i, term %i)",
+      ([type, term]) => {
+        const [outdated, upToDate] = [deposer(), deposer()];
 
-      behind.raw.step(message(type, { from: "3", to: "1", term, index: 1, logTerm: 3 }));
-      level.raw.step(message(type, { from: "3", to: "1", term, index: 2, logTerm: 3 }));
+        outdated.raw.step(message(type, { from: "3", to: "1", term, index: 1, logTerm: 3 }));
+        upToDate.raw.step(message(type, { from: "3", to: "1", term, index: 2, logTerm: 3 }));
 
-      expect(ticksUntilItStands(behind)).toBeLessThan(20);
-      expect(ticksUntilItStands(level)).toBeGreaterThan(1_000);
-    });
+        expect(ticksUntilCampaign(outdated)).toBeLessThan(20);
+        expect(ticksUntilCampaign(upToDate)).toBeGreaterThan(1_000);
+      },
+    );
   });
 
   test.for([true, false])(
-    "D-39: a hasty member that lacks entries lets a slower one win, if timers are kept: %s",
+    "D-39: a slower member beats an outdated one with a short timeout only with keepElectionTimer: %s",
     (isKept) => {
       const options = { compat: "etcd2", keepElectionTimer: isKept, random: pseudoRandom(39) } as const;
       const cluster = TestCluster.of(3, { ...options, electionTick: 50 });
@@ -682,7 +737,7 @@ describe("preVote", () => {
     },
   );
 
-  test("D-33: a follower that forgot its leader grants pre-votes at once, until the next heartbeat", () => {
+  test("D-33: after forgetLeader, a follower grants pre-votes until the next heartbeat", () => {
     const node = new TestNode({ preVote: true, checkQuorum: true, term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1 }));
     node.raw.forgetLeader();
@@ -696,7 +751,7 @@ describe("preVote", () => {
     expect(node.raw.lead).toBe("2");
   });
 
-  test("D-33: a leader, and a follower with reads by lease, forget nothing", () => {
+  test("D-33: forgetLeader has no effect on a leader or with lease reads", () => {
     const leader = new TestNode().lead();
     leader.raw.forgetLeader();
     expect(leader.raw.lead).toBe("1");
@@ -707,7 +762,7 @@ describe("preVote", () => {
     expect(reader.raw.lead).toBe("2");
   });
 
-  test("D-34: when a quorum has forgotten the leader one of it wins at once", () => {
+  test("D-34: a follower wins immediately after a quorum has forgotten the leader", () => {
     const cluster = TestCluster.of(3, { preVote: true, checkQuorum: true });
     cluster.campaign("1");
     cluster.isolate("1");
@@ -719,12 +774,12 @@ describe("preVote", () => {
   });
 });
 
-describe("D-28, J-41: a node with a committed change of membership that is not applied does not campaign", () => {
+describe("D-28, J-41: a node with a committed but unapplied configuration change does not campaign", () => {
   const change = { id: "0", type: 0, nodeId: id("4"), context: null } as const;
   test.for([
     [EntryType.ConfChange, encodeConfChange(change)],
     [EntryType.ConfChangeV2, encodeConfChangeV2({ transition: 0, changes: [change], context: null })],
-  ] as const)("of entry type %i", ([type, data]) => {
+  ] as const)("entry type %i", ([type, data]) => {
     const node = new TestNode({ term: 1 });
     const entries = [entryAt(1, 1), { term: 1, index: 2, type, data }];
     node.raw.step(message(App, { from: "2", to: "1", term: 1, entries, commit: 2 }));
@@ -738,8 +793,8 @@ describe("D-28, J-41: a node with a committed change of membership that is not a
   });
 });
 
-/** A restarted node with these entries to apply, and the ranges that its campaign reads. */
-function reading(entries: readonly Entry[], failAt = 0): { node: TestNode; reads: number[] } {
+/** Returns a restarted node with these unapplied entries, and the start index of each storage read. */
+function recordReads(entries: readonly Entry[], failAt = 0): { node: TestNode; reads: number[] } {
   const reads: number[] = [];
   const storage = new TestStorage({ ...EMPTY_CONF_STATE, voters: ["1", "2", "3"].map(id) });
   storage.append(entries);
@@ -762,7 +817,7 @@ function reading(entries: readonly Entry[], failAt = 0): { node: TestNode; reads
   return { node, reads };
 }
 
-describe("B-15: the committed entries ahead of a campaign", () => {
+describe("B-15: the scan of unapplied entries before a campaign", () => {
   const PAGE = 1024 * 1024;
   const large = (index: number): Entry => ({
     term: 1,
@@ -776,27 +831,27 @@ describe("B-15: the committed entries ahead of a campaign", () => {
   };
 
   test.for([
-    ["small ones are one page", [entryAt(1, 1), entryAt(2, 1), entryAt(3, 1)], [1]],
-    ["large ones are a page each", [large(1), large(2), large(3)], [1, 2, 3]],
-    ["a page ends before the entry that is too much", [entryAt(1, 1), large(2), entryAt(3, 1)], [1, 2, 3]],
-  ] as const)("are looked through page by page, each once: %s", ([, entries, pages]) => {
-    const { node, reads } = reading(entries);
+    ["small entries share a page", [entryAt(1, 1), entryAt(2, 1), entryAt(3, 1)], [1]],
+    ["large entries take a page each", [large(1), large(2), large(3)], [1, 2, 3]],
+    ["a page ends before an entry that does not fit", [entryAt(1, 1), large(2), entryAt(3, 1)], [1, 2, 3]],
+  ] as const)("reads each page once: %s", ([, entries, pages]) => {
+    const { node, reads } = recordReads(entries);
 
     node.raw.campaign();
 
     expect([reads, node.raw.role]).toEqual([pages, Role.Candidate]);
   });
 
-  test("are looked through no further than the first change of membership", () => {
-    const { node, reads } = reading([large(1), changeAt(2), large(3), large(4)]);
+  test("stops at the first configuration change", () => {
+    const { node, reads } = recordReads([large(1), changeAt(2), large(3), large(4)]);
 
     node.raw.campaign();
 
     expect([reads, node.raw.role]).toEqual([[1, 2], Role.Follower]);
   });
 
-  test("that cannot be read make the node fail", () => {
-    const { node } = reading([large(1), large(2)], 2);
+  test("fails the node if storage throws", () => {
+    const { node } = recordReads([large(1), large(2)], 2);
 
     expect(() => node.raw.campaign()).toThrow(expect.objectContaining({ code: "E_FATAL" }));
     expect(node.raw.failure?.cause).toMatchObject({ message: "bad sector" });
@@ -814,7 +869,7 @@ describe("D-29, J-12, J-16: a learner", () => {
     expect([node.raw.role, node.raw.lead, node.raw.term]).toEqual([Role.Follower, "2", 1]);
   });
 
-  test("D-30: votes when it is asked, as it may have been promoted without knowing", () => {
+  test("D-30: grants votes, because it may have been promoted without knowing it", () => {
     const node = learner();
 
     node.raw.step(message(Vote, { from: "3", to: "1", term: 2, index: 9, logTerm: 1 }));
@@ -823,7 +878,7 @@ describe("D-29, J-12, J-16: a learner", () => {
   });
 });
 
-test("D-31: a removed node that campaigns cannot win", () => {
+test("D-31: a removed node cannot win an election", () => {
   const cluster = TestCluster.of(3, { random: pseudoRandom(3) });
   cluster.campaign("1");
   cluster.isolate("3");
@@ -840,7 +895,7 @@ test("D-31: a removed node that campaigns cannot win", () => {
   expect(["1", "2"]).toContain(awaitLeader(cluster));
 });
 
-test("D-32: a node does not campaign before a snapshot it received is installed", () => {
+test("D-32: a node does not campaign until it has installed a received snapshot", () => {
   const node = new TestNode();
   node.raw.step(
     message(MessageType.Snap, { from: "2", to: "1", term: 1, snapshot: snapshotAt(9, 1, ["1", "2"]) }),
@@ -854,7 +909,7 @@ test("D-32: a node does not campaign before a snapshot it received is installed"
   expect(node.raw.role).toBe(Role.Candidate);
 });
 
-test("D-35: a node whose clock is three times as fast disturbs nobody", () => {
+test("D-35: a node whose clock runs three times as fast does not disrupt the leader", () => {
   const cluster = TestCluster.of(3, { preVote: true, checkQuorum: true });
   cluster.campaign("1");
   const { term } = cluster.node("1").raw;
@@ -867,7 +922,7 @@ test("D-35: a node whose clock is three times as fast disturbs nobody", () => {
   expect([leaders(cluster), cluster.node("1").raw.term]).toEqual([["1"], term]);
 });
 
-test("D-36, D-37: refusing a vote leaves the own timeout alone, granting one starts it anew", () => {
+test("D-36, D-37: granting a vote resets the election timer, but rejecting one does not", () => {
   const node = new TestNode({ term: 1, log: [1, 1] });
   node.raw.tick(5);
   for (let i = 0; i < 3; i++)
@@ -878,7 +933,7 @@ test("D-36, D-37: refusing a vote leaves the own timeout alone, granting one sta
   expect(node.raw.status().electionElapsed).toBe(0);
 });
 
-test("D-38: heartbeats start the timeout anew and do not draw another one", () => {
+test("D-38: a heartbeat resets the election timer without drawing a new timeout", () => {
   let draws = 0;
   const node = new TestNode({ random: (n) => draws++ % n, term: 1 });
   node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1 }));
@@ -890,7 +945,7 @@ test("D-38: heartbeats start the timeout anew and do not draw another one", () =
   expect([draws, node.raw.status().electionElapsed]).toEqual([before, 0]);
 });
 
-test("J-03: an answer of a higher term makes nobody leader", () => {
+test("J-03: does not treat the sender of a higher-term response as the leader", () => {
   const node = new TestNode({ term: 1 });
 
   node.raw.step(message(AppResp, { from: "2", to: "1", term: 5 }));
@@ -898,7 +953,7 @@ test("J-03: an answer of a higher term makes nobody leader", () => {
   expect([node.raw.term, node.raw.lead]).toEqual([5, "0"]);
 });
 
-test("J-02: a candidate that follows in its own term keeps its vote", () => {
+test("J-02: a candidate that becomes a follower in the same term keeps its vote", () => {
   const node = new TestNode({ term: 1 });
   node.raw.campaign();
   node.drain();
@@ -911,7 +966,7 @@ test("J-02: a candidate that follows in its own term keeps its vote", () => {
   expect(node.drain()).toMatchObject([{ type: VoteResp, reject: true }]);
 });
 
-test("J-45: ids that are equal as doubles are different voters", () => {
+test("J-45: distinguishes voters whose IDs are equal as doubles", () => {
   const voters = ["1", "8000000000000000", "8000000000000001", "8000000000000002", "8000000000000003"];
   const node = new TestNode({ voters });
   node.raw.campaign();

@@ -11,7 +11,7 @@ const anyEntry = fc.record({
   data: fc.option(fc.uint8Array({ maxLength: 300 })),
 }) satisfies fc.Arbitrary<Entry>;
 
-test("sizes are those of the encoded entries and of their data", () => {
+test("entriesSizeBytes and payloadSizeBytes match the encoded and payload sizes", () => {
   fc.assert(
     fc.property(fc.array(anyEntry), (entries) => {
       const encoded = entries.reduce((sum, entry) => sum + encodeEntry(entry).length, 0);
@@ -24,7 +24,7 @@ test("sizes are those of the encoded entries and of their data", () => {
 
 const EDGES = [0, 127, 128, 16_383, 16_384, Number.MAX_SAFE_INTEGER];
 
-test("B-43: the size of an entry is that of its bytes wherever a varint grows", () => {
+test("B-43: the computed entry size is exact at every varint boundary", () => {
   for (const term of EDGES) {
     for (const index of EDGES) {
       for (const length of [null, 0, 127, 128]) {
@@ -42,7 +42,7 @@ test("B-43: the size of an entry is that of its bytes wherever a varint grows", 
   }
 });
 
-test("B-40: limitSize gives the longest prefix within the limit, but at least one entry", () => {
+test("B-40: limitSize returns the longest prefix within the limit, but at least one entry", () => {
   fc.assert(
     fc.property(fc.array(anyEntry, { minLength: 1 }), fc.nat(2_000), (entries, maxSizeBytes) => {
       const end = limitSize(entries, 0, entries.length, maxSizeBytes);

@@ -1,20 +1,20 @@
-// Sizes of entries as the limits of raft count them: encoded bytes for messages and for applying,
-// payload bytes for the uncommitted tail. Hot path.
+// Entry size accounting. Message and apply limits count encoded bytes; the limit on uncommitted entries
+// counts payload bytes. Hot path.
 
 import { entrySize } from "./codec/index.ts";
 import type { Entry } from "./types.ts";
 
-/** What the runtime needs for an entry in memory, besides its data. */
+/** The memory overhead of one entry, excluding its data. */
 export const ENTRY_BYTES = 256;
 
-/** The summed encoded size of `entries` in bytes. */
+/** Returns the total encoded size of `entries` in bytes. */
 export function entriesSizeBytes(entries: readonly Entry[]): number {
   let sizeBytes = 0;
   for (let i = 0; i < entries.length; i++) sizeBytes += entrySize(entries[i]!);
   return sizeBytes;
 }
 
-/** The summed length of the data of `entries` in bytes. */
+/** Returns the total payload size of `entries` in bytes. */
 export function payloadSizeBytes(entries: readonly Entry[]): number {
   let sizeBytes = 0;
   for (let i = 0; i < entries.length; i++) sizeBytes += entries[i]!.data?.length ?? 0;
@@ -22,8 +22,8 @@ export function payloadSizeBytes(entries: readonly Entry[]): number {
 }
 
 /**
- * The end of the longest part [lo, end) of `entries` that begins at position `lo`, ends at most at `hi`
- * and has at most `maxSizeBytes` encoded bytes, but at least one entry if lo < hi.
+ * Returns the largest `end` ≤ `hi` such that positions [lo, end) of `entries` encode to at most
+ * `maxSizeBytes`. The range includes at least one entry if lo < hi.
  */
 export function limitSize(entries: readonly Entry[], lo: number, hi: number, maxSizeBytes: number): number {
   if (lo >= hi) return lo;

@@ -1,7 +1,7 @@
-// One error class with a stable code. Outcomes that are normal (a dropped proposal, a compacted
-// range) are values, not errors.
+// The package's error class. Expected outcomes, such as a dropped proposal or a compacted range, are returned
+// as values instead.
 
-/** What went wrong; public API. */
+/** Stable error codes. They are part of the public API. */
 export type RaftErrorCode =
   | "E_LOCAL_MSG"
   | "E_PEER_NOT_FOUND"
@@ -20,7 +20,7 @@ export type RaftErrorCode =
   | "E_UNKNOWN"
   | "E_FATAL";
 
-/** An error of this package. Switch on `code`, never on the message. */
+/** An error from this package. Match on `code`, because messages may change. */
 export class RaftError extends Error {
   override readonly name: string = "RaftError";
   readonly code: RaftErrorCode;

@@ -1,33 +1,33 @@
-// Every export of every entry point has a doc comment: what the types cannot say has one place to look for.
+// Checks that every export of every entry point has a doc comment.
 
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-/** The entry points of the package, as its `exports` name them. */
+/** The entry points in the package's `exports` map. */
 const ENTRIES = ["index.ts", "node/index.ts", "codec/index.ts", "sim/index.ts"];
 const DECLARATION = /^export (?:abstract |async )?(?:class|function\*?|const|type|interface) (\w+)/;
 
-/** The names that a module declares, and whether a comment stands right above one of their declarations. */
+/** Returns the names that a module declares, and whether each has a doc comment. */
 function declarations(file: string): Map<string, boolean> {
   const lines = readFileSync(file, "utf8").split("\n");
   const found = new Map<string, boolean>();
   for (const [i, line] of lines.entries()) {
     const name = DECLARATION.exec(line)?.[1];
     if (name === undefined) continue;
-    // Directives for the linter may stand between a comment and what it is about.
+    // Linter directives may appear between a doc comment and its declaration.
     const above =
       lines
         .slice(0, i)
         .findLast((one) => !one.startsWith("//"))
         ?.trim() ?? "";
-    // A type that has the name of a value is documented with it.
+    // A type shares the doc comment of the value with the same name.
     found.set(name, found.get(name) === true || above.endsWith("*/"));
   }
   return found;
 }
 
-/** What a module exports, its own and that of others, and whether it is documented. */
+/** Returns a module's exports, including re-exports, and whether each has a doc comment. */
 function exported(file: string): Map<string, boolean> {
   const found = declarations(file);
   const statements = readFileSync(file, "utf8").matchAll(/export (?:type )?(?:\*|\{([^}]*)\}) from "(.+?)"/g);

@@ -1,4 +1,4 @@
-// How a leader paces its appends: scenarios C-10 to C-35 of raft-tests.md.
+// The leader's flow control (scenarios C-10 to C-35 of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
 import { entrySize } from "./codec/index.ts";
@@ -18,14 +18,14 @@ import {
 const { App, AppResp, Heartbeat, HeartbeatResp, Vote } = MessageType;
 const { Probe, Replicate } = ProgressState;
 
-/** A leader of two at term 2 whose no-op is at `lastIndex`; nothing is known of node 2. */
+/** Returns the term-2 leader of a two-node cluster that is still probing node 2. */
 function probing(setup: NodeSetup = {}): TestNode {
   const node = new TestNode({ voters: ["1", "2"], term: 1, ...setup }).lead();
   node.drain();
   return node;
 }
 
-/** The same, in agreement with node 2. */
+/** Like `probing`, but node 2 has acknowledged the whole log. */
 function replicating(setup: NodeSetup = {}): TestNode {
   const node = probing(setup);
   acknowledge(node, node.raw.status().lastIndex);
@@ -42,7 +42,7 @@ function reject(node: TestNode, index: number, rejectHint: number, logTerm = 0):
   node.raw.step(message(AppResp, { from: "2", to: "1", term, index, reject: true, rejectHint, logTerm }));
 }
 
-function answerHeartbeat(node: TestNode): void {
+function ackHeartbeat(node: TestNode): void {
   node.raw.step(message(HeartbeatResp, { from: "2", to: "1", term: node.raw.term }));
 }
 
@@ -54,7 +54,7 @@ function appends(messages: readonly Message[]): Message[] {
   return messages.filter((one) => one.type === App);
 }
 
-/** The entries of each append, by index. */
+/** Returns the entry indexes of each append. */
 function indexes(messages: readonly Message[]): number[][] {
   return appends(messages).map((one) => one.entries.map((entry) => entry.index));
 }
@@ -65,18 +65,18 @@ function peer(node: TestNode, of = "2"): NonNullable<Status["progress"]>[ReturnT
   return progress;
 }
 
-test("C-10: a probed peer gets one append with entries, and one more after a heartbeat's answer", () => {
+test("C-10: a probed peer receives one append, and another after each heartbeat response", () => {
   const node = probing();
   expect(peer(node)).toMatchObject({ state: Probe, paused: true });
 
   propose(node, 3);
   expect(appends(node.drain())).toEqual([]);
-  answerHeartbeat(node);
+  ackHeartbeat(node);
 
   expect(indexes(node.drain())).toEqual([[1, 2, 3, 4]]);
 });
 
-test("C-11: without an answer a paused probe gets nothing but heartbeats", () => {
+test("C-11: a paused probe receives only heartbeats until it responds", () => {
   const node = probing();
 
   node.raw.tick(5);
@@ -91,7 +91,7 @@ test("C-11: without an answer a paused probe gets nothing but heartbeats", () =>
   ]);
 });
 
-test("C-12: a replicating peer gets each proposal at once, without waiting", () => {
+test("C-12: pipelines appends to a replicating peer", () => {
   const node = replicating();
 
   propose(node, 10);
@@ -100,7 +100,7 @@ test("C-12: a replicating peer gets each proposal at once, without waiting", () 
   expect(peer(node)).toMatchObject({ state: Replicate, match: 1, next: 12 });
 });
 
-test("C-13: a window of three lets three appends out, and one more with the rest after the first answer", () => {
+test("C-13: a window of three holds back further entries until the first acknowledgement", () => {
   const node = replicating({ maxInflightMsgs: 3 });
 
   propose(node, 5);
@@ -110,7 +110,7 @@ test("C-13: a window of three lets three appends out, and one more with the rest
   expect(indexes(node.drain())).toEqual([[5, 6]]);
 });
 
-test("C-14: an outdated answer frees nothing and sends nothing", () => {
+test("C-14: a stale acknowledgement frees no window slot and triggers no append", () => {
   const node = replicating({ maxInflightMsgs: 2 });
   propose(node, 3);
   node.drain();
@@ -121,24 +121,24 @@ test("C-14: an outdated answer frees nothing and sends nothing", () => {
   expect(peer(node)).toMatchObject({ inflight: 2, paused: true });
 });
 
-test("C-15: each heartbeat's answer lets one empty append through a full window", () => {
+test("C-15: each heartbeat response allows one empty append while the window is full", () => {
   const node = replicating({ maxInflightMsgs: 2 });
   propose(node, 3);
   node.drain();
 
   for (let round = 0; round < 3; round++) {
-    answerHeartbeat(node);
+    ackHeartbeat(node);
     expect(indexes(node.drain())).toEqual([[]]);
     expect(peer(node).inflight).toBe(2);
   }
 });
 
-test("C-16: a peer whose whole window was lost is found by the empty append and recovers", () => {
+test("C-16: the empty append detects a lost window, and the peer recovers", () => {
   const node = replicating({ maxInflightMsgs: 3 });
   propose(node, 5);
   node.drain();
 
-  answerHeartbeat(node);
+  ackHeartbeat(node);
   const [empty] = appends(node.drain());
   reject(node, empty?.index ?? 0, 1, 2);
   expect(indexes(node.drain())).toEqual([[2, 3, 4, 5, 6]]);
@@ -148,7 +148,7 @@ test("C-16: a peer whose whole window was lost is found by the empty append and 
   expect(peer(node)).toMatchObject({ state: Replicate, match: 6 });
 });
 
-test("C-17: entries of 800 bytes with a limit of 1024 go one by one, as many as the window takes", () => {
+test("C-17: sends 800-byte entries one per append under a 1024-byte limit, until the window is full", () => {
   const node = replicating({ maxSizePerMsg: 1024, maxInflightMsgs: 4 });
   node.raw.reportUnreachable(id("2"));
   for (let i = 0; i < 10; i++) propose(node, 1, 800);
@@ -159,7 +159,7 @@ test("C-17: entries of 800 bytes with a limit of 1024 go one by one, as many as 
   expect(indexes(node.drain())).toEqual([[3], [4], [5], [6]]);
 });
 
-test("C-18: the answer that ends probing releases several appends of limited size at once", () => {
+test("C-18: a successful probe triggers several size-limited appends", () => {
   const size = entrySize(entryAt(9, 1, "9"));
   const node = probing({ log: [1, 1, 1, 1, 1, 1, 1, 1], maxSizePerMsg: 2 * size });
   reject(node, 8, 0);
@@ -170,8 +170,8 @@ test("C-18: the answer that ends probing releases several appends of limited siz
   expect(indexes(node.drain())).toEqual([[3, 4], [5, 6], [7, 8], [9]]);
 });
 
-describe("C-19: a report that a peer is unreachable", () => {
-  test("makes a replicating peer probed from match + 1", () => {
+describe("C-19: reportUnreachable", () => {
+  test("moves a replicating peer to probing at match + 1", () => {
     const node = replicating();
     propose(node, 3);
 
@@ -180,7 +180,7 @@ describe("C-19: a report that a peer is unreachable", () => {
     expect(peer(node)).toMatchObject({ state: Probe, match: 1, next: 2, inflight: 0 });
   });
 
-  test("changes nothing for a probed one", () => {
+  test("has no effect on a probed peer", () => {
     const node = probing();
     const before = node.raw.status();
 
@@ -190,7 +190,7 @@ describe("C-19: a report that a peer is unreachable", () => {
   });
 });
 
-test("C-20: a rejection while replicating makes the peer probed with a single append", () => {
+test("C-20: a rejection moves a replicating peer to probing with a single append", () => {
   const node = replicating();
   propose(node, 4);
   node.drain();
@@ -201,7 +201,7 @@ test("C-20: a rejection while replicating makes the peer probed with a single ap
   expect(peer(node)).toMatchObject({ state: Probe, next: 2, paused: true });
 });
 
-test("C-21: a rejection of what is known to match is stale and ignored", () => {
+test("C-21: ignores a stale rejection at or below match", () => {
   const node = replicating();
   const before = node.raw.status();
 
@@ -211,7 +211,7 @@ test("C-21: a rejection of what is known to match is stale and ignored", () => {
   expect(node.drain()).toEqual([]);
 });
 
-test("C-22: an acknowledgement of match ends probing although it brings nothing new", () => {
+test("C-22: an acknowledgement equal to match ends probing", () => {
   const node = replicating();
   node.raw.reportUnreachable(id("2"));
   expect(peer(node).state).toBe(Probe);
@@ -221,7 +221,7 @@ test("C-22: an acknowledgement of match ends probing although it brings nothing 
   expect(peer(node)).toMatchObject({ state: Replicate, match: 1, next: 2 });
 });
 
-test("C-23: an acknowledgement below match changes nothing", () => {
+test("C-23: ignores an acknowledgement below match", () => {
   const node = replicating();
   propose(node, 1);
   node.drain();
@@ -234,7 +234,7 @@ test("C-23: an acknowledgement below match changes nothing", () => {
   expect(peer(node).match).toBe(2);
 });
 
-test("C-24, J-32: a follower that is caught up hears of a commit right after the answer that made it, once", () => {
+test("C-24, J-32: sends a new commit index to up-to-date followers immediately, and only once", () => {
   const node = new TestNode({ term: 1 }).lead();
   node.drain();
   for (const from of ["2", "3"]) acknowledge(node, 1, from);
@@ -256,8 +256,8 @@ test.for([
   [0, 0],
   [5, 5],
   [10, 7],
-] as const)("C-25: a follower that has %i is told of commit %i of 7 by heartbeats", ([match, commit]) => {
-  // With five voters an answer of node 2 alone commits nothing.
+] as const)("C-25: with match %i and commit 7, the heartbeat carries commit %i", ([match, commit]) => {
+  // With five voters, node 2's acknowledgement alone commits nothing.
   const voters = ["1", "2", "3", "4", "5"];
   const node = new TestNode({ voters, log: [1, 1, 1, 1, 1, 1, 1, 1, 1], term: 1, commit: 7 }).lead();
   node.drain();
@@ -270,8 +270,8 @@ test.for([
   expect(heartbeat).toMatchObject({ to: "2", commit });
 });
 
-describe("C-26: the uncommitted tail is limited to 100 bytes", () => {
-  test("a second proposal of 60 bytes is dropped until the first is applied", () => {
+describe("C-26: with maxUncommittedEntriesSize 100", () => {
+  test("drops a second 60-byte proposal until the first is applied", () => {
     const node = replicating({ maxUncommittedEntriesSize: 100 });
     const sixty = bytes("x".repeat(60));
 
@@ -285,7 +285,7 @@ describe("C-26: the uncommitted tail is limited to 100 bytes", () => {
     expect(node.raw.propose(sixty).ok).toBe(true);
   });
 
-  test("a single large proposal on an empty tail and empty ones are always accepted", () => {
+  test("always accepts empty proposals, and a large one if nothing is uncommitted", () => {
     const node = replicating({ maxUncommittedEntriesSize: 100 });
 
     expect(node.raw.propose(bytes("x".repeat(500))).ok).toBe(true);
@@ -293,7 +293,7 @@ describe("C-26: the uncommitted tail is limited to 100 bytes", () => {
     expect(node.raw.propose(bytes("x")).ok).toBe(false);
   });
 
-  test("the count begins at zero when leadership is lost and won again", () => {
+  test("resets the count on re-election", () => {
     const node = replicating({ maxUncommittedEntriesSize: 100 });
     node.raw.propose(bytes("x".repeat(90)));
 
@@ -305,7 +305,7 @@ describe("C-26: the uncommitted tail is limited to 100 bytes", () => {
     expect(node.raw.propose(bytes("x".repeat(90))).ok).toBe(true);
   });
 
-  test("a dropped change of membership leaves no trace", () => {
+  test("a dropped configuration change leaves the state unchanged", () => {
     const node = replicating({ maxUncommittedEntriesSize: 1 });
     node.raw.propose(bytes("xx"));
     const before = node.raw.status();
@@ -317,7 +317,7 @@ describe("C-26: the uncommitted tail is limited to 100 bytes", () => {
   });
 });
 
-test("C-27, J-36: a new leader with an old tail starts counting at zero and never falls below", () => {
+test("C-27, J-36: inherited entries do not count as uncommitted size or make it negative", () => {
   const node = new TestNode({ voters: ["1"], log: [1, 1], term: 1, maxUncommittedEntriesSize: 1 }).lead();
   expect(node.raw.status().uncommittedSize).toBe(0);
   expect(node.raw.propose(bytes("large")).ok).toBe(true);
@@ -327,7 +327,7 @@ test("C-27, J-36: a new leader with an old tail starts counting at zero and neve
   expect(node.raw.status().uncommittedSize).toBe(0);
 });
 
-test("C-28: a new leader knows nothing of its peers but its own log", () => {
+test("C-28: a new leader starts probing every peer from its last index", () => {
   const node = new TestNode({ log: [1, 1, 1], term: 1 }).lead();
 
   const unknown = { state: Probe, match: 0, next: 4, recentActive: false };
@@ -335,7 +335,7 @@ test("C-28: a new leader knows nothing of its peers but its own log", () => {
   expect(peer(node, "1")).toMatchObject({ state: Replicate, match: 3, next: 4 });
 });
 
-test("C-28: a leader that is elected again has forgotten what its peers had acknowledged", () => {
+test("C-28: a re-elected leader forgets its peers' earlier acknowledgements", () => {
   const node = new TestNode({ log: [1, 1, 1], term: 1 }).lead();
   node.drain();
   node.raw.step(message(AppResp, { from: "2", to: "1", term: node.raw.term, index: 4 }));
@@ -349,7 +349,7 @@ test("C-28: a leader that is elected again has forgotten what its peers had ackn
   expect(peer(node, "2")).toMatchObject({ state: Probe, match: 0, next: 5 });
 });
 
-describe("C-30, C-31, C-32: probing back skips whole terms", () => {
+describe("C-30, C-31, C-32: probing skips whole terms", () => {
   test.for([
     ["follower with lower terms", [1, 3, 3, 3, 5, 5, 5, 5, 5], [1, 1, 1, 1, 2, 2], 2],
     ["follower with higher terms", [1, 3, 3, 3, 3, 3, 3, 3, 7], [1, 3, 3, 4, 4, 5, 5, 5, 6], 3],
@@ -367,7 +367,7 @@ describe("C-30, C-31, C-32: probing back skips whole terms", () => {
     let count = 0;
     for (; sent.length > 0 && peer(lead).state === Probe; count++) {
       for (const one of sent) other.raw.step(one);
-      for (const answer of other.drain()) lead.raw.step(answer);
+      for (const response of other.drain()) lead.raw.step(response);
       sent = appends(lead.drain()).filter((one) => one.to === "2");
     }
     for (const one of sent) other.raw.step(one);
@@ -377,7 +377,7 @@ describe("C-30, C-31, C-32: probing back skips whole terms", () => {
   });
 });
 
-test("C-33: the rejections of a 2.x peer, its last index without a term, step back one by one to match", () => {
+test("C-33: probes back one entry at a time for an etcd 2.x peer, whose hints have no term", () => {
   const node = probing({ log: [1, 1, 3, 3, 3], term: 3 });
   const probed: number[] = [];
 
@@ -392,7 +392,7 @@ test("C-33: the rejections of a 2.x peer, its last index without a term, step ba
   expect(peer(node)).toMatchObject({ state: Replicate, match: 1 });
 });
 
-test("C-34, J-30: a late answer of a removed peer is refused without a trace", () => {
+test("C-34, J-30: rejects a delayed response from a removed peer without changing state", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const node = cluster.node("1");
@@ -406,7 +406,7 @@ test("C-34, J-30: a late answer of a removed peer is refused without a trace", (
   expect(node.raw.status()).toEqual(before);
 });
 
-test("C-35: messages go out in ascending order of 64-bit ids", () => {
+test("C-35: broadcasts in ascending order of 64-bit IDs", () => {
   const voters = ["10", "ffffffffffffffff", "2", "1", "8000000000000000"];
 
   const node = new TestNode({ voters, term: 1 }).lead();
@@ -416,7 +416,7 @@ test("C-35: messages go out in ascending order of 64-bit ids", () => {
   expect(node.drain().map((one) => one.to)).toEqual(["2", "10", "8000000000000000", "ffffffffffffffff"]);
 });
 
-test("J-31: rejections in a full window cause one append for each, never a storm", () => {
+test("J-31: each rejection of a full window triggers at most one append", () => {
   const node = replicating({ maxInflightMsgs: 4 });
   propose(node, 8);
   node.drain();
@@ -431,7 +431,7 @@ test("J-31: rejections in a full window cause one append for each, never a storm
   expect(states).toEqual([Probe, Probe, Probe, Probe, Probe]);
 });
 
-test("B-36: what storage hands out of a range is sent, and next moves by just that", () => {
+test("B-36: sends the prefix that storage returns and advances next by that much", () => {
   const node = probing({
     log: [1, 1, 1, 1],
     wrap: (inner) => ({
@@ -439,7 +439,7 @@ test("B-36: what storage hands out of a range is sent, and next moves by just th
       firstIndex: () => inner.firstIndex(),
       lastIndex: () => inner.lastIndex(),
       term: (index) => inner.term(index),
-      // At most two entries, however many would fit.
+      // Return at most two entries, regardless of the size limit.
       entries: (lo, hi, maxSizeBytes) => inner.entries(lo, Math.min(hi, lo + 2), maxSizeBytes),
       snapshot: () => inner.snapshot(),
     }),

@@ -1,13 +1,14 @@
-// A hostile network for fuzz.test.ts and scripts/fuzz.mjs: three nodes live on as they can while somebody
-// sends them messages that no honest member sends. Nothing here knows what is right; it only knows what
-// must never be seen, whatever was sent:
+// A message fuzzer for fuzz.test.ts and scripts/fuzz.mjs. It runs a three-node cluster and injects messages
+// that no correct member would send. It has no model of the expected behaviour, and checks only that these
+// never occur:
 //
-//   - an error that is not documented, or a fatal one for another reason than those below
-//   - a term, a commit index or a vote that goes back; a committed entry that changes
-//   - a refused message that changed something; an applied entry that is out of order
-//   - a message to a peer that the codec cannot write
+// - an undocumented error, or a fatal error that is not in DOCUMENTED_FATALS
+// - a term, commit index or vote that regresses, or a committed entry that changes
+// - a rejected message that changes state, or an entry applied out of order
+// - an outgoing message that the codec cannot encode
 //
-// Same seed, same run. Messages from the node itself are left out: the driver drops them.
+// Runs are deterministic for a seed. Messages from a node to itself are skipped, because the driver drops
+// them.
 
 import { decodeMessage, encodeMessage } from "./codec/index.ts";
 import {
@@ -26,13 +27,13 @@ import type { Status } from "./status.ts";
 import { ConfChangeType, EntryType, NONE, type Entry, type NodeId, type Snapshot } from "./types.ts";
 
 const MEMBERS = ["1", "2", "3"];
-const STRANGERS = ["9", "8000000000000001", "ffffffffffffffff"];
+const NON_MEMBERS = ["9", "8000000000000001", "ffffffffffffffff"];
 const TYPES = Object.values(MessageType);
 const UNKNOWN_TYPE = 99;
-const GIANTS = [2 ** 31, 2 ** 32, 2 ** 53 - 2, Number.MAX_SAFE_INTEGER];
+const HUGE_VALUES = [2 ** 31, 2 ** 32, 2 ** 53 - 2, Number.MAX_SAFE_INTEGER];
 const EVENTS_PER_WORLD = 300;
 
-/** What a peer can make this node fail of: README, "Errors". */
+/** The fatal errors that a peer's message may cause. */
 const DOCUMENTED_FATALS = [
   /^commit \d+ is above the last index/,
   /^entry \d+ conflicts with a committed entry/,
@@ -40,12 +41,16 @@ const DOCUMENTED_FATALS = [
   /^there is no (term|index) above/,
 ];
 
-/** What came of the hostile messages of one run, by name. */
+/** The number of injected messages per outcome. */
 export type Outcomes = Map<string, number>;
 
 type Random = (n: number) => number;
 
-/** Sends at least `count` hostile messages, and returns what came of them. @throws {Error} naming seed and message when something forbidden is seen. */
+/**
+ * Injects at least `count` messages and returns their outcomes.
+ *
+ * @throws {Error} with the seed and the message if an invariant is violated.
+ */
 export function fuzz(seed: number, count: number): Outcomes {
   const outcomes: Outcomes = new Map();
   for (let sent = 0, world = 0; sent < count; world++) {
@@ -59,7 +64,7 @@ export function fuzz(seed: number, count: number): Outcomes {
   return outcomes;
 }
 
-/** A node whose application takes damaged changes of membership for none, as the driver does. */
+/** A node that, like the driver, applies a malformed configuration change as a no-op. */
 class FuzzedNode extends TestNode {
   override apply(entry: Entry): void {
     try {
@@ -76,7 +81,7 @@ class HostileWorld {
   readonly #outcomes: Outcomes;
   readonly #setup: NodeSetup;
   readonly #nodes: Map<NodeId, FuzzedNode>;
-  /** Of each node, the index of the entry that it applied last. */
+  /** The last applied index of each node. */
   readonly #appliedIndex = new Map<NodeId, number>();
   #inFlight: Message[] = [];
   #hostileCount = 0;
@@ -97,7 +102,7 @@ class HostileWorld {
     this.#nodes = new Map(MEMBERS.map((one) => [id(one), new FuzzedNode({ ...this.#setup, id: one })]));
   }
 
-  /** Lives through some hundred events; returns how many of them were hostile messages. */
+  /** Runs a few hundred random events and returns the number of injected messages. */
   run(): number {
     const random = this.#random;
     this.#guard(this.#anyNode(), (node) => node.raw.campaign());
@@ -139,9 +144,9 @@ class HostileWorld {
 
   #sendHostile(): void {
     const node = this.#anyNode();
-    const forged = this.#damage(this.#forge(node));
+    const forged = this.#corrupt(this.#forge(node));
     if (forged === null) {
-      this.#note("refused by the codec");
+      this.#note("rejected by the codec");
       return;
     }
     if (forged.from === node.id) return;
@@ -149,26 +154,29 @@ class HostileWorld {
     this.#guard(node, () => this.#note(this.#step(node, forged)), forged);
   }
 
-  /** Steps a message and compares what was there before. */
+  /** Steps a message and checks the invariants against the previous state. */
   #step(node: TestNode, one: Message): string {
     const before = node.raw.status();
     const committed = termAt(node, before.commit);
     const result = node.raw.step(one);
     const after = node.raw.status();
     if (!result.ok) {
-      check(JSON.stringify(after) === JSON.stringify(before), "a refused message changes nothing");
+      check(JSON.stringify(after) === JSON.stringify(before), "a rejected message changes nothing");
       return result.code;
     }
     check(after.term >= before.term, "the term never decreases");
     check(after.commit >= before.commit, "the commit index never decreases");
     const hasKeptVote = after.term > before.term || before.vote === NONE || after.vote === before.vote;
-    check(hasKeptVote, "a vote is given once in a term");
+    check(hasKeptVote, "a node votes at most once per term");
     const now = termAt(node, before.commit);
     check(now === null || now === committed, "a committed entry never changes");
     return "taken";
   }
 
-  /** Lets a node do something, and all that follows from it. A node that has failed as documented starts again from its disk. */
+  /**
+   * Runs an action on a node and handles the resulting Readys. Restarts the node from storage after a
+   * documented fatal error.
+   */
   #guard(node: TestNode, act: (node: TestNode) => void, cause: Message | null = null): void {
     try {
       act(node);
@@ -196,36 +204,36 @@ class HostileWorld {
         this.#appliedIndex.set(node.id, index);
       }
     }
-    // Through the codec, as on a wire: it refuses what is no 64-bit number below 2^53.
+    // Round-trip through the codec, which rejects terms and indexes that are not safe integers.
     for (const one of node.sent.splice(0)) this.#inFlight.push(decodeMessage(encodeMessage(one)));
     node.applied.length = 0;
     checkStatus(node.raw.status());
   }
 
-  /** A message that looks honest in all but some of its fields. */
+  /** Creates a plausible message with some invalid fields. */
   #forge(node: TestNode): Message {
     const { term, lastIndex, commit } = node.raw.status();
     const random = this.#random;
     const near = (value: number): number => {
-      if (random(8) === 0) return this.#pick(GIANTS);
+      if (random(8) === 0) return this.#pick(HUGE_VALUES);
       return clamp(value + random(5) - 2);
     };
-    const honest = this.#inFlight.length > 0 && random(3) === 0 ? this.#pick(this.#inFlight) : null;
+    const genuine = this.#inFlight.length > 0 && random(3) === 0 ? this.#pick(this.#inFlight) : null;
     const index = near(lastIndex);
     const forged = message(random(50) === 0 ? (UNKNOWN_TYPE as MessageType) : this.#pick(TYPES));
-    Object.assign(forged, honest, {
+    Object.assign(forged, genuine, {
       type: forged.type,
-      from: this.#pick([...MEMBERS, ...MEMBERS, ...STRANGERS, NONE]),
+      from: this.#pick([...MEMBERS, ...MEMBERS, ...NON_MEMBERS, NONE]),
       to: node.id,
-      term: random(20) === 0 ? this.#pick(GIANTS) : clamp(term + random(4) - 1),
+      term: random(20) === 0 ? this.#pick(HUGE_VALUES) : clamp(term + random(4) - 1),
       logTerm: near(term),
       index,
       commit: random(10) === 0 ? near(lastIndex) : Math.min(commit, random(commit + 1)),
       reject: random(2) === 0,
       rejectHint: near(lastIndex),
     });
-    if (honest !== null && random(2) === 0)
-      Object.assign(forged, { type: honest.type, entries: honest.entries });
+    if (genuine !== null && random(2) === 0)
+      Object.assign(forged, { type: genuine.type, entries: genuine.entries });
     else if (random(2) === 0) forged.entries = this.#forgeEntries(index, term, near);
     if (random(6) === 0) forged.snapshot = this.#forgeSnapshot(near(lastIndex), near(term));
     if (random(6) === 0)
@@ -260,8 +268,8 @@ class HostileWorld {
     return { meta: { ...meta, confState }, data };
   }
 
-  /** Sometimes through the wire with damaged bytes; null if the codec refuses them. */
-  #damage(forged: Message): Message | null {
+  /** Corrupts the encoded bytes of one message in four. Returns null if the codec rejects the result. */
+  #corrupt(forged: Message): Message | null {
     const random = this.#random;
     if (random(4) > 0) return forged;
     try {
@@ -294,13 +302,13 @@ function checkStatus(status: Status): void {
   check(Number.isSafeInteger(term) && Number.isSafeInteger(lastIndex), "terms and indexes are below 2^53");
 }
 
-/** The term of an entry; null if it is not in the log any more. */
+/** Returns the term of an entry, or null if it was compacted. */
 function termAt(node: TestNode, index: number): number | null {
   const { firstIndex } = node.raw.status();
   return index < firstIndex ? null : node.raw.entries(index, index + 1)[0]!.term;
 }
 
-/** What a codec lets through: an index or term. */
+/** Clamps an index or term to the range that the codec accepts. */
 function clamp(value: number): number {
   return Math.min(Math.max(0, value), Number.MAX_SAFE_INTEGER);
 }

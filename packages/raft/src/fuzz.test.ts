@@ -1,4 +1,4 @@
-// Corrupted and hostile messages, a part of what scripts/fuzz.mjs sends; and single ones by name.
+// Corrupt and forged messages: a short run of the fuzzer in scripts/fuzz.mjs, and individual cases.
 
 import { expect, test } from "vitest";
 import { entriesOf, entryAt, message, snapshotAt, TestNode } from "./cluster.test.support.ts";
@@ -11,30 +11,30 @@ const { App, AppResp, Heartbeat, Prop, Snap } = MessageType;
 const MESSAGE_COUNT = 20_000;
 
 test.for([1, 2, 3])(
-  "whatever is sent (seed %i), only documented errors come of it and the invariants hold",
+  "fuzzing with seed %i causes only documented errors and violates no invariant",
   (seed) => {
     const outcomes = fuzz(seed, MESSAGE_COUNT);
 
-    // What was sent is of all kinds: taken, refused, fatal as documented.
+    // The run must cover every outcome: accepted, rejected and fatal.
     expect([...outcomes.keys()].toSorted()).toEqual([
       "E_FATAL",
       "E_FORGED",
       "E_LOCAL_MSG",
       "E_PEER_NOT_FOUND",
       "E_PROPOSAL_DROPPED",
-      "refused by the codec",
+      "rejected by the codec",
       "taken",
     ]);
   },
 );
 
 test.for([
-  ["with a gap between two", [entryAt(2, 2), entryAt(4, 2), entryAt(4, 2)]],
-  ["with one twice", [entryAt(2, 2), entryAt(2, 2), entryAt(4, 2)]],
-  ["with terms that fall", [entryAt(2, 2), entryAt(3, 1)]],
-  ["below the term of the one before them", [entryAt(2, 0)]],
-  ["of a term that has not begun", [entryAt(2, 3)]],
-] as const)("entries %s are neither appended nor answered", ([, entries]) => {
+  ["have a gap", [entryAt(2, 2), entryAt(4, 2), entryAt(4, 2)]],
+  ["repeat an index", [entryAt(2, 2), entryAt(2, 2), entryAt(4, 2)]],
+  ["have decreasing terms", [entryAt(2, 2), entryAt(3, 1)]],
+  ["have a lower term than the previous entry", [entryAt(2, 0)]],
+  ["are from a future term", [entryAt(2, 3)]],
+] as const)("ignores an append whose entries %s", ([, entries]) => {
   const node = new TestNode({ log: [1], term: 2 });
   node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 2 }));
   node.drain();
@@ -44,7 +44,7 @@ test.for([
   expect([node.drain(), node.terms()]).toEqual([[], [1]]);
 });
 
-test("a snapshot of a term that has not begun is not installed", () => {
+test("does not install a snapshot from a future term", () => {
   const node = new TestNode({ log: [1], term: 2 });
 
   node.raw.step(message(Snap, { from: "2", to: "1", term: 2, snapshot: snapshotAt(9, 3, ["1", "2"]) }));
@@ -53,7 +53,7 @@ test("a snapshot of a term that has not begun is not installed", () => {
   expect(node.raw.status().lastIndex).toBe(1);
 });
 
-test("a node that was told of the last term there is fails when it has to begin another one", () => {
+test("fails instead of overflowing the term", () => {
   const node = new TestNode({ log: [1], term: 1 });
   node.raw.step(message(Heartbeat, { from: "2", to: "1", term: Number.MAX_SAFE_INTEGER }));
   node.drain();
@@ -63,7 +63,7 @@ test("a node that was told of the last term there is fails when it has to begin 
   );
 });
 
-test("a node whose log has the last index there is fails when it has to append", () => {
+test("fails instead of overflowing the log index", () => {
   const node = new TestNode({ log: [1], term: 2 });
   const snapshot = snapshotAt(Number.MAX_SAFE_INTEGER, 2, ["1"]);
   node.raw.step(message(Snap, { from: "2", to: "1", term: 2, snapshot }));
@@ -75,7 +75,7 @@ test("a node whose log has the last index there is fails when it has to append",
   );
 });
 
-test("a proposal belongs to no term: one that names a term changes none", () => {
+test("ignores the term of a proposal", () => {
   const leader = new TestNode({ voters: ["1"] }).lead();
   leader.drain();
   expect(leader.raw.role).toBe(Role.Leader);
@@ -87,7 +87,7 @@ test("a proposal belongs to no term: one that names a term changes none", () => 
   expect(leader.terms()).toEqual([1, 1]);
 });
 
-test("an acknowledgement of what the leader has never had changes nothing", () => {
+test("ignores an acknowledgement beyond the leader's log", () => {
   const leader = new TestNode().lead();
   leader.drain();
 

@@ -1,5 +1,5 @@
-// Scenario L-18 of raft-tests.md: a process with thousands of groups that do nothing. What a tick costs
-// in time is the benchmark's to say (bench/); here only that it leaves nothing behind on the heap.
+// The memory cost of thousands of idle groups in one process (L-18 in raft-tests.md). bench/ measures their
+// CPU cost.
 
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -10,12 +10,12 @@ import { RawNode } from "./raw-node.ts";
 import { EMPTY_CONF_STATE, NONE } from "./types.ts";
 
 const GROUP_COUNT = 10_000;
-/** Few enough for a round to end before what it might allocate is collected. */
+/** Small enough that a round ends before its allocations could be collected. */
 const TICK_COUNT = 10;
 const ROUND_COUNT = 9;
-/** Less than 2 KiB for the node itself; its storage is as much again. */
+/** Allows 2 KiB for the node and 2 KiB for its storage. */
 const MAX_HEAP_BYTES_PER_GROUP = 4 * 1024;
-/** The smallest object is 16 bytes; what the compiler needs for itself is less. */
+/** Below the smallest object (16 bytes), but above what the JIT compiler allocates. */
 const MAX_HEAP_BYTES_PER_TICK = 8;
 
 function idleNode(): RawNode {
@@ -39,7 +39,7 @@ function collectGarbage(): void {
   if (typeof collect === "function") collect();
 }
 
-/** How much the heap grows by one tick of one group. */
+/** Returns the heap growth per tick and group. */
 function growthPerTick(groups: readonly RawNode[]): number {
   const before = process.memoryUsage().heapUsed;
   for (let tick = 0; tick < TICK_COUNT; tick++) for (const group of groups) group.tick();
@@ -56,7 +56,7 @@ test("L-18: 10,000 idle groups are small, and their ticks allocate nothing", () 
   const growths = Array.from({ length: ROUND_COUNT }, () => growthPerTick(groups));
 
   expect((idle - empty) / GROUP_COUNT).toBeLessThan(MAX_HEAP_BYTES_PER_GROUP);
-  // The middle one: the first rounds are compiled, and one in which the heap is collected shrinks.
+  // Use the median, because the first rounds include compilation and a round with a GC shrinks the heap.
   const median = growths.toSorted((a, b) => a - b)[Math.floor(ROUND_COUNT / 2)];
   expect(median).toBeLessThan(MAX_HEAP_BYTES_PER_TICK);
   expect(groups.some((group) => group.hasReady())).toBe(false);

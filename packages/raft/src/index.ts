@@ -1,5 +1,5 @@
 /**
- * The state machine, and the records that go in and come out.
+ * The raft state machine and its input and output types.
  *
  * @module @kv/raft
  */
@@ -9,7 +9,7 @@ export * from "./types.ts";
 export { isKnownToEtcd2, Message, MessageType } from "./message.ts";
 export { RaftError, type RaftErrorCode } from "./errors.ts";
 
-// The node
+// RawNode
 export { RawNode, type ApplyConfChangeResult, type ProposeResult, type StepResult } from "./raw-node.ts";
 export type { BootstrapPeer } from "./bootstrap.ts";
 export type { Compat, RaftOptions } from "./options.ts";

@@ -13,7 +13,7 @@ test.for([
   [5, 5],
   [10, 0],
   [99, 0],
-] as const)("C-01: freeing through %i of ten leaves %i", ([index, left]) => {
+] as const)("C-01: freeing through index %i of ten leaves %i in flight", ([index, left]) => {
   const inflights = windowOf([1, 2, 3, 4, 5, 6, 7, 8, 9, 10], 10);
   expect(inflights.isFull()).toBe(true);
 
@@ -22,7 +22,7 @@ test.for([
   expect(inflights.count).toBe(left);
 });
 
-test("C-01: a ring that wraps around frees the oldest first", () => {
+test("C-01: frees the oldest appends first after wrapping around", () => {
   const inflights = windowOf([1, 2, 3, 4, 5], 5);
 
   inflights.freeThrough(3);
@@ -35,7 +35,7 @@ test("C-01: a ring that wraps around frees the oldest first", () => {
   expect(inflights.count).toBe(1);
 });
 
-test("C-01: a ring that grows while it is wrapped keeps its order", () => {
+test("C-01: keeps the order when a wrapped ring grows", () => {
   const inflights = windowOf([1, 2, 3, 4], 100);
   inflights.freeThrough(2);
   for (let index = 5; index <= 12; index++) inflights.add(index, 10);
@@ -46,14 +46,14 @@ test("C-01: a ring that grows while it is wrapped keeps its order", () => {
   }
 });
 
-test("C-02: the ring grows as needed, and a full window takes nothing", () => {
+test("C-02: grows on demand and rejects an add when full", () => {
   expect(windowOf([1, 2, 3], 256).slotCount).toBeLessThanOrEqual(4);
   expect(windowOf([], 256).slotCount).toBe(0);
   expect(windowOf([1, 2, 3, 4, 5], 5).slotCount).toBe(5);
   expect(() => windowOf([1, 2], 2).add(3, 10)).toThrow("full window");
 });
 
-test("C-03: a window is full when its bytes reach the limit, and freeing opens it", () => {
+test("C-03: is full at the byte limit until appends are freed", () => {
   const inflights = new Inflights(100, 100);
   inflights.add(1, 40);
   inflights.add(2, 40);

@@ -1,19 +1,18 @@
-// The sliding window of appends a peer has not acknowledged: a ring of the last index of each, and
-// the bytes they carry. It grows lazily, because thousands of idle groups must stay small.
-// Hot path.
+// A sliding window of unacknowledged appends to one peer, stored as ring buffers of last index and payload
+// size. The buffers grow on demand, so that thousands of idle groups use little memory. Hot path.
 
 import { assert } from "./assert.ts";
 
 const INITIAL_SLOT_COUNT = 4;
-/** Shared until the first append; replaced before anything is written. */
+/** A shared placeholder that is replaced before the first write. */
 const NO_SLOTS: number[] = [];
 
 /** A bounded queue of unacknowledged appends, oldest first. */
 export class Inflights {
   readonly #maxCount: number;
-  /** 0 = unlimited. */
+  /** 0 means unlimited. */
   readonly #maxSizeBytes: number;
-  // Both rings have the same length, a power of two or maxCount.
+  // Both ring buffers have the same length: a power of two, or maxCount.
   #indexes: number[] = NO_SLOTS;
   #sizes: number[] = NO_SLOTS;
   #start = 0;
@@ -29,7 +28,7 @@ export class Inflights {
     return this.#count;
   }
 
-  /** The number of slots that are allocated. */
+  /** The number of allocated slots. */
   get slotCount(): number {
     return this.#indexes.length;
   }
@@ -39,9 +38,9 @@ export class Inflights {
     return this.#maxSizeBytes !== 0 && this.#sizeBytes >= this.#maxSizeBytes;
   }
 
-  /** Adds an append whose last entry is `index`. Indexes ascend. */
+  /** Adds an append whose last entry is `index`. Indexes must increase from call to call. */
   add(index: number, sizeBytes: number): void {
-    assert(!this.isFull(), "nothing is added to a full window");
+    assert(!this.isFull(), "cannot add to a full window");
     if (this.#count === this.#indexes.length) this.#grow();
     const slot = (this.#start + this.#count) % this.#indexes.length;
     this.#indexes[slot] = index;
@@ -59,7 +58,7 @@ export class Inflights {
     }
   }
 
-  /** Empties the window and keeps its slots. */
+  /** Empties the window without releasing its buffers. */
   reset(): void {
     this.#start = 0;
     this.#count = 0;

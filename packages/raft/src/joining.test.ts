@@ -1,4 +1,4 @@
-// Members that join in the wrong way: with a log of their own, with an empty disk under a used id.
+// Misconfigured joins: a member with its own bootstrapped log, or with empty storage under a used ID.
 
 import { describe, expect, test } from "vitest";
 import { entryAt, id, message, TestCluster, TestNode } from "./cluster.test.support.ts";
@@ -14,17 +14,17 @@ const add = (nodeId: string): ConfChange => ({
   context: null,
 });
 
-/** A member that begins a cluster with these others. */
-function founder(self: string, members: string, maxSizePerMsg = 1_000_000): TestNode {
+/** Returns a node bootstrapped with the given members. */
+function bootstrapped(self: string, members: string, maxSizePerMsg = 1_000_000): TestNode {
   const node = new TestNode({ id: self, voters: [], checkQuorum: true, preVote: true, maxSizePerMsg });
   node.raw.bootstrap(members.split(" ").map((one) => ({ id: id(one) })));
   return node;
 }
 
-/** A cluster of members 1, 2 and 3, led by 1, with entries. */
+/** Returns a cluster of nodes 1, 2 and 3, led by 1, with a few committed entries. */
 function cluster(others: readonly TestNode[], maxSizePerMsg?: number): TestCluster {
-  const founders = ["1", "2", "3"].map((one) => founder(one, "1 2 3", maxSizePerMsg));
-  const made = new TestCluster([...founders, ...others]);
+  const members = ["1", "2", "3"].map((one) => bootstrapped(one, "1 2 3", maxSizePerMsg));
+  const made = new TestCluster([...members, ...others]);
   made.settle();
   made.campaign("1");
   for (const value of ["a", "b", "c"]) made.propose("1", value);
@@ -40,8 +40,8 @@ function addFour(made: TestCluster): void {
   }
 }
 
-describe("a member that joins", () => {
-  test("catches up if it is empty", () => {
+describe("a joining member", () => {
+  test("catches up if its storage is empty", () => {
     const made = cluster([new TestNode({ id: "4", voters: [] })]);
 
     addFour(made);
@@ -49,27 +49,27 @@ describe("a member that joins", () => {
     expect(made.node("4").raw.applied).toBe(made.node("1").raw.applied);
   });
 
-  test("M-07: with the bootstrap list of everybody fails, and names both terms", () => {
-    const made = cluster([founder("4", "1 2 3 4")]);
+  test("M-07: fails and reports both terms if it was bootstrapped with all members", () => {
+    const made = cluster([bootstrapped("4", "1 2 3 4")]);
 
     expect(() => addFour(made)).toThrow(
-      /entry 4 conflicts with a committed entry: it is of term 1 here and of term 2 there/,
+      /entry 4 conflicts with a committed entry: local term 1, leader's term 2/,
     );
     expect(made.node("4").raw.failure).not.toBeNull();
   });
 
-  test("with a list as long as the first one gets no entries by asking for votes, and so no votes later", () => {
-    const four = founder("4", "1 2 4");
+  test("receives no entries by campaigning if it was bootstrapped but never added", () => {
+    const four = bootstrapped("4", "1 2 4");
     const made = cluster([four]);
 
     made.campaign("4");
-    made.campaign("4"); // in the leader's term by now
+    made.campaign("4"); // it has reached the leader's term by now
 
     expect(four.terms()).toEqual([1, 1, 1]);
   });
 
-  test("M-08: with the log of another cluster fails, also if the terms are the same", () => {
-    const four = founder("4", "4 5 6");
+  test("M-08: fails if its log is from another cluster, even if the terms match", () => {
+    const four = bootstrapped("4", "4 5 6");
     four.drain();
 
     const entries = [entryAt(4, 2)];
@@ -78,8 +78,8 @@ describe("a member that joins", () => {
     expect(() => four.raw.step(append)).toThrow("leader 1 was never a member of the cluster that");
   });
 
-  test.for([1, 2, 3])("M-08: fails if it leads a cluster of its own, %i terms old", (termCount) => {
-    const four = founder("4", "4");
+  test.for([1, 2, 3])("M-08: fails if it has led its own cluster for %i terms", (termCount) => {
+    const four = bootstrapped("4", "4");
     four.drain();
     for (let i = 0; i < termCount; i++) {
       if (i > 0) four.raw.step(message(Vote, { from: "9", to: "4", term: four.raw.term + 1 }));
@@ -93,21 +93,21 @@ describe("a member that joins", () => {
   });
 
   test.for([0, 1_000_000])(
-    "M-08: fails if the first members of its log are others (%i bytes a message)",
+    "M-08: fails if its bootstrap entries name other members (maxSizePerMsg %i)",
     (size) => {
-      const four = founder("4", "1 2 4");
+      const four = bootstrapped("4", "1 2 4");
       const made = cluster([four], size);
 
-      expect(() => addFour(made)).toThrow("entry 3 conflicts with a committed entry: both are of term 1");
+      expect(() => addFour(made)).toThrow("entry 3 conflicts with a committed entry: both have term 1");
       expect(four.raw.failure).not.toBeNull();
     },
   );
 });
 
-describe("M-13: an id that has acknowledged entries, with empty storage", () => {
-  test.for([true, false])("is said to be that (with a bootstrap list: %s)", (hasList) => {
+describe("M-13: a member that restarts with empty storage under a used ID", () => {
+  test.for([true, false])("fails and reports the cause (bootstrapped: %s)", (hasList) => {
     const made = cluster([]);
-    const empty = hasList ? founder("3", "1 2 3") : new TestNode({ id: "3", voters: [] });
+    const empty = hasList ? bootstrapped("3", "1 2 3") : new TestNode({ id: "3", voters: [] });
     made.nodes.set(empty.id, empty);
 
     const beat = (): void => {
@@ -116,7 +116,7 @@ describe("M-13: an id that has acknowledged entries, with empty storage", () => 
     };
 
     expect(beat).toThrow(
-      /leader 1 knows, this member has acknowledged entry 7, but it was started with empty storage/,
+      /according to leader 1, this member has acknowledged entry 7, but it was started with empty storage/,
     );
     expect(empty.raw.failure).not.toBeNull();
   });

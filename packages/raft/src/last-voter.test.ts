@@ -1,5 +1,6 @@
-// `--force-new-cluster` of etcd 2.x removes all voters and adds its own member behind them. Members that read
-// such a log later, in whatever company, must come to the same voters; nobody else may remove the last one.
+// etcd 2.x's `--force-new-cluster` removes all voters and then adds the surviving member. Every member that
+// replays such a log must end up with the same voters, in any compatibility mode. No other change may remove
+// the last voter.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -13,8 +14,8 @@ function change(type: ConfChange["type"], nodeId: string, requestId = "0"): Conf
   return { id: requestId, type, nodeId: id(nodeId), context: null };
 }
 
-describe.for(["modern", "etcd2"] as const)("under the rules of %s", (compat) => {
-  test("F-42: a last voter that a forced new cluster removes is gone, and the one added behind it rules alone", () => {
+describe.for(["modern", "etcd2"] as const)("with compat %s", (compat) => {
+  test("F-42: a forced removal removes the last voter, and the member added next leads alone", () => {
     const node = new TestNode({ id: "2", voters: ["1"], compat });
 
     const removed = node.raw.applyConfChange(change(RemoveNode, "1"));
@@ -27,7 +28,7 @@ describe.for(["modern", "etcd2"] as const)("under the rules of %s", (compat) => 
     expect(node.raw.status().role).toBe(Role.Leader);
   });
 
-  test("a leader does not put the removal of the last voter into its log, with or without a request id", () => {
+  test("a leader rejects a proposal to remove the last voter, with or without a request ID", () => {
     for (const requestId of ["0", "7"]) {
       const node = new TestNode({ voters: ["1"], compat }).lead();
 
@@ -39,7 +40,7 @@ describe.for(["modern", "etcd2"] as const)("under the rules of %s", (compat) => 
   });
 });
 
-test("F-43: the same changes give the same configuration in every mode", () => {
+test("F-43: the same changes produce the same configuration in every mode", () => {
   const changes = fc.array(
     fc.record({
       id: fc.constantFrom("0", "7"),

@@ -1,29 +1,26 @@
-// Logs that cannot both be right. What is committed is in the log of every later leader, so an entry that
-// differs there was committed in another cluster, or the message is forged. To go on would mean to answer
-// for entries that this node does not have.
+// Detects logs from different clusters. Every later leader has all committed entries, so an append that
+// conflicts with a committed entry is forged or comes from another cluster. If the node continued, it would
+// acknowledge entries that it does not have.
 
 import { fatal } from "./assert.ts";
-import { changeIn } from "./conf-entries.ts";
+import { changeIn, PAGE_SIZE_BYTES } from "./conf-entries.ts";
 import { stepsOf } from "./conf-change.ts";
-import type { RaftError } from "./errors.ts";
 import { isEntries } from "./log.ts";
 import type { Message } from "./message.ts";
 import type { Raft } from "./raft.ts";
 import { ConfChangeType, EntryType, type Entry, type NodeId } from "./types.ts";
 
-const PAGE_SIZE_BYTES = 1024 * 1024;
-const ADVICE =
-  "a member that joins a cluster starts with empty storage, without `bootstrap`, under an id that was never used";
+const HINT = "a joining member must start with empty storage, no `bootstrap` and an unused ID";
 
-/** An entry of which the leader has another one than this node has committed. */
-interface Contradiction {
+/** A committed entry that differs from the leader's entry at the same index. */
+interface CommittedConflict {
   readonly index: number;
   readonly ownTerm: number;
   readonly term: number;
 }
 
-/** Finds a committed entry that an append contradicts, or null. */
-export function findContradiction({ log }: Raft, message: Message): Contradiction | null {
+/** Returns the first committed entry that conflicts with an append, or null. */
+function findCommittedConflict({ log }: Raft, message: Message): CommittedConflict | null {
   const { index, logTerm, entries } = message;
   if (index > 0 && index <= log.committed) {
     const ownTerm = log.term(index);
@@ -40,55 +37,57 @@ export function findContradiction({ log }: Raft, message: Message): Contradictio
 }
 
 /**
- * What follows from a contradiction: an error that is fatal, or null if the message is to be ignored, because its
- * sender may have belonged to the cluster and left it. A cluster that was forced to begin anew goes on while old members live.
+ * Returns whether an append conflicts with a committed entry and must be ignored because its sender may be a
+ * removed member. A cluster restarted with `--force-new-cluster` must keep running while its old members are
+ * still alive.
+ *
+ * @throws {RaftError} E_FATAL for a conflict with any other sender: this node's log belongs to another cluster.
  */
-export function judgeContradiction(
-  raft: Raft,
-  { from }: Message,
-  { index, ownTerm, term }: Contradiction,
-): RaftError | null {
-  if (raft.tracker.get(from) === undefined && !isStranger(raft, from)) return null;
-  const terms =
-    ownTerm === term ? `both are of term ${term}` : `it is of term ${ownTerm} here and of term ${term} there`;
-  return fatal(
-    `entry ${index} conflicts with a committed entry: ${terms}, at leader ${from}. ` +
-      `The log of this member is that of another cluster: ${ADVICE}. ` +
-      "Or the others were set back to older copies of their disks: then this one has writes that they lack",
+export function conflictsWithCommitted(raft: Raft, message: Message): boolean {
+  const conflict = findCommittedConflict(raft, message);
+  if (conflict === null) return false;
+  const { from } = message;
+  if (raft.tracker.get(from) === undefined && !wasNeverMember(raft, from)) return true;
+  const { index, ownTerm, term } = conflict;
+  const terms = ownTerm === term ? `both have term ${term}` : `local term ${ownTerm}, leader's term ${term}`;
+  throw fatal(
+    `entry ${index} conflicts with a committed entry: ${terms} (leader ${from}). ` +
+      `This member's log may belong to another cluster: ${HINT}. ` +
+      "If the other members were restored from older backups, this member has writes that they lack",
     { details: { index, ownTerm, term, from } },
   );
 }
 
 /**
- * Whether it is settled that the log which this node has started with is the leader's, when an append through `last`
- * was accepted. The terms of young clusters are alike, so they prove little; but a log that reaches to the election of
- * a leader also says how that one became a member.
+ * Returns whether the log found at startup is now known to belong to the leader's cluster, after accepting an
+ * append through index `last`. Matching terms prove little, because all young clusters have similar terms.
+ * But a log that reaches the leader's election must also contain the change that added the leader.
  *
- * @throws {RaftError} E_FATAL if it says that the leader never was one.
+ * @throws {RaftError} E_FATAL if the log shows that the leader was never a member.
  */
-export function settleOrigin(raft: Raft, { from, term, index }: Message, last: number): boolean {
-  // Everything is the leader's if it was sent from the beginning.
+export function verifyLogOrigin(raft: Raft, { from, term, index }: Message, last: number): boolean {
+  // If the leader sent the log from its beginning, all of it is the leader's.
   if (index === 0 || raft.tracker.get(from) !== undefined) return true;
   if (raft.log.term(last) !== term) return false;
-  refuseStranger(raft, from);
+  assertLeaderWasMember(raft, from);
   return true;
 }
 
 /**
- * To be asked when this log must tell of `leader`: it reaches to that one's election, or this node was elected later.
+ * Asserts that `leader` is or was a member. Call this only if the log must contain its addition: either the
+ * log reaches that leader's election, or this node was elected later.
  *
- * @throws {RaftError} E_FATAL if the leader is none of this cluster.
+ * @throws {RaftError} E_FATAL if the leader belongs to another cluster.
  */
-export function refuseStranger(raft: Raft, leader: NodeId): void {
-  if (raft.tracker.get(leader) !== undefined || !isStranger(raft, leader)) return;
-  throw fatal(
-    `leader ${leader} was never a member of the cluster that this member's log tells of: ${ADVICE}`,
-    { details: { from: leader } },
-  );
+export function assertLeaderWasMember(raft: Raft, leader: NodeId): void {
+  if (raft.tracker.get(leader) !== undefined || !wasNeverMember(raft, leader)) return;
+  throw fatal(`leader ${leader} was never a member of the cluster that wrote this member's log: ${HINT}`, {
+    details: { from: leader },
+  });
 }
 
-/** Whether the log begins with the first members, and `id` never was one by it. */
-export function isStranger({ log }: Raft, id: NodeId): boolean {
+/** Returns true if the log still starts with the bootstrap entries and no entry adds `id`. */
+export function wasNeverMember({ log }: Raft, id: NodeId): boolean {
   if (log.firstIndex !== 1) return false;
   const start = log.entries(1, 0);
   if (!isEntries(start) || start[0]?.type !== EntryType.ConfChange) return false;
@@ -108,7 +107,10 @@ function adds(entry: Entry, id: NodeId): boolean {
   );
 }
 
-/** Whether two entries of the same index and term make different members: those of two bootstrap lists. */
+/**
+ * Returns whether a configuration entry differs from ours despite equal index and term, as happens with
+ * different bootstrap lists.
+ */
 function isOtherChange(log: Raft["log"], entry: Entry): boolean {
   if (entry.type === EntryType.Normal) return false;
   const own = log.slice(entry.index, entry.index + 1, 0);

@@ -2,7 +2,10 @@ import { describe, expect, test } from "vitest";
 import { UnstableLog } from "./log-unstable.ts";
 import { entriesOf, snapshotAt } from "./cluster.test.support.ts";
 
-/** Entries from 5 on with these terms, perhaps a snapshot at 4, the first `inProgress` of them handed out. */
+/**
+ * Creates an unstable log with these terms from index 5 and an optional snapshot at 4. The first `inProgress`
+ * entries are being written.
+ */
 function unstable(
   terms: readonly number[],
   options: { snapshot?: boolean; inProgress?: number } = {},
@@ -22,7 +25,7 @@ test.for([
   ["nothing", unstable([1]), 0],
   ["a snapshot at 4", unstable([], { snapshot: true }), 5],
   ["a snapshot at 4 and entries", unstable([1], { snapshot: true }), 5],
-] as const)("B-16: with %s the first index is determined as %i", ([, log, first]) => {
+] as const)("B-16: maybeFirstIndex with %s", ([, log, first]) => {
   expect(log.maybeFirstIndex()).toBe(first);
 });
 
@@ -31,7 +34,7 @@ test.for([
   ["entries and a snapshot", unstable([1], { snapshot: true }), 5],
   ["a snapshot", unstable([], { snapshot: true }), 4],
   ["nothing", unstable([]), -1],
-] as const)("B-17: with %s the last index is determined as %i", ([, log, last]) => {
+] as const)("B-17: maybeLastIndex with %s", ([, log, last]) => {
   expect(log.maybeLastIndex()).toBe(last);
 });
 
@@ -43,11 +46,11 @@ test.for([
   ["at the snapshot, without entries", unstable([], { snapshot: true }), 4, 1],
   ["below the snapshot", unstable([], { snapshot: true }), 3, -1],
   ["in an empty log", unstable([]), 5, -1],
-] as const)("B-18: the term %s is %s", ([, log, index, term]) => {
+] as const)("B-18: maybeTerm %s", ([, log, index, term]) => {
   expect(log.maybeTerm(index)).toBe(term);
 });
 
-test("B-19: restore clears entries and marks", () => {
+test("B-19: restore clears the entries and in-progress markers", () => {
   const log = unstable([1, 1], { snapshot: true, inProgress: 1 });
   log.snapshotInProgress = true;
 
@@ -61,7 +64,7 @@ test.for([
   [0, [1, 2]],
   [1, [2]],
   [2, []],
-] as const)("B-20: with %i of two entries in progress the next are %o", ([inProgress, next]) => {
+] as const)("B-20: with %i of two entries in progress, nextEntries returns %o", ([inProgress, next]) => {
   expect(
     unstable([1, 2], { inProgress })
       .nextEntries()
@@ -69,7 +72,7 @@ test.for([
   ).toEqual(next);
 });
 
-test("B-21: the next snapshot is none, the one present, none again once it is in progress", () => {
+test("B-21: nextSnapshot returns a snapshot only until it is in progress", () => {
   const log = unstable([]);
   expect(log.nextSnapshot()).toBeNull();
 
@@ -85,7 +88,7 @@ test.for([
   ["entries", unstable([1, 2]), 7, false],
   ["a snapshot", unstable([], { snapshot: true }), 5, true],
   ["both", unstable([1, 2], { snapshot: true }), 7, true],
-] as const)("B-22: acceptInProgress marks %s, and again the same", ([, log, offset, isSnapshot]) => {
+] as const)("B-22: acceptInProgress marks %s and is idempotent", ([, log, offset, isSnapshot]) => {
   for (let i = 0; i < 2; i++) {
     log.acceptInProgress();
     expect([log.offsetInProgress, log.snapshotInProgress]).toEqual([offset, isSnapshot]);
@@ -117,7 +120,7 @@ describe("B-23, B-24: stableTo", () => {
     expect(log.snapshot).not.toBeNull();
   });
 
-  test("never leaves offsetInProgress behind the offset", () => {
+  test("keeps offsetInProgress at or above offset", () => {
     const log = unstable([1, 1]);
 
     log.stableTo(6, 1);
@@ -126,7 +129,7 @@ describe("B-23, B-24: stableTo", () => {
   });
 });
 
-test("B-25: stableSnapTo drops the snapshot of exactly that index", () => {
+test("B-25: stableSnapTo drops the snapshot only if the index matches", () => {
   const log = unstable([], { snapshot: true });
 
   log.stableSnapTo(3);
@@ -144,7 +147,7 @@ describe("B-26: truncateAndAppend", () => {
     ["below the offset", [1, 1], 2, 3, [2, 2], 3, 3, [2, 2]],
     ["in the middle", [1, 1, 1], 1, 6, [2], 5, 6, [1, 2]],
     ["in the middle, in progress", [1, 1, 1], 3, 6, [2], 5, 6, [1, 2]],
-    ["in the middle, behind what is in progress", [1, 1, 1], 1, 7, [2], 5, 6, [1, 1, 2]],
+    ["in the middle, after the in-progress entries", [1, 1, 1], 1, 7, [2], 5, 6, [1, 1, 2]],
   ] as const)("%s", ([, before, inProgress, from, appended, offset, offsetInProgress, after]) => {
     const log = unstable(before, { inProgress });
 
@@ -153,12 +156,12 @@ describe("B-26: truncateAndAppend", () => {
     expect([log.offset, log.offsetInProgress, termsOf(log)]).toEqual([offset, offsetInProgress, after]);
   });
 
-  test("of a gap is fatal", () => {
+  test("throws on a gap", () => {
     expect(() => unstable([1]).truncateAndAppend(entriesOf([1], 7))).toThrow("gaps");
   });
 });
 
-test("B-27: entries that were handed out stay as they were when the log is truncated", () => {
+test("B-27: truncation does not modify previously returned entries", () => {
   const log = unstable([1, 1, 1]);
   const given = log.nextEntries();
 
@@ -168,7 +171,7 @@ test("B-27: entries that were handed out stay as they were when the log is trunc
   expect(given.map((entry) => entry.term)).toEqual([1, 1, 1]);
 });
 
-test("B-28: a late confirmation of an entry that was overwritten twice makes nothing stable", () => {
+test("B-28: stableTo ignores a delayed confirmation of entries that were overwritten twice", () => {
   const log = unstable([1, 1]);
   log.acceptInProgress();
   log.truncateAndAppend(entriesOf([2, 2], 5));

@@ -1,24 +1,22 @@
-// The part of the log that storage does not have yet: a snapshot, or entries, or both.
-// Hot path.
+// The part of the log that is not in storage yet: a snapshot, entries, or both. Hot path.
 //
-//   storage … | offset … handed to a Ready … | offsetInProgress … lastIndex
+//   storage … | offset … being written … | offsetInProgress … lastIndex
 //
-// `offset` may lie below storage's last index: then the next write truncates storage.
+// If `offset` is at or below storage's last index, the next write truncates storage.
 
 import { assert } from "./assert.ts";
+import { NO_ENTRIES } from "./message.ts";
 import type { Entry, Snapshot } from "./types.ts";
 
-const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
-
-/** Entries and snapshot that are not stable yet. */
+/** Holds the entries and snapshot that have not been persisted yet. */
 export class UnstableLog {
   snapshot: Snapshot | null = null;
   snapshotInProgress: boolean = false;
   /** The index of the first unstable entry. */
   offset: number;
-  /** The index of the first entry that was not handed to a Ready yet. */
+  /** The index of the first entry that has not been included in a Ready yet. */
   offsetInProgress: number;
-  // Never given out: slices are.
+  // Callers that keep entries get a copy, because this array is modified in place.
   #entries: Entry[] = [];
 
   constructor(offset: number) {
@@ -30,18 +28,18 @@ export class UnstableLog {
     return this.#entries.length;
   }
 
-  /** The first index of the log if the unstable part determines it, otherwise 0. */
+  /** Returns the log's first index if there is an unstable snapshot, and 0 otherwise. */
   maybeFirstIndex(): number {
     return this.snapshot === null ? 0 : this.snapshot.meta.index + 1;
   }
 
-  /** The last index of the log if the unstable part determines it, otherwise −1. */
+  /** Returns the log's last index if there is an unstable entry or snapshot, and −1 otherwise. */
   maybeLastIndex(): number {
     if (this.#entries.length > 0) return this.offset + this.#entries.length - 1;
     return this.snapshot === null ? -1 : this.snapshot.meta.index;
   }
 
-  /** The term of entry `index` if it is known here, otherwise −1. */
+  /** Returns the term of entry `index`, or −1 if the unstable part does not cover it. */
   maybeTerm(index: number): number {
     if (index < this.offset) {
       const meta = this.snapshot?.meta;
@@ -55,45 +53,47 @@ export class UnstableLog {
     return this.offsetInProgress < this.offset + this.#entries.length;
   }
 
-  /** The entries no Ready has carried yet, as an array of the caller's own. */
+  /** Returns a copy of the entries that have not been included in a Ready yet. */
   nextEntries(): readonly Entry[] {
     if (!this.hasNextEntries()) return NO_ENTRIES;
     return this.#entries.slice(this.offsetInProgress - this.offset);
   }
 
-  /** The snapshot no Ready has carried yet. */
+  /** Returns the snapshot, unless a Ready has already included it. */
   nextSnapshot(): Snapshot | null {
     return this.snapshotInProgress ? null : this.snapshot;
   }
 
-  /** Marks all there is as handed to a Ready. */
+  /** Marks all entries and the snapshot as being written. */
   acceptInProgress(): void {
     if (this.#entries.length > 0) this.offsetInProgress = this.offset + this.#entries.length;
     if (this.snapshot !== null) this.snapshotInProgress = true;
   }
 
   /**
-   * Drops the entries through `index`, which storage has now, if the entry at `index` still is of `term`.
+   * Drops the entries through `index`, which are now in storage.
    *
-   * Otherwise it was overwritten meanwhile, and what is there now is not stable at all.
+   * Does nothing if the entry at `index` no longer has `term`: it was overwritten during the write, and its
+   * replacement is not stable.
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.maybeTerm(index) !== term) return;
     const count = index + 1 - this.offset;
-    // Not `copyWithin`, which moves what stays one by one: behind a long write thousands of entries go in thousands of steps.
+    // Avoid `copyWithin`, which moves the remaining elements one by one. After a slow write, thousands of
+    // entries are dropped in thousands of calls.
     this.#entries.splice(0, count);
     this.offset = index + 1;
     this.offsetInProgress = Math.max(this.offsetInProgress, this.offset);
   }
 
-  /** Drops the snapshot if it is the one at `index`. */
+  /** Drops the snapshot if its index is `index`. */
   stableSnapTo(index: number): void {
     if (this.snapshot === null || this.snapshot.meta.index !== index) return;
     this.snapshot = null;
     this.snapshotInProgress = false;
   }
 
-  /** Replaces everything by a snapshot that was received. */
+  /** Replaces all unstable state with a received snapshot. */
   restore(snapshot: Snapshot): void {
     this.offset = snapshot.meta.index + 1;
     this.offsetInProgress = this.offset;
@@ -102,7 +102,7 @@ export class UnstableLog {
     this.snapshotInProgress = false;
   }
 
-  /** Appends `entries` from position `start` on; what is at their first index and above is dropped. */
+  /** Appends `entries` from position `start`, replacing any entries at or above the first appended index. */
   truncateAndAppend(entries: readonly Entry[], start: number = 0): void {
     const from = entries[start]!.index;
     assert(from <= this.offset + this.#entries.length, "unstable entries have no gaps");
@@ -117,7 +117,7 @@ export class UnstableLog {
     for (let i = start; i < entries.length; i++) this.#entries.push(entries[i]!);
   }
 
-  /** The entries themselves, to be read at once and not kept. */
+  /** Returns the internal array without copying it. The caller must not retain it. */
   peek(): readonly Entry[] {
     return this.#entries;
   }

@@ -8,7 +8,7 @@ import { EntryType, NONE, type Entry } from "./types.ts";
 
 const NO_LIMIT = Number.POSITIVE_INFINITY;
 
-/** A log with these terms, stable through `stable`. */
+/** Creates a log with these terms whose first `stable` entries are in storage. */
 function logOf(terms: readonly number[], options: { stable?: number; committed?: number } = {}): RaftLog {
   const storage = new MemoryStorage();
   const entries = entriesOf(terms);
@@ -29,7 +29,7 @@ function pairs(list: readonly (readonly [number, number])[]): Entry[] {
   return list.map(([index, term]) => entryAt(index, term));
 }
 
-describe("B-01, B-05, A-20: maybeAppend to [1,2,3], committed 1", () => {
+describe("B-01, B-05, A-20: maybeAppend to [1,2,3] with commit 1", () => {
   test.for([
     ["a previous entry of another term", [3, 2], 3, [[4, 4]], -1, 1, [1, 2, 3]],
     ["a previous entry beyond the last", [4, 4], 3, [[5, 4]], -1, 1, [1, 2, 3]],
@@ -42,7 +42,7 @@ describe("B-01, B-05, A-20: maybeAppend to [1,2,3], committed 1", () => {
     ["a new tail, commit on it", [3, 3], 4, [[4, 4]], 4, 4, [1, 2, 3, 4]],
     ["a new tail, commit beyond it", [3, 3], 9, [[4, 4]], 4, 4, [1, 2, 3, 4]],
     [
-      "what is there already",
+      "entries that are already present",
       [0, 0],
       0,
       [
@@ -67,7 +67,7 @@ describe("B-01, B-05, A-20: maybeAppend to [1,2,3], committed 1", () => {
       [1, 4, 4],
     ],
     ["a conflict that shortens the log", [1, 1], 2, [[2, 4]], 2, 2, [1, 4]],
-  ] as const)("of %s", ([, [index, term], commit, entries, last, committed, terms]) => {
+  ] as const)("handles %s", ([, [index, term], commit, entries, last, committed, terms]) => {
     const log = logOf([1, 2, 3], { committed: 1 });
 
     expect(log.maybeAppend(index, term, commit, pairs(entries))).toBe(last);
@@ -75,7 +75,7 @@ describe("B-01, B-05, A-20: maybeAppend to [1,2,3], committed 1", () => {
     expect([log.committed, termsOf(log)]).toEqual([committed, terms]);
   });
 
-  test("of a conflict with a committed entry is fatal", () => {
+  test("throws on a conflict with a committed entry", () => {
     const log = logOf([1, 2, 3], { committed: 1 });
 
     expect(() => log.maybeAppend(0, 0, 3, pairs([[1, 4]]))).toThrow("conflicts with a committed entry");
@@ -83,7 +83,7 @@ describe("B-01, B-05, A-20: maybeAppend to [1,2,3], committed 1", () => {
   });
 });
 
-describe("B-02: findConflictByTerm on a log from 101 with terms [2,2,4,4,5], term 1 before it", () => {
+describe("B-02: findConflictByTerm with a snapshot at (100, 1) followed by terms [2,2,4,4,5]", () => {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(100, 1, ["1"]));
   storage.append(entriesOf([2, 2, 4, 4, 5], 101));
@@ -97,11 +97,11 @@ describe("B-02: findConflictByTerm on a log from 101 with terms [2,2,4,4,5], ter
     [105, 1, 100, 1],
     [99, 5, 99, 0],
     [105, 0, 99, 0],
-  ] as const)("from %i with term %i it is (%i, %i)", ([index, term, found, foundTerm]) => {
+  ] as const)("for (%i, %i) returns (%i, %i)", ([index, term, found, foundTerm]) => {
     expect(log.findConflictByTerm(index, term)).toEqual({ index: found, term: foundTerm });
   });
 
-  test("from the beginning of a log it is (0, 0)", () => {
+  test("returns (0, 0) at the start of the log", () => {
     expect(logOf([3, 3]).findConflictByTerm(2, 1)).toEqual({ index: 0, term: 0 });
   });
 });
@@ -113,7 +113,7 @@ test.for([
   [2, 3, false],
   [3, 3, true],
   [4, 3, true],
-] as const)("B-03: (index %i, term %i) is up to date with (3, 3): %s", ([index, term, isUpToDate]) => {
+] as const)("B-03: (index %i, term %i) is as up to date as (3, 3): %s", ([index, term, isUpToDate]) => {
   expect(logOf([1, 2, 3]).isUpToDate(index, term)).toBe(isUpToDate);
 });
 
@@ -137,7 +137,7 @@ test.for([
   expect([log.unstable.offset, termsOf(log)]).toEqual([offset, terms]);
 });
 
-test("B-06: after a compaction the rest of the log is as before", () => {
+test("B-06: compaction leaves the remaining entries intact", () => {
   const storage = new MemoryStorage();
   const terms = Array.from({ length: 1000 }, (_, i) => i + 1);
   storage.append(entriesOf(terms.slice(0, 750)));
@@ -158,7 +158,7 @@ test.for([
   [3, [4, 5]],
   [4, [5]],
   [5, []],
-] as const)("B-07: with %i handed out and 5 committed the next are %o", ([applying, next]) => {
+] as const)("B-07: with applying %i and commit 5, nextCommitted returns %o", ([applying, next]) => {
   const log = logOf([1, 1, 1, 1, 1], { committed: 5 });
   log.acceptApplying(applying, 0, true);
   log.appliedTo(applying, 0);
@@ -167,7 +167,7 @@ test.for([
   expect(log.hasNextCommitted(true)).toBe(next.length > 0);
 });
 
-test("B-08: nothing is handed out while a snapshot is not installed", () => {
+test("B-08: returns no committed entries while a snapshot is pending", () => {
   const log = logOf([1, 1], { committed: 1 });
 
   log.restore(snapshotAt(5, 2, ["1"]));
@@ -176,7 +176,7 @@ test("B-08: nothing is handed out while a snapshot is not installed", () => {
   expect(log.nextCommitted(true)).toEqual([]);
 });
 
-test("B-09: the commit index never decreases, and beyond the log is fatal", () => {
+test("B-09: commitTo never lowers the commit index, and throws beyond the log", () => {
   const log = logOf([1, 2, 3]);
 
   log.commitTo(3);
@@ -195,7 +195,7 @@ test("B-11: restoring a snapshot replaces the log", () => {
   expect([log.term(9), log.lastTerm]).toEqual([3, 3]);
 });
 
-test("B-12: a slice below the log is COMPACTED, above it or in disorder fatal, and may be empty", () => {
+test("B-12: slice returns COMPACTED below the log, allows an empty range and throws on invalid bounds", () => {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(3, 1, ["1"]));
   storage.append(entriesOf([1, 1], 4));
@@ -207,7 +207,7 @@ test("B-12: a slice below the log is COMPACTED, above it or in disorder fatal, a
   expect(() => log.slice(5, 4, NO_LIMIT)).toThrow("ordered");
 });
 
-test("B-13: terms are known from the one before the first through the last", () => {
+test("B-13: term covers firstIndex − 1 through lastIndex", () => {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(3, 1, ["1"]));
   storage.append(entriesOf([2, 2], 4));
@@ -219,7 +219,7 @@ test("B-13: terms are known from the one before the first through the last", () 
   expect([7, 8, 9].map((index) => typeof log.term(index))).toEqual(["object", "number", "object"]);
 });
 
-describe("B-14: a slice across the stable and the unstable part", () => {
+describe("B-14: slice across stable and unstable entries", () => {
   const log = logOf([1, 1, 1, 1, 1, 1], { stable: 3 });
   const size = entrySize(entriesOf([1])[0]!);
 
@@ -238,14 +238,14 @@ describe("B-14: a slice across the stable and the unstable part", () => {
     [4, 7, 0, 1],
     [4, 7, 2 * size, 2],
     [1, 3, NO_LIMIT, 2],
-  ] as const)("[%i, %i) within %d bytes has %i entries", ([lo, hi, maxSizeBytes, count]) => {
+  ] as const)("[%i, %i) limited to %d bytes returns %i entries", ([lo, hi, maxSizeBytes, count]) => {
     const entries = log.slice(lo, hi, maxSizeBytes);
 
     expect(entries).toEqual(entriesOf([1, 1, 1, 1, 1, 1]).slice(lo - 1, lo - 1 + count));
   });
 });
 
-describe("B-41: entries handed out are bounded by their size", () => {
+describe("B-41: nextCommitted", () => {
   const data = bytes("x".repeat(32));
   const forty = (index: number): Entry => ({ term: 1, index, type: EntryType.Normal, data });
 
@@ -256,7 +256,7 @@ describe("B-41: entries handed out are bounded by their size", () => {
     return log;
   }
 
-  test("two of three entries of 40 bytes fit into 100, the third comes when they are applied", () => {
+  test("returns two 40-byte entries under a 100-byte limit, and the third once they are applied", () => {
     const log = boundedLog(3);
     expect(entrySize(forty(1))).toBe(40);
 
@@ -271,7 +271,7 @@ describe("B-41: entries handed out are bounded by their size", () => {
     expect(log.applied).toBe(3);
   });
 
-  test("a single entry above the limit is handed out alone", () => {
+  test("returns an oversized entry by itself", () => {
     const log = new RaftLog(new MemoryStorage(), 10);
     log.append([forty(1), forty(2)]);
     log.commitTo(2);
@@ -279,7 +279,7 @@ describe("B-41: entries handed out are bounded by their size", () => {
     expect(log.nextCommitted(true)).toHaveLength(1);
   });
 
-  test("entries that are not stable are not handed out if that is asked for", () => {
+  test("excludes unstable entries unless allowUnstable is set", () => {
     const log = logOf([1, 1, 1], { stable: 2, committed: 3 });
 
     expect(log.maxAppliableIndex(false)).toBe(2);
@@ -287,7 +287,7 @@ describe("B-41: entries handed out are bounded by their size", () => {
   });
 });
 
-test("B-42: applied goes neither back nor beyond the commit index", () => {
+test("B-42: appliedTo throws below the applied index or above the commit index", () => {
   const log = logOf([1, 1, 1], { committed: 2 });
   log.appliedTo(1, 0);
 
@@ -295,7 +295,7 @@ test("B-42: applied goes neither back nor beyond the commit index", () => {
   expect(() => log.appliedTo(3, 0)).toThrow("applied 3 is outside of [1, 2]");
 });
 
-test("B-38: a hard state whose commit is outside of the log is refused, naming both", () => {
+test("B-38: loadCommit rejects a commit index outside the log and reports the valid range", () => {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(3, 1, ["1"]));
   const log = new RaftLog(storage, NO_LIMIT);
@@ -308,7 +308,7 @@ test("B-38: a hard state whose commit is outside of the log is refused, naming b
   );
 });
 
-test("appending at or below the commit index is fatal", () => {
+test("append throws at or below the commit index", () => {
   expect(() => logOf([1, 1], { committed: 2 }).append([entryAt(2, 2)])).toThrow(
     "at or below the commit index",
   );

@@ -1,15 +1,15 @@
-// The log as raft sees it: a stable prefix that lives in Storage and an unstable suffix that does
-// not yet. raft.ts appends to it and moves the commit index; the application reports what has become
-// stable and what has been applied.
+// The raft log: a stable prefix in Storage followed by an unstable suffix. raft.ts appends to it and advances
+// the commit index. The application reports which entries are stable and which are applied.
 //
 //   firstIndex … stable … | unstable.offset … lastIndex
 //        applied ≤ applying ≤ committed ≤ lastIndex
 //
-// Raft paper §5.3, §7. Hot path.
+// Raft paper, sections 5.3 and 7. Hot path.
 
 import { assert, fatal } from "./assert.ts";
 import { entriesSizeBytes, limitSize } from "./entry-size.ts";
 import { UnstableLog } from "./log-unstable.ts";
+import { NO_ENTRIES } from "./message.ts";
 import {
   COMPACTED,
   TEMPORARILY_UNAVAILABLE,
@@ -21,28 +21,28 @@ import {
 } from "./storage.ts";
 import { NONE, type Entry, type HardState, type Snapshot } from "./types.ts";
 
-const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
-
-/** A place in a log. */
+/** The index and term of an entry. */
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
 
-/** Stable and unstable entries as one log, with its three cursors. */
+/**
+ * Combines stable and unstable entries into one log, and tracks the committed, applying and applied indexes.
+ */
 export class RaftLog {
   readonly unstable: UnstableLog;
   committed: number;
-  /** The last index handed to the application. */
+  /** The highest index given to the application to apply. */
   applying: number;
-  /** The last index the application has confirmed. */
+  /** The highest index that the application has reported as applied. */
   applied: number;
   readonly #storage: Storage;
   readonly #maxApplyingSizeBytes: number;
   #applyingSizeBytes = 0;
   #isApplyingPaused = false;
 
-  /** @param maxApplyingSizeBytes bounds the encoded size of entries handed out and not yet applied. */
+  /** @param maxApplyingSizeBytes Limits the encoded size of the entries being applied at any time. */
   constructor(storage: Storage, maxApplyingSizeBytes: number) {
     this.#storage = storage;
     this.#maxApplyingSizeBytes = maxApplyingSizeBytes;
@@ -54,9 +54,9 @@ export class RaftLog {
   }
 
   /**
-   * Takes over the commit index of a hard state.
+   * Loads the commit index from a hard state.
    *
-   * @throws {RaftError} E_FATAL if it is outside of the log: the log is damaged.
+   * @throws {RaftError} E_FATAL if the index is outside the log, which means that the log is corrupt.
    */
   loadCommit(hardState: HardState): void {
     const { commit } = hardState;
@@ -84,7 +84,7 @@ export class RaftLog {
     return term;
   }
 
-  /** The term of entry `index`; that of firstIndex − 1 is known too. */
+  /** Returns the term of entry `index`. Valid from firstIndex − 1 through lastIndex. */
   term(index: number): number | Compacted | Unavailable {
     const unstable = this.unstable.maybeTerm(index);
     if (unstable >= 0) return unstable;
@@ -97,19 +97,23 @@ export class RaftLog {
     return this.term(index) === term;
   }
 
-  /** Raft paper section 5.4.1: whether a log ending in (`index`, `term`) is at least as complete as this one. */
+  /**
+   * Returns whether a log ending at (`index`, `term`) is at least as up to date as this one
+   * (Raft paper, section 5.4.1).
+   */
   isUpToDate(index: number, term: number): boolean {
     const lastTerm = this.lastTerm;
     return term > lastTerm || (term === lastTerm && index >= this.lastIndex);
   }
 
   /**
-   * Appends what a leader sent behind entry `previousIndex`, dropping what conflicts with it. Entries that are
-   * already there are kept, so a repeated or delayed message is harmless.
+   * Appends a leader's entries after `previousIndex`, truncating any conflicting suffix. Matching entries are
+   * kept, so a duplicate or delayed message is harmless.
    *
-   * @returns the last index covered by `entries`, or −1 when that entry does not match (then nothing changed).
-   * @throws {RaftError} E_FATAL if a conflict lies at or below the commit index: two leaders disagree
-   *   about a committed entry, and this node must not go on (raft paper section 5.4.3).
+   * @returns The last index covered by `entries`, or −1 if the previous entry does not match and nothing
+   *   changed.
+   * @throws {RaftError} E_FATAL if a committed entry conflicts. Two leaders then disagree about that entry,
+   *   and this node must stop (Raft paper, section 5.4.3).
    */
   maybeAppend(
     previousIndex: number,
@@ -131,16 +135,16 @@ export class RaftLog {
     return last;
   }
 
-  /** Appends entries of the own term. `entries` is consecutive and not changed afterwards. */
+  /** Appends entries of the current term. They must be consecutive and must not be modified afterwards. */
   append(entries: readonly Entry[]): void {
-    assert(entries[0]!.index > this.committed, "nothing is appended at or below the commit index");
+    assert(entries[0]!.index > this.committed, "cannot append at or below the commit index");
     this.unstable.truncateAndAppend(entries);
   }
 
   /**
-   * The last index at or below `index` whose term is known and at most `term`.
+   * Returns the last position at or below `index` whose term is at most `term`.
    *
-   * An unknown term ends the search: that index is returned with term 0. So does the beginning of the log.
+   * If the search reaches an index whose term is unknown, or index 0, it returns that index with term 0.
    */
   findConflictByTerm(index: number, term: number): LogPosition {
     for (let i = index; i > 0; i--) {
@@ -152,38 +156,39 @@ export class RaftLog {
   }
 
   /**
-   * Moves the commit index forward, never back.
+   * Advances the commit index. A lower index is ignored.
    *
-   * @throws {RaftError} E_FATAL if `index` is above the last entry: this log has lost what it once acknowledged.
+   * @throws {RaftError} E_FATAL if `index` is beyond the last entry, which means that acknowledged entries
+   *   were lost.
    */
   commitTo(index: number): void {
     if (index <= this.committed) return;
     if (index > this.lastIndex) {
       throw fatal(
-        `commit ${index} is above the last index ${this.lastIndex}: was the log truncated or lost? If another ` +
-          "process runs with a copy of its data, end the one that is not needed. Where that does not help, remove this " +
-          "member from the cluster, and add it again under an id that was never used",
+        `commit ${index} is above the last index ${this.lastIndex}: the log may be truncated or lost. If another ` +
+          "process runs with a copy of this data, stop the duplicate. Otherwise, remove this " +
+          "member from the cluster and add it again with a new ID",
       );
     }
     this.committed = index;
   }
 
-  /** Commits through `index` if that is news and the entry is of `term`. */
+  /** Commits through `index` if it is above the commit index and that entry has `term`. */
   maybeCommit(index: number, term: number): boolean {
     if (term === 0 || index <= this.committed || !this.matchTerm(index, term)) return false;
     this.commitTo(index);
     return true;
   }
 
-  /** Entries from `lo` on, limited by size but at least one, or COMPACTED. */
+  /** Returns entries from `lo` up to the size limit (but at least one), or COMPACTED. */
   entries(lo: number, maxSizeBytes: number): readonly Entry[] | Compacted {
     return lo > this.lastIndex ? NO_ENTRIES : this.slice(lo, this.lastIndex + 1, maxSizeBytes);
   }
 
   /**
-   * A prefix of the entries [lo, hi) of at most `maxSizeBytes`, but at least one entry.
+   * Returns a prefix of [lo, hi) of at most `maxSizeBytes`, but at least one entry.
    *
-   * @throws {RaftError} E_FATAL if the bounds are in disorder or above the log.
+   * @throws {RaftError} E_FATAL if lo > hi or the range extends beyond the log.
    */
   slice(lo: number, hi: number, maxSizeBytes: number): readonly Entry[] | Compacted {
     assert(lo <= hi, "bounds of a slice are ordered");
@@ -207,7 +212,9 @@ export class RaftLog {
     return stable.concat(rest);
   }
 
-  /** The last index that may be applied: committed, and stable unless `allowUnstable`. */
+  /**
+   * Returns the highest index that may be applied. It must be committed and, unless `allowUnstable`, stable.
+   */
   maxAppliableIndex(allowUnstable: boolean): number {
     return allowUnstable ? this.committed : Math.min(this.committed, this.unstable.offset - 1);
   }
@@ -217,17 +224,17 @@ export class RaftLog {
     return this.applying < this.maxAppliableIndex(allowUnstable);
   }
 
-  /** Committed entries that were not handed out yet, as many as the size limit allows. */
+  /** Returns the next committed entries to apply, up to the size limit. */
   nextCommitted(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return NO_ENTRIES;
-    const room = this.#maxApplyingSizeBytes - this.#applyingSizeBytes;
-    assert(room > 0, "applying pauses before the size limit is used up");
-    const entries = this.slice(this.applying + 1, this.maxAppliableIndex(allowUnstable) + 1, room);
+    const capacityBytes = this.#maxApplyingSizeBytes - this.#applyingSizeBytes;
+    assert(capacityBytes > 0, "applying pauses before the size limit is used up");
+    const entries = this.slice(this.applying + 1, this.maxAppliableIndex(allowUnstable) + 1, capacityBytes);
     if (entries === COMPACTED) throw fatal(`entry ${this.applying + 1} was compacted before it was applied`);
     return isEntries(entries) ? entries : NO_ENTRIES;
   }
 
-  /** Records that the entries through `index`, of together `sizeBytes`, were handed out. */
+  /** Records that the entries through `index`, totalling `sizeBytes`, were given to the application. */
   acceptApplying(index: number, sizeBytes: number, allowUnstable: boolean): void {
     assert(index <= this.committed, "only committed entries are applied");
     this.applying = index;
@@ -236,7 +243,11 @@ export class RaftLog {
       this.#applyingSizeBytes >= this.#maxApplyingSizeBytes || index < this.maxAppliableIndex(allowUnstable);
   }
 
-  /** @throws {RaftError} E_FATAL if `index` is outside of [applied, committed]. */
+  /**
+   * Records that the entries through `index` were applied.
+   *
+   * @throws {RaftError} E_FATAL if `index` is outside [applied, committed].
+   */
   appliedTo(index: number, sizeBytes: number): void {
     if (index < this.applied || index > this.committed) {
       throw fatal(`applied ${index} is outside of [${this.applied}, ${this.committed}]`);
@@ -247,31 +258,31 @@ export class RaftLog {
     this.#isApplyingPaused = this.#applyingSizeBytes >= this.#maxApplyingSizeBytes;
   }
 
-  /** The snapshot to send: the one that is being installed, else storage's. */
+  /** Returns the snapshot to send: the unstable one if there is one, otherwise the one in storage. */
   snapshot(): Snapshot | TemporarilyUnavailable {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
-  /** Replaces the whole log by a snapshot. */
+  /** Replaces the whole log with a snapshot. */
   restore(snapshot: Snapshot): void {
     this.committed = snapshot.meta.index;
     this.unstable.restore(snapshot);
   }
 
-  /** @throws {RaftError} E_FATAL if a cursor is out of order. */
+  /** @throws {RaftError} E_FATAL if the log's indexes are out of order. */
   checkInvariants(): void {
     assert(this.applied <= this.applying, "applied is at most applying");
     assert(this.applying <= this.committed, "applying is at most committed");
     const last = this.lastIndex;
     assert(this.committed <= last, "committed is at most lastIndex");
-    assert(this.unstable.offset <= last + 1, "the unstable part begins inside the log or right behind it");
-    assert(
-      this.unstable.offset <= this.unstable.offsetInProgress,
-      "what was handed out begins at the offset",
-    );
+    assert(this.unstable.offset <= last + 1, "the unstable offset is at most lastIndex + 1");
+    assert(this.unstable.offset <= this.unstable.offsetInProgress, "offsetInProgress is at least offset");
   }
 
-  /** The position of the first entry that is not in the log with the same term, or `entries.length`. */
+  /**
+   * Returns the position in `entries` of the first one that is missing from the log or has another term
+   * there, or `entries.length`.
+   */
   findConflict(entries: readonly Entry[]): number {
     let start = 0;
     while (start < entries.length && this.matchTerm(entries[start]!.index, entries[start]!.term)) start++;
@@ -285,12 +296,12 @@ export class RaftLog {
   }
 }
 
-/** Distinguishes entries from the sentinels of storage. */
+/** Distinguishes entries from Storage's sentinel values. */
 export function isEntries(value: unknown): value is readonly Entry[] {
   return Array.isArray(value);
 }
 
-/** Distinguishes a snapshot from the sentinel of storage. */
+/** Distinguishes a snapshot from TEMPORARILY_UNAVAILABLE. */
 export function isSnapshot(value: Snapshot | TemporarilyUnavailable): value is Snapshot {
   return value !== TEMPORARILY_UNAVAILABLE;
 }

@@ -8,7 +8,7 @@ import { EMPTY_CONF_STATE, type Entry } from "./types.ts";
 
 const NO_LIMIT = Number.POSITIVE_INFINITY;
 
-/** Entries 4, 5, 6 of terms 4, 5, 6 behind a snapshot at 3. */
+/** Creates a storage with a snapshot at 3, followed by entries with the given terms. */
 function storageFrom3(terms: readonly number[] = [4, 5, 6]): MemoryStorage {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(3, 3, ["1"]));
@@ -30,7 +30,7 @@ function indexAndTerm(entries: unknown): unknown {
   return Array.isArray(entries) ? entries.map((entry: Entry) => [entry.index, entry.term]) : entries;
 }
 
-describe("B-29: the term of an entry", () => {
+describe("B-29: term", () => {
   test.for([
     [2, COMPACTED],
     [3, 3],
@@ -42,7 +42,7 @@ describe("B-29: the term of an entry", () => {
   });
 });
 
-describe("B-30: entries are cut to a prefix of at most the size, but at least one", () => {
+describe("B-30: entries returns a prefix within the size limit, but at least one entry", () => {
   const sizes = entriesOf([4, 5, 6], 4).map(entrySize);
   const [first = 0, second = 0, third = 0] = sizes;
   const all = first + second + third;
@@ -53,11 +53,11 @@ describe("B-30: entries are cut to a prefix of at most the size, but at least on
     [all - 1, 2],
     [all, 3],
     [all + 1, 3],
-  ] as const)("%i bytes give %i entries", ([maxSizeBytes, count]) => {
+  ] as const)("a limit of %i bytes returns %i entries", ([maxSizeBytes, count]) => {
     expect(storageFrom3().entries(4, 7, maxSizeBytes)).toHaveLength(count);
   });
 
-  test("entries at or below the point of compaction are COMPACTED, above the last is an error", () => {
+  test("returns COMPACTED for compacted entries and throws beyond the last one", () => {
     expect(storageFrom3().entries(3, 5, NO_LIMIT)).toBe(COMPACTED);
     expect(codeOf(() => storageFrom3().entries(4, 8, NO_LIMIT))).toBe("E_UNAVAILABLE");
   });
@@ -77,14 +77,14 @@ test("B-31: firstIndex and lastIndex follow append, compact and applySnapshot", 
   expect([storage.firstIndex(), storage.lastIndex()]).toEqual([10, 9]);
 });
 
-describe("B-10, B-32: compaction", () => {
+describe("B-10, B-32: compact", () => {
   test.for([
     [300, 700],
     [500, 500],
     [800, 200],
     [900, 100],
     [1000, 0],
-  ] as const)("to %i of 1000 leaves %i entries and the term of the last one gone", ([index, left]) => {
+  ] as const)("through %i of 1000 leaves %i entries and the last compacted term", ([index, left]) => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(Array.from({ length: 1000 }, (_, i) => i + 1)));
 
@@ -95,7 +95,7 @@ describe("B-10, B-32: compaction", () => {
     expect(storage.term(index - 1)).toBe(COMPACTED);
   });
 
-  test("to the dummy is COMPACTED, above the last is an error", () => {
+  test("returns COMPACTED if already compacted and throws beyond the last entry", () => {
     expect(storageFrom3().compact(3)).toBe(COMPACTED);
     expect(codeOf(() => storageFrom3().compact(7))).toBe("E_UNAVAILABLE");
   });
@@ -104,7 +104,7 @@ describe("B-10, B-32: compaction", () => {
 describe("B-33: createSnapshot", () => {
   const confState = { ...EMPTY_CONF_STATE, voters: ["1", "2"].map(id) };
 
-  test("takes the term from the log and the given configuration", () => {
+  test("uses the entry's term and the given configuration", () => {
     const storage = storageFrom3();
 
     const snapshot = storage.createSnapshot(5, confState, new Uint8Array([7]));
@@ -114,7 +114,7 @@ describe("B-33: createSnapshot", () => {
     expect(storage.firstIndex()).toBe(4);
   });
 
-  test("without a configuration keeps the former", () => {
+  test("keeps the previous configuration if none is given", () => {
     const storage = storageFrom3();
 
     storage.createSnapshot(5, confState, null);
@@ -122,7 +122,7 @@ describe("B-33: createSnapshot", () => {
     expect(storage.createSnapshot(6, null, null).meta.confState).toBe(confState);
   });
 
-  test("refuses an older index and one above the log", () => {
+  test("rejects an outdated index and an index beyond the log", () => {
     expect(codeOf(() => storageFrom3().createSnapshot(3, confState, null))).toBe("E_SNAP_OUT_OF_DATE");
     expect(codeOf(() => storageFrom3().createSnapshot(7, confState, null))).toBe("E_UNAVAILABLE");
   });
@@ -196,7 +196,7 @@ describe("B-34: append", () => {
         [7, 7],
       ],
     ],
-  ] as const)("of %s", ([, appended, log]) => {
+  ] as const)("handles %s", ([, appended, log]) => {
     const storage = storageFrom3();
 
     storage.append(appended.map(([index, term]) => entryAt(index, term)));
@@ -204,11 +204,11 @@ describe("B-34: append", () => {
     expect(indexAndTerm(storage.entries(4, storage.lastIndex() + 1, NO_LIMIT))).toEqual(log);
   });
 
-  test("of a gap is an error", () => {
+  test("throws on a gap", () => {
     expect(codeOf(() => storageFrom3().append([entryAt(8, 8)]))).toBe("E_UNAVAILABLE");
   });
 
-  test("does not change an array that was returned", () => {
+  test("does not modify a previously returned array", () => {
     const storage = storageFrom3();
     const returned = storage.entries(4, 7, NO_LIMIT);
 
@@ -222,7 +222,7 @@ describe("B-34: append", () => {
   });
 });
 
-test("B-35: applySnapshot refuses an older one and replaces the log by a newer one", () => {
+test("B-35: applySnapshot rejects an outdated snapshot and replaces the log with a newer one", () => {
   const storage = storageFrom3();
 
   expect(codeOf(() => storage.applySnapshot(snapshotAt(3, 3, ["1"])))).toBe("E_SNAP_OUT_OF_DATE");
@@ -233,7 +233,7 @@ test("B-35: applySnapshot refuses an older one and replaces the log by a newer o
   expect(storage.initialState().confState.voters).toEqual(["1", "2"]);
 });
 
-test("B-39: a million appends with a compaction each keep every answer right", () => {
+test("B-39: a million alternating appends and compactions stay correct and cheap", () => {
   const storage = new MemoryStorage();
   const started = process.cpuUsage().user;
 
@@ -244,6 +244,6 @@ test("B-39: a million appends with a compaction each keep every answer right", (
 
   expect([storage.firstIndex(), storage.lastIndex()]).toEqual([999_901, 1_000_000]);
   expect(storage.term(999_950)).toBe(999_950);
-  // Moving the 100 remaining entries at each compaction would already cost more than this.
+  // Copying the 100 remaining entries on every compaction would exceed this CPU budget.
   expect(process.cpuUsage().user - started).toBeLessThan(5_000_000);
 });

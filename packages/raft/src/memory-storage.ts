@@ -1,5 +1,5 @@
-// Storage as an array. A server keeps its entries since the last compaction in here and mirrors
-// them on disk; tests and simulations use it alone. Hot path.
+// Storage backed by an array. A server keeps its uncompacted entries here and mirrors them in its WAL. Tests
+// and simulations use it without a disk. Hot path.
 //
 //   entries:  released … | firstIndex … lastIndex
 //                        ^ start                     (dummyIndex = firstIndex − 1, its term is known)
@@ -25,13 +25,13 @@ import {
   type SnapshotSource,
 } from "./types.ts";
 
-/** Stands in the place of a compacted entry, so that the entry itself can be collected. */
+/** A placeholder for compacted entries, so that they can be garbage collected. */
 const RELEASED: Entry = Object.freeze({ term: 0, index: 0, type: EntryType.Normal, data: null });
 
-/** Below this many released places the array is not copied. */
+/** Compaction copies the array only once at least this many slots have been released. */
 const COPY_MIN_RELEASED_COUNT = 64;
 
-/** A `Storage` in memory. The caller changes it; raft only reads. */
+/** An in-memory `Storage`. The application writes to it; raft only reads. */
 export class MemoryStorage implements Storage {
   #hardState: HardState = EMPTY_HARD_STATE;
   #snapshot: Snapshot = EMPTY_SNAPSHOT;
@@ -65,7 +65,7 @@ export class MemoryStorage implements Storage {
     if (hi > this.lastIndex() + 1) {
       throw new RaftError(
         "E_UNAVAILABLE",
-        `entries up to ${hi} were asked for, the last is ${this.lastIndex()}`,
+        `entries up to ${hi} are unavailable, the last is ${this.lastIndex()}`,
       );
     }
     const from = this.#position(lo);
@@ -77,8 +77,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * The lowest index at or below `index` such that the entries between the two take at most `maxSizeBytes`, each
-   * with what the runtime needs beside its data.
+   * Returns the lowest index such that the entries after it, through `index`, use at most `maxSizeBytes` of
+   * memory. Each entry counts as its data plus a fixed overhead.
    */
   startOfLast(maxSizeBytes: number, index: number): number {
     let start = Math.min(index, this.lastIndex());
@@ -90,15 +90,23 @@ export class MemoryStorage implements Storage {
     return start;
   }
 
-  /** Replaces term, vote and commit index; kept, not copied. */
+  /** Returns the memory of all entries, counted as in `startOfLast`. Takes time linear in their number. */
+  sizeBytes(): number {
+    let sizeBytes = 0;
+    for (let i = this.#start; i < this.#entries.length; i++)
+      sizeBytes += ENTRY_BYTES + (this.#entries[i]!.data?.length ?? 0);
+    return sizeBytes;
+  }
+
+  /** Sets the term, vote and commit index. The object is not copied. */
   setHardState(hardState: HardState): void {
     this.#hardState = hardState;
   }
 
   /**
-   * Replaces everything by a snapshot that was received.
+   * Replaces the contents with a received snapshot.
    *
-   * @throws {RaftError} E_SNAP_OUT_OF_DATE if it is not newer than the own one.
+   * @throws {RaftError} E_SNAP_OUT_OF_DATE if it is not newer than the current snapshot.
    */
   applySnapshot(snapshot: Snapshot): void {
     this.#assertNewer(snapshot.meta.index);
@@ -110,11 +118,12 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Records a snapshot of the own state machine as of entry `index`. Entries stay; see `compact`.
+   * Records a snapshot of the local state machine at `index`. Call `compact` to discard the entries that it
+   * covers.
    *
-   * `confState` is the configuration as of `index`; null keeps that of the previous snapshot.
+   * `confState` is the configuration at `index`. Pass null to keep the previous snapshot's configuration.
    *
-   * @throws {RaftError} E_SNAP_OUT_OF_DATE if a snapshot at or above `index` exists, E_UNAVAILABLE if
+   * @throws {RaftError} E_SNAP_OUT_OF_DATE if a snapshot at or above `index` exists, or E_UNAVAILABLE if
    *   there is no such entry.
    */
   createSnapshot(index: number, confState: ConfState | null, data: Uint8Array | null): Snapshot {
@@ -128,20 +137,21 @@ export class MemoryStorage implements Storage {
     return this.#snapshot;
   }
 
-  /** Lets go of the state in the snapshot: from here on `source` says where it is. */
+  /** Releases the snapshot's in-memory data. From now on it is read from `source`. */
   releaseState(source: SnapshotSource): void {
     this.#snapshot = { meta: this.#snapshot.meta, data: null, source };
   }
 
-  /** Replaces the configuration in the snapshot, for one that is known to be wrong. */
+  /** Overwrites the snapshot's configuration. Use this to repair one that is known to be wrong. */
   correctConfState(confState: ConfState): void {
     this.#snapshot = { ...this.#snapshot, meta: { ...this.#snapshot.meta, confState } };
   }
 
   /**
-   * Forgets the entries through `index`; its term stays known. Amortised constant time per entry.
+   * Discards the entries through `index`, but remembers that entry's term. Takes amortized constant time per
+   * entry.
    *
-   * @returns COMPACTED if they are already gone, otherwise null.
+   * @returns COMPACTED if the entries were already discarded, otherwise null.
    * @throws {RaftError} E_UNAVAILABLE if there is no such entry.
    */
   compact(index: number): Compacted | null {
@@ -165,11 +175,10 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Appends consecutive entries; what conflicts with them, at their first index and above, is dropped.
+   * Appends consecutive entries, replacing any entries at or above their first index. Entries that were
+   * already compacted are skipped.
    *
-   * Entries at or below the point of compaction are skipped.
-   *
-   * @throws {RaftError} E_UNAVAILABLE if they would leave a gap.
+   * @throws {RaftError} E_UNAVAILABLE if the entries would leave a gap.
    */
   append(entries: readonly Entry[]): void {
     if (entries.length === 0) return;

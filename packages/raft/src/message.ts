@@ -1,8 +1,8 @@
-// One class for all messages, with every field always present, so that the engine sees one shape.
+// All messages share one class with every field present, which keeps property access monomorphic.
 
 import { EMPTY_SNAPSHOT, NONE, type Entry, type NodeId, type Snapshot } from "./types.ts";
 
-/** The kinds of message, with etcd's numbers. etcd 2.3.8 knows 0 to 12. */
+/** Message types, numbered as in etcd. etcd 2.3.8 knows only 0 to 12. */
 export const MessageType = {
   Hup: 0,
   Beat: 1,
@@ -31,54 +31,44 @@ export const MessageType = {
 } as const;
 export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 
-const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
+/** Shared empty lists, which save an allocation on hot paths. */
+export const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
+export const NO_MESSAGES: readonly Message[] = Object.freeze([]);
 
 /**
- * A raft message. Fields that a type does not use hold zero values.
+ * A raft message. Fields that its type does not use hold zero values.
  *
- * Hot path. Built by the core and by the codec; whoever holds one treats it as immutable once it
- * has been handed out in a Ready.
+ * The core and the codec create messages. Treat a message as immutable once it has been included in a Ready.
+ * Hot path.
  */
 export class Message {
   type: MessageType;
   to: NodeId;
   from: NodeId;
   term: number;
-  logTerm: number;
-  index: number;
-  entries: readonly Entry[];
-  commit: number;
-  snapshot: Snapshot;
-  reject: boolean;
-  rejectHint: number;
-  /** Modern peers only; null when there is none. */
-  context: Uint8Array | null;
-  /** Only on local storage messages. */
-  vote: NodeId;
-  /** Only on local storage messages: what to deliver once the work is durable. */
-  responses: readonly Message[];
+  logTerm: number = 0;
+  index: number = 0;
+  entries: readonly Entry[] = NO_ENTRIES;
+  commit: number = 0;
+  snapshot: Snapshot = EMPTY_SNAPSHOT;
+  reject: boolean = false;
+  rejectHint: number = 0;
+  /** Null if absent. etcd 2.x does not have this field. */
+  context: Uint8Array | null = null;
+  /** Used only by local storage messages. */
+  vote: NodeId = NONE;
+  /** The messages to deliver once the write is durable. Used only by local storage messages. */
+  responses: readonly Message[] = NO_MESSAGES;
 
   constructor(type: MessageType, to: NodeId = NONE, from: NodeId = NONE, term: number = 0) {
     this.type = type;
     this.to = to;
     this.from = from;
     this.term = term;
-    this.logTerm = 0;
-    this.index = 0;
-    this.entries = NO_ENTRIES;
-    this.commit = 0;
-    this.snapshot = EMPTY_SNAPSHOT;
-    this.reject = false;
-    this.rejectHint = 0;
-    this.context = null;
-    this.vote = NONE;
-    this.responses = NO_MESSAGES;
   }
 }
 
-const NO_MESSAGES: readonly Message[] = Object.freeze([]);
-
-/** By type: what only the node itself or its storage workers produce. */
+/** Indexed by type: messages that only the node itself or its storage workers produce. */
 const IS_LOCAL: readonly boolean[] = flags([
   MessageType.Hup,
   MessageType.Beat,
@@ -91,7 +81,7 @@ const IS_LOCAL: readonly boolean[] = flags([
   MessageType.StorageApplyResp,
 ]);
 
-/** By type: what makes sense only from a member. */
+/** Indexed by type: responses, which are accepted only from members. */
 const IS_RESPONSE: readonly boolean[] = flags([
   MessageType.AppResp,
   MessageType.VoteResp,
@@ -100,7 +90,7 @@ const IS_RESPONSE: readonly boolean[] = flags([
   MessageType.PreVoteResp,
 ]);
 
-/** By type: what may come without a term, because it is local or on its way to whoever leads. */
+/** Indexed by type: messages that may omit the term, because they are local or forwarded to the leader. */
 const IS_TERMLESS: readonly boolean[] = flags([
   MessageType.Hup,
   MessageType.Beat,
@@ -114,35 +104,35 @@ const IS_TERMLESS: readonly boolean[] = flags([
   MessageType.ForgetLeader,
 ]);
 
-/** Whether only the node itself or its storage workers produce messages of this type. */
+/** Returns whether only the node itself or its storage workers produce this message type. */
 export function isLocal(type: MessageType): boolean {
   return IS_LOCAL[type] === true;
 }
 
-/** Whether messages of this type make sense only from a member. */
+/** Returns whether this type is a response, which is accepted only from members. */
 export function isResponse(type: MessageType): boolean {
   return IS_RESPONSE[type] === true;
 }
 
-/** Whether a message of this type may have no term; any other one without a term is as old as can be. */
+/** Returns whether this type may omit the term. For all other types, term 0 is an ordinary stale term. */
 export function isTermless(type: MessageType): boolean {
   return IS_TERMLESS[type] === true;
 }
 
 /**
- * Whether etcd 2.x members have messages of this type. Others they take for a leader's if the term is higher,
- * and must never get.
+ * Returns whether etcd 2.x knows this message type. Never send it any other type: if the term is higher, it
+ * treats the sender as the new leader.
  */
 export function isKnownToEtcd2(type: MessageType): boolean {
   return type <= MessageType.CheckQuorum;
 }
 
-/** One flag per type; the types are numbered from 0 in the order of `MessageType`. */
+/** Builds a lookup table indexed by message type. Types are numbered from 0 in declaration order. */
 function flags(types: readonly MessageType[]): readonly boolean[] {
   return Object.values(MessageType).map((type) => types.includes(type));
 }
 
-/** The type as a plain number: a peer may send kinds that this version does not know. */
+/** Returns the type as a plain number, because a peer may send types that this version does not know. */
 export function kindOf(message: Message): number {
   return message.type;
 }

@@ -1,4 +1,4 @@
-// What a node is built with, checked once. Defaults are the safe set.
+// Node options, their defaults and their validation. The defaults favour safety.
 
 import { findConfStateFault } from "./conf-change.ts";
 import { configurationAt } from "./conf-entries.ts";
@@ -8,102 +8,150 @@ import type { RaftTrace } from "./trace.ts";
 import { NONE, type ConfState, type NodeId } from "./types.ts";
 
 /**
- * Whom the node has to get along with; `etcd2` while any etcd 2.x member is in the cluster. Members may
- * disagree for a while. Under `etcd2` nothing is sent but what `isKnownToEtcd2` says, except answers to a pre-vote.
+ * The protocol compatibility mode. Use `etcd2` while the cluster has any etcd 2.x member. Members may
+ * temporarily use different modes. Under `etcd2`, a node sends only the types that `isKnownToEtcd2` accepts,
+ * plus pre-vote responses and the transfers that `supportsTransfer` allows.
  */
 export type Compat = "modern" | "etcd2";
 
-/** The options of a node; everything that is not required has a default. */
+/** The options of a node, equivalent to etcd's `raft.Config`. */
 export interface RaftOptions {
-  /** The own id, not "0". */
+  /** This node's ID. Must not be "0". */
   readonly id: NodeId;
   readonly storage: Storage;
-  /** A uniform integer in [0, n). The only source of chance: same numbers, same behaviour. */
+  /**
+   * Returns a uniform integer in [0, n). This is the only source of randomness, so a seeded one makes the
+   * node deterministic.
+   */
   readonly random: (n: number) => number;
-  /** Ticks without a leader until a node campaigns, and between two checks of the quorum. Default 10. */
+  /** Ticks without a leader before a node campaigns, and the interval between quorum checks. Default 10. */
   readonly electionTick?: number;
-  /** Ticks between two heartbeats. Default 1. */
+  /** Ticks between heartbeats. Default 1. */
   readonly heartbeatTick?: number;
-  /** What the state machine already contains; 0 (the default) means: as much as the snapshot. */
+  /**
+   * The last index that the state machine has already applied. Default 0, which means the snapshot's index.
+   */
   readonly applied?: number;
   /**
-   * The configuration as of `applied`, for who knows it better than the disk. Without it, it is that of the
-   * snapshot with the changes in the entries through `applied`.
+   * Overrides the configuration at `applied`. By default it is computed from the snapshot and the changes in
+   * the entries through `applied`.
    *
-   * To be given when `applied` is above the snapshot and the state machine has refused a change of membership in
-   * between; or to mend the configuration of a snapshot that is wrong: with `applied` at the snapshot, `runNode`
-   * also corrects the snapshot that others get, for this life; the machine has to contain that snapshot then. Below the snapshot, also with `applied` 0, `runNode` takes that of the snapshot.
+   * Set this if the state machine rejected a configuration change between the snapshot and `applied`, or to
+   * repair a snapshot's configuration. If `applied` is the snapshot's index, `runNode` also corrects the
+   * snapshot that it sends to peers until the next restart, and the state machine must already contain that
+   * snapshot. If `applied` is below the snapshot's index or is 0, `runNode` uses the snapshot's
+   * configuration.
    */
   readonly confState?: ConfState;
-  /** Encoded bytes of entries in one append; 0 means one entry. Default 1 MiB. */
+  /**
+   * The maximum encoded size of the entries in one append, in bytes. 0 means one entry per append. Default 1
+   * MiB.
+   */
   readonly maxSizePerMsg?: number;
-  /** Appends without an answer per peer. Default 256. */
+  /** The maximum number of unacknowledged appends per peer. Default 256. */
   readonly maxInflightMsgs?: number;
-  /** Payload bytes without an answer per peer; 0 (the default) means unlimited. */
+  /** The maximum unacknowledged payload per peer, in bytes. Default 0, which means unlimited. */
   readonly maxInflightBytes?: number;
-  /** Payload bytes of the leader's uncommitted entries; 0 means unlimited. Default 1 GiB. */
+  /** The maximum payload of the leader's uncommitted entries, in bytes. 0 means unlimited. Default 1 GiB. */
   readonly maxUncommittedEntriesSize?: number;
-  /** Encoded bytes of entries handed out and not applied yet. Default as `maxSizePerMsg`. */
+  /**
+   * The maximum encoded size of the entries being applied at any time, in bytes. Defaults to `maxSizePerMsg`.
+   */
   readonly maxCommittedSizePerReady?: number;
-  /** Whether a leader that hears of no quorum steps down, and votes are refused while a leader is in touch. Default true. */
+  /**
+   * Whether a leader steps down when it loses contact with a quorum, and followers ignore vote requests while
+   * they hear from a leader (the vote lease). Default true.
+   */
   readonly checkQuorum?: boolean;
-  /** Whether a node asks if it could win before it raises the term. Default true. */
+  /** Whether a node checks that it could win an election before it raises its term. Default true. */
   readonly preVote?: boolean;
   /**
-   * Whether a node's wait for an election goes on when a candidate that lacks entries raises the term. Without that, and without
-   * pre-votes, such a one with a shorter timeout keeps all others from standing. Default false, as in etcd.
+   * Whether the election timer keeps running when a candidate with an outdated log raises the term. If this
+   * and PreVote are both off, such a candidate with a shorter timeout keeps all other nodes from campaigning.
+   * Default false, as in etcd.
    */
   readonly keepElectionTimer?: boolean;
-  /** How reads are confirmed: by a round of heartbeats, or by the clock (needs `checkQuorum`). Default "safe". */
+  /**
+   * Whether a follower responds to a vote request from its own leader while the vote lease lasts. A leader
+   * that campaigns has stepped down; if this is false, it cannot be re-elected until the follower's election
+   * timeout has passed, which may be much longer than its own. Default false, as in etcd.
+   */
+  readonly exemptLeaderFromLease?: boolean;
+  /**
+   * How the leader confirms reads: with a round of heartbeats ("safe") or a time-based lease (needs
+   * `checkQuorum`). Default "safe".
+   */
   readonly readOnly?: "safe" | "lease";
   /**
-   * With `readOnly: "lease"`, which all members must have alike: for so many ticks after it sent a heartbeat
-   * that a quorum has answered, a leader answers reads at once; after that it asks the quorum. This is safe
-   * as long as no member's clock runs more than (`electionTick` − 1) / `leaseTicks` times as fast as the
-   * leader's, and a member that lives on is not told of less time than has passed. Default half of
-   * `electionTick`: 1.8 times with 10 ticks. Where timings of members differ, the shortest election timeout counts.
+   * The length of the read lease in ticks. It applies with `readOnly: "lease"`, which must be set on all
+   * members. The lease starts when the leader sends a heartbeat that a quorum then acknowledges. While it
+   * lasts, the leader serves reads without contacting the quorum.
    *
-   * `Infinity` means as long as it leads. Other implementations do that; a leader that is cut off then
-   * answers stale reads for up to an election timeout, however good the clocks are.
+   * This is safe if no member's clock runs more than (`electionTick` − 1) / `leaseTicks` times as fast as the
+   * leader's, and no running member is notified of less time than has really passed. If members have
+   * different timings, use the shortest election timeout. The default is half of `electionTick`, which
+   * tolerates a ratio of 1.8 at 10 ticks.
+   *
+   * `Infinity` holds the lease for as long as the node leads, as other implementations do. A partitioned
+   * leader then serves stale reads for up to an election timeout, even with perfect clocks.
    */
   readonly leaseTicks?: number;
-  /** Whether storage is written by a worker that answers with messages, instead of `advance`. Default false. */
+  /**
+   * Whether storage workers report completed work with messages, instead of the application calling
+   * `advance`. Default false.
+   */
   readonly asyncStorageWrites?: boolean;
-  /** Whether followers drop proposals instead of sending them to the leader. Default false. */
+  /** Whether followers drop proposals instead of forwarding them to the leader. Default false. */
   readonly disableProposalForwarding?: boolean;
-  /** For tests and special recovery: append whatever change of membership is proposed. Default false. */
+  /**
+   * Whether the leader appends proposed configuration changes without validating them. For tests and recovery
+   * tools. Default false.
+   */
   readonly disableConfChangeValidation?: boolean;
-  /** Whether a leader that is no voter any more becomes a follower. Default true. */
+  /** Whether a leader steps down when it is removed or demoted to a learner. Default true. */
   readonly stepDownOnRemoval?: boolean;
   /**
-   * What to do when the leader's commit index is above the own log, which means that acknowledged entries
-   * were lost, or that the message is forged. "throw" is fatal in the term of the start, as long as no append
-   * of its leader was accepted; else the message is refused (`E_FORGED`), and where a loss might explain it all the
-   * same, the node gives no votes until its log reaches that index. "recover" asks for the
-   * entries again and so gives up the protection against counting an acknowledgement twice: an operator's
-   * decision, for one member at a time. **The leader needs the option, too**, or that member stays behind unnoticed. Default "throw".
+   * What to do if the leader's commit index is beyond this node's log, which means that acknowledged entries
+   * were lost or the message is forged. Default "throw".
+   *
+   * "throw" fails the node if this happens in its startup term, before it has accepted an append from that
+   * leader. Otherwise the message is rejected with `E_FORGED`. If data loss could still explain it, the node
+   * grants no votes until its log reaches that index.
+   *
+   * "recover" requests the lost entries again. This gives up the protection against counting an
+   * acknowledgement twice, so an operator should choose it, for one member at a time. **The leader needs the
+   * option too**; otherwise the member silently never catches up.
    */
   readonly onCommitRegression?: "throw" | "recover";
-  /** Whether to install a snapshot whose configuration lacks this node. Default "accept". */
+  /** Whether to install a snapshot whose configuration does not include this node. Default "accept". */
   readonly snapshotWithoutSelf?: "accept" | "reject";
   readonly compat?: Compat;
   /**
-   * Whether a leader of a former term may be told of the present one; asked with its id when it sends an append or a
-   * heartbeat. A member of etcd 2.x must not be: it takes the answer for word from a new leader, steps down, and
-   * sends all writes there, where they are lost. Any other one must be, or this node may never rejoin it.
+   * Returns whether to respond with the current term to an append or heartbeat from the stale leader `id`.
    *
-   * Default: everybody under `compat: "modern"`, nobody under `"etcd2"`.
+   * Return false for etcd 2.x members. They treat the response as a message from a new leader, step down, and
+   * forward all writes to this node, where they are lost. Return true for all others, or this node may never
+   * rejoin that leader.
+   *
+   * Default: true under `compat: "modern"`, false under `"etcd2"`.
    */
+  readonly mayReplyToStaleLeader?: (id: NodeId) => boolean;
+  /** @deprecated Use `mayReplyToStaleLeader`. */
   readonly mayAnswerFormerLeader?: (id: NodeId) => boolean;
-  /** Called on every transition. */
+  /**
+   * Under `compat: "etcd2"`, returns whether leadership may be transferred to a member. etcd 2.x does not
+   * understand TimeoutNow. Default: to no member. Under `"modern"` every voter qualifies.
+   */
+  readonly supportsTransfer?: (id: NodeId) => boolean;
+  /** Called on every state transition. */
   readonly trace?: RaftTrace;
 }
 
 /** Options with all defaults filled in. */
 export type ResolvedOptions = Readonly<
-  Required<Omit<RaftOptions, "trace" | "confState" | "mayAnswerFormerLeader">> & {
+  Required<Omit<RaftOptions, "trace" | "confState" | "mayReplyToStaleLeader" | "mayAnswerFormerLeader">> & {
     readonly trace: RaftTrace | null;
-    readonly mayAnswerFormerLeader: ((id: NodeId) => boolean) | null;
+    readonly mayReplyToStaleLeader: ((id: NodeId) => boolean) | null;
     readonly confState: ConfState | null;
   }
 >;
@@ -111,12 +159,15 @@ export type ResolvedOptions = Readonly<
 const DEFAULT_MESSAGE_SIZE_BYTES = 1024 * 1024;
 const DEFAULT_UNCOMMITTED_SIZE_BYTES = 1024 * 1024 * 1024;
 const DEFAULT_INFLIGHT_COUNT = 256;
-const DEFAULT_ELECTION_TICKS = 10;
+export const DEFAULT_ELECTION_TICKS = 10;
+/** Matches a non-zero ID in the form that `parseNodeId` returns. */
+export const MEMBER_ID: RegExp = /^[1-9a-f][0-9a-f]{0,15}$/;
+const NO_MEMBER = (): boolean => false;
 
 /**
- * Fills in the defaults.
+ * Validates the options and fills in the defaults.
  *
- * @throws {RaftError} E_CONFIG naming the first option that is not acceptable.
+ * @throws {RaftError} E_CONFIG naming the first invalid option.
  */
 export function resolveOptions(options: RaftOptions): ResolvedOptions {
   const maxSizePerMsg = options.maxSizePerMsg ?? DEFAULT_MESSAGE_SIZE_BYTES;
@@ -132,11 +183,12 @@ export function resolveOptions(options: RaftOptions): ResolvedOptions {
     maxInflightMsgs: options.maxInflightMsgs ?? DEFAULT_INFLIGHT_COUNT,
     maxInflightBytes: options.maxInflightBytes ?? 0,
     maxUncommittedEntriesSize: options.maxUncommittedEntriesSize ?? DEFAULT_UNCOMMITTED_SIZE_BYTES,
-    // With a limit of 0 bytes nothing could ever be handed out; 1 means one entry at a time.
+    // A limit of 0 bytes would never return any entries. A limit of 1 returns one at a time.
     maxCommittedSizePerReady: options.maxCommittedSizePerReady ?? Math.max(1, maxSizePerMsg),
     checkQuorum: options.checkQuorum ?? true,
     preVote: options.preVote ?? true,
     keepElectionTimer: options.keepElectionTimer ?? false,
+    exemptLeaderFromLease: options.exemptLeaderFromLease ?? false,
     readOnly: options.readOnly ?? "safe",
     leaseTicks: options.leaseTicks ?? Math.floor((options.electionTick ?? DEFAULT_ELECTION_TICKS) / 2),
     asyncStorageWrites: options.asyncStorageWrites ?? false,
@@ -146,44 +198,51 @@ export function resolveOptions(options: RaftOptions): ResolvedOptions {
     onCommitRegression: options.onCommitRegression ?? "throw",
     snapshotWithoutSelf: options.snapshotWithoutSelf ?? "accept",
     compat: options.compat ?? "modern",
-    mayAnswerFormerLeader: options.mayAnswerFormerLeader ?? null,
+    mayReplyToStaleLeader: options.mayReplyToStaleLeader ?? options.mayAnswerFormerLeader ?? null,
+    supportsTransfer: options.supportsTransfer ?? NO_MEMBER,
     trace: options.trace ?? null,
   });
   checkIdentity(resolved);
   checkLimits(resolved);
   if (resolved.readOnly === "lease" && !resolved.checkQuorum) {
-    throw unacceptable("readOnly", `"lease" requires checkQuorum`);
+    throw invalidOption("readOnly", `"lease" requires checkQuorum`);
   }
   if (resolved.readOnly === "lease") checkLease(resolved);
   return resolved;
 }
 
-/** @throws {RaftError} E_CONFIG unless `applied` is 0 or inside of the log's [first, last]. */
+/** @throws {RaftError} E_CONFIG unless `applied` is 0 or within [first, last]. */
 export function checkApplied(applied: number, first: number, last: number): void {
   if (applied === 0 || (applied >= first && applied <= last)) return;
   const hint =
-    applied > last ? ": is this its directory? After a log was cut or restored, empty the state machine" : "";
-  throw unacceptable("applied", `${applied} is outside of [${first}, ${last}], what the storage has${hint}`);
+    applied > last
+      ? "; check the data directory, and reset the state machine if the log was truncated or restored"
+      : "";
+  throw invalidOption("applied", `${applied} is outside of [${first}, ${last}], the range in storage${hint}`);
 }
 
-/** The configuration that a node starts with. @throws {RaftError} E_CONFIG if it cannot be known. */
+/**
+ * Returns the configuration that a node starts with.
+ *
+ * @throws {RaftError} E_CONFIG if it cannot be determined from storage.
+ */
 export function configurationAtStart({ confState, storage, applied }: ResolvedOptions): ConfState {
   const config = confState ?? configurationAt(storage, applied);
   if (config !== null) return config;
-  throw unacceptable(
+  throw invalidOption(
     "applied",
-    `changes of membership up to ${applied} may be among entries that the storage does not have; give confState`,
+    `storage lacks entries needed to compute the configuration at ${applied}; set confState`,
   );
 }
 
 function checkIdentity(options: ResolvedOptions): void {
-  if (!/^[1-9a-f][0-9a-f]{0,15}$/.test(options.id)) {
-    throw unacceptable("id", `must be hex of a 64-bit number other than ${NONE}, got "${options.id}"`);
+  if (!MEMBER_ID.test(options.id)) {
+    throw invalidOption("id", `must be a 64-bit hex number other than ${NONE}, got "${options.id}"`);
   }
-  if (typeof options.random !== "function") throw unacceptable("random", "is required");
-  if (typeof options.storage !== "object") throw unacceptable("storage", "is required");
+  if (typeof options.random !== "function") throw invalidOption("random", "is required");
+  if (typeof options.storage !== "object") throw invalidOption("storage", "is required");
   const fault = options.confState === null ? null : findConfStateFault(options.confState);
-  if (fault !== null) throw unacceptable("confState", fault);
+  if (fault !== null) throw invalidOption("confState", fault);
 }
 
 function checkLimits(options: ResolvedOptions): void {
@@ -199,20 +258,23 @@ function checkLimits(options: ResolvedOptions): void {
   }
 }
 
-/** A lease that is as long as the promise behind it would not bear the smallest difference between two clocks. */
+/**
+ * Requires the lease to be shorter than the followers' promise not to vote. Otherwise it would tolerate no
+ * clock drift.
+ */
 function checkLease({ leaseTicks, electionTick }: ResolvedOptions): void {
   if (leaseTicks === Number.POSITIVE_INFINITY) return;
   requireInteger("leaseTicks", leaseTicks, 1);
   if (leaseTicks >= electionTick - 1) {
-    throw unacceptable("leaseTicks", `must be less than ${electionTick - 1}, got ${leaseTicks}`);
+    throw invalidOption("leaseTicks", `must be less than ${electionTick - 1}, got ${leaseTicks}`);
   }
 }
 
 function requireInteger(option: string, value: number, minimum: number): void {
   if (Number.isSafeInteger(value) && value >= minimum) return;
-  throw unacceptable(option, `must be an integer of at least ${minimum}, got ${value}`);
+  throw invalidOption(option, `must be an integer of at least ${minimum}, got ${value}`);
 }
 
-function unacceptable(option: string, reason: string): RaftError {
+function invalidOption(option: string, reason: string): RaftError {
   return new RaftError("E_CONFIG", `option ${option}: ${reason}`, { details: { option } });
 }

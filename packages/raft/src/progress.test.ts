@@ -13,7 +13,7 @@ test.for([
   ["replicate", { state: Replicate, match: 1, next: 5 }, 2],
   ["a snapshot at 10", { state: Snapshot, match: 1, next: 5, pendingSnapshot: 10 }, 11],
   ["a snapshot below match", { state: Snapshot, match: 5, next: 6, pendingSnapshot: 1 }, 6],
-] as const)("C-04: probing after %s goes on at the next possible index", ([, fields, next]) => {
+] as const)("C-04: becomeProbe after %s resumes at the next possible index", ([, fields, next]) => {
   const peer = progress({ ...fields, sentCommit: 100 });
 
   peer.becomeProbe();
@@ -22,7 +22,7 @@ test.for([
   expect(peer.sentCommit).toBe(next - 1);
 });
 
-test("C-05: replicate begins behind match, a snapshot is remembered", () => {
+test("C-05: becomeReplicate resumes after match, and becomeSnapshot records the pending index", () => {
   const peer = progress({ match: 1, next: 5 });
 
   peer.becomeReplicate();
@@ -37,19 +37,19 @@ test.for([
   [3, false, 3, 5],
   [4, true, 4, 5],
   [5, true, 5, 6],
-] as const)("C-06: an acknowledgement of %i is news: %s", ([index, isNews, match, next]) => {
+] as const)("C-06: maybeUpdate(%i) advances match: %s", ([index, hasAdvanced, match, next]) => {
   const peer = progress({ match: 3, next: 5, isFlowPaused: true });
 
-  expect(peer.maybeUpdate(index)).toBe(isNews);
+  expect(peer.maybeUpdate(index)).toBe(hasAdvanced);
 
-  expect([peer.match, peer.next, peer.isFlowPaused]).toEqual([match, next, !isNews]);
+  expect([peer.match, peer.next, peer.isFlowPaused]).toEqual([match, next, !hasAdvanced]);
 });
 
 test.for([
   [5, false, 10],
   [4, false, 10],
   [9, true, 6],
-] as const)("C-07: a replicating peer's rejection of %i counts: %s", ([rejected, counts, next]) => {
+] as const)("C-07: a replicating peer's rejection of %i lowers next: %s", ([rejected, counts, next]) => {
   const peer = progress({ state: Replicate, match: 5, next: 10 });
 
   expect(peer.maybeDecrementTo(rejected, rejected)).toBe(counts);
@@ -64,7 +64,7 @@ test.for([
   ["at the beginning", { match: 0, next: 2 }, 1, 1, true, 1],
   ["no hint", { match: 0, next: 10 }, 9, 0, true, 1],
   ["a hint below match", { match: 6, next: 10 }, 9, 2, true, 7],
-] as const)("C-08: a probed peer's rejection: %s", ([, fields, rejected, hint, counts, next]) => {
+] as const)("C-08: maybeDecrementTo while probing: %s", ([, fields, rejected, hint, counts, next]) => {
   const peer = progress({ ...fields, isFlowPaused: true });
 
   expect(peer.maybeDecrementTo(rejected, hint)).toBe(counts);
@@ -83,8 +83,8 @@ test.for([
   expect(progress(fields).isPaused()).toBe(isPaused);
 });
 
-describe("what was sent", () => {
-  test("moves next and fills the window of a replicating peer until it pauses", () => {
+describe("sentEntries", () => {
+  test("advances next and pauses a replicating peer when its window is full", () => {
     const peer = progress({ state: Replicate, match: 1, next: 2 });
 
     peer.sentEntries(2, 10);
@@ -95,7 +95,7 @@ describe("what was sent", () => {
     expect([peer.next, peer.inflights.count, peer.isFlowPaused]).toEqual([9, 3, true]);
   });
 
-  test("pauses a probed peer only if there were entries", () => {
+  test("pauses a probed peer only if entries were sent", () => {
     const peer = progress({ match: 1, next: 2 });
 
     peer.sentEntries(0, 0);
@@ -106,7 +106,7 @@ describe("what was sent", () => {
   });
 });
 
-test("C-29: activity is kept across changes of state and forgotten by a reset", () => {
+test("C-29: isRecentlyActive survives state changes and is cleared by reset", () => {
   const peer = progress({ match: 1, next: 2 });
   peer.becomeReplicate();
   peer.becomeProbe();
@@ -118,7 +118,7 @@ test("C-29: activity is kept across changes of state and forgotten by a reset", 
   expect([peer.match, peer.next, peer.state, peer.isRecentlyActive]).toEqual([0, 8, Probe, false]);
 });
 
-test("J-29: invariants notice a next at match, and appends in flight to a peer that is probed", () => {
+test("J-29: checkInvariants detects an invalid match and in-flight appends to a probed peer", () => {
   expect(() => progress({ match: 5, next: 5 }).checkInvariants(20)).toThrow("match is below next");
   expect(() => progress({ match: 5, next: 6 }).checkInvariants(4)).toThrow("match is at most lastIndex");
   const peer = progress({ match: 1, next: 2 });

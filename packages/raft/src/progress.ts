@@ -1,8 +1,8 @@
-// A peer as the leader sees it: how far its log agrees, what to send next, and how fast.
+// The leader's view of a peer: how much of the log it has, what to send next, and how fast.
 //
-//   probe       one append, then wait for an answer        (agreement unknown)
-//   replicate   appends ahead of acknowledgements           (in agreement)
-//   snapshot    nothing but the snapshot                    (needs compacted entries)
+//   probe       send one append and wait for the response   (last matching index unknown)
+//   replicate   pipeline appends without waiting            (logs match)
+//   snapshot    send nothing until the snapshot arrives     (peer needs compacted entries)
 //
 // Invariant: match < next. Hot path.
 
@@ -10,11 +10,11 @@ import { assert } from "./assert.ts";
 import type { Inflights } from "./inflights.ts";
 import type { NodeId } from "./types.ts";
 
-/** How the leader sends to a peer. */
+/** How the leader replicates to a peer. */
 export const ProgressState = { Probe: 0, Replicate: 1, Snapshot: 2 } as const;
 export type ProgressState = (typeof ProgressState)[keyof typeof ProgressState];
 
-/** The replication state of one member, the own one included. */
+/** The replication state of one member. The leader also tracks its own. */
 export class Progress {
   readonly id: NodeId;
   /** The highest index known to be replicated durably. */
@@ -22,16 +22,18 @@ export class Progress {
   /** The next index to send. */
   next: number;
   state: ProgressState = ProgressState.Probe;
-  /** Whether appends wait for an answer or a heartbeat round. */
+  /** Whether appends are paused until the peer responds to an append or heartbeat. */
   isFlowPaused: boolean = false;
-  /** The index of the snapshot that was sent, 0 when there is none. */
+  /** The index of the snapshot in flight, or 0 if there is none. */
   pendingSnapshot: number = 0;
-  /** Whether the peer was heard of since the last check of the quorum. */
+  /** Whether the peer has responded since the last quorum check. */
   isRecentlyActive: boolean = true;
   isLearner: boolean;
-  /** Whether it was added since this node leads, and has acknowledged nothing: its log should be empty. */
+  /**
+   * Whether the peer was added under this leader and has acknowledged nothing yet. Its log should be empty.
+   */
   isNew: boolean = false;
-  /** The highest commit index sent. */
+  /** The highest commit index sent to the peer. */
   sentCommit: number = 0;
   readonly inflights: Inflights;
 
@@ -42,7 +44,7 @@ export class Progress {
     this.inflights = inflights;
   }
 
-  /** Forgets what was known: a new term or a new leader begins. */
+  /** Resets the progress when the term or role changes. */
   reset(lastIndex: number): void {
     this.match = 0;
     this.isNew = false;
@@ -75,7 +77,7 @@ export class Progress {
     return this.state === ProgressState.Snapshot || this.isFlowPaused;
   }
 
-  /** Records an append of `count` entries of `sizeBytes` payload that was sent from `next` on. */
+  /** Records that `count` entries with `sizeBytes` of payload were sent, starting at `next`. */
   sentEntries(count: number, sizeBytes: number): void {
     if (this.state === ProgressState.Replicate) {
       if (count > 0) {
@@ -88,12 +90,12 @@ export class Progress {
     }
   }
 
-  /** Whether a message would tell the peer of a commit index it does not know and can use. */
+  /** Returns whether sending `commit` could advance the peer's commit index. */
   canBumpCommit(commit: number): boolean {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** Takes note that the peer has everything through `index`; false if that is no news. */
+  /** Records that the peer has the log through `index`. Returns false if the acknowledgement is stale. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -104,9 +106,10 @@ export class Progress {
   }
 
   /**
-   * Steps back after the peer refused an append behind entry `rejected`; false if the answer is stale.
+   * Lowers `next` after the peer rejected an append whose previous index was `rejected`. Returns false if the
+   * rejection is stale.
    *
-   * `hint` is the highest index at which the logs may agree.
+   * `hint` is the highest index at which the logs may match.
    */
   maybeDecrementTo(rejected: number, hint: number): boolean {
     if (this.state === ProgressState.Replicate) {
@@ -122,7 +125,7 @@ export class Progress {
     return true;
   }
 
-  /** @throws {RaftError} E_FATAL if the state contradicts itself. */
+  /** @throws {RaftError} E_FATAL if the state is inconsistent. */
   checkInvariants(lastIndex: number): void {
     assert(this.match < this.next, "match is below next");
     assert(this.match <= lastIndex, "match is at most lastIndex");

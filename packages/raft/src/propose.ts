@@ -1,6 +1,6 @@
-// Proposals at the leader: checked, appended as one piece and sent with one broadcast. A change of
-// membership that may not happen now becomes a no-op, so that the rest of its batch goes through.
-// Hot path.
+// Handles proposals on the leader. A batch is validated, appended as a unit and sent in one broadcast. A
+// configuration change that is not currently allowed becomes a no-op, so that the rest of its batch still
+// succeeds. Hot path.
 
 import { isForcedRemoval, isJoint, stepsOf } from "./conf-change.ts";
 import { changeIn } from "./conf-entries.ts";
@@ -18,7 +18,7 @@ import {
   type NodeId,
 } from "./types.ts";
 
-/** Appends the entries of a Prop message; false if they are dropped. */
+/** Appends the entries of a Prop message. Returns false if they were dropped. */
 export function proposeMessage(raft: Raft, message: Message): boolean {
   const first = raft.log.lastIndex + 1;
   const entries: Entry[] = [];
@@ -30,10 +30,10 @@ export function proposeMessage(raft: Raft, message: Message): boolean {
 }
 
 /**
- * Appends entries that already carry the own term and the next indexes; false if they are dropped, and
- * then nothing has changed.
+ * Appends entries that already have the current term and the next indexes. Returns false, leaving the log
+ * unchanged, if they were dropped.
  *
- * `entries` is kept, and refused changes of membership in it are replaced.
+ * Takes ownership of `entries` and replaces rejected configuration changes in place.
  */
 export function proposeEntries(raft: Raft, entries: Entry[]): boolean {
   if (entries.length === 0) return false;
@@ -57,7 +57,7 @@ export function proposeEntries(raft: Raft, entries: Entry[]): boolean {
   return true;
 }
 
-/** Whether etcd 2.x members would understand the change. */
+/** Returns whether etcd 2.x members can apply the change. */
 export function isUnderstoodByEtcd2(change: ConfChange | ConfChangeV2): boolean {
   return "nodeId" in change && change.type !== ConfChangeType.AddLearner;
 }
@@ -66,19 +66,25 @@ function isChangeAcceptable(raft: Raft, entry: Entry, pendingConfIndex: number):
   const change = changeIn(entry);
   if (change === null) return false;
   if (raft.compat === "etcd2" && !isUnderstoodByEtcd2(change)) return false;
-  // One at a time: two that overlap could make two disjoint majorities.
+  // Allow one change at a time, because overlapping changes could create disjoint majorities.
   if (pendingConfIndex > raft.log.applied) return false;
   if (isForcedRemoval(change) && isLastVoter(raft, stepsOf(change)[0]?.nodeId)) return false;
   const isLeave = stepsOf(change).length === 0;
   return isJoint(raft.tracker.config) === isLeave;
 }
 
-/** Only a log that is written for a new beginning may go through a time without voters. */
+/**
+ * Returns whether `id` is the only voter. Only a log written by `--force-new-cluster` may pass through an
+ * empty configuration.
+ */
 function isLastVoter({ tracker }: Raft, id: NodeId | undefined): boolean {
   return tracker.config.voters.length === 1 && tracker.config.voters[0] === id;
 }
 
-/** A proposal on an empty tail is always accepted, and so is one without payload. */
+/**
+ * Checks `maxUncommittedEntriesSize`. A proposal always fits if it has no payload or nothing else is
+ * uncommitted.
+ */
 function fitsUncommitted(raft: Raft, sizeBytes: number): boolean {
   const limit = raft.options.maxUncommittedEntriesSize;
   if (limit === 0 || raft.uncommittedSizeBytes === 0 || sizeBytes === 0) return true;

@@ -1,4 +1,4 @@
-// The rules of the raft paper, group A of raft-tests.md: one test for each line of the catalogue.
+// The rules of the Raft paper, one test per scenario in group A of raft-tests.md.
 
 import { describe, expect, test } from "vitest";
 import { MessageType, type Message } from "./message.ts";
@@ -42,7 +42,7 @@ function ofType(messages: readonly Message[], type: MessageType): Message[] {
   return messages.filter((one) => one.type === type);
 }
 
-describe("A-01: an append of a higher term makes any role a follower of its sender", () => {
+describe("A-01: a higher-term append makes a node in any role follow the sender", () => {
   test.for([
     ["follower", follower],
     ["candidate", candidate],
@@ -58,7 +58,7 @@ describe("A-01: an append of a higher term makes any role a follower of its send
 });
 
 test.for([App, AppResp, Vote, VoteResp, Heartbeat, HeartbeatResp, Snap] as const)(
-  "A-02: a message of type %i of an older term changes nothing and is not answered",
+  "A-02: ignores a type %i message from an older term",
   (type) => {
     const node = follower(2);
     const before = node.raw.status();
@@ -70,13 +70,13 @@ test.for([App, AppResp, Vote, VoteResp, Heartbeat, HeartbeatResp, Snap] as const
   },
 );
 
-test("A-03: a new node is a follower of nobody, at the term of its hard state", () => {
+test("A-03: starts as a follower with no leader, in the hard state's term", () => {
   const node = follower(7);
 
   expect([node.raw.role, node.raw.term, node.raw.lead]).toEqual([Role.Follower, 7, "0"]);
 });
 
-test("A-04: a leader sends one heartbeat to each other node after heartbeatTick ticks, in id order", () => {
+test("A-04: the leader sends each peer a heartbeat every heartbeatTick ticks, in ID order", () => {
   const node = leader({ voters: ["3", "1", "2"], heartbeatTick: 2 });
 
   node.raw.tick();
@@ -93,7 +93,7 @@ test("A-04: a leader sends one heartbeat to each other node after heartbeatTick 
 test.for([
   ["follower", follower],
   ["candidate", candidate],
-] as const)("A-05: a %s without traffic campaigns when its timeout has passed", ([, make]) => {
+] as const)("A-05: a %s campaigns after its election timeout", ([, make]) => {
   const node = make();
   const { term } = node.raw;
   node.raw.setRandomizedElectionTimeout(15);
@@ -111,7 +111,7 @@ test.for([
   expect(node.raw.status().electionElapsed).toBe(0);
 });
 
-describe("A-06: the result of an election", () => {
+describe("A-06: election outcome", () => {
   const { Leader, Follower, Candidate } = Role;
   test.for([
     [1, {}, Leader],
@@ -129,12 +129,12 @@ describe("A-06: the result of an election", () => {
     [5, { 2: true, 3: false, 4: false }, Candidate],
     [5, { 2: true }, Candidate],
     [5, {}, Candidate],
-  ] as const)("of %i voters with the answers %o is role %i", ([size, answers, role]) => {
+  ] as const)("%i voters with votes %o result in role %i", ([size, votes, role]) => {
     const node = TestCluster.of(size).node("1");
     node.raw.campaign();
     node.drain();
 
-    for (const [from, isGranted] of Object.entries(answers)) {
+    for (const [from, isGranted] of Object.entries(votes)) {
       node.raw.step(message(VoteResp, { from, to: "1", term: 1, reject: !isGranted }));
     }
 
@@ -142,7 +142,7 @@ describe("A-06: the result of an election", () => {
   });
 });
 
-test("A-07: a voter that answers twice counts once", () => {
+test("A-07: counts a duplicate vote once", () => {
   const node = TestCluster.of(5).node("1");
   node.raw.campaign();
   node.drain();
@@ -153,7 +153,7 @@ test("A-07: a voter that answers twice counts once", () => {
   expect(node.raw.role).toBe(Role.Candidate);
 });
 
-test("A-08: the first answer of a voter stands", () => {
+test("A-08: counts only a voter's first response", () => {
   const node = candidate();
 
   node.raw.step(message(VoteResp, { from: "2", to: "1", term: 2, reject: true }));
@@ -166,7 +166,7 @@ test.for([
   ["0", false],
   ["2", false],
   ["3", true],
-] as const)("A-09: with the vote given to %s, a vote for 2 is refused: %s", ([vote, reject]) => {
+] as const)("A-09: after voting for %s, rejects candidate 2: %s", ([vote, reject]) => {
   const node = new TestNode({ term: 1, vote });
 
   node.raw.step(message(Vote, { from: "2", to: "1", term: 1 }));
@@ -182,7 +182,7 @@ test.for([2, 3])("A-10: a candidate of term 2 follows the leader of term %i", (t
   expect([node.raw.role, node.raw.lead, node.raw.term]).toEqual([Role.Follower, "3", term]);
 });
 
-test("A-11: a candidate follows the heartbeat of its term, and commits what it says", () => {
+test("A-11: a candidate follows a heartbeat of its term and adopts its commit index", () => {
   const node = new TestNode({ log: [1, 1], term: 1 });
   node.raw.campaign();
 
@@ -191,11 +191,11 @@ test("A-11: a candidate follows the heartbeat of its term, and commits what it s
   expect([node.raw.role, node.raw.lead, node.raw.commit]).toEqual([Role.Follower, "2", 1]);
 });
 
-test("A-12: the timeout is drawn anew at each reset, from electionTick to 2·electionTick−1", () => {
-  const asked: number[] = [];
+test("A-12: every reset draws a new timeout in [electionTick, 2·electionTick)", () => {
+  const bounds: number[] = [];
   const draw = pseudoRandom(1);
   const random = (n: number): number => {
-    asked.push(n);
+    bounds.push(n);
     return draw(n);
   };
   const node = new TestNode({ random });
@@ -207,10 +207,10 @@ test("A-12: the timeout is drawn anew at each reset, from electionTick to 2·ele
   }
 
   expect([...timeouts].toSorted((a, b) => a - b)).toEqual([10, 11, 12, 13, 14, 15, 16, 17, 18, 19]);
-  expect(asked).toEqual(Array.from({ length: 201 }, () => 10));
+  expect(bounds).toEqual(Array.from({ length: 201 }, () => 10));
 });
 
-test("A-13: among five nodes that time out at random, the first is alone more often than not", () => {
+test("A-13: with five nodes, fewer than 40% of elections start with simultaneous timeouts", () => {
   const random = pseudoRandom(7);
   let conflicts = 0;
 
@@ -224,7 +224,7 @@ test("A-13: among five nodes that time out at random, the first is alone more of
   expect(conflicts).toBeLessThan(400);
 });
 
-test("A-14: a proposal becomes one entry, goes to each follower, and is not committed yet", () => {
+test("A-14: the leader appends and broadcasts a proposal without committing it", () => {
   const node = leader();
   const { lastIndex, commit } = node.raw.status();
   for (const from of ["2", "3"]) {
@@ -244,7 +244,7 @@ test("A-14: a proposal becomes one entry, goes to each follower, and is not comm
   expect(node.raw.commit).toBe(lastIndex);
 });
 
-describe("A-16: an entry is committed when a majority has it", () => {
+describe("A-16: an entry commits when a majority has it", () => {
   test.for([
     [1, [], true],
     [3, [], false],
@@ -255,7 +255,7 @@ describe("A-16: an entry is committed when a majority has it", () => {
     [5, ["2", "3"], true],
     [5, ["2", "3", "4"], true],
     [5, ["2", "3", "4", "5"], true],
-  ] as const)("of %i nodes, besides the leader %o: %s", ([size, acceptors, isCommitted]) => {
+  ] as const)("%i nodes, acknowledged by %o: %s", ([size, acceptors, isCommitted]) => {
     const voters = Array.from({ length: size }, (_, i) => `${i + 1}`);
     const node = new TestNode({ voters }).lead();
     node.drain();
@@ -267,7 +267,7 @@ describe("A-16: an entry is committed when a majority has it", () => {
 });
 
 test.for([[[]], [[2]], [[1, 2]], [[1]]] as const)(
-  "A-17: a leader commits the entries %o of older terms together with its own",
+  "A-17: the leader commits earlier-term entries %o together with its own",
   ([log]) => {
     const node = leader({ log, term: 2 });
 
@@ -286,15 +286,18 @@ test.for([
   [2, 1, 1],
   [3, 2, 2],
   [1, 3, 1],
-] as const)("A-18: a follower that gets %i entries and commit %i applies %i", ([count, commit, applied]) => {
-  const node = follower();
-  const entries = Array.from({ length: count }, (_, i) => entryAt(i + 1, 1));
+] as const)(
+  "A-18: a follower that receives %i entries and commit %i applies %i",
+  ([count, commit, applied]) => {
+    const node = follower();
+    const entries = Array.from({ length: count }, (_, i) => entryAt(i + 1, 1));
 
-  node.raw.step(message(App, { from: "2", to: "1", term: 1, commit, entries }));
-  node.drain();
+    node.raw.step(message(App, { from: "2", to: "1", term: 1, commit, entries }));
+    node.drain();
 
-  expect(node.applied.map((entry) => entry.index)).toEqual([1, 2, 3].slice(0, applied));
-});
+    expect(node.applied.map((entry) => entry.index)).toEqual([1, 2, 3].slice(0, applied));
+  },
+);
 
 test.for([
   [0, 0, { index: 1, reject: false, rejectHint: 0, logTerm: 0 }],
@@ -304,14 +307,14 @@ test.for([
   [2, 1, { index: 2, reject: true, rejectHint: 1, logTerm: 1 }],
   [3, 3, { index: 3, reject: true, rejectHint: 2, logTerm: 2 }],
 ] as const)(
-  "A-19: [1,2] with 1 committed answers an append behind (%i, %i) with %o",
-  ([index, logTerm, answer]) => {
+  "A-19: log [1,2] with commit 1 responds to an append after (%i, %i) with %o",
+  ([index, logTerm, response]) => {
     const node = new TestNode({ log: [1, 2], term: 2, commit: 1 });
 
     node.raw.step(message(App, { from: "2", to: "1", term: 2, index, logTerm }));
 
     const [sent] = node.drain();
-    expect(sent).toMatchObject({ type: AppResp, to: "2", ...answer });
+    expect(sent).toMatchObject({ type: AppResp, to: "2", ...response });
   },
 );
 
@@ -321,7 +324,7 @@ test.for([
   [0, 0, [1], [1, 2], []],
   [0, 0, [3], [3], [3]],
 ] as const)(
-  "A-20: [1,2] and an append behind (%i, %i) of %o is %o",
+  "A-20: log [1,2] with an append after (%i, %i) of %o becomes %o",
   ([index, logTerm, terms, log, unstable]) => {
     const node = new TestNode({ log: [1, 2], term: 2 });
     const entries = terms.map((term, i) => entryAt(index + 1 + i, term));
@@ -340,7 +343,7 @@ test.for([
   [[1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7]],
   [[1, 1, 1, 4, 4, 4, 4]],
   [[1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3]],
-] as const)("A-21: the follower %o of figure 7 ends equal to the leader", ([log]) => {
+] as const)("A-21: follower log %o from figure 7 converges to the leader's", ([log]) => {
   const lead = new TestNode({ id: "1", log: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6], term: 8 });
   const other = new TestNode({ id: "2", log, term: 7 });
   const cluster = new TestCluster([lead, other]);
@@ -366,7 +369,7 @@ test.for([
   [1, 1, [2], true],
   [2, 1, [2], false],
 ] as const)(
-  "A-22: a candidate with last (term %i, index %i) is refused by %o: %s",
+  "A-22: a candidate ending at (term %i, index %i) is rejected by log %o: %s",
   ([logTerm, index, log, reject]) => {
     const node = new TestNode({ log, term: 3 });
 
@@ -380,7 +383,7 @@ test.for([
   [1, 0],
   [2, 0],
   [3, 3],
-] as const)("A-23: a leader of term 3 with [1,2] that is acknowledged %i commits %i", ([index, commit]) => {
+] as const)("A-23: for a term-3 leader with log [1,2], acknowledging %i commits %i", ([index, commit]) => {
   const node = leader({ log: [1, 2], term: 2 });
 
   node.raw.step(message(AppResp, { from: "2", to: "1", term: 3, index }));
@@ -388,8 +391,9 @@ test.for([
   expect(node.raw.commit).toBe(commit);
 });
 
-test("A-24: an entry of an older term on a majority is committed only with one of the own term", () => {
-  // Figure 8: 1 wrote an entry in term 2, 5 one in term 3, then 1 leads term 4 and replicates the old one.
+test("A-24: an earlier-term entry on a majority commits only with a current-term entry", () => {
+  // Figure 8: node 1 wrote an entry in term 2 and node 5 one in term 3. Node 1 now leads term 4 and
+  // replicates its old entry.
   const voters = ["1", "2", "3", "4", "5"];
   const node = new TestNode({ voters, log: [1, 2], term: 3, commit: 1 }).lead();
   node.drain();
@@ -401,7 +405,7 @@ test("A-24: an entry of an older term on a majority is committed only with one o
   expect(node.raw.commit).toBe(3);
 });
 
-test("A-25: a vote request names the last entry, also when only a snapshot knows it", () => {
+test("A-25: a vote request uses the snapshot's index and term if no entry follows it", () => {
   const storage = new TestStorage(EMPTY_CONF_STATE);
   storage.applySnapshot(snapshotAt(11, 4, ["1", "2"]));
   storage.setHardState({ term: 4, vote: id("0"), commit: 11 });
@@ -412,7 +416,7 @@ test("A-25: a vote request names the last entry, also when only a snapshot knows
   expect(raw.ready().messages).toMatchObject([{ type: Vote, to: "2", index: 11, logTerm: 4, term: 5 }]);
 });
 
-test("A-26: a leader that gets an answer of a higher term steps down and knows no leader", () => {
+test("A-26: a higher-term response makes the leader a follower with no leader", () => {
   const node = leader();
 
   node.raw.step(message(AppResp, { from: "2", to: "1", term: 9 }));
@@ -420,7 +424,7 @@ test("A-26: a leader that gets an answer of a higher term steps down and knows n
   expect([node.raw.role, node.raw.term, node.raw.lead]).toEqual([Role.Follower, 9, "0"]);
 });
 
-test("A-27: a follower that knows the leader of its term votes for nobody else", () => {
+test("A-27: a follower that knows its term's leader rejects other candidates", () => {
   const node = follower(1);
   node.raw.step(message(App, { from: "2", to: "1", term: 2 }));
   node.drain();
@@ -430,18 +434,21 @@ test("A-27: a follower that knows the leader of its term votes for nobody else",
   expect(node.drain()).toMatchObject([{ type: VoteResp, to: "3", reject: true }]);
 });
 
-test.for([App, Heartbeat, Snap])("A-28: a leader ignores type %i of its own term and reports it", (type) => {
-  const violations: unknown[] = [];
-  const node = leader({ trace: (event) => event.t === "violation" && violations.push(event) });
-  const before = node.raw.status();
+test.for([App, Heartbeat, Snap])(
+  "A-28: the leader ignores a type %i message of its own term and traces a violation",
+  (type) => {
+    const violations: unknown[] = [];
+    const node = leader({ trace: (event) => event.t === "violation" && violations.push(event) });
+    const before = node.raw.status();
 
-  node.raw.step(message(type, { from: "2", to: "1", term: 2, snapshot: snapshotAt(9, 2, ["1"]) }));
+    node.raw.step(message(type, { from: "2", to: "1", term: 2, snapshot: snapshotAt(9, 2, ["1"]) }));
 
-  expect(node.raw.status()).toEqual(before);
-  expect(violations).toHaveLength(1);
-});
+    expect(node.raw.status()).toEqual(before);
+    expect(violations).toHaveLength(1);
+  },
+);
 
-test("A-29: a leader refuses a vote in its own term", () => {
+test("A-29: the leader rejects a vote request of its own term", () => {
   const node = leader();
 
   node.raw.step(message(Vote, { from: "2", to: "1", term: 2, index: 9, logTerm: 9 }));
@@ -449,7 +456,7 @@ test("A-29: a leader refuses a vote in its own term", () => {
   expect(node.drain()).toMatchObject([{ type: VoteResp, to: "2", reject: true }]);
 });
 
-test("A-30: after a split vote the one that times out first wins the next term", () => {
+test("A-30: after a split vote, the first candidate to time out wins the next term", () => {
   const cluster = TestCluster.of(4);
   cluster.cut.add("1>3").add("1>4").add("2>3").add("2>4");
   for (const one of ["1", "2"]) cluster.node(one).raw.campaign();
@@ -463,7 +470,7 @@ test("A-30: after a split vote the one that times out first wins the next term",
   expect([cluster.node("2").raw.role, cluster.node("2").raw.term]).toEqual([Role.Leader, 2]);
 });
 
-describe("A-32: what is committed, by match indexes, log and term", () => {
+describe("A-32: maybeCommit", () => {
   test.for([
     [[1], [1], 1, 1],
     [[1], [1], 2, 0],
@@ -477,7 +484,7 @@ describe("A-32: what is committed, by match indexes, log and term", () => {
     [[2, 1, 1, 2], [1, 2], 2, 0],
     [[2, 1, 2, 2], [1, 2], 2, 2],
     [[2, 1, 2, 2], [1, 1], 2, 0],
-  ] as const)("%o on %o in term %i is %i", ([matches, log, term, commit]) => {
+  ] as const)("with matches %o, log %o and term %i commits %i", ([matches, log, term, commit]) => {
     const storage = new TestStorage({ ...EMPTY_CONF_STATE, voters: matches.map((_, i) => id(`${i + 1}`)) });
     storage.append(entriesOf(log));
     const raft = new Raft(resolveOptions({ id: id("1"), storage, random: () => 0 }));
@@ -490,12 +497,12 @@ describe("A-32: what is committed, by match indexes, log and term", () => {
   });
 });
 
-test("A-33: followers commit what a crashed leader sent before its own disk had it", () => {
+test("A-33: followers commit an entry that the leader sent but crashed before persisting", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const lead = cluster.node("1");
   lead.raw.propose(bytes("x"));
-  // The Ready is taken and sent, and the node dies before it persists anything.
+  // The leader sends the Ready's messages and crashes before it persists anything.
   const lost = lead.raw.ready();
   for (const one of lost.messages) cluster.nodes.get(one.to)?.raw.step(one);
   cluster.isolate("1");
@@ -518,7 +525,7 @@ test("A-33: followers commit what a crashed leader sent before its own disk had 
   expect(restarted.applied.map((entry) => entry.data)).toEqual([bytes("1"), bytes("x"), null, bytes("y")]);
 });
 
-test("A-34: the uncommitted tail of an old leader is replaced and never applied", () => {
+test("A-34: an old leader's uncommitted entries are overwritten and never applied", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.isolate("1");
@@ -559,7 +566,7 @@ test("A-37: a follower without a leader drops proposals", () => {
   expect(follower().raw.propose(bytes("x"))).toEqual({ ok: false, code: "E_PROPOSAL_DROPPED", lead: "0" });
 });
 
-test("A-38: with forwarding disabled a follower drops proposals", () => {
+test("A-38: a follower drops proposals if forwarding is disabled", () => {
   const node = new TestNode({ disableProposalForwarding: true, term: 1 });
   node.raw.step(message(App, { from: "2", to: "1", term: 1 }));
   node.drain();
@@ -568,7 +575,7 @@ test("A-38: with forwarding disabled a follower drops proposals", () => {
   expect(node.drain()).toEqual([]);
 });
 
-test("A-39: a former leader forwards a proposal once more, in the name of its proposer", () => {
+test("A-39: a deposed leader forwards a proposal again and keeps its original sender", () => {
   const node = leader();
   node.raw.step(message(App, { from: "2", to: "1", term: 5 }));
   node.drain();
@@ -578,7 +585,7 @@ test("A-39: a former leader forwards a proposal once more, in the name of its pr
   expect(node.drain()).toMatchObject([{ type: Prop, from: "3", to: "2", term: 0 }]);
 });
 
-test("A-40: a proposal without entries is an error of the caller, empty data is a no-op", () => {
+test("A-40: an empty batch throws, and empty data is a no-op", () => {
   const node = leader();
 
   expect(() => node.raw.proposeBatch([])).toThrow("at least one entry");

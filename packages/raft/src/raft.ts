@@ -1,47 +1,47 @@
-// The raft state machine: role, term and vote of one node, and how a message changes them. It has no
-// clock, no I/O and no chance of its own: same inputs, same outputs. What each role does with a
-// message is in step-leader.ts, step-candidate.ts and step-follower.ts.
+// The raft state machine: one node's role, term and vote, and how messages change them. It is deterministic,
+// with no clock, I/O or randomness of its own. Role-specific message handling is in step-leader.ts,
+// step-candidate.ts and step-follower.ts.
 //
 //               times out            wins
 //   Follower ─────────────► Candidate ────► Leader
 //      ▲  └─► PreCandidate ─────┘ │            │
 //      └──────── higher term, or a leader of this term
 //
-// Raft paper §5. Hot path.
+// Raft paper, section 5. Hot path.
 
 import { assert, fatal } from "./assert.ts";
-import { Beginnings } from "./beginnings.ts";
-import { agreedByChanges } from "./conf-entries.ts";
-import { hup, isTransferCampaign, keptWait, answerVote } from "./election.ts";
+import { CommitRegressionGuard } from "./commit-regression.ts";
+import { impliedCommitIndex } from "./conf-entries.ts";
+import { hup, isTransferCampaign, preservedElectionElapsed, respondToVote } from "./election.ts";
 import { entriesSizeBytes, payloadSizeBytes } from "./entry-size.ts";
-import { answerFormerTerm } from "./former-term.ts";
-import type { Hindered } from "./hold-back.ts";
+import { replyToStaleTerm } from "./stale-term.ts";
+import type { CampaignBackoff } from "./campaign-backoff.ts";
 import { RaftLog } from "./log.ts";
 import { isTermless, kindOf, Message, MessageType } from "./message.ts";
 import { checkApplied, configurationAtStart, type Compat, type ResolvedOptions } from "./options.ts";
 import { ReadLease } from "./read-lease.ts";
 import { ReadQueue, type ReadState } from "./read-only.ts";
-import { tellFormerMember } from "./replication.ts";
+import { notifyRemovedMember } from "./replication.ts";
 import { stepCandidate } from "./step-candidate.ts";
 import { stepFollower } from "./step-follower.ts";
 import { stepLeader } from "./step-leader.ts";
-import { Succession } from "./succession.ts";
+import { FastFailover } from "./fast-failover.ts";
 import type { RaftTrace } from "./trace.ts";
 import { Tracker } from "./tracker.ts";
 import { EntryType, NONE, Role, type ConfState, type Entry, type NodeId, type Snapshot } from "./types.ts";
 
-/** The whole state of one node. Its fields are for this package; users see `RawNode`. */
+/** The complete state of one node. It is internal to this package; applications use `RawNode`. */
 export class Raft {
   readonly id: NodeId;
   readonly options: ResolvedOptions;
   readonly log: RaftLog;
   readonly tracker: Tracker;
   readonly reads: ReadQueue = new ReadQueue();
-  /** Null unless reads go by a lease of limited time. */
+  /** Null unless reads use a lease of finite length. */
   readonly lease: ReadLease | null;
-  /** Null until it is needed for the first time. */
-  succession: Succession | null = null;
-  hindered: Hindered | null = null;
+  /** Allocated on first use. */
+  fastFailover: FastFailover | null = null;
+  campaignBackoff: CampaignBackoff | null = null;
   readonly trace: RaftTrace | null;
 
   term: number = 0;
@@ -49,25 +49,33 @@ export class Raft {
   role: Role = Role.Follower;
   lead: NodeId = NONE;
   electionElapsed: number = 0;
+  /** Ticks that must pass before `electionElapsed` starts counting. */
+  campaignBackoffTicks: number = 0;
   heartbeatElapsed: number = 0;
   randomizedElectionTimeout: number = 0;
-  /** The member leadership is being handed to. */
+  /** The target of the leadership transfer in progress, or NONE. */
   leadTransferee: NodeId = NONE;
-  /** No further change of membership is accepted until this index is applied. */
+  /** The leader accepts no further configuration change until this index is applied. */
   pendingConfIndex: number = 0;
   uncommittedSizeBytes: number = 0;
 
-  /** Messages that may leave at once. */
+  /** Messages that may be sent immediately. */
   messages: Message[] = [];
-  /** Messages that may leave, or be stepped if they are for this node, once everything before them is stable. */
+  /**
+   * Messages that may be sent (or stepped, if addressed to this node) only after the current unstable state
+   * is durable.
+   */
   messagesAfterAppend: Message[] = [];
   readStates: ReadState[] = [];
-  /** Reads that wait for the first commit of this term; null while there are none, as an idle node has to be small. */
+  /**
+   * Read requests waiting for the first commit of this term. Null if there are none, to keep idle nodes
+   * small.
+   */
   heldReads: Message[] | null = null;
   #compat: Compat;
-  readonly beginnings: Beginnings;
+  readonly regressionGuard: CommitRegressionGuard;
 
-  /** Starts as a follower from what storage holds. */
+  /** Restores the node from storage as a follower. */
   constructor(options: ResolvedOptions) {
     const { hardState } = options.storage.initialState();
     this.id = options.id;
@@ -78,24 +86,24 @@ export class Raft {
     this.lease = isLeaseLimited ? new ReadLease(options.leaseTicks, options.electionTick) : null;
     this.log = new RaftLog(options.storage, options.maxCommittedSizePerReady);
     this.tracker = new Tracker(options.maxInflightMsgs, options.maxInflightBytes);
-    // A crash in the middle of a batch can leave entries without the hard state behind them. Nothing was
-    // promised in their term then, or it would be on disk; so no vote was cast in it.
+    // A crash in the middle of a write can persist entries but lose the hard state that follows them. No
+    // response for that term can have been sent before the write finished, so the node has not voted in it.
     const isTermLost = this.log.lastTerm > hardState.term;
     this.term = isTermLost ? this.log.lastTerm : hardState.term;
     this.vote = isTermLost ? NONE : hardState.vote;
     const isEmpty = this.log.lastIndex === 0 && hardState.term === 0;
-    this.beginnings = new Beginnings({ term: this.term, isEmpty }, options.onCommitRegression);
+    this.regressionGuard = new CommitRegressionGuard(this.term, isEmpty, options.onCommitRegression);
     this.log.loadCommit(hardState);
     checkApplied(options.applied, this.log.applied, this.log.lastIndex);
     this.tracker.switchTo(configurationAtStart(options), this.log.lastIndex);
     if (options.applied > 0) {
-      // What the state machine contains was committed; the commit index on disk may lag behind.
+      // Applied entries are committed, even if the persisted commit index lags.
       this.log.commitTo(options.applied);
       this.log.appliedTo(options.applied, 0);
     }
-    // A crash in the middle of a batch can take the commit index, too. With voters from two changes ago this node could be
-    // elected beside the majority of today.
-    if (!options.disableConfChangeValidation) this.log.commitTo(agreedByChanges(this.log));
+    // A torn write can also lose the commit index. With a configuration that is two changes old, this node
+    // could be elected by a majority that is disjoint from the current one.
+    if (!options.disableConfChangeValidation) this.log.commitTo(impliedCommitIndex(this.log));
     this.becomeFollower(this.term, NONE);
   }
 
@@ -103,11 +111,11 @@ export class Raft {
     return this.#compat;
   }
 
-  /** Switches between living with etcd 2.x members and not; allowed at any time. */
+  /** Changes the compatibility mode. Allowed at any time. */
   setCompat(compat: Compat): void {
     this.#compat = compat;
     if (compat === "modern") return this.#maybeLeaveJoint();
-    // A 2.x member would take a pre-vote for the word of a new leader, and TimeoutNow too.
+    // etcd 2.x would treat a PreVote or TimeoutNow as a message from a new leader.
     if (this.role === Role.PreCandidate) this.becomeFollower(this.term, NONE);
     this.leadTransferee = NONE;
   }
@@ -116,20 +124,27 @@ export class Raft {
     return this.options.preVote && this.#compat === "modern";
   }
 
-  /** Whether votes are refused while a leader is in touch. */
+  /** Whether vote requests are ignored while this node hears from a leader. */
   get isVoteLeaseOn(): boolean {
     return this.options.checkQuorum && this.#compat === "modern";
   }
 
-  /** Whether a leader counts on this node for its reads, so that it elects nobody else. */
+  /** Returns whether a leader's read lease may depend on this node not voting for another candidate. */
   hasPromised(): boolean {
     return this.lease !== null && this.lease.isPromised();
   }
 
-  /** Whether this node may become leader: a voter that has installed every snapshot it received. */
+  /**
+   * Returns whether this node may become leader: it is a voter and has no snapshot waiting to be installed.
+   */
   isPromotable(): boolean {
     const self = this.tracker.get(this.id);
     return self !== undefined && !self.isLearner && this.log.unstable.snapshot === null;
+  }
+
+  /** Whether `id` understands the TimeoutNow message that completes a leadership transfer. */
+  supportsTransfer(id: NodeId): boolean {
+    return this.#compat === "modern" || this.options.supportsTransfer(id);
   }
 
   /** Advances time by one tick. */
@@ -139,38 +154,43 @@ export class Raft {
       this.#tickLeader();
       return;
     }
-    if (this.succession !== null) this.succession.tick(this);
+    if (this.fastFailover !== null) this.fastFailover.tick(this);
+    if (this.campaignBackoffTicks > 0) {
+      this.campaignBackoffTicks--;
+      return;
+    }
     this.electionElapsed++;
     if (this.electionElapsed < this.randomizedElectionTimeout || !this.isPromotable()) return;
     this.electionElapsed = 0;
     this.step(new Message(MessageType.Hup, NONE, this.id));
   }
 
-  /** The process of `id` has ended, as far as its connections tell. */
-  processEnded(id: NodeId): void {
-    this.succession ??= new Succession();
-    this.succession.open(this, id);
+  /** Handles the transport's report that the process of `id` has exited. */
+  peerDown(id: NodeId): void {
+    this.fastFailover ??= new FastFailover();
+    this.fastFailover.start(this, id);
   }
 
   /**
-   * Processes one message of a peer, or a local one of term 0.
+   * Processes a message from a peer, or a local message with term 0.
    *
-   * @returns false if it was a proposal and had to be dropped.
+   * @returns false if the message was a proposal and was dropped.
    */
   step(message: Message): boolean {
     if (this.trace !== null) this.trace({ t: "recv", message });
-    // A proposal belongs to no term, whatever it says; other requests may leave it out.
+    // Ignore the term of a proposal. Other local or forwarded requests may omit the term.
     const isTermed = message.type !== MessageType.Prop && (message.term !== 0 || !isTermless(message.type));
-    if (isTermed && !this.#passGate(message)) return true;
+    if (isTermed && !this.#checkTerm(message)) return true;
     switch (kindOf(message)) {
       case MessageType.Hup:
         hup(this, this.isPreVoteOn ? "preElection" : "election");
         return true;
       case MessageType.Vote:
       case MessageType.PreVote:
-        // Also of the own term, if that has begun since the promise was given.
+        // The promise also covers requests of the current term, which may have started after the promise was
+        // made.
         if (this.hasPromised() && !isTransferCampaign(message)) return true;
-        answerVote(this, message);
+        respondToVote(this, message);
         return true;
       case MessageType.StorageAppendResp:
         if (message.index !== 0) this.log.unstable.stableTo(message.index, message.logTerm);
@@ -184,7 +204,13 @@ export class Raft {
     }
   }
 
-  /** A new term, or a new role in this one. A reset at the same term keeps the vote. */
+  /** Restarts the election timeout, after a delay of `backoffTicks`. */
+  resetElectionTimer(backoffTicks: number = 0): void {
+    this.electionElapsed = 0;
+    this.campaignBackoffTicks = backoffTicks;
+  }
+
+  /** Resets per-term state when the term or role changes. The vote is kept if the term stays the same. */
   reset(term: number): void {
     assert(term >= this.term, "the term never decreases");
     if (term !== this.term) {
@@ -192,7 +218,7 @@ export class Raft {
       this.vote = NONE;
     }
     this.lead = NONE;
-    this.electionElapsed = 0;
+    this.resetElectionTimer();
     this.heartbeatElapsed = 0;
     const { electionTick, random } = this.options;
     this.randomizedElectionTimeout = electionTick + random(electionTick);
@@ -207,7 +233,7 @@ export class Raft {
     this.uncommittedSizeBytes = 0;
     this.reads.reset();
     if (this.lease !== null) this.lease.end();
-    if (this.succession !== null) this.succession.close();
+    if (this.fastFailover !== null) this.fastFailover.cancel();
     this.heldReads = null;
   }
 
@@ -226,7 +252,7 @@ export class Raft {
     this.#traceRole();
   }
 
-  /** Term, vote and timeout stay: a pre-election changes nothing but the role. */
+  /** Changes the role but keeps the term, vote and election timeout. */
   becomePreCandidate(): void {
     assert(this.role !== Role.Leader, "a leader does not become pre-candidate");
     this.tracker.resetVotes();
@@ -245,14 +271,14 @@ export class Raft {
       self.becomeReplicate();
       self.isRecentlyActive = true;
     }
-    // Conservative: one of the entries in the tail may be a change that is not applied yet.
+    // Conservatively assume that the tail of the log contains an unapplied configuration change.
     this.pendingConfIndex = this.log.lastIndex;
     this.#traceRole();
-    // Raft paper §8: entries of former terms become committed through one of the own term.
+    // Entries from earlier terms commit only through an entry of the current term (Raft paper, section 8).
     this.append([{ term: this.term, index: this.log.lastIndex + 1, type: EntryType.Normal, data: null }]);
   }
 
-  /** Appends entries that already carry the own term and the next indexes. */
+  /** Appends entries that already have the current term and the next indexes. */
   append(entries: readonly Entry[]): void {
     const { lastIndex: before } = this.log;
     if (before > Number.MAX_SAFE_INTEGER - entries.length) throw fatal(`there is no index above ${before}`);
@@ -260,13 +286,16 @@ export class Raft {
     this.uncommittedSizeBytes += payloadSizeBytes(entries);
     const lastIndex = this.log.lastIndex;
     if (this.trace !== null) this.trace({ t: "append", from: entries[0]!.index, through: lastIndex });
-    // The own copy counts like a peer's: once it is durable.
+    // Like a peer's copy, the leader's own copy counts only once it is durable.
     const ack = new Message(MessageType.AppResp, this.id, this.id, this.term);
     ack.index = lastIndex;
     this.send(ack);
   }
 
-  /** Commits what a quorum has, if its last entry is of the own term (raft paper section 5.4.2). */
+  /**
+   * Commits the highest index replicated on a quorum, if that entry has the current term (Raft paper,
+   * section 5.4.2).
+   */
   maybeCommit(): boolean {
     const commit = this.tracker.committedIndex();
     if (!this.log.maybeCommit(commit, this.term)) return false;
@@ -274,12 +303,15 @@ export class Raft {
     return true;
   }
 
-  /** Whether this leader has committed an entry of its own term, so that its commit index is the cluster's. */
+  /**
+   * Returns whether this leader has committed an entry in its term, which means that its commit index is
+   * current.
+   */
   hasCommittedInTerm(): boolean {
     return this.log.matchTerm(this.log.committed, this.term);
   }
 
-  /** Queues a message; promises wait until what they promise is stable. */
+  /** Queues a message. Votes and acknowledgements wait until the state that they depend on is durable. */
   send(message: Message): void {
     if (this.trace !== null) this.trace({ t: "send", message });
     switch (kindOf(message)) {
@@ -293,23 +325,27 @@ export class Raft {
     }
   }
 
-  /** A message of the own term to `to`, to be filled in and sent. */
+  /** Creates a message to `to` with the current term. */
   messageTo(to: NodeId, type: MessageType): Message {
     return new Message(type, to, this.id, this.term);
   }
 
-  /** Puts a configuration into force that was read from a snapshot or computed from a change. */
+  /** Switches to a configuration from a snapshot or a configuration change. */
   switchConfiguration(config: ConfState, renewed?: ReadonlySet<NodeId>): void {
     this.tracker.switchTo(config, this.log.lastIndex, renewed);
     if (this.trace !== null) this.trace({ t: "conf", confState: this.tracker.config });
   }
 
-  /** @throws {RaftError} E_FATAL if the state contradicts itself. Integer compares only. */
+  /**
+   * Checks the node's invariants, using only integer comparisons.
+   *
+   * @throws {RaftError} E_FATAL if the state is inconsistent.
+   */
   checkInvariants(): void {
     this.log.checkInvariants();
     assert(this.term >= this.log.lastTerm, "the term is at least that of the last entry");
     if (this.role !== Role.Leader) return;
-    assert(this.lead === this.id, "a leader knows itself as the leader");
+    assert(this.lead === this.id, "a leader's lead is its own ID");
     const lastIndex = this.log.lastIndex;
     const { progresses } = this.tracker;
     for (let i = 0; i < progresses.length; i++) progresses[i]!.checkInvariants(lastIndex);
@@ -321,7 +357,7 @@ export class Raft {
     if (this.electionElapsed >= this.options.electionTick) {
       this.electionElapsed = 0;
       if (this.options.checkQuorum) this.step(new Message(MessageType.CheckQuorum, NONE, this.id));
-      // A transfer that took this long has failed: accept proposals again.
+      // Abort a transfer that has not finished within an election timeout, and accept proposals again.
       if (this.role === Role.Leader) this.leadTransferee = NONE;
     }
     if (this.role !== Role.Leader || this.heartbeatElapsed < this.options.heartbeatTick) return;
@@ -329,41 +365,45 @@ export class Raft {
     this.step(new Message(MessageType.Beat, NONE, this.id));
   }
 
-  /** Compares terms, before the role matters; false if the message ends here. */
-  #passGate(message: Message): boolean {
+  /**
+   * Handles a difference in terms before role-specific processing. Returns false if the message needs no
+   * further processing.
+   */
+  #checkTerm(message: Message): boolean {
     if (message.term === this.term) return true;
     if (message.term < this.term) {
-      this.#takeFormerTerm(message);
+      this.#stepStaleTerm(message);
       return false;
     }
     const { type } = message;
-    if (type === MessageType.PreVote && this.role === Role.Leader) tellFormerMember(this, message);
+    if (type === MessageType.PreVote && this.role === Role.Leader) notifyRemovedMember(this, message);
     if ((type === MessageType.Vote || type === MessageType.PreVote) && !isTransferCampaign(message)) {
-      if ((this.isVoteLeaseOn && this.#isInTouch()) || this.hasPromised()) {
-        if (type === MessageType.PreVote) (this.succession ??= new Succession()).withhold(message);
+      if ((this.isVoteLeaseOn && this.#inLease(message.from)) || this.hasPromised()) {
+        if (type === MessageType.PreVote) (this.fastFailover ??= new FastFailover()).deferPreVote(message);
         return false;
       }
     }
-    // Both are about a term that nobody has reached yet.
+    // A pre-vote request or grant carries a future term, so it does not change ours.
     if (type === MessageType.PreVote) return true;
     if (type === MessageType.PreVoteResp && !message.reject) return true;
     const isFromLeader =
       type === MessageType.App || type === MessageType.Heartbeat || type === MessageType.Snap;
-    const waited = keptWait(this, message);
+    const elapsed = preservedElectionElapsed(this, message);
     this.becomeFollower(message.term, isFromLeader ? message.from : NONE);
-    this.electionElapsed = waited;
+    this.electionElapsed = elapsed;
     return true;
   }
 
-  /** Whether there is a leader for all that this node knows. */
-  #isInTouch(): boolean {
+  /** Whether this node heard from a leader recently enough to ignore a vote request from `candidate`. */
+  #inLease(candidate: NodeId): boolean {
     if (this.lead === NONE || this.electionElapsed >= this.options.electionTick) return false;
-    return this.succession === null || !this.succession.isOpen;
+    if (this.lead === candidate && this.options.exemptLeaderFromLease) return false;
+    return this.fastFailover === null || !this.fastFailover.isActive;
   }
 
-  #takeFormerTerm(message: Message): void {
-    // The entries may have been overwritten since; the snapshot was not.
-    if (message.type !== MessageType.StorageAppendResp) answerFormerTerm(this, message);
+  #stepStaleTerm(message: Message): void {
+    // The entries may have been overwritten since the term changed, but the snapshot is still valid.
+    if (message.type !== MessageType.StorageAppendResp) replyToStaleTerm(this, message);
     else if (message.snapshot.meta.index !== 0) this.#appliedSnapshot(message.snapshot);
   }
 
@@ -394,10 +434,10 @@ export class Raft {
     const { applied } = this.log;
     if (!this.tracker.config.autoLeave || applied < this.pendingConfIndex || this.role !== Role.Leader)
       return;
-    // Members of etcd 2.x do not understand how it is left. Asked for all the same, the refusal would be an entry in its
-    // place, which is applied and asks again, for ever.
+    // etcd 2.x members cannot apply the change that leaves a joint configuration. If we proposed it anyway,
+    // it would become a no-op, and applying that no-op would propose it again in an endless loop.
     if (this.#compat === "etcd2") return;
-    // Refused while a transfer runs; the next entry that is applied tries again.
+    // The proposal is dropped during a leadership transfer. The next applied entry triggers a retry.
     const leave = new Message(MessageType.Prop);
     leave.entries = [{ term: 0, index: 0, type: EntryType.ConfChangeV2, data: null }];
     this.step(leave);

@@ -12,7 +12,7 @@ const { App, AppResp, Beat, CheckQuorum, Heartbeat, HeartbeatResp, Hup, PreVoteR
 const { SnapStatus, StorageAppend, StorageAppendResp, StorageApply, StorageApplyResp } = MessageType;
 const { Unreachable, Vote, VoteResp } = MessageType;
 
-test("A-31: a single node becomes leader when its vote is durable, and commits when its entry is", () => {
+test("A-31: a single node leads once its vote is durable, and commits once its entry is durable", () => {
   const node = new TestNode({ voters: ["1"] });
 
   node.raw.campaign();
@@ -30,7 +30,7 @@ test("A-31: a single node becomes leader when its vote is durable, and commits w
   expect(node.raw.commit).toBe(1);
 });
 
-test("A-15: a proposal is applied once on every node when a majority has it", () => {
+test("A-15: every node applies a committed proposal exactly once", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
 
@@ -42,7 +42,7 @@ test("A-15: a proposal is applied once on every node when a majority has it", ()
   }
 });
 
-test("a batch is one append and one broadcast, with consecutive indexes", () => {
+test("proposeBatch appends consecutive entries and broadcasts once", () => {
   const node = new TestNode().lead();
   node.drain();
   for (const from of ["2", "3"]) node.raw.step(message(AppResp, { from, to: "1", term: 1, index: 1 }));
@@ -68,7 +68,7 @@ test.for([
   StorageAppendResp,
   StorageApply,
   StorageApplyResp,
-])("type %i is refused when it comes from a peer", (type) => {
+])("rejects local message type %i from a peer", (type) => {
   const node = new TestNode().lead();
   const before = node.raw.status();
 
@@ -78,7 +78,7 @@ test.for([
 });
 
 test.for([AppResp, VoteResp, HeartbeatResp, ReadIndexResp, PreVoteResp])(
-  "an answer of type %i from a stranger is refused",
+  "rejects a type %i response from a non-member",
   (type) => {
     const node = new TestNode().lead();
 
@@ -89,7 +89,7 @@ test.for([AppResp, VoteResp, HeartbeatResp, ReadIndexResp, PreVoteResp])(
   },
 );
 
-test("a message of a kind that this version does not know changes nothing", () => {
+test("ignores an unknown message type", () => {
   const node = new TestNode({ term: 1 });
   const before = node.raw.status();
   const unknown: Message = Object.assign(message(App, { from: "2", to: "1", term: 1 }), { type: 99 });
@@ -99,13 +99,13 @@ test("a message of a kind that this version does not know changes nothing", () =
   expect(node.raw.status()).toEqual(before);
 });
 
-test("a response of a worker is accepted from the worker only", () => {
+test("accepts a storage response from the append worker", () => {
   const node = new TestNode();
 
   expect(node.raw.step(message(StorageAppendResp, { from: APPEND_WORKER, to: "1" }))).toEqual({ ok: true });
 });
 
-test("a later message of a proposal that is dropped says so", () => {
+test("step reports a dropped proposal", () => {
   const node = new TestNode();
   const entries = [entryAt(0, 0, "x")];
 
@@ -116,9 +116,9 @@ test("a later message of a proposal that is dropped says so", () => {
 });
 
 function failingStorage(inner: Storage, fails: () => boolean): Storage {
-  const guarded = <T>(answer: T): T => {
+  const guarded = <T>(result: T): T => {
     if (fails()) throw new Error("the disk is gone");
-    return answer;
+    return result;
   };
   return {
     initialState: () => inner.initialState(),
@@ -130,8 +130,8 @@ function failingStorage(inner: Storage, fails: () => boolean): Storage {
   };
 }
 
-describe("a failed node", () => {
-  test("B-37: is one whose storage has thrown; it neither votes nor does anything else, and says why", () => {
+describe("fatal errors", () => {
+  test("B-37: after storage throws, the node does not vote and rethrows the error on every call", () => {
     let isBroken = false;
     const node = new TestNode({ log: [1], wrap: (inner) => failingStorage(inner, () => isBroken) });
     isBroken = true;
@@ -154,7 +154,7 @@ describe("a failed node", () => {
     expect(node.raw.status().vote).toBe("0");
   });
 
-  test("J-27: is one whose storage lacks entries that it should have", () => {
+  test("J-27: fails if storage lacks entries within its range", () => {
     const node = new TestNode({
       voters: ["1", "2"],
       log: [1, 1, 1],
@@ -168,11 +168,18 @@ describe("a failed node", () => {
       }),
     }).lead();
 
-    const refusal = message(AppResp, { from: "2", to: "1", term: 2, index: 3, reject: true, rejectHint: 0 });
-    expect(() => node.raw.step(refusal)).toThrow("storage lacks entries");
+    const rejection = message(AppResp, {
+      from: "2",
+      to: "1",
+      term: 2,
+      index: 3,
+      reject: true,
+      rejectHint: 0,
+    });
+    expect(() => node.raw.step(rejection)).toThrow("storage lacks entries");
   });
 
-  test("J-05: is one that is told of a commit index above its log", () => {
+  test("J-05: fails on a commit index beyond its log", () => {
     const node = new TestNode({ log: [1], term: 1 });
 
     expect(() => node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1, commit: 5 }))).toThrow(
@@ -182,8 +189,8 @@ describe("a failed node", () => {
   });
 });
 
-describe("J-05: a commit index above the log that no loss can explain is forged", () => {
-  test("in the term of the start it is refused once an append of the leader was accepted", () => {
+describe("J-05: a heartbeat with a commit index beyond the log", () => {
+  test("is rejected as forged in the startup term after an accepted append", () => {
     const node = new TestNode({ log: [1], term: 1 });
     node.raw.step(
       message(App, { from: "2", to: "1", term: 1, index: 1, logTerm: 1, entries: [entryAt(2, 1)] }),
@@ -196,7 +203,7 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
     expect(node.raw.commit).toBe(0);
   });
 
-  test("an append that was rejected explains nothing: the loss is still fatal", () => {
+  test("is still fatal after a rejected append", () => {
     const node = new TestNode({ log: [1], term: 1 });
     node.raw.step(message(App, { from: "2", to: "1", term: 1, index: 5, logTerm: 1 }));
     node.drain();
@@ -206,7 +213,7 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
     );
   });
 
-  test("in a term that began while the node ran it is refused, and nothing has changed", () => {
+  test("is rejected without changing state in a later term", () => {
     const node = new TestNode({ log: [1], term: 1 });
     node.raw.step(message(App, { from: "2", to: "1", term: 2, index: 1, logTerm: 1 }));
     node.drain();
@@ -218,13 +225,13 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
 
     expect(forged).toEqual([
       { ok: false, code: "E_FORGED" },
-      { ok: false, code: "E_FORGED" }, // a higher term makes it no better
+      { ok: false, code: "E_FORGED" }, // also with a higher term
     ]);
     expect(node.raw.status()).toEqual(before);
     expect(node.drain()).toEqual([]);
   });
 
-  test("if the disk may have lost its term too, the node gives no vote and does not campaign", () => {
+  test("stops the node from voting and campaigning if the disk may have lost the term too", () => {
     const node = new TestNode({ log: [1], term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 2, commit: 3 }));
 
@@ -235,7 +242,7 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
     expect(node.raw.term).toBe(3);
   });
 
-  test("and votes again when its log has reached what was in doubt", () => {
+  test("lets the node vote again once its log reaches that index", () => {
     const node = new TestNode({ log: [1], term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 2, commit: 3 }));
 
@@ -247,7 +254,7 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
     expect(node.drain()).toMatchObject([{ type: VoteResp, term: 3, reject: false }]);
   });
 
-  test("up to the end of the log it is believed", () => {
+  test("is accepted if the index is exactly the end of the log", () => {
     const node = new TestNode({ log: [1, 1], term: 1 });
 
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 2, commit: 2 }));
@@ -256,27 +263,27 @@ describe("J-05: a commit index above the log that no loss can explain is forged"
   });
 });
 
-describe("M-06: an append that contradicts what is committed", () => {
+describe("M-06: an append that conflicts with a committed entry", () => {
   const entries = [entryAt(1, 1), entryAt(2, 2)];
 
-  test("is fatal, and both terms are named", () => {
+  test("is fatal and reports both terms", () => {
     const node = new TestNode({ log: [1, 1], term: 1, commit: 2 });
 
     expect(() => node.raw.step(message(App, { from: "2", to: "1", term: 2, entries }))).toThrow(
-      /^entry 2 conflicts with a committed entry: it is of term 1 here and of term 2 there, at leader 2/,
+      /^entry 2 conflicts with a committed entry: local term 1, leader's term 2 \(leader 2\)/,
     );
     expect(node.terms()).toEqual([1, 1]);
   });
 
-  test("is fatal when it is the entry before that differs", () => {
+  test("is fatal if the previous entry conflicts", () => {
     const node = new TestNode({ log: [1, 1, 1], term: 1, commit: 3 });
 
     expect(() => node.raw.step(message(App, { from: "2", to: "1", term: 3, index: 2, logTerm: 2 }))).toThrow(
-      "of term 1 here and of term 2 there",
+      "local term 1, leader's term 2",
     );
   });
 
-  test("changes nothing and is answered with the commit index if the leader's log is known to agree", () => {
+  test("is acknowledged with the commit index if the leader's log is known to match", () => {
     const node = new TestNode({ log: [1, 1], term: 1, commit: 2 });
     node.raw.step(message(App, { from: "2", to: "1", term: 2, index: 2, logTerm: 1 }));
     node.drain();
@@ -287,7 +294,7 @@ describe("M-06: an append that contradicts what is committed", () => {
     expect(node.drain()).toMatchObject([{ type: AppResp, index: 2, reject: false }]);
   });
 
-  test("is ignored if its sender may have left the cluster", () => {
+  test("is ignored if its sender may be a removed member", () => {
     const node = new TestNode({ log: [1, 1], term: 1, commit: 2 });
 
     node.raw.step(message(App, { from: "7", to: "1", term: 2, entries }));
@@ -300,7 +307,7 @@ describe("M-06: an append that contradicts what is committed", () => {
 describe("J-05: with onCommitRegression recover", () => {
   const setup = { onCommitRegression: "recover", voters: ["1", "2", "3"] } as const;
 
-  test("a node that lost its log gets it again from the leader", () => {
+  test("a node that lost its log receives it again from the leader", () => {
     const cluster = TestCluster.of(3, setup);
     cluster.campaign("1");
     for (let i = 0; i < 5; i++) cluster.propose("1", `${i}`);
@@ -316,7 +323,7 @@ describe("J-05: with onCommitRegression recover", () => {
     expect(cluster.node("3").raw.commit).toBe(6);
   });
 
-  test("a leader that does not recover ignores the announcement", () => {
+  test("a leader without the option ignores the reported loss", () => {
     const lead = new TestNode({ term: 1 }).lead();
     lead.drain();
     lead.raw.step(message(AppResp, { from: "2", to: "1", term: 2, index: 1 }));
@@ -329,7 +336,7 @@ describe("J-05: with onCommitRegression recover", () => {
   });
 });
 
-describe("G-14: options that are not acceptable are named", () => {
+describe("G-14: reports the invalid option", () => {
   test.for([
     ["id", { id: "0" }],
     ["id", { id: "0a" }],
@@ -358,14 +365,14 @@ describe("G-14: options that are not acceptable are named", () => {
   });
 });
 
-describe("with etcd 2.x members", () => {
-  test("their message types end with the check of the quorum", () => {
+describe("in etcd2 mode", () => {
+  test("isKnownToEtcd2 rejects every type after CheckQuorum", () => {
     const unknown = Object.values(MessageType).filter((type) => !isKnownToEtcd2(type));
 
     expect(unknown).toEqual([13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23]);
   });
 
-  test("there are no pre-votes and no leases, until all members are ours", () => {
+  test("PreVote and the vote lease are off until the mode changes", () => {
     const node = new TestNode({ compat: "etcd2", preVote: true, checkQuorum: true, term: 1 });
     node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 1 }));
     node.drain();
@@ -384,7 +391,7 @@ describe("with etcd 2.x members", () => {
     expect(node.raw.role).toBe(Role.Follower);
   });
 
-  test("a leader's transfer is refused, and a snapshot without this node is installed", () => {
+  test("transfers are ignored, and a snapshot without this node is installed", () => {
     const lead = new TestNode({ compat: "etcd2" }).lead();
     lead.raw.transferLeader(id("2"));
     expect(lead.raw.status().transferee).toBe("0");
@@ -403,7 +410,7 @@ describe("with etcd 2.x members", () => {
   });
 });
 
-test("the entries of the log can be read, stable or not, and only those that are there", () => {
+test("entries returns a range of the log and throws outside it", () => {
   const node = new TestNode({ voters: ["1"], log: [1, 1] }).lead();
 
   expect(node.raw.entries(1, 3).map((entry) => entry.term)).toEqual([1, 1]);
@@ -414,7 +421,7 @@ test("the entries of the log can be read, stable or not, and only those that are
   expect(() => node.raw.entries(2, 9)).toThrow("the last is 3");
 });
 
-test("every transition is traced, in order", () => {
+test("traces every transition in order", () => {
   const seen: string[] = [];
   const node = new TestNode({ voters: ["1"], trace: (event) => seen.push(event.t) });
   seen.length = 0;
@@ -435,14 +442,18 @@ test("every transition is traced, in order", () => {
   ]);
 });
 
-describe("what no honest member sends changes nothing", () => {
+describe("malformed messages do not change the log", () => {
   const joined = { ...snapshotAt(9, 1, ["1"]).meta.confState, learners: [id("1")] };
   test.for([
-    ["entries that do not follow their place", App, { index: 1, logTerm: 1, entries: [entryAt(3, 1)] }],
+    [
+      "entries that do not follow the previous index",
+      App,
+      { index: 1, logTerm: 1, entries: [entryAt(3, 1)] },
+    ],
     ["entries with a gap", App, { index: 1, logTerm: 1, entries: [entryAt(2, 1), entryAt(4, 1)] }],
     ["an append without a term", App, { term: 0, index: 1, logTerm: 1, entries: [entryAt(2, 1)] }],
     [
-      "a snapshot whose configuration contradicts itself",
+      "a snapshot with an inconsistent configuration",
       MessageType.Snap,
       { snapshot: { meta: { index: 9, term: 1, confState: joined }, data: null } },
     ],
@@ -469,14 +480,14 @@ describe("what no honest member sends changes nothing", () => {
   });
 });
 
-test("a log that gets newer than the term of its node is damaged", () => {
+test("fails if the last entry's term exceeds the node's term", () => {
   const node = new TestNode({ log: [3], term: 3 });
   node.storage.append([entryAt(2, 5)]);
 
   expect(() => node.raw.tick()).toThrow("at least that of the last entry");
 });
 
-test("what an append replaces is traced", () => {
+test("traces a truncation before the append that caused it", () => {
   const seen: TraceEvent[] = [];
   const node = new TestNode({ log: [1, 1, 1], term: 1, trace: (event) => seen.push(event) });
 

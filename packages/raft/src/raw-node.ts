@@ -1,17 +1,18 @@
-// The public face of the core: inputs come in through tick, step and propose, work goes out through
-// ready, and advance tells that the work is done. Hot path.
+// The public interface of the core. The application feeds it with tick, step and propose, collects work with
+// ready, and reports completion with advance. Hot path.
 //
 //   inputs ──► RawNode ──► ready() ──► persist, send, apply ──► advance()
 //
-// In synchronous mode one Ready is out at a time. While it is being persisted, every input is legal;
-// what it causes is in the next Ready, and advance() confirms exactly what the Ready contained.
+// In synchronous mode, only one Ready is outstanding at a time. All inputs remain legal while it is being
+// persisted. Their effects appear in the next Ready, and advance() confirms only what the outstanding Ready
+// contained.
 
 import { fatal } from "./assert.ts";
 import { bootstrap, type BootstrapPeer } from "./bootstrap.ts";
 import { encodeConfChange, encodeConfChangeV2 } from "./codec/index.ts";
 import { RaftError } from "./errors.ts";
 import { isEntries } from "./log.ts";
-import { applyChange } from "./membership.ts";
+import { applyChange } from "./apply-conf-change.ts";
 import { isLocal, isResponse, Message, MessageType } from "./message.ts";
 import { resolveOptions, type Compat, type RaftOptions } from "./options.ts";
 import { isUnderstoodByEtcd2, proposeEntries } from "./propose.ts";
@@ -19,6 +20,7 @@ import { Raft } from "./raft.ts";
 import { APPEND_WORKER, APPLY_WORKER, ReadySource, type Ready } from "./ready.ts";
 import type { ApplyConfChangeResult, ProposeResult, StepResult } from "./results.ts";
 import { readStatus, type Status } from "./status.ts";
+import { stepDown } from "./step-leader.ts";
 import {
   EntryType,
   NONE,
@@ -31,7 +33,6 @@ import {
 } from "./types.ts";
 
 export type { ApplyConfChangeResult, ProposeResult, StepResult } from "./results.ts";
-export type { BootstrapPeer } from "./bootstrap.ts";
 
 const OK: StepResult = Object.freeze({ ok: true });
 const LOCAL: StepResult = Object.freeze({ ok: false, code: "E_LOCAL_MSG" });
@@ -41,9 +42,10 @@ const DROPPED: StepResult = Object.freeze({ ok: false, code: "E_PROPOSAL_DROPPED
 const FORWARDED: ProposeResult = Object.freeze({ ok: true, forwarded: true });
 
 /**
- * A raft node without clock, disk and network.
+ * A raft node with no clock, disk or network of its own.
  *
- * After a fatal error the node is failed: every call but `status` and the getters throws that error.
+ * After a fatal error, every method that drives the node throws that error again. `status` and the getters
+ * keep working.
  */
 export class RawNode {
   readonly #raft: Raft;
@@ -51,85 +53,85 @@ export class RawNode {
   #failure: RaftError | null = null;
 
   /**
-   * Starts a node from what `options.storage` holds.
+   * Creates a node from the state in `options.storage`.
    *
-   * @throws {RaftError} E_CONFIG for an option that is not acceptable, E_FATAL if the storage is damaged.
+   * @throws {RaftError} E_CONFIG if an option is invalid, or E_FATAL if the storage is corrupt.
    */
   constructor(options: RaftOptions) {
     this.#raft = new Raft(resolveOptions(options));
     this.#ready = new ReadySource(this.#raft);
   }
 
-  /** Who this node is; never changes. */
+  /** This node's ID. */
   get id(): NodeId {
     return this.#raft.id;
   }
 
-  /** The current term; only grows. */
+  /** The current term. It never decreases. */
   get term(): number {
     return this.#raft.term;
   }
 
-  /** What this node is in its term. */
+  /** This node's role in the current term. */
   get role(): Role {
     return this.#raft.role;
   }
 
-  /** The leader as far as known, or "0". */
+  /** The leader's ID, or "0" if no leader is known. */
   get lead(): NodeId {
     return this.#raft.lead;
   }
 
-  /** Index of the last entry known to be committed. */
+  /** The highest index known to be committed. */
   get commit(): number {
     return this.#raft.log.committed;
   }
 
-  /** Index of the last entry that was confirmed as applied. */
+  /** The highest index that the application has reported as applied. */
   get applied(): number {
     return this.#raft.log.applied;
   }
 
-  /** The configuration in force. */
+  /** The active configuration. */
   get confState(): ConfState {
     return this.#raft.tracker.config;
   }
 
-  /** Whom this node gets along with at the moment. */
+  /** The current compatibility mode. */
   get compat(): Compat {
     return this.#raft.compat;
   }
 
-  /** The error that has made the node failed, or null. */
+  /** The fatal error that stopped the node, or null. */
   get failure(): RaftError | null {
     return this.#failure;
   }
 
   /**
-   * Makes an empty node a member of a new cluster, which has these members from the beginning.
+   * Initializes an empty node as a member of a new cluster.
    *
    * Every member must be given the same peers in the same order.
    *
-   * @throws {RaftError} E_CONFIG if there are no peers or the log is not empty.
+   * @throws {RaftError} E_CONFIG if `peers` is empty or the log is not empty.
    */
   bootstrap(peers: readonly BootstrapPeer[]): void {
     this.#assertUsable();
     if (peers.length === 0) throw new RaftError("E_CONFIG", "a cluster needs at least one member");
-    if (this.#raft.log.lastIndex !== 0) throw new RaftError("E_CONFIG", "only an empty node is bootstrapped");
-    try {
-      // Nothing is persisted yet, so the first Ready must carry the hard state.
+    if (this.#raft.log.lastIndex !== 0)
+      throw new RaftError("E_CONFIG", "only an empty node can be bootstrapped");
+    this.#guarded((raft) => {
+      // Nothing has been persisted yet, so the first Ready must include the hard state.
       this.#ready.forgetHardState();
-      bootstrap(this.#raft, peers);
-      this.#raft.checkInvariants();
-    } catch (cause) {
-      throw this.#fail(cause);
-    }
+      bootstrap(raft, peers);
+    });
   }
 
   /**
-   * Says how many ticks have passed by the clock, for reads by lease; to be called before whatever came in
-   * meanwhile is stepped. From the first call on `tick` does not count for them: it comes later, and not
-   * for all of the time in which a process stood still.
+   * Advances the read lease's clock by `count` ticks of real time. Call this before stepping the messages
+   * that arrived during that time.
+   *
+   * After the first call, `tick` no longer affects the lease, because ticks arrive late and do not cover the
+   * whole of a process pause.
    */
   elapse(count: number): void {
     this.#assertUsable();
@@ -147,18 +149,18 @@ export class RawNode {
     }
   }
 
-  /** Starts an election, if this node may. */
+  /** Starts an election if this node is eligible. */
   campaign(): void {
     this.#stepLocal(new Message(MessageType.Hup, NONE, this.id));
   }
 
-  /** Proposes one entry. `data` is kept, not copied; empty data is a no-op. */
+  /** Proposes one entry. `data` is not copied. Empty data proposes a no-op. */
   propose(data: Uint8Array): ProposeResult {
     return this.#propose(EntryType.Normal, [data]);
   }
 
   /**
-   * Proposes several entries as one piece: one append, one broadcast, consecutive indexes.
+   * Proposes several entries with consecutive indexes, using one append and one broadcast.
    *
    * @throws {RaftError} E_CONFIG if `data` is empty.
    */
@@ -168,10 +170,10 @@ export class RawNode {
   }
 
   /**
-   * Proposes a change of membership. While another one is not applied, the leader appends a no-op in
-   * its place.
+   * Proposes a configuration change. If an earlier change has not been applied yet, the leader appends a
+   * no-op instead.
    *
-   * The result is E_CONF_CHANGE if etcd 2.x members are present and would not understand the change.
+   * Returns E_CONF_CHANGE under `compat: "etcd2"` if etcd 2.x members could not apply the change.
    */
   proposeConfChange(change: ConfChange | ConfChangeV2): ProposeResult {
     this.#assertUsable();
@@ -184,23 +186,17 @@ export class RawNode {
   }
 
   /**
-   * Puts a committed change of membership into force.
+   * Applies a committed configuration change.
    *
-   * To be called for each configuration entry of `committedEntries`, in order and before `advance`; for
-   * one that the application refuses, with a node id of "0".
+   * Call this for each configuration entry in `committedEntries`, in order and before `advance`. To reject a
+   * change, call it with the node ID set to "0".
    */
   applyConfChange(change: ConfChange | ConfChangeV2): ApplyConfChangeResult {
-    this.#assertUsable();
-    try {
-      const error = applyChange(this.#raft, change);
-      this.#raft.checkInvariants();
-      return error === null ? { confState: this.confState } : { confState: this.confState, error };
-    } catch (cause) {
-      throw this.#fail(cause);
-    }
+    const error = this.#guarded((raft) => applyChange(raft, change));
+    return error === null ? { confState: this.confState } : { confState: this.confState, error };
   }
 
-  /** Processes a message from a peer, or in async mode a response of a storage worker. */
+  /** Processes a message from a peer or, in async mode, a response from a storage worker. */
   step(message: Message): StepResult {
     this.#assertUsable();
     const { type, from } = message;
@@ -210,24 +206,42 @@ export class RawNode {
     if (!isFromWorker) {
       if (isLocal(type)) return LOCAL;
       if (isResponse(type) && this.#raft.tracker.get(from) === undefined) return UNKNOWN_PEER;
-      if (this.#raft.beginnings.refuseCommit(message, this.#raft.log)) return FORGED;
+      if (this.#raft.regressionGuard.shouldRejectCommit(message, this.#raft.log)) return FORGED;
     }
     return this.#stepLocal(message) ? OK : DROPPED;
   }
 
-  /** Asks for a read index; the answer is a ReadState with the same context, or never comes. */
+  /**
+   * Requests a read index. The result arrives as a ReadState with the same context, unless the request is
+   * lost.
+   */
   readIndex(context: Uint8Array): void {
     const message = new Message(MessageType.ReadIndex);
     message.entries = [{ term: 0, index: 0, type: EntryType.Normal, data: context }];
     this.#stepLocal(message);
   }
 
-  /** Asks the leader to hand leadership to `to`. */
+  /** Requests a leadership transfer to `to`. */
   transferLeader(to: NodeId): void {
     this.#stepLocal(new Message(MessageType.TransferLeader, NONE, to));
   }
 
-  /** Makes a follower forget its leader, so that it grants pre-votes at once. */
+  /** Whether leadership may be transferred to `id` under the current `compat`. */
+  supportsTransfer(id: NodeId): boolean {
+    return this.#raft.supportsTransfer(id);
+  }
+
+  /**
+   * Gives up leadership. Transfers it to the most up-to-date active voter that supports a transfer. If none does,
+   * this node becomes a follower, and the others elect a leader after their election timeout.
+   *
+   * @returns false, and does nothing, unless this node leads and the other active voters form a quorum without it.
+   */
+  stepDown(): boolean {
+    return this.#guarded(stepDown);
+  }
+
+  /** Makes a follower forget its leader, so that it grants pre-votes immediately. */
   forgetLeader(): void {
     this.#stepLocal(new Message(MessageType.ForgetLeader));
   }
@@ -238,45 +252,44 @@ export class RawNode {
   }
 
   /**
-   * Reports that the process of `id` has ended: all of its connections were closed by the other side. To be
-   * called once for each such end, when everything that came over the connections before has been stepped.
+   * Reports that the process of `id` has exited: it closed all connections and refused a new one. Call this
+   * once per exit, after stepping every message that arrived on those connections.
    *
-   * If `id` leads, the survivors that are told so elect another one without waiting for an election timeout. A
-   * false alarm is harmless: who still hears the leader keeps it. Does nothing without `preVote` and
-   * `checkQuorum`, among members of etcd 2.x, and with reads by lease.
+   * If `id` is the leader, the followers that receive this report elect a new one without waiting for an
+   * election timeout. A false report to a minority is harmless, because the others keep the leader. Does
+   * nothing if `preVote` or `checkQuorum` is off, under `compat: "etcd2"`, or with lease reads.
    */
-  reportProcessEnded(id: NodeId): void {
-    this.#assertUsable();
-    try {
-      this.#raft.processEnded(id);
-      this.#raft.checkInvariants();
-    } catch (cause) {
-      throw this.#fail(cause);
-    }
+  reportPeerDown(id: NodeId): void {
+    this.#guarded((raft) => raft.peerDown(id));
   }
 
-  /** Reports how sending a snapshot to `id` has ended. */
+  /** @deprecated Use `reportPeerDown`. */
+  reportProcessEnded(id: NodeId): void {
+    this.reportPeerDown(id);
+  }
+
+  /** Reports whether the snapshot was sent to `id` successfully. */
   reportSnapshot(id: NodeId, ok: boolean): void {
     const message = new Message(MessageType.SnapStatus, NONE, id);
     message.reject = !ok;
     this.#stepLocal(message);
   }
 
-  /** Whether `ready` would carry anything. Cheap. */
+  /** Returns whether `ready` has any work to return. This check is cheap. */
   hasReady(): boolean {
     this.#assertUsable();
     return this.#ready.hasReady();
   }
 
   /**
-   * Takes what has to be done next. It stays valid and unchanged whatever is stepped meanwhile.
+   * Returns the pending work. Later inputs do not change or invalidate the returned Ready.
    *
-   * @throws {RaftError} E_FATAL if the previous Ready was not advanced (synchronous mode).
+   * @throws {RaftError} E_FATAL in synchronous mode if the previous Ready has not been advanced.
    */
   ready(): Ready {
     this.#assertUsable();
     try {
-      if (this.#ready.isOut) throw fatal("ready was called twice without advance");
+      if (this.#ready.isOutstanding) throw fatal("ready was called twice without advance");
       const ready = this.#ready.take();
       this.#raft.checkInvariants();
       return ready;
@@ -286,16 +299,16 @@ export class RawNode {
   }
 
   /**
-   * Tells that everything in the last Ready is persisted and applied. Entries that came, or were
-   * overwritten, after that Ready was taken are not affected. Synchronous mode only.
+   * Reports that the last Ready has been persisted and applied. Entries appended or overwritten after that
+   * Ready was taken are not affected. Synchronous mode only.
    *
-   * @param ready the Ready that is done, as a check; it can be left out.
-   * @throws {RaftError} E_FATAL if that Ready, or any, is not out.
+   * @param ready Optional. If given, it must be the outstanding Ready.
+   * @throws {RaftError} E_FATAL if no Ready is outstanding, or `ready` is a different one.
    */
   advance(ready?: Ready): void {
     this.#assertUsable();
     try {
-      if (!this.#ready.isOut) throw fatal("advance was called without ready");
+      if (!this.#ready.isOutstanding) throw fatal("advance was called without ready");
       if (ready !== undefined && ready !== this.#ready.lastTaken) throw fatal("advance got another Ready");
       this.#ready.advance();
       this.#raft.checkInvariants();
@@ -305,32 +318,38 @@ export class RawNode {
   }
 
   /**
-   * The entries [lo, hi) of the log, stable or not.
+   * Returns the log entries in [lo, hi), including unstable ones.
    *
-   * @throws {RaftError} E_COMPACTED or E_UNAVAILABLE if the log does not have all of them.
+   * @throws {RaftError} E_COMPACTED or E_UNAVAILABLE if the log does not contain the whole range.
    */
   entries(lo: number, hi: number): readonly Entry[] {
     const { log } = this.#raft;
     if (hi > log.lastIndex + 1) {
-      throw new RaftError("E_UNAVAILABLE", `entries to ${hi} were asked for, the last is ${log.lastIndex}`);
+      throw new RaftError(
+        "E_UNAVAILABLE",
+        `entries up to ${hi} are unavailable, the last is ${log.lastIndex}`,
+      );
     }
     const entries = log.slice(lo, hi, Number.POSITIVE_INFINITY);
     if (isEntries(entries)) return entries;
     throw new RaftError("E_COMPACTED", `entry ${lo} was compacted, the first is ${log.firstIndex}`);
   }
 
-  /** Switches between living with etcd 2.x members and not; allowed at any time. */
+  /** Changes the compatibility mode. Allowed at any time. */
   setCompat(compat: Compat): void {
     this.#assertUsable();
     this.#raft.setCompat(compat);
   }
 
-  /** Forces the election timeout until the next reset, for replays and tests. */
+  /**
+   * Overrides the randomized election timeout until the next term or role change. For tests and trace
+   * replays.
+   */
   setRandomizedElectionTimeout(ticks: number): void {
     this.#raft.randomizedElectionTimeout = ticks;
   }
 
-  /** Everything about this node that an operator may ask for, as a copy. */
+  /** Returns a copy of the node's current state, for monitoring and debugging. */
   status(): Status {
     return readStatus(this.#raft);
   }
@@ -373,6 +392,18 @@ export class RawNode {
       const isAccepted = this.#raft.step(message);
       this.#raft.checkInvariants();
       return isAccepted;
+    } catch (cause) {
+      throw this.#fail(cause);
+    }
+  }
+
+  /** Runs an input, and fails the node if it throws. Hot paths repeat this inline to avoid the closure. */
+  #guarded<T>(input: (raft: Raft) => T): T {
+    this.#assertUsable();
+    try {
+      const result = input(this.#raft);
+      this.#raft.checkInvariants();
+      return result;
     } catch (cause) {
       throw this.#fail(cause);
     }

@@ -1,4 +1,4 @@
-// Linearizable reads: group G of raft-tests.md.
+// Linearizable reads (group G of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
 import { MessageType, type Message } from "./message.ts";
@@ -16,7 +16,7 @@ import { ConfChangeTransition, ConfChangeType, Role } from "./types.ts";
 
 const { App, AppResp, Heartbeat, HeartbeatResp, ReadIndex, ReadIndexResp } = MessageType;
 
-/** A leader of three at term 1 that has committed its no-op. */
+/** Returns the term-1 leader of three nodes after it has committed its no-op. */
 function reader(setup: NodeSetup = {}): TestNode {
   const node = new TestNode(setup).lead();
   node.drain();
@@ -30,18 +30,18 @@ function acknowledge(node: TestNode, from: string): void {
   node.raw.step(message(AppResp, { from, to: "1", term, index }));
 }
 
-function answer(node: TestNode, from: string, context: Uint8Array | null): void {
+function ackHeartbeat(node: TestNode, from: string, context: Uint8Array | null): void {
   node.raw.step(message(HeartbeatResp, { from, to: "1", term: node.raw.term, context }));
 }
 
-/** What a node hands out as readable. */
+/** Returns the node's confirmed reads as [index, context] pairs. */
 function reads(node: TestNode): [number, string][] {
   const states: ReadState[] = [];
   while (node.raw.hasReady()) states.push(...node.handle().readStates);
   return states.map(({ index, context }) => [index, new TextDecoder().decode(context)]);
 }
 
-/** The contexts of the heartbeats a node sends, one for each recipient. */
+/** Returns the context of each heartbeat that the node sends. */
 function contexts(node: TestNode): (Uint8Array | null)[] {
   return node
     .drain()
@@ -49,7 +49,7 @@ function contexts(node: TestNode): (Uint8Array | null)[] {
     .map((one) => one.context);
 }
 
-test("G-01: a single voter answers at once with its commit index", () => {
+test("G-01: a single voter confirms a read immediately at its commit index", () => {
   const node = reader({ voters: ["1"] });
 
   node.raw.readIndex(bytes("a"));
@@ -57,7 +57,7 @@ test("G-01: a single voter answers at once with its commit index", () => {
   expect(reads(node)).toEqual([[1, "a"]]);
 });
 
-test("G-02: a read is confirmed when a quorum has answered a heartbeat sent after it", () => {
+test("G-02: confirms a read when a quorum acknowledges a heartbeat sent after it", () => {
   const node = reader();
   node.raw.readIndex(bytes("a"));
   const [context] = contexts(node);
@@ -66,22 +66,22 @@ test("G-02: a read is confirmed when a quorum has answered a heartbeat sent afte
   acknowledge(node, "2");
   expect(reads(node)).toEqual([]);
 
-  answer(node, "2", context ?? null);
+  ackHeartbeat(node, "2", context ?? null);
 
   expect(reads(node)).toEqual([[1, "a"]]);
 });
 
-test("G-03: a follower's read is confirmed by the leader and answered to the follower", () => {
+test("G-03: the leader confirms a follower's read and responds to the follower", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const node = cluster.node("2");
   node.raw.readIndex(bytes("a"));
-  const [asked] = node.drain();
-  expect(asked).toMatchObject({ type: ReadIndex, to: "1", from: "2", term: 0 });
-  cluster.node("1").raw.step(asked!);
+  const [request] = node.drain();
+  expect(request).toMatchObject({ type: ReadIndex, to: "1", from: "2", term: 0 });
+  cluster.node("1").raw.step(request!);
 
   const heartbeats = cluster.node("1").drain();
-  answer(cluster.node("1"), "3", heartbeats[0]?.context ?? null);
+  ackHeartbeat(cluster.node("1"), "3", heartbeats[0]?.context ?? null);
   const [confirmed] = cluster.node("1").drain();
 
   expect(confirmed).toMatchObject({ type: ReadIndexResp, to: "2", index: 1 });
@@ -89,7 +89,7 @@ test("G-03: a follower's read is confirmed by the leader and answered to the fol
   expect(reads(node)).toEqual([[1, "a"]]);
 });
 
-test("G-04: without a leader a read is dropped", () => {
+test("G-04: drops a read if there is no leader", () => {
   const node = new TestNode();
 
   node.raw.readIndex(bytes("a"));
@@ -98,7 +98,7 @@ test("G-04: without a leader a read is dropped", () => {
 });
 
 test.for(["safe", "lease"] as const)(
-  "G-05, G-15, J-09: a new leader holds a %s read until it has committed in its own term",
+  "G-05, G-15, J-09: a new leader delays a %s read until it has committed in its term",
   (readOnly) => {
     const leaseTicks = Number.POSITIVE_INFINITY;
     const node = new TestNode({
@@ -122,13 +122,13 @@ test.for(["safe", "lease"] as const)(
       expect(early).toMatchObject([{ index: 3 }]);
       return;
     }
-    answer(node, "2", heartbeat.messages.find((one) => one.type === Heartbeat)?.context ?? null);
+    ackHeartbeat(node, "2", heartbeat.messages.find((one) => one.type === Heartbeat)?.context ?? null);
 
     expect(reads(node)).toEqual([[3, "a"]]);
   },
 );
 
-test("G-06, G-07: answers confirm exactly the reads up to their position, in order", () => {
+test("G-06, G-07: a response confirms exactly the reads up to its position, in order", () => {
   const node = reader();
   const [first, second] = ["a", "b"].map((text): Uint8Array | null => {
     node.raw.readIndex(bytes(text));
@@ -137,15 +137,15 @@ test("G-06, G-07: answers confirm exactly the reads up to their position, in ord
   node.raw.readIndex(bytes("c"));
   node.drain();
 
-  answer(node, "2", first ?? null);
+  ackHeartbeat(node, "2", first ?? null);
   expect(reads(node)).toEqual([[1, "a"]]);
-  answer(node, "3", second ?? null);
+  ackHeartbeat(node, "3", second ?? null);
   expect(reads(node)).toEqual([[1, "b"]]);
-  answer(node, "3", encodePosition(3));
+  ackHeartbeat(node, "3", encodePosition(3));
   expect(reads(node)).toEqual([[1, "c"]]);
 });
 
-test("G-08, J-10: late answers to an earlier read with the same context confirm nothing", () => {
+test("G-08, J-10: a delayed response does not confirm a later read with the same context", () => {
   const node = reader();
   node.raw.readIndex(bytes("same"));
   const [late] = contexts(node);
@@ -162,16 +162,16 @@ test("G-08, J-10: late answers to an earlier read with the same context confirm 
   node.raw.readIndex(bytes("same"));
   node.drain();
 
-  // The answer of the first round comes with the term of the first round.
+  // The delayed response carries the earlier term.
   node.raw.step(message(HeartbeatResp, { from: "2", to: "1", term: 1, context: late ?? null }));
   expect(reads(node)).toEqual([]);
 
-  // Even in the own term an old position confirms no later read.
-  answer(node, "2", late ?? null);
+  // Even in the current term, an old position does not confirm a later read.
+  ackHeartbeat(node, "2", late ?? null);
   expect(reads(node)).toEqual([[3, "other"]]);
 });
 
-test("G-09, G-10, J-11: a leader that steps down, or is alone, never answers", () => {
+test("G-09, G-10, J-11: a partitioned or deposed leader never confirms a read", () => {
   const node = reader();
   node.raw.readIndex(bytes("a"));
   const [context] = contexts(node);
@@ -179,12 +179,12 @@ test("G-09, G-10, J-11: a leader that steps down, or is alone, never answers", (
   expect(reads(node)).toEqual([]);
 
   node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 2 }));
-  answer(node, "2", context ?? null);
+  ackHeartbeat(node, "2", context ?? null);
 
   expect(reads(node)).toEqual([]);
 });
 
-test("G-11: while joint, a read needs a quorum of both halves", () => {
+test("G-11: a read in a joint configuration needs a majority of both voter sets", () => {
   const node = reader();
   const changes = [
     { type: ConfChangeType.AddNode, nodeId: id("4") },
@@ -197,29 +197,29 @@ test("G-11: while joint, a read needs a quorum of both halves", () => {
   node.raw.readIndex(bytes("a"));
   const [context] = contexts(node);
 
-  answer(node, "4", context ?? null);
+  ackHeartbeat(node, "4", context ?? null);
   expect(reads(node)).toEqual([]);
-  answer(node, "2", context ?? null);
+  ackHeartbeat(node, "2", context ?? null);
 
   expect(reads(node)).toEqual([[1, "a"]]);
 });
 
-test("G-12: a learner may ask, and its answer does not count", () => {
+test("G-12: a learner may request reads, but its acknowledgement does not count", () => {
   const node = reader({ voters: ["1", "2"], learners: ["3"] });
   const entries = [entryAt(0, 0, "a")];
   node.raw.step(message(ReadIndex, { from: "3", to: "1", entries }));
   const [context] = contexts(node);
 
-  answer(node, "3", context ?? null);
+  ackHeartbeat(node, "3", context ?? null);
   expect(node.drain().filter((one) => one.type === ReadIndexResp)).toEqual([]);
-  answer(node, "2", context ?? null);
+  ackHeartbeat(node, "2", context ?? null);
 
-  const answers = node.drain().filter((one) => one.type === ReadIndexResp);
-  expect(answers).toMatchObject([{ to: "3", index: 1 }]);
+  const responses = node.drain().filter((one) => one.type === ReadIndexResp);
+  expect(responses).toMatchObject([{ to: "3", index: 1 }]);
 });
 
-describe("G-13: reads by lease", () => {
-  test("are answered at once, until the leader has lost its quorum and is none any more", () => {
+describe("G-13: lease reads", () => {
+  test("are confirmed immediately until the leader loses its quorum and steps down", () => {
     const node = reader({ readOnly: "lease", leaseTicks: Number.POSITIVE_INFINITY, checkQuorum: true });
     node.raw.readIndex(bytes("a"));
     expect(reads(node)).toEqual([[1, "a"]]);
@@ -232,7 +232,7 @@ describe("G-13: reads by lease", () => {
   });
 });
 
-test.for([0, 2])("G-16: an answer with %i entries is ignored", (count) => {
+test.for([0, 2])("G-16: ignores a ReadIndexResp with %i entries", (count) => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const node = cluster.node("2");
@@ -243,11 +243,11 @@ test.for([0, 2])("G-16: an answer with %i entries is ignored", (count) => {
   expect(reads(node)).toEqual([]);
 });
 
-test("G-17: a read is never answered above the leader's commit index, and moves no commit index back", () => {
+test("G-17: a read index never exceeds the leader's commit index or lowers a commit index", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const [leader, follower] = [cluster.node("1"), cluster.node("2")];
-  const answers: number[] = [];
+  const responses: number[] = [];
   for (let i = 0; i < 5; i++) {
     const before = [leader.raw.commit, follower.raw.commit];
     follower.raw.readIndex(bytes(`${i}`));
@@ -256,7 +256,7 @@ test("G-17: a read is never answered above the leader's commit index, and moves 
         while (node.raw.hasReady()) {
           const { readStates } = node.handle();
           for (const { index } of readStates) {
-            answers.push(index);
+            responses.push(index);
             expect(index).toBeLessThanOrEqual(leader.raw.commit);
           }
         }
@@ -269,10 +269,10 @@ test("G-17: a read is never answered above the leader's commit index, and moves 
     cluster.propose("1", "x");
   }
 
-  expect(answers).toEqual([1, 2, 3, 4, 5]);
+  expect(responses).toEqual([1, 2, 3, 4, 5]);
 });
 
-test("G-18: a restarted single voter does not answer from the commit index it had persisted", () => {
+test("G-18: a restarted single voter does not serve reads from its stale persisted commit index", () => {
   const node = new TestNode({ voters: ["1"], log: [1, 1, 1], term: 1, commit: 1 });
   node.raw.campaign();
   node.handle();
@@ -282,7 +282,7 @@ test("G-18: a restarted single voter does not answer from the commit index it ha
   expect(reads(node)).toEqual([[4, "a"]]);
 });
 
-test("G-19: heartbeats carry no context while no read waits", () => {
+test("G-19: heartbeats carry no context while no read is pending", () => {
   const node = reader();
 
   node.raw.tick();
@@ -290,19 +290,19 @@ test("G-19: heartbeats carry no context while no read waits", () => {
   expect(contexts(node)).toEqual([null, null]);
 });
 
-test("a position that was never sent confirms no later read", () => {
+test("a position that was never sent does not confirm later reads", () => {
   const node = reader();
   node.raw.readIndex(bytes("a"));
-  answer(node, "2", encodePosition(1_000_000));
+  ackHeartbeat(node, "2", encodePosition(1_000_000));
   expect(reads(node)).toEqual([[1, "a"]]);
 
   node.raw.readIndex(bytes("b"));
-  answer(node, "3", encodePosition(1));
+  ackHeartbeat(node, "3", encodePosition(1));
 
   expect(reads(node)).toEqual([]);
 });
 
-test("with etcd 2.x members only a single voter answers", () => {
+test("in etcd2 mode, only a single voter confirms reads", () => {
   const node = reader({ compat: "etcd2" });
   node.raw.readIndex(bytes("a"));
   expect(node.drain()).toEqual([]);
@@ -312,18 +312,18 @@ test("with etcd 2.x members only a single voter answers", () => {
   expect(reads(alone)).toEqual([[1, "a"]]);
 });
 
-test.for([0, 1, 255, 2 ** 32 - 1, 2 ** 32, 2 ** 53 - 1])("position %i survives its encoding", (position) => {
+test.for([0, 1, 255, 2 ** 32 - 1, 2 ** 32, 2 ** 53 - 1])("position %i round-trips", (position) => {
   expect(encodePosition(position)).toHaveLength(8);
   expect(decodePosition(encodePosition(position))).toBe(position);
 });
 
-test("bytes that are no position are position 0", () => {
+test("decodes an invalid context as position 0", () => {
   const none: Message["context"][] = [null, new Uint8Array(7), new Uint8Array(8).fill(255)];
   expect(none.map(decodePosition)).toEqual([0, 0, 0]);
 });
 
 test.for([{}, { readOnly: "lease", leaseTicks: Number.POSITIVE_INFINITY, checkQuorum: true }] as const)(
-  "M-14: a leader that removed itself asks the one voter that is left",
+  "M-14: a leader that removed itself confirms reads with the remaining voter",
   (options) => {
     const node = reader({ voters: ["1", "2"], ...options });
     node.raw.applyConfChange({ id: "7", type: ConfChangeType.RemoveNode, nodeId: id("1"), context: null });
@@ -332,7 +332,7 @@ test.for([{}, { readOnly: "lease", leaseTicks: Number.POSITIVE_INFINITY, checkQu
     node.raw.readIndex(bytes("r"));
     const before = reads(node);
     const [heartbeat] = node.sent.splice(0);
-    answer(node, "2", heartbeat?.context ?? null);
+    ackHeartbeat(node, "2", heartbeat?.context ?? null);
 
     expect(before).toEqual([]);
     expect(reads(node)).toEqual([[1, "r"]]);

@@ -1,4 +1,4 @@
-// How a leader answers ReadIndex. Raft paper §8; Ongaro's thesis §6.4.
+// The leader's handling of ReadIndex requests (Raft paper §8; Ongaro's thesis §6.4).
 
 import { MessageType, type Message } from "./message.ts";
 import type { Raft } from "./raft.ts";
@@ -8,11 +8,11 @@ import { EntryType, NONE, type NodeId } from "./types.ts";
 
 const NO_CONTEXT = new Uint8Array(0);
 
-/** Takes a request for a read index; its context is the data of its only entry. */
+/** Handles a ReadIndex request. Its context is the data of its only entry. */
 export function readIndex(raft: Raft, message: Message): void {
-  // With 2.x peers nobody confirms: only a member that decides alone may answer.
+  // etcd 2.x peers cannot confirm reads, so only a sole voter can serve them.
   if (raft.compat === "etcd2" && !raft.tracker.isSingleton(raft.id)) return;
-  // A fresh leader's commit index may be behind what its predecessor has answered for.
+  // A new leader's commit index may be lower than one that its predecessor has already returned.
   if (!raft.hasCommittedInTerm()) {
     (raft.heldReads ??= []).push(message);
     return;
@@ -20,7 +20,7 @@ export function readIndex(raft: Raft, message: Message): void {
   startRead(raft, message);
 }
 
-/** Starts the requests that came before the first commit of this term. */
+/** Starts the reads that were waiting for the first commit of this term. */
 export function releaseHeldReads(raft: Raft): void {
   const held = raft.heldReads;
   if (held === null || !raft.hasCommittedInTerm()) return;
@@ -28,7 +28,7 @@ export function releaseHeldReads(raft: Raft): void {
   for (const message of held) startRead(raft, message);
 }
 
-/** Makes the heartbeats that follow renew the lease when a quorum has answered them. */
+/** Queues a lease renewal, which completes when a quorum acknowledges the next heartbeats. */
 export function renewLease(raft: Raft): void {
   const { lease, reads } = raft;
   if (lease === null || raft.compat === "etcd2" || raft.tracker.isSingleton(raft.id)) return;
@@ -36,17 +36,20 @@ export function renewLease(raft: Raft): void {
   reads.acknowledge(raft.id, reads.position());
 }
 
-/** Takes the position in a heartbeat's answer and answers the requests that a quorum has confirmed by it. */
+/**
+ * Records the queue position in a heartbeat response, and completes the requests that a quorum has now
+ * confirmed.
+ */
 export function acknowledgeReads(raft: Raft, message: Message): void {
   const { reads } = raft;
   if (message.context === null || reads.length === 0) return;
-  // A position that was never sent confirms nothing.
+  // A peer cannot confirm a position that was never sent.
   const position = Math.min(decodePosition(message.context), reads.position());
   reads.acknowledge(message.from, position);
   const confirmed = reads.confirmThrough(raft.tracker.committedAck(reads.acks()));
   for (const request of confirmed) {
     if (request.from === NONE) raft.lease?.confirm(request.index);
-    else answer(raft, request.from, request, "quorum");
+    else completeRead(raft, request.from, request, "quorum");
   }
 }
 
@@ -55,7 +58,7 @@ function startRead(raft: Raft, message: Message): void {
   const from = message.from === NONE ? raft.id : message.from;
   const index = raft.log.committed;
   if (isKnownToLead(raft) || raft.tracker.isSingleton(raft.id)) {
-    answer(raft, from, { index, context }, "leader");
+    completeRead(raft, from, { index, context }, "leader");
     return;
   }
   raft.reads.add({ from, index, context });
@@ -63,14 +66,14 @@ function startRead(raft: Raft, message: Message): void {
   broadcastHeartbeat(raft);
 }
 
-/** Whether there can be no other leader, without asking anyone. */
+/** Returns whether the read lease guarantees that no other leader exists. */
 function isKnownToLead({ id, options, lease, tracker }: Raft): boolean {
   if (options.readOnly !== "lease" || !tracker.isVoter(id)) return false;
   return lease === null || lease.isHeld();
 }
 
-/** `by`: who is sure that this node leads. */
-function answer(raft: Raft, to: NodeId, { index, context }: ReadState, by: "quorum" | "leader"): void {
+/** Completes a read. `by` records whether a quorum or the leader alone confirmed leadership. */
+function completeRead(raft: Raft, to: NodeId, { index, context }: ReadState, by: "quorum" | "leader"): void {
   if (raft.trace !== null) raft.trace({ t: "readIndex", index, from: to, by });
   if (to === raft.id) {
     raft.readStates.push({ index, context });

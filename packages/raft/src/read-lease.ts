@@ -1,22 +1,23 @@
-// Reads by the clock: for a while after a quorum has answered a heartbeat, nobody else can be elected, and
-// the leader answers reads without asking again (Ongaro's thesis §6.4.1). Two sides make it good:
+// Lease-based reads (Ongaro's thesis §6.4.1). After a quorum acknowledges a heartbeat, no other leader can be
+// elected for a while, so the leader serves reads without another round trip. Both sides must cooperate:
 //
-//   leader    heartbeat sent ──────────── leaseTicks ────────┤ asks the quorum again from here on
-//   voter            └► answered ─────────────────── electionTick ──────────────┤ may vote from here on
+//   leader    heartbeat sent ──────────── leaseTicks ────────┤ must contact the quorum again
+//   voter            └► acknowledged ─────────────── electionTick ──────────────┤ may vote again
 //
-// A voter keeps its promise whatever happens to it: it may lose sight of the leader, be told to campaign,
-// change its profile, or start again. Only a transfer ordered by the leader releases it, and the leader
-// that orders one has given up its lease.
+// A voter keeps its promise not to vote even if it loses track of the leader, is asked to campaign, changes
+// its compatibility mode or restarts. Only a leadership transfer releases it, and the leader revokes its
+// lease before it starts one.
 
-/** One node's part in reads by lease. All times are ticks of the own clock since this node was made. */
+/** One node's lease state, as leader and as voter. Times are local ticks since the node was created. */
 export class ReadLease {
   #now = 0;
-  // Whether time is told by `elapse`, so that ticks do not count.
+  // Whether `elapse` drives the clock, in which case `tick` is ignored.
   #isElapsing = false;
-  // As a leader: when the last heartbeat that a quorum has answered was sent.
+  // As leader: the send time of the last heartbeat that a quorum acknowledged.
   #heldFrom = Number.NEGATIVE_INFINITY;
-  #isGivenUp = false;
-  // As a voter. An earlier life may have answered a heartbeat just before it ended.
+  #isRevoked = false;
+  // As voter: the time of the last promise. It starts at 0, because the node may have made one just before it
+  // restarted.
   #promisedAt = 0;
   readonly #leaseTicks: number;
   readonly #electionTick: number;
@@ -30,44 +31,47 @@ export class ReadLease {
     return this.#now;
   }
 
-  /** A tick has come. */
+  /** Advances the clock by one tick, unless `elapse` drives it. */
   tick(): void {
     if (!this.#isElapsing) this.#now++;
   }
 
-  /** So many ticks have passed by the clock, whether `tick` is called for all of them or not. */
+  /** Advances the clock by `count` ticks of real time, regardless of how many `tick` calls are delivered. */
   elapse(count: number): void {
     this.#isElapsing = true;
     this.#now += count;
   }
 
-  /** Another term, or another role. */
+  /** Drops the lease when the term or role changes. */
   end(): void {
     this.#heldFrom = Number.NEGATIVE_INFINITY;
-    this.#isGivenUp = false;
+    this.#isRevoked = false;
   }
 
-  /** A member is told to stand for election now: late or not, it may win while this node leads. */
-  giveUp(): void {
-    this.#isGivenUp = true;
+  /**
+   * Revokes the lease for the rest of the term. A transferee may win at any time after TimeoutNow is sent,
+   * even if the message is delayed.
+   */
+  revoke(): void {
+    this.#isRevoked = true;
   }
 
-  /** A quorum has answered a heartbeat that was sent at `sentAt`. */
+  /** Extends the lease after a quorum acknowledged a heartbeat sent at `sentAt`. */
   confirm(sentAt: number): void {
     this.#heldFrom = Math.max(this.#heldFrom, sentAt);
   }
 
-  /** Whether nobody else can have been elected. */
+  /** Returns whether the lease is valid, so that no other leader can have been elected. */
   isHeld(): boolean {
-    return !this.#isGivenUp && this.#now - this.#heldFrom < this.#leaseTicks;
+    return !this.#isRevoked && this.#now - this.#heldFrom < this.#leaseTicks;
   }
 
-  /** A leader's heartbeat is answered. */
+  /** Records that this node acknowledged a leader's heartbeat. */
   promise(): void {
     this.#promisedAt = this.#now;
   }
 
-  /** Whether a leader may count on it that this node does not vote for another, nor stands for election itself. */
+  /** Returns whether a leader may still rely on this node not voting or campaigning. */
   isPromised(): boolean {
     return this.#now - this.#promisedAt < this.#electionTick;
   }

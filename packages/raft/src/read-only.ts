@@ -1,20 +1,20 @@
-// ReadIndex: reads that are linearizable without an entry in the log. A request is confirmed when a
-// quorum has answered a heartbeat sent after it. Heartbeats carry positions in the queue, not the
-// contexts of users: positions only grow, so that late answers to an earlier request with the same
-// context confirm nothing.
+// The ReadIndex queue, for linearizable reads that bypass the log. A request is confirmed once a quorum
+// acknowledges a heartbeat sent after it. Heartbeats carry a queue position instead of the application's
+// context. Positions only increase, so a delayed response cannot confirm a later request that reuses a
+// context.
 
 import type { NodeId } from "./types.ts";
 
-/** A read that waits for its confirmation; or, from nobody, the renewal of the lease. */
+/** A read waiting for confirmation or, if `from` is NONE, a lease renewal. */
 export interface ReadRequest {
-  /** Who asked; the answer goes there. */
+  /** The node that requested the read and receives the response. */
   readonly from: NodeId;
-  /** The commit index when the request was queued; of a renewal, the time. */
+  /** The commit index when the request was queued. For a lease renewal, the lease clock's time. */
   readonly index: number;
   readonly context: Uint8Array;
 }
 
-/** A read that may be served as soon as the applied index has reached `index`. */
+/** A confirmed read. The application may serve it once it has applied `index`. */
 export interface ReadState {
   readonly index: number;
   readonly context: Uint8Array;
@@ -25,19 +25,19 @@ const NO_ACKS: ReadonlyMap<NodeId, number> = new Map();
 const CONTEXT_LENGTH = 8;
 const HALF = 2 ** 32;
 
-/** The reads of one term of leadership. */
+/** The pending reads of one leadership term. */
 export class ReadQueue {
-  /** Requests confirmed so far in this term. */
+  /** The number of requests confirmed so far in this term. */
   confirmed: number = 0;
   #queue: ReadRequest[] = [];
-  // Null until a read was started in this term.
+  // Null until the first read of this term.
   #acks: Map<NodeId, number> | null = null;
 
   get length(): number {
     return this.#queue.length;
   }
 
-  /** Forgets everything: the term has ended. */
+  /** Drops all requests when the term or role changes. */
   reset(): void {
     this.confirmed = 0;
     if (this.#queue.length > 0) this.#queue = [];
@@ -48,13 +48,13 @@ export class ReadQueue {
     this.#queue.push(request);
   }
 
-  /** The position every heartbeat carries, as bytes; null while no request waits. */
+  /** Returns the encoded position to attach to heartbeats, or null if no request is pending. */
   heartbeatContext(): Uint8Array | null {
     if (this.#queue.length === 0) return null;
     return encodePosition(this.position());
   }
 
-  /** The position of the last request. */
+  /** Returns the position of the last request. */
   position(): number {
     return this.confirmed + this.#queue.length;
   }
@@ -79,7 +79,7 @@ export class ReadQueue {
   }
 }
 
-/** A position as 8 bytes, little-endian. */
+/** Encodes a position as 8 little-endian bytes. */
 export function encodePosition(position: number): Uint8Array {
   const bytes = new Uint8Array(CONTEXT_LENGTH);
   const view = new DataView(bytes.buffer);
@@ -88,7 +88,7 @@ export function encodePosition(position: number): Uint8Array {
   return bytes;
 }
 
-/** The position in a context, or 0 if these bytes are none of ours. */
+/** Decodes the position in a heartbeat context. Returns 0 if the context is not a valid position. */
 export function decodePosition(context: Uint8Array | null): number {
   if (context === null || context.length !== CONTEXT_LENGTH) return 0;
   const view = new DataView(context.buffer, context.byteOffset, CONTEXT_LENGTH);

@@ -1,4 +1,4 @@
-// Ready and Advance, synchronous and asynchronous: group I of raft-tests.md.
+// Ready and advance, in synchronous and asynchronous mode (group I of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
 import { entrySize } from "./codec/index.ts";
@@ -24,7 +24,7 @@ function append(node: TestNode, fields: Parameters<typeof message>[1]): void {
   node.raw.step(message(App, { from: "2", to: "1", ...fields }));
 }
 
-/** Freezes everything in a Ready, so that a later change of it throws. */
+/** Deep-freezes a Ready, so that any later modification throws. */
 function freeze(value: unknown): void {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || Object.isFrozen(value))
     return;
@@ -38,11 +38,11 @@ function isEmpty(ready: Ready): boolean {
   return lists.every((list) => list.length === 0) && values.every((value) => value === null);
 }
 
-test("I-01: a new node that has nothing to do is not ready", () => {
+test("I-01: an idle new node has no Ready", () => {
   expect(new TestNode().raw.hasReady()).toBe(false);
 });
 
-test("I-02, I-27: a node is ready exactly if its Ready carries something, and nothing in it changes later", () => {
+test("I-02, I-27: hasReady is true exactly if the Ready is non-empty, and a Ready is never modified", () => {
   const random = pseudoRandom(11);
   const cluster = TestCluster.of(3, { random, checkQuorum: true, preVote: true });
   const nodes = [...cluster.nodes.values()];
@@ -70,7 +70,7 @@ test("I-02, I-27: a node is ready exactly if its Ready carries something, and no
   expect(Math.max(...nodes.map((node) => node.raw.commit))).toBeGreaterThan(10);
 });
 
-test("I-03: soft and hard state are there only if they changed, and the commit index alone need not be synced", () => {
+test("I-03: includes soft and hard state only on change, and needs no fsync for the commit index alone", () => {
   const node = new TestNode();
   append(node, { term: 1, entries: [entryAt(1, 1)] });
 
@@ -92,7 +92,7 @@ test("I-03: soft and hard state are there only if they changed, and the commit i
   expect(node.handle()).toMatchObject({ hardState: { term: 3, vote: "3" }, mustSync: true, entries: [] });
 });
 
-test("I-04, J-04: the first Ready of a bootstrapped node has its hard state, entries and changes", () => {
+test("I-04, J-04: the first Ready after bootstrap has the hard state and the committed bootstrap entries", () => {
   const node = new TestNode({ voters: [] });
   const context = bytes("member");
   node.raw.bootstrap([{ id: id("1"), context }, { id: id("2") }]);
@@ -110,12 +110,12 @@ test("I-04, J-04: the first Ready of a bootstrapped node has its hard state, ent
   expect([restarted.raw.commit, restarted.raw.applied]).toEqual([2, 0]);
 });
 
-test("bootstrap is for empty nodes and needs members", () => {
+test("bootstrap requires an empty node and at least one member", () => {
   expect(() => new TestNode({ log: [1] }).raw.bootstrap([{ id: id("1") }])).toThrow("only an empty node");
   expect(() => new TestNode().raw.bootstrap([])).toThrow("at least one member");
 });
 
-test("I-05: a restarted node gets what is committed and not applied, and no hard state", () => {
+test("I-05: the first Ready after a restart has the unapplied committed entries and no hard state", () => {
   const node = new TestNode({ log: [1, 1, 1], commit: 2 });
 
   const ready = node.raw.ready();
@@ -124,7 +124,7 @@ test("I-05: a restarted node gets what is committed and not applied, and no hard
   expect(ready.committedEntries.map((entry) => entry.index)).toEqual([1, 2]);
 });
 
-test("I-06: a node restarted from a snapshot begins behind it", () => {
+test("I-06: a node restarted from a snapshot resumes after it", () => {
   const node = new TestNode();
   node.storage.applySnapshot(snapshotAt(5, 1, ["1", "2"]));
   node.storage.setHardState({ term: 1, vote: id("0"), commit: 5 });
@@ -134,8 +134,8 @@ test("I-06: a node restarted from a snapshot begins behind it", () => {
   expect([restarted.raw.applied, restarted.raw.hasReady()]).toEqual([5, false]);
 });
 
-describe("I-07: out of order", () => {
-  test("ready twice is fatal", () => {
+describe("I-07: calls out of order", () => {
+  test("calling ready twice is fatal", () => {
     const { raw } = new TestNode();
     raw.tick(10);
     raw.ready();
@@ -144,7 +144,7 @@ describe("I-07: out of order", () => {
     expect(() => raw.tick()).toThrow("ready was called twice");
   });
 
-  test("advance without ready, or with another one, is fatal", () => {
+  test("calling advance with no Ready or the wrong Ready is fatal", () => {
     expect(() => new TestNode().raw.advance()).toThrow("without ready");
     const { raw } = new TestNode();
     const ready = raw.ready();
@@ -152,7 +152,7 @@ describe("I-07: out of order", () => {
   });
 });
 
-test("I-08: what is sent while a Ready is out is in the next one", () => {
+test("I-08: messages sent while a Ready is outstanding appear in the next one", () => {
   const node = new TestNode({ voters: ["1", "2"] }).lead();
   const ready = node.raw.ready();
   const before = [...ready.messages];
@@ -165,7 +165,7 @@ test("I-08: what is sent while a Ready is out is in the next one", () => {
   expect(node.raw.ready().messages.map((one) => one.type)).toContain(Heartbeat);
 });
 
-test("I-09: entries that come while a Ready is out are not confirmed by its advance", () => {
+test("I-09: advance does not mark entries stable that arrived after the Ready", () => {
   const node = new TestNode();
   append(node, { term: 1, entries: [entryAt(1, 1)] });
   const ready = node.raw.ready();
@@ -178,7 +178,7 @@ test("I-09: entries that come while a Ready is out are not confirmed by its adva
   expect(node.raw.ready().entries.map((entry) => entry.index)).toEqual([2]);
 });
 
-test("I-10, J-34: entries that are overwritten while a Ready is out are not confirmed by its advance", () => {
+test("I-10, J-34: advance does not mark entries stable that were overwritten after the Ready", () => {
   const node = new TestNode();
   append(node, { term: 1, entries: entriesOf([1, 1]) });
   const ready = node.raw.ready();
@@ -192,7 +192,7 @@ test("I-10, J-34: entries that are overwritten while a Ready is out are not conf
   expect(node.raw.ready().entries.map((entry) => entry.term)).toEqual([2, 2]);
 });
 
-test("I-11: a leader's append leaves with its entries, a follower's answer with the entries it is about", () => {
+test("I-11: an append and its acknowledgement are each in the same Ready as their entries", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.node("1").raw.propose(bytes("x"));
@@ -202,12 +202,12 @@ test("I-11: a leader's append leaves with its entries, a follower's answer with 
   expect(ready.messages.map((one) => one.type)).toEqual([App, App]);
 
   cluster.node("2").raw.step(ready.messages[0]!);
-  const answer = cluster.node("2").raw.ready();
-  expect(answer.entries).toEqual(ready.entries);
-  expect(answer.messages).toMatchObject([{ type: AppResp, index: 2 }]);
+  const response = cluster.node("2").raw.ready();
+  expect(response.entries).toEqual(ready.entries);
+  expect(response.messages).toMatchObject([{ type: AppResp, index: 2 }]);
 });
 
-test("I-12: two appends before a Ready are answered in it, in order", () => {
+test("I-12: one Ready acknowledges two appends in order", () => {
   const node = new TestNode();
   append(node, { term: 1, entries: [entryAt(1, 1)] });
   append(node, { term: 1, index: 1, logTerm: 1, entries: [entryAt(2, 1)] });
@@ -215,7 +215,7 @@ test("I-12: two appends before a Ready are answered in it, in order", () => {
   expect(node.raw.ready().messages.map((one) => one.index)).toEqual([1, 2]);
 });
 
-test("I-13: a vote leaves in the Ready that has it as hard state", () => {
+test("I-13: a vote is in the same Ready as the hard state that records it", () => {
   const node = new TestNode();
   node.raw.step(message(Vote, { from: "2", to: "1", term: 3 }));
 
@@ -225,7 +225,7 @@ test("I-13: a vote leaves in the Ready that has it as hard state", () => {
   expect(ready.messages).toMatchObject([{ type: VoteResp, to: "2" }]);
 });
 
-test("committed entries below the first new entry are stable already, the others are in both lists", () => {
+test("committed entries below the first new entry are already stable", () => {
   const node = new TestNode({ voters: ["1", "2"] }).lead();
   node.drain();
   node.raw.propose(bytes("stable"));
@@ -240,7 +240,7 @@ test("committed entries below the first new entry are stable already, the others
   expect(ready.committedEntries.every((entry) => entry.index < ready.entries[0]!.index)).toBe(true);
 });
 
-describe("I-14, I-15, I-16: committed entries come in pieces of limited size", () => {
+describe("I-14, I-15, I-16: committed entries are returned in size-limited batches", () => {
   const data = "x".repeat(32);
   const log = [1, 1, 1];
 
@@ -255,7 +255,7 @@ describe("I-14, I-15, I-16: committed entries come in pieces of limited size", (
     [100, [[1, 2], [3]]],
     [39, [[1], [2], [3]]],
     [120, [[1, 2, 3]]],
-  ] as const)("of %i bytes: %o", ([limit, pieces]) => {
+  ] as const)("with a limit of %i bytes: %o", ([limit, batches]) => {
     expect(entrySize(entryAt(1, 1, data))).toBe(40);
     const restarted = node(3, limit);
     const got: number[][] = [];
@@ -263,11 +263,11 @@ describe("I-14, I-15, I-16: committed entries come in pieces of limited size", (
     while (restarted.raw.hasReady())
       got.push(restarted.handle().committedEntries.map((entry) => entry.index));
 
-    expect(got).toEqual(pieces);
+    expect(got).toEqual(batches);
   });
 });
 
-test("I-17: a single node hands nothing out as committed before it is durable", () => {
+test("I-17: a single node commits an entry only after it is durable", () => {
   const node = new TestNode({ voters: ["1"] }).lead();
   node.drain();
   node.raw.propose(bytes("x"));
@@ -277,7 +277,7 @@ test("I-17: a single node hands nothing out as committed before it is durable", 
 });
 
 describe("asynchronous storage writes", () => {
-  /** Handles the requests of one node when it is told to. */
+  /** Simulates one node's storage workers, which run only when the test calls them. */
   class Workers {
     readonly node: TestNode;
     readonly appends: AppendRequest[] = [];
@@ -316,7 +316,7 @@ describe("asynchronous storage writes", () => {
     }
   }
 
-  test("I-18: what waits for the disk travels in the append request and nowhere else", () => {
+  test("I-18: messages that wait for the write appear only in the append request", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: [entryAt(1, 1)] });
 
@@ -330,7 +330,7 @@ describe("asynchronous storage writes", () => {
     ]);
   });
 
-  test("I-19, I-24: only entries that are stable here are handed to the apply worker", () => {
+  test("I-19, I-24: the apply worker receives only locally stable entries", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: entriesOf([1, 1]), commit: 2 });
     expect(workers.take().committedEntries).toEqual([]);
@@ -345,7 +345,7 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.raw.applied).toBe(2);
   });
 
-  test("I-20: each completion makes stable exactly what was in the log when its request was made", () => {
+  test("I-20: a completed write marks only the entries stable that existed when it was requested", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: [entryAt(1, 1)] });
     workers.take();
@@ -358,7 +358,7 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.raw.status().unstableOffset).toBe(3);
   });
 
-  test("I-21: a completion of entries that were overwritten in a later term makes nothing stable", () => {
+  test("I-21: ignores the completed write of entries that a later term overwrote", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: entriesOf([1, 1]) });
     workers.take();
@@ -372,13 +372,13 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.raw.status().unstableOffset).toBe(3);
   });
 
-  test("I-21: a late completion makes nothing stable, even if the same entry is back in the log", () => {
+  test("I-21: ignores a delayed completion even if the same entries are back in the log", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: entriesOf([1, 1]) });
     workers.take();
     append(workers.node, { term: 2, from: "3", entries: entriesOf([2, 2]) });
     workers.take();
-    // The leader of term 3 has the entries of term 1. On disk the ones of term 2 come in between.
+    // The term-3 leader has the term-1 entries. On disk, the term-2 entries overwrite them in between.
     append(workers.node, { term: 3, entries: entriesOf([1, 1]) });
     workers.take();
 
@@ -390,7 +390,7 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.raw.status().unstableOffset).toBe(3);
   });
 
-  test("I-22: a snapshot that was installed counts although the term has changed since", () => {
+  test("I-22: a completed snapshot write counts even if the term has changed", () => {
     const workers = new Workers({ voters: [] });
     workers.node.raw.step(
       message(Snap, { from: "2", to: "1", term: 1, snapshot: snapshotAt(5, 1, ["1", "2"]) }),
@@ -405,7 +405,7 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.raw.role).toBe(Role.Candidate);
   });
 
-  test("I-23: a leader's own copy counts only when it is durable, and two followers do without it", () => {
+  test("I-23: the leader's copy counts only once durable, and two followers can commit without it", () => {
     const workers = new Workers();
     const { raw } = workers.node;
     raw.campaign();
@@ -420,7 +420,7 @@ describe("asynchronous storage writes", () => {
     expect(raw.commit).toBe(1);
   });
 
-  test("I-25: after a crash with requests unprocessed nothing that was promised is missing", () => {
+  test("I-25: acknowledges only entries that would survive a crash with writes pending", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: [entryAt(1, 1)] });
     workers.take();
@@ -434,7 +434,7 @@ describe("asynchronous storage writes", () => {
     expect(workers.node.storage.lastIndex()).toBe(1);
   });
 
-  test("I-26: advance is an error", () => {
+  test("I-26: advance throws", () => {
     const workers = new Workers();
     append(workers.node, { term: 1, entries: [entryAt(1, 1)] });
     workers.take();
@@ -443,7 +443,7 @@ describe("asynchronous storage writes", () => {
   });
 });
 
-test("I-28: the status is plain data and the same when nothing happens", () => {
+test("I-28: status is JSON-safe and stable between calls", () => {
   const node = new TestNode().lead();
 
   const status = node.raw.status();
@@ -466,6 +466,6 @@ function run(): string {
   return JSON.stringify(log);
 }
 
-test("I-29: the same inputs give the same outputs", () => {
+test("I-29: the same inputs produce the same outputs", () => {
   expect(run()).toBe(run());
 });

@@ -1,8 +1,8 @@
-// What the application must do next: persist, send, apply. A Ready is a snapshot of what has
-// gathered in the core; nothing in it changes afterwards. Raft paper §5. Hot path.
+// Builds Ready values, which list what the application must persist, send and apply next. A Ready is an
+// immutable batch of the work that has accumulated in the core. Raft paper §5. Hot path.
 
 import { entriesSizeBytes } from "./entry-size.ts";
-import { Message, MessageType } from "./message.ts";
+import { Message, MessageType, NO_MESSAGES } from "./message.ts";
 import type { Raft } from "./raft.ts";
 import type { ReadState } from "./read-only.ts";
 import {
@@ -15,18 +15,18 @@ import {
   type SoftState,
 } from "./types.ts";
 
-/** In async mode the sender of storage responses. No id on the wire can be equal to it. */
+/** The sender of append responses in async mode. It cannot collide with an ID from the wire. */
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- deliberately no id of a member
 export const APPEND_WORKER: NodeId = "append" as NodeId;
-/** In async mode the sender of apply responses. No id on the wire can be equal to it. */
+/** The sender of apply responses in async mode. It cannot collide with an ID from the wire. */
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- deliberately no id of a member
 export const APPLY_WORKER: NodeId = "apply" as NodeId;
 
 /**
- * One piece of work for the append worker (async mode).
+ * A write for the append worker (async mode).
  *
- * When everything in it is durable, deliver `responses` in order: those to this node are stepped, the
- * others are sent.
+ * Once the whole write is durable, deliver `responses` in order: step those addressed to this node and send
+ * the others.
  */
 export interface AppendRequest {
   readonly hardState: HardState | null;
@@ -35,59 +35,62 @@ export interface AppendRequest {
   readonly responses: readonly Message[];
 }
 
-/** One piece of work for the apply worker (async mode): apply `entries`, then step `response`. */
+/** A batch for the apply worker (async mode). Apply `entries`, then step `response`. */
 export interface ApplyRequest {
   readonly entries: readonly Entry[];
   readonly response: Message;
 }
 
 /**
- * What has to be done, in this order: persist `snapshot`, `entries` and `hardState`; send `messages`;
- * install `snapshot`; apply `committedEntries`; `advance`.
+ * A batch of work. In order: persist `snapshot`, `entries` and `hardState`; send `messages`; install
+ * `snapshot`; apply `committedEntries`; call `advance`.
  *
- * - A leader may send App, Heartbeat, Snap and all requests before or while it persists. AppResp,
- *   VoteResp and PreVoteResp are promises and must wait.
- * - Committed entries that are durable already are those with an index below `entries[0].index`; they
- *   may be applied while the rest is being written. The others are both in `entries` and in
- *   `committedEntries` and must be written first.
+ * - App, Heartbeat, Snap and all requests may be sent before or during the write. AppResp, VoteResp and
+ *   PreVoteResp must wait until it is durable.
+ * - Committed entries below `entries[0].index` are already durable and may be applied during the write. The
+ *   others appear in both `entries` and `committedEntries`, and must be written first.
  */
 export interface Ready {
-  /** Only if it changed. */
+  /** Null if unchanged. */
   readonly softState: SoftState | null;
-  /** Only if it changed. */
+  /** Null if unchanged. */
   readonly hardState: HardState | null;
-  /** To persist; they replace whatever storage has at their first index and above. */
+  /** Entries to persist. They replace any stored entries at or above their first index. */
   readonly entries: readonly Entry[];
-  /** To persist, and to install in the state machine before anything is applied. */
+  /** A snapshot to persist, and to install in the state machine before applying any entries. */
   readonly snapshot: Snapshot | null;
   readonly committedEntries: readonly Entry[];
-  /** To send, in order: first those that may leave at once, then those that wait for the disk. */
+  /**
+   * Messages to send, in order. Those that may be sent immediately precede those that must wait for the
+   * write.
+   */
   readonly messages: readonly Message[];
   readonly readStates: readonly ReadState[];
   /**
-   * Whether entries, term and vote must be durable before the promises in `messages` leave and before
-   * `advance`; a commit index alone may be written lazily. A snapshot must be durable in any case.
+   * Whether the entries, term and vote must be fsynced before sending votes and acknowledgements, and before
+   * `advance`. A change of only the commit index may be written lazily. A snapshot must always be durable.
    */
   readonly mustSync: boolean;
-  /** Async mode only: what the append worker has to do. `messages` then holds what may leave at once. */
+  /**
+   * Work for the append worker (async mode only). In that mode, all of `messages` may be sent immediately.
+   */
   readonly appendRequest: AppendRequest | null;
-  /** Async mode only: what the apply worker has to do. */
+  /** Work for the apply worker (async mode only). */
   readonly applyRequest: ApplyRequest | null;
 }
 
-const NO_MESSAGES: readonly Message[] = Object.freeze([]);
 const NO_READ_STATES: readonly ReadState[] = Object.freeze([]);
 
-/** Builds one Ready after the other from the state of a node. */
+/** Builds successive Ready values from a node's state. */
 export class ReadySource {
   readonly #raft: Raft;
   readonly #isAsync: boolean;
   #role: Role;
   #lead: NodeId;
   #hardState: HardState;
-  /** The Ready that was taken last. */
+  /** The most recently returned Ready. */
   lastTaken: Ready | null = null;
-  // What advance steps; null when no Ready is out.
+  // The messages that `advance` will step. Null if no Ready is outstanding.
   #stepsOnAdvance: Message[] | null = null;
 
   constructor(raft: Raft) {
@@ -95,22 +98,23 @@ export class ReadySource {
     this.#isAsync = raft.options.asyncStorageWrites;
     this.#role = raft.role;
     this.#lead = raft.lead;
-    // Term and vote as they are stored: if the node had to start in a later term, that is to be saved.
+    // Start from the stored term and vote, so that the first Ready persists a term that was raised during
+    // startup.
     const { term, vote } = raft.options.storage.initialState().hardState;
     this.#hardState = { term, vote, commit: raft.log.committed };
   }
 
-  /** Whether a Ready was taken and not advanced yet. Always false in async mode. */
-  get isOut(): boolean {
+  /** Whether a Ready has been taken but not advanced. Always false in async mode. */
+  get isOutstanding(): boolean {
     return this.#stepsOnAdvance !== null;
   }
 
-  /** Makes the next Ready carry the hard state, as if nothing had ever been persisted. */
+  /** Makes the next Ready include the hard state, as if none had been persisted. */
   forgetHardState(): void {
     this.#hardState = EMPTY_HARD_STATE;
   }
 
-  /** Whether `take` would carry anything. */
+  /** Returns whether `take` has any work to return. */
   hasReady(): boolean {
     const raft = this.#raft;
     const { unstable } = raft.log;
@@ -127,7 +131,7 @@ export class ReadySource {
     );
   }
 
-  /** Takes everything that has gathered and marks it as handed out. */
+  /** Returns all accumulated work and marks it as in progress. */
   take(): Ready {
     const raft = this.#raft;
     const { log } = raft;
@@ -141,7 +145,7 @@ export class ReadySource {
     const immediate = raft.messages;
     const waiting = raft.messagesAfterAppend;
     const readStates = raft.readStates.length === 0 ? NO_READ_STATES : raft.readStates;
-    // What comes next must not get into arrays that were given out.
+    // Start new arrays, so that later messages do not modify this Ready.
     if (immediate.length > 0) raft.messages = [];
     if (waiting.length > 0) raft.messagesAfterAppend = [];
     if (readStates.length > 0) raft.readStates = [];
@@ -152,7 +156,7 @@ export class ReadySource {
     if (this.#isAsync) {
       appendRequest = this.#appendRequest(hardState, entries, snapshot, waiting);
       if (committedEntries.length > 0) {
-        applyRequest = { entries: committedEntries, response: this.#applyResponse(committedEntries) };
+        applyRequest = { entries: committedEntries, response: applyResponse(raft.id, committedEntries) };
       }
     } else {
       messages = this.#scheduleAdvance(messages, waiting, snapshot, committedEntries);
@@ -179,7 +183,7 @@ export class ReadySource {
     return ready;
   }
 
-  /** Tells the core that everything in the last Ready is done. */
+  /** Notifies the core that the last Ready has been processed. */
   advance(): void {
     const steps = this.#stepsOnAdvance ?? NO_MESSAGES;
     this.#stepsOnAdvance = null;
@@ -187,7 +191,10 @@ export class ReadySource {
     for (const message of steps) this.#raft.step(message);
   }
 
-  /** Splits what waits for the disk into what is sent after it and what is stepped by `advance`. */
+  /**
+   * Splits the messages that wait for the write. Those for peers are added to the Ready, and those for this
+   * node are saved for `advance`.
+   */
   #scheduleAdvance(
     immediate: readonly Message[],
     waiting: readonly Message[],
@@ -202,7 +209,7 @@ export class ReadySource {
       else toPeers.push(message);
     }
     if (this.#isAppendResponseNeeded(snapshot)) steps.push(this.#appendResponse(snapshot));
-    if (committedEntries.length > 0) steps.push(this.#applyResponse(committedEntries));
+    if (committedEntries.length > 0) steps.push(applyResponse(this.#raft.id, committedEntries));
     this.#stepsOnAdvance = steps;
     if (toPeers === null) return immediate;
     return immediate.length === 0 ? toPeers : immediate.concat(toPeers);
@@ -224,7 +231,10 @@ export class ReadySource {
     return this.#raft.log.unstable.length > 0 || snapshot !== null;
   }
 
-  /** Reports as stable what is in the log now, unless the term has changed until then. */
+  /**
+   * Creates the response that marks the current log as stable. Its index is ignored if the term changes
+   * before it is stepped.
+   */
   #appendResponse(snapshot: Snapshot | null): Message {
     const raft = this.#raft;
     const response = new Message(MessageType.StorageAppendResp, raft.id, APPEND_WORKER, raft.term);
@@ -233,12 +243,6 @@ export class ReadySource {
       response.logTerm = raft.log.lastTerm;
     }
     if (snapshot !== null) response.snapshot = snapshot;
-    return response;
-  }
-
-  #applyResponse(entries: readonly Entry[]): Message {
-    const response = new Message(MessageType.StorageApplyResp, this.#raft.id, APPLY_WORKER);
-    response.entries = entries;
     return response;
   }
 
@@ -262,4 +266,11 @@ export class ReadySource {
     const { commit } = this.#hardState;
     return log.committed !== commit || term !== this.#hardState.term || vote !== this.#hardState.vote;
   }
+}
+
+/** Creates the message that reports to node `id` that `entries` have been applied. */
+export function applyResponse(id: NodeId, entries: readonly Entry[]): Message {
+  const response = new Message(MessageType.StorageApplyResp, id, APPLY_WORKER);
+  response.entries = entries;
+  return response;
 }

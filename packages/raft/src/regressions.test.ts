@@ -1,5 +1,5 @@
-// What went wrong in other implementations, and must not go wrong here: group J of raft-tests.md.
-// Those that belong to another group are in its file, with both numbers.
+// Bugs found in other Raft implementations (group J of raft-tests.md). A scenario that overlaps another group
+// is tested in that group's file, under both IDs.
 
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -35,20 +35,20 @@ function leaderOf(cluster: TestCluster): string {
   return leaders.map((node) => node.id).join(" ");
 }
 
-test("J-07: a snapshot and the hard state behind it are in one Ready, and a restart after both succeeds", () => {
+test("J-07: a snapshot and its hard state are in one Ready, so a restart before or after it succeeds", () => {
   const node = new TestNode({ voters: [] });
   node.raw.step(message(Snap, { from: "2", to: "1", term: 3, snapshot: snapshotAt(9, 2, ["1", "2"]) }));
 
   const ready = node.raw.ready();
 
   expect(ready).toMatchObject({ hardState: { term: 3, commit: 9 }, snapshot: { meta: { index: 9 } } });
-  // A crash before anything is written: the old state. After both: the new one.
+  // A crash before the write leaves the old state. A crash after it leaves the new state.
   expect(new TestNode({ voters: [], wrap: () => node.storage }).raw.commit).toBe(0);
   node.persist(ready);
   expect(new TestNode({ voters: [], wrap: () => node.storage }).raw.commit).toBe(9);
 });
 
-test("J-07: a hard state without the snapshot that it needs is refused instead of guessed", () => {
+test("J-07: rejects a hard state whose commit index refers to a missing snapshot", () => {
   const storage = new MemoryStorage();
   storage.setHardState({ term: 3, vote: id("0"), commit: 9 });
 
@@ -57,7 +57,7 @@ test("J-07: a hard state without the snapshot that it needs is refused instead o
   );
 });
 
-test("J-22: a change that was handed out before a snapshot came cannot undo its configuration", () => {
+test("J-22: an earlier configuration change cannot undo a snapshot's configuration", () => {
   const node = new TestNode({ voters: ["2", "3"], id: "1" });
   const entries = [change(1, "1"), change(2, "4")];
   node.raw.step(message(App, { from: "2", to: "1", term: 1, entries: [change(1, "1")], commit: 1 }));
@@ -73,7 +73,7 @@ test("J-22: a change that was handed out before a snapshot came cannot undo its 
   expect(node.applied.map((entry) => entry.index)).toEqual([1]);
 });
 
-test("J-25: a node that was removed while it was cut off does not keep the others from having a leader", () => {
+test("J-25: a node removed during a partition does not disrupt the leader", () => {
   const cluster = TestCluster.of(3, { checkQuorum: true, preVote: true, random: pseudoRandom(2) });
   cluster.campaign("1");
   cluster.isolate("3");
@@ -90,10 +90,10 @@ test("J-25: a node that was removed while it was cut off does not keep the other
   expect([leaderOf(cluster), cluster.node("1").raw.term]).toEqual(["1", term]);
 });
 
-describe("J-24: a crash between two steps of applying a change loses nothing of it and applies it once", () => {
+describe("J-24: a crash at any step of applying a change neither loses nor repeats it", () => {
   const STEPS = ["taken", "persisted", "applied", "advanced", "snapshotted", "compacted"] as const;
 
-  /** A member whose leader has committed a change that adds 4; it stops behind `last`. */
+  /** Runs a follower through a committed change that adds node 4, and stops after step `last`. */
   function runUntil(last: (typeof STEPS)[number]): TestNode {
     const node = new TestNode({ log: [1], term: 1, commit: 1 });
     node.drain();
@@ -112,17 +112,17 @@ describe("J-24: a crash between two steps of applying a change loses nothing of 
     return node;
   }
 
-  test.for(STEPS)("behind %s", (last) => {
+  test.for(STEPS)("crash after: %s", (last) => {
     const crashed = runUntil(last);
 
     const applied = crashed.storage.snapshot().meta.index;
     const node = new TestNode({ restartFrom: crashed.storage, applied });
     node.drain();
     const wasWritten = last !== "taken";
-    // The configuration is that of the committed changes, in the snapshot or behind it, and of nothing else.
+    // The configuration reflects exactly the committed changes, in the snapshot or after it.
     expect(node.raw.confState.voters).toEqual(wasWritten ? ["1", "2", "3", "4"] : ["1", "2", "3"]);
 
-    // The leader sends what it has again.
+    // The leader retransmits the entry.
     const entries = [change(2, "4")];
     node.raw.step(message(App, { from: "2", to: "1", term: 1, index: 1, logTerm: 1, entries, commit: 2 }));
     node.drain();
@@ -132,7 +132,7 @@ describe("J-24: a crash between two steps of applying a change loses nothing of 
   });
 });
 
-test("J-15: a voter that became a learner while it was cut off, and a learner that hears nobody, never lead", () => {
+test("J-15: neither a voter demoted during a partition nor an isolated learner ever leads", () => {
   const cluster = new TestCluster([
     ...["1", "2", "3"].map((one) => new TestNode({ id: one, learners: ["4"] })),
     new TestNode({ id: "4", learners: ["4"] }),
@@ -146,7 +146,7 @@ test("J-15: a voter that became a learner while it was cut off, and a learner th
   cluster.isolate("4");
   expect(cluster.node("3").raw.confState.voters).toContain("3");
 
-  // In its own eyes 3 may still lead: it campaigns again and again, with everyone in reach.
+  // Node 3 still considers itself a voter, so it keeps campaigning, also after the partition heals.
   for (const healed of [false, true]) {
     if (healed) cluster.heal();
     for (let round = 0; round < 5; round++) {
@@ -159,8 +159,8 @@ test("J-15: a voter that became a learner while it was cut off, and a learner th
   }
 });
 
-test("J-26: a node that missed two changes wins no election with the majority it still believes in", () => {
-  // 1, 2, 3 become 1 to 5 while 3 is cut off; then 3 can reach only 2.
+test("J-26: a node that missed two changes cannot win with its outdated quorum", () => {
+  // The cluster grows from 3 to 5 voters while node 3 is partitioned. Then node 3 can reach only node 2.
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.isolate("3");
@@ -181,16 +181,16 @@ test("J-26: a node that missed two changes wins no election with the majority it
   expect(cluster.node("3").raw.role).not.toBe(Role.Leader);
 });
 
-test("J-33, J-43: a stale tail is not committed by a leader that has not proved it", () => {
+test("J-33, J-43: a follower does not commit a stale suffix that the append did not verify", () => {
   const node = new TestNode({ log: [1, 1, 1, 1], term: 2 });
 
-  // The leader's log differs from index 3 on; the message proves only index 2.
+  // The leader's log differs from index 3 on, and the message verifies only index 2.
   node.raw.step(message(App, { from: "2", to: "1", term: 2, index: 2, logTerm: 1, commit: 4 }));
 
   expect(node.raw.commit).toBe(2);
 });
 
-test("J-01: a leader does not commit by counting what an earlier term left on a majority", () => {
+test("J-01: the leader does not commit earlier-term entries by counting replicas", () => {
   const node = new TestNode({ log: [1, 1], term: 1 }).lead();
   node.drain();
 
@@ -199,28 +199,33 @@ test("J-01: a leader does not commit by counting what an earlier term left on a 
   expect(node.raw.commit).toBe(0);
 });
 
-test("J-28: a vote is not given to a candidate with an older log because it was asked for before", () => {
+test("J-28: checks the log and the vote on every request, including repeated ones", () => {
   const node = new TestNode({ log: [1, 2], term: 2 });
-  const ask = (from: string, index: number, logTerm: number): boolean => {
+  const requestVote = (from: string, index: number, logTerm: number): boolean => {
     node.raw.step(message(MessageType.Vote, { from, to: "1", term: 3, index, logTerm }));
     return node.drain()[0]?.reject === false;
   };
 
-  expect([ask("2", 1, 1), ask("3", 2, 2), ask("2", 9, 2)]).toEqual([false, true, false]);
+  expect([requestVote("2", 1, 1), requestVote("3", 2, 2), requestVote("2", 9, 2)]).toEqual([
+    false,
+    true,
+    false,
+  ]);
 });
 
-test("J-35: a compaction lets go of the data, although the array behind the log may stay", async () => {
+test("J-35: compaction releases entry data even if the backing array is kept", async () => {
   const storage = new MemoryStorage();
   const payloads: WeakRef<Uint8Array>[] = [];
   for (let index = 1; index <= 64; index++) {
     const data = new Uint8Array(1024);
     payloads.push(new WeakRef(data));
     storage.append([{ term: 1, index, type: EntryType.Normal, data }]);
-    // Each compaction leaves two entries; without release the array would hold up to 64 of them.
+    // Each compaction leaves two entries. If compacted slots were not cleared, the array would retain up to
+    // 64.
     if (index > 2) storage.compact(index - 2);
   }
 
-  // What a weak reference was made for in this turn lives until its end.
+  // A WeakRef keeps its target alive until the current job ends.
   await new Promise((resolve) => setImmediate(resolve));
   collectGarbage();
 
@@ -234,6 +239,6 @@ function collectGarbage(): void {
   if (typeof collect === "function") collect();
 }
 
-test("J-37: a proposal that is dropped says so", () => {
+test("J-37: propose reports a dropped proposal", () => {
   expect(new TestNode().raw.propose(bytes("x"))).toMatchObject({ ok: false, code: "E_PROPOSAL_DROPPED" });
 });

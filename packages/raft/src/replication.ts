@@ -1,19 +1,14 @@
-// What a leader sends to its peers, and when: appends, snapshots, heartbeats.
-// Raft paper §5.3, §7. Hot path.
+// Sends the leader's appends, snapshots and heartbeats (Raft paper §5.3, §7). Hot path.
 
 import { fatal } from "./assert.ts";
-import { isStranger } from "./contradiction.ts";
+import { wasNeverMember } from "./log-conflict.ts";
 import { payloadSizeBytes } from "./entry-size.ts";
 import { isEntries, isSnapshot } from "./log.ts";
-import { MessageType, type Message } from "./message.ts";
-import type { Progress } from "./progress.ts";
-import { ProgressState } from "./progress.ts";
+import { MessageType, NO_ENTRIES, type Message } from "./message.ts";
+import { ProgressState, type Progress } from "./progress.ts";
 import type { Raft } from "./raft.ts";
-import type { Entry } from "./types.ts";
 
-const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
-
-/** Sends what there is to every peer, learners included, in ascending order of ids. */
+/** Sends an append to every peer, including learners, in ascending ID order. */
 export function broadcastAppend(raft: Raft): void {
   const { progresses } = raft.tracker;
   for (let i = 0; i < progresses.length; i++) {
@@ -21,23 +16,23 @@ export function broadcastAppend(raft: Raft): void {
   }
 }
 
-/** Sends an append even if it carries no entries. */
+/** Sends an append, even if it has no entries. */
 export function sendAppend(raft: Raft, peer: Progress): void {
   maybeSendAppend(raft, peer, true);
 }
 
-/** Sends an append only if there are entries for it; false if nothing was sent. */
+/** Sends an append only if the peer has entries to receive. Returns false if nothing was sent. */
 export function sendNextEntries(raft: Raft, peer: Progress): boolean {
   return maybeSendAppend(raft, peer, false);
 }
 
-/** Sends a heartbeat to every peer, learners included. */
+/** Sends a heartbeat to every peer, including learners. */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.reads.heartbeatContext();
   for (const peer of raft.tracker.progresses) {
     if (peer.id === raft.id) continue;
     const message = raft.messageTo(peer.id, MessageType.Heartbeat);
-    // Never a commit index the peer may not have: its log may differ behind match.
+    // Cap the commit index at `match`, because the peer's log may differ after that index.
     message.commit = Math.min(peer.match, raft.log.committed);
     message.context = context;
     raft.send(message);
@@ -46,20 +41,22 @@ export function broadcastHeartbeat(raft: Raft): void {
 }
 
 /**
- * Sends a node that wants to be elected, but is no member, what follows in the log: the change that removed it, or
- * as much as one message holds. It asks again until it knows. What was compacted it has to learn from its transport.
+ * Sends one append to a removed member that is still campaigning, so that it learns of its removal. It keeps
+ * campaigning, and so receives further appends, until it has that entry. If the entries were compacted, the
+ * transport must notify it instead.
  */
-export function tellFormerMember(raft: Raft, { from, index, logTerm }: Message): void {
+export function notifyRemovedMember(raft: Raft, { from, index, logTerm }: Message): void {
   if (raft.compat === "etcd2" || raft.tracker.get(from) !== undefined) return;
-  // Who was never added but started with a list would take the entries behind that list, and could be elected with them.
-  if (isStranger(raft, from)) return;
+  // A node that was bootstrapped but never added would append our entries to its own bootstrap entries, and
+  // could then be elected.
+  if (wasNeverMember(raft, from)) return;
   const { log } = raft;
-  const agreed = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
-  const entries = log.entries(agreed.index + 1, raft.options.maxSizePerMsg);
-  if (log.term(agreed.index) !== agreed.term || !isEntries(entries)) return;
+  const common = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
+  const entries = log.entries(common.index + 1, raft.options.maxSizePerMsg);
+  if (log.term(common.index) !== common.term || !isEntries(entries)) return;
   const message = raft.messageTo(from, MessageType.App);
-  message.index = agreed.index;
-  message.logTerm = agreed.term;
+  message.index = common.index;
+  message.logTerm = common.term;
   message.entries = entries;
   message.commit = log.committed;
   raft.send(message);
@@ -72,9 +69,9 @@ function maybeSendAppend(raft: Raft, peer: Progress, isEmptyAllowed: boolean): b
   const previousTerm = log.term(previousIndex);
   if (typeof previousTerm !== "number") return maybeSendSnapshot(raft, peer);
 
-  // With a full window an empty append still goes out: it finds out if the window was lost.
-  const hasRoom = peer.state !== ProgressState.Replicate || !peer.inflights.isFull();
-  const entries = hasRoom ? log.entries(peer.next, raft.options.maxSizePerMsg) : NO_ENTRIES;
+  // If the window is full, still send an empty append. It detects whether the in-flight appends were lost.
+  const hasCapacity = peer.state !== ProgressState.Replicate || !peer.inflights.isFull();
+  const entries = hasCapacity ? log.entries(peer.next, raft.options.maxSizePerMsg) : NO_ENTRIES;
   if (!isEntries(entries)) return maybeSendSnapshot(raft, peer);
   if (entries.length === 0 && !isEmptyAllowed) return false;
 
@@ -90,7 +87,7 @@ function maybeSendAppend(raft: Raft, peer: Progress, isEmptyAllowed: boolean): b
 }
 
 function maybeSendSnapshot(raft: Raft, peer: Progress): boolean {
-  // To a peer that does not answer it would be sent in vain.
+  // Do not waste a snapshot on an unresponsive peer.
   if (!peer.isRecentlyActive) return false;
   const snapshot = raft.log.snapshot();
   if (!isSnapshot(snapshot)) return false;

@@ -1,4 +1,4 @@
-// Snapshots and compaction: group E of raft-tests.md.
+// Snapshots and compaction (group E of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
 import { MessageType, type Message } from "./message.ts";
@@ -22,7 +22,7 @@ import { EMPTY_SNAPSHOT, Role, type ConfState, type Snapshot } from "./types.ts"
 const { App, AppResp, HeartbeatResp, Snap } = MessageType;
 const { Probe, Replicate, Snapshot: InSnapshot } = ProgressState;
 
-/** A leader of two at term 2 whose log begins at 11; its no-op is 12. */
+/** Returns the term-2 leader of two nodes. Its log starts at index 11, and its no-op is at 12. */
 function compactedLeader(setup: NodeSetup = {}): TestNode {
   const node = new TestNode({
     voters: ["1", "2"],
@@ -38,8 +38,8 @@ function compactedLeader(setup: NodeSetup = {}): TestNode {
   return node;
 }
 
-/** Lets node 2 refuse the first probe, as its log is empty. */
-function refuseProbe(node: TestNode): Message[] {
+/** Makes node 2 reject the first probe as if its log were empty. */
+function rejectProbe(node: TestNode): Message[] {
   const { next } = peer(node);
   const { term } = node.raw;
   node.raw.step(message(AppResp, { from: "2", to: "1", term, index: next - 1, reject: true, rejectHint: 0 }));
@@ -68,10 +68,10 @@ function config(voters: readonly string[], learners: readonly string[]): ConfSta
   return { voters: voters.map(id), learners: learners.map(id), ...lists };
 }
 
-test("E-01, E-03: a peer that needs compacted entries gets one snapshot and nothing else", () => {
+test("E-01, E-03: a peer that needs compacted entries receives one snapshot and no appends", () => {
   const node = compactedLeader();
 
-  expect(refuseProbe(node)).toMatchObject([
+  expect(rejectProbe(node)).toMatchObject([
     { type: Snap, to: "2", snapshot: { meta: { index: 10, term: 1 } } },
   ]);
   expect(peer(node)).toMatchObject({ state: InSnapshot, pendingSnapshot: 10, next: 11 });
@@ -80,10 +80,10 @@ test("E-01, E-03: a peer that needs compacted entries gets one snapshot and noth
   expect(node.drain()).toEqual([]);
 });
 
-test("E-02: a peer that was not heard of lately gets no snapshot until it answers", () => {
+test("E-02: an inactive peer receives no snapshot until it responds", () => {
   const node = compactedLeader({ voters: ["1", "2", "3"], checkQuorum: true });
   acknowledge(node, 12);
-  // A round of the quorum check in which only node 3 is heard of, and a transport that gives node 2 up.
+  // After the quorum check only node 3 responds, and the transport reports node 2 unreachable.
   node.raw.tick(10);
   node.raw.step(message(HeartbeatResp, { from: "3", to: "1", term: 2 }));
   node.drain();
@@ -102,9 +102,9 @@ test("E-02: a peer that was not heard of lately gets no snapshot until it answer
   expect(node.drain().filter((one) => one.to === "2")).toMatchObject([{ type: Snap }]);
 });
 
-test("E-04: a snapshot that was delivered makes the peer probed behind it, waiting for its answer", () => {
+test("E-04: after a delivered snapshot, probes from the next index and waits for the response", () => {
   const node = compactedLeader();
-  refuseProbe(node);
+  rejectProbe(node);
 
   node.raw.reportSnapshot(id("2"), true);
   expect(peer(node)).toMatchObject({ state: Probe, next: 11, paused: true, pendingSnapshot: 0 });
@@ -114,9 +114,9 @@ test("E-04: a snapshot that was delivered makes the peer probed behind it, waiti
   expect(node.drain().map((one) => [one.type, one.entries.length])).toEqual([[App, 2]]);
 });
 
-test("E-05: a snapshot that failed is tried again after a round of heartbeats", () => {
+test("E-05: retries a failed snapshot after the next heartbeat response", () => {
   const node = compactedLeader();
-  refuseProbe(node);
+  rejectProbe(node);
 
   node.raw.reportSnapshot(id("2"), false);
   expect(peer(node)).toMatchObject({ state: Probe, next: 1, paused: true });
@@ -127,21 +127,21 @@ test("E-05: a snapshot that failed is tried again after a round of heartbeats", 
 });
 
 test.for([
-  ["E-06: the snapshot's index", 10, Replicate],
-  ["E-08: an index that the own log does not go on from", 5, InSnapshot],
-] as const)("%s ends the wait for the snapshot accordingly", ([, index, state]) => {
+  ["E-06: acknowledging the snapshot's index resumes replication", 10, Replicate],
+  ["E-08: acknowledging a compacted index keeps the peer in the snapshot state", 5, InSnapshot],
+] as const)("%s", ([, index, state]) => {
   const node = compactedLeader();
-  refuseProbe(node);
+  rejectProbe(node);
 
   acknowledge(node, index);
 
   expect(peer(node).state).toBe(state);
 });
 
-test("E-07, J-17: a peer that has less than the pending snapshot is served if the log reaches back to it", () => {
+test("E-07, J-17: resumes replication below the pending snapshot if the log reaches back that far", () => {
   const node = compactedLeader();
   node.storage.createSnapshot(11, null, null);
-  refuseProbe(node);
+  rejectProbe(node);
   expect(peer(node).pendingSnapshot).toBe(11);
 
   acknowledge(node, 10);
@@ -149,7 +149,7 @@ test("E-07, J-17: a peer that has less than the pending snapshot is served if th
   expect(peer(node)).toMatchObject({ state: Replicate, match: 10, next: 13 });
 });
 
-test("E-09, J-18: a snapshot that is not ready is asked for at the next occasion", () => {
+test("E-09, J-18: retries if the snapshot is temporarily unavailable", () => {
   let isReady = false;
   const node = compactedLeader({
     wrap: (storage): Storage => ({
@@ -162,7 +162,7 @@ test("E-09, J-18: a snapshot that is not ready is asked for at the next occasion
     }),
   });
 
-  expect(refuseProbe(node)).toEqual([]);
+  expect(rejectProbe(node)).toEqual([]);
   expect(peer(node).state).toBe(Probe);
 
   isReady = true;
@@ -170,7 +170,7 @@ test("E-09, J-18: a snapshot that is not ready is asked for at the next occasion
   expect(node.drain()).toMatchObject([{ type: Snap }]);
 });
 
-test("J-20: a leader whose storage has compacted without a snapshot fails loudly", () => {
+test("J-20: the leader fails if storage was compacted without a snapshot", () => {
   const node = compactedLeader({
     wrap: (storage): Storage => ({
       initialState: () => storage.initialState(),
@@ -182,11 +182,11 @@ test("J-20: a leader whose storage has compacted without a snapshot fails loudly
     }),
   });
 
-  expect(() => refuseProbe(node)).toThrow("compacted entries without a snapshot");
+  expect(() => rejectProbe(node)).toThrow("compacted entries without a snapshot");
 });
 
-describe("a follower that gets a snapshot", () => {
-  test("E-10: begins its log with it, takes its configuration, and answers when it is durable", () => {
+describe("a follower that receives a snapshot", () => {
+  test("E-10: replaces its log and configuration, and responds once the snapshot is durable", () => {
     const node = new TestNode({ voters: [] });
     const snapshot = snapshotAt(11, 3, ["1", "2"]);
     node.raw.step(message(Snap, { from: "2", to: "1", term: 3, snapshot }));
@@ -202,7 +202,7 @@ describe("a follower that gets a snapshot", () => {
     expect(node.raw.applied).toBe(11);
   });
 
-  test.for([1, 9])("E-11: ignores one of term %i that is not above its commit index", (term) => {
+  test.for([1, 9])("E-11: ignores a term-%i snapshot at or below its commit index", (term) => {
     const node = new TestNode({ log: [1, 1, 1], commit: 2 });
 
     expect(installed(node, snapshotAt(2, term, ["1", "2"]))).toMatchObject([{ type: AppResp, index: 2 }]);
@@ -213,7 +213,7 @@ describe("a follower that gets a snapshot", () => {
     ]);
   });
 
-  test("E-12: keeps a log that has its last entry, and commits", () => {
+  test("E-12: only advances the commit index if its log has the snapshot's last entry", () => {
     const node = new TestNode({ log: [1, 1, 1] });
 
     expect(installed(node, snapshotAt(2, 1, ["1", "2"]))).toMatchObject([{ type: AppResp, index: 2 }]);
@@ -221,7 +221,7 @@ describe("a follower that gets a snapshot", () => {
     expect([node.terms(), node.raw.commit]).toEqual([[1, 1, 1], 2]);
   });
 
-  test("E-13: drops a longer log that conflicts", () => {
+  test("E-13: discards a longer conflicting log", () => {
     const node = new TestNode({ log: [1, 1, 1, 1] });
 
     expect(installed(node, snapshotAt(2, 2, ["1", "2"]))).toMatchObject([{ type: AppResp, index: 2 }]);
@@ -229,7 +229,7 @@ describe("a follower that gets a snapshot", () => {
     expect(node.raw.status()).toMatchObject({ firstIndex: 3, lastIndex: 2, lastTerm: 2 });
   });
 
-  test("E-14, J-19: as a candidate of the term follows and installs it", () => {
+  test("E-14, J-19: installs it and follows the sender if it was a candidate", () => {
     const node = new TestNode();
     node.raw.campaign();
     node.drain();
@@ -239,7 +239,7 @@ describe("a follower that gets a snapshot", () => {
     expect([node.raw.role, node.raw.lead, node.raw.status().lastIndex]).toEqual([Role.Follower, "2", 5]);
   });
 
-  test("E-15: as the leader of the term ignores it", () => {
+  test("E-15: ignores it if it leads the same term", () => {
     const node = new TestNode().lead();
     node.drain();
 
@@ -248,7 +248,7 @@ describe("a follower that gets a snapshot", () => {
     expect([node.raw.role, node.raw.status().lastIndex]).toEqual([Role.Leader, 1]);
   });
 
-  test("E-16: learns who is learner and who is voter", () => {
+  test("E-16: adopts its voter or learner status", () => {
     const node = new TestNode({ voters: ["1", "2", "3"] });
     const demoted = { meta: { index: 5, term: 1, confState: config(["2", "3"], ["1"]) }, data: null };
     installed(node, demoted);
@@ -261,7 +261,7 @@ describe("a follower that gets a snapshot", () => {
     expect(node.raw.role).toBe(Role.Candidate);
   });
 
-  test("E-17: installs one that lacks itself, and campaigns only when an entry has added it", () => {
+  test("E-17: installs one that omits this node, and campaigns only after being added", () => {
     const node = new TestNode({ id: "4", voters: [] });
     installed(node, snapshotAt(5, 1, ["1", "2"]));
     expect(node.raw.status().lastIndex).toBe(5);
@@ -277,7 +277,7 @@ describe("a follower that gets a snapshot", () => {
     ["modern", 0],
     ["etcd2", 5],
   ] as const)(
-    "E-17: with snapshotWithoutSelf reject and compat %s has lastIndex %i",
+    "E-17: with snapshotWithoutSelf reject and compat %s, ends at index %i",
     ([compat, lastIndex]) => {
       const node = new TestNode({ id: "4", voters: [], snapshotWithoutSelf: "reject", compat });
 
@@ -287,7 +287,7 @@ describe("a follower that gets a snapshot", () => {
     },
   );
 
-  test("E-20: gets the entries behind it in order, nothing twice and nothing skipped", () => {
+  test("E-20: applies the following entries in order, exactly once", () => {
     const node = new TestNode({ voters: [] });
     const term = 2;
     node.raw.step(message(Snap, { from: "2", to: "1", term, snapshot: snapshotAt(5, 1, ["1", "2"]) }));
@@ -303,7 +303,7 @@ describe("a follower that gets a snapshot", () => {
     expect(node.applied.map((entry) => entry.index)).toEqual([6, 7]);
   });
 
-  test("E-21: keeps the later of two, and a confirmation of the first is ignored", () => {
+  test("E-21: keeps the later of two snapshots when the first write completes", () => {
     const node = new TestNode({ voters: [], asyncStorageWrites: true });
     const first = snapshotAt(5, 1, ["1", "2"]);
     const second = snapshotAt(8, 1, ["1", "2"]);
@@ -318,7 +318,7 @@ describe("a follower that gets a snapshot", () => {
   });
 });
 
-test("E-22: a crash before the snapshot is recorded leaves the old state, one after it the new one", () => {
+test("E-22: a crash before the snapshot is persisted leaves the old state, and a crash after it the new state", () => {
   const node = new TestNode({ log: [1, 1], term: 1, commit: 1 });
   node.drain();
   node.raw.step(message(Snap, { from: "2", to: "1", term: 3, snapshot: snapshotAt(9, 2, ["1", "2", "4"]) }));
@@ -332,14 +332,14 @@ test("E-22: a crash before the snapshot is recorded leaves the old state, one af
   const after = new TestNode({ restartFrom: node.storage });
   expect(after.raw.status()).toMatchObject({ term: 3, commit: 9, applied: 9, firstIndex: 10, lastIndex: 9 });
   expect(after.raw.confState.voters).toEqual(["1", "2", "4"]);
-  // It answers for the snapshot like the node that received it.
+  // The restarted node accepts appends that follow the snapshot.
   after.raw.step(
     message(App, { from: "2", to: "1", term: 3, index: 9, logTerm: 2, entries: entriesOf([3], 10) }),
   );
   expect(after.drain()).toMatchObject([{ type: AppResp, index: 10, reject: false }]);
 });
 
-test("E-18, E-19: a node that was away and one that is new catch up by snapshot while writes go on", () => {
+test("E-18, E-19: a lagging node and a new node catch up by snapshot while writes continue", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.isolate("3");
@@ -369,7 +369,7 @@ test("E-18, E-19: a node that was away and one that is new catch up by snapshot 
   }
 });
 
-test("E-23: a compaction that keeps a tail spares a slow follower the snapshot", () => {
+test("E-23: a lagging follower needs no snapshot if compaction kept enough entries", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.isolate("3");
@@ -386,7 +386,7 @@ test("E-23: a compaction that keeps a tail spares a slow follower the snapshot",
   expect(cluster.node("3").raw.commit).toBe(lead.raw.commit);
 });
 
-test("E-24: a snapshot of a joint configuration restores it, and a leader elected there leaves it", () => {
+test("E-24: restores a joint configuration from a snapshot, and leaves it once elected", () => {
   const confState: ConfState = {
     voters: ["1", "2"].map(id),
     learners: [],
@@ -408,7 +408,7 @@ test("E-24: a snapshot of a joint configuration restores it, and a leader electe
   expect(node.raw.confState).toMatchObject({ voters: ["1", "2"], votersOutgoing: [], learners: ["3"] });
 });
 
-test("E-25, J-21: a snapshot right after a change holds the configuration as of its index", () => {
+test("E-25, J-21: a snapshot taken right after a change includes that change", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   const lead = cluster.node("1");
@@ -421,7 +421,7 @@ test("E-25, J-21: a snapshot right after a change holds the configuration as of 
   expect(meta).toMatchObject({ index: 2, confState: { voters: ["1", "2", "3", "4"] } });
 });
 
-test("a node starts from a snapshot and the entries behind it", () => {
+test("starts from a snapshot and the entries after it", () => {
   const node = new TestNode({ voters: [] });
   installed(node, snapshotAt(5, 1, ["1"]));
   node.storage.append([entryAt(6, 1)]);

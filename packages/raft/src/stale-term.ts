@@ -1,41 +1,42 @@
-// What a node says to those who live in a former term.
+// Handles messages from nodes whose term is lower than ours.
 
-import { refuseStranger } from "./contradiction.ts";
-import { makeWay } from "./election.ts";
-import { answeredLeader, refusedCandidate } from "./hold-back.ts";
+import { assertLeaderWasMember } from "./log-conflict.ts";
+import { yieldToCandidate } from "./election.ts";
+import { onStaleLeaderDeposed, onVoteRejected } from "./campaign-backoff.ts";
 import { kindOf, MessageType, type Message } from "./message.ts";
 import type { Raft } from "./raft.ts";
 import { Role, type NodeId } from "./types.ts";
 
-/** Answers a message of a former term, if that helps its sender. */
-export function answerFormerTerm(raft: Raft, message: Message): void {
+/** Responds to a message with a stale term if the sender needs to learn the current term. */
+export function replyToStaleTerm(raft: Raft, message: Message): void {
   const { from } = message;
   switch (kindOf(message)) {
     case MessageType.App:
     case MessageType.Heartbeat:
-      if (raft.role === Role.Leader) refuseStranger(raft, from);
-      // The own term in the answer frees a leader that nobody follows any more, and this node with it.
-      if ((raft.options.checkQuorum || raft.isPreVoteOn) && mayAnswerFormerLeader(raft, from)) {
+      if (raft.role === Role.Leader) assertLeaderWasMember(raft, from);
+      // Our term in the response makes the stale leader step down. The next election lets this node rejoin
+      // too.
+      if ((raft.options.checkQuorum || raft.isPreVoteOn) && mayReplyToStaleLeader(raft, from)) {
         raft.send(raft.messageTo(from, MessageType.AppResp));
-        answeredLeader(raft, message);
+        onStaleLeaderDeposed(raft, message);
       }
       return;
     case MessageType.PreVote: {
-      const refusal = raft.messageTo(from, MessageType.PreVoteResp);
-      refusal.reject = true;
-      raft.send(refusal);
-      refusedCandidate(raft, message);
+      const rejection = raft.messageTo(from, MessageType.PreVoteResp);
+      rejection.reject = true;
+      raft.send(rejection);
+      onVoteRejected(raft, message);
       return;
     }
     case MessageType.Vote:
-      refusedCandidate(raft, message);
-      makeWay(raft, message);
+      onVoteRejected(raft, message);
+      yieldToCandidate(raft, message);
       return;
     default:
   }
 }
 
-function mayAnswerFormerLeader({ options, compat }: Raft, id: NodeId): boolean {
-  const { mayAnswerFormerLeader: isAllowed } = options;
+function mayReplyToStaleLeader({ options, compat }: Raft, id: NodeId): boolean {
+  const { mayReplyToStaleLeader: isAllowed } = options;
   return isAllowed === null ? compat === "modern" : isAllowed(id);
 }

@@ -1,23 +1,23 @@
-// What can be seen of a node from outside: plain data, safe for JSON, with stable names.
+// Node status for monitoring. It is plain, JSON-safe data with stable field names.
 
 import type { ProgressState } from "./progress.ts";
 import type { Raft } from "./raft.ts";
 import { Role, type ConfState, type NodeId } from "./types.ts";
 
-/** A peer as the leader sees it. */
+/** The leader's view of a peer. */
 export interface ProgressStatus {
   readonly match: number;
   readonly next: number;
   readonly state: ProgressState;
   readonly paused: boolean;
-  /** Appends without an answer. */
+  /** The number of unacknowledged appends. */
   readonly inflight: number;
   readonly recentActive: boolean;
   readonly pendingSnapshot: number;
   readonly learner: boolean;
 }
 
-/** The state of a node at one moment. */
+/** A point-in-time copy of a node's state. */
 export interface Status {
   readonly id: NodeId;
   readonly term: number;
@@ -39,13 +39,13 @@ export interface Status {
   readonly transferee: NodeId;
   readonly pendingConfIndex: number;
   readonly uncommittedSize: number;
-  /** The answers a candidate has, by member. */
+  /** The vote responses that a candidate has received, by member ID. */
   readonly votes: Readonly<Record<NodeId, boolean>>;
-  /** Every member by id, the leader included; null on others. */
+  /** The progress of every member by ID, including the leader. Null unless this node is the leader. */
   readonly progress: Readonly<Record<NodeId, ProgressStatus>> | null;
 }
 
-/** Reads the status of a node; nothing in it changes afterwards. */
+/** Returns a copy of the node's status. */
 export function readStatus(raft: Raft): Status {
   const { log } = raft;
   return {

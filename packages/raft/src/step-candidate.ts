@@ -1,5 +1,5 @@
-// What a candidate or pre-candidate does with a message: count answers, and give up for a leader.
-// Raft paper §5.2.
+// Message handling for candidates and pre-candidates: count votes, and become a follower if a leader appears
+// (Raft paper §5.2).
 
 import { campaign } from "./election.ts";
 import { kindOf, MessageType, type Message } from "./message.ts";
@@ -9,7 +9,7 @@ import { stepFollower } from "./step-follower.ts";
 import { VoteResult } from "./tracker.ts";
 import { NONE, Role } from "./types.ts";
 
-/** @returns false if the message was a proposal, which a candidate drops. */
+/** @returns false if the message was a proposal, which candidates always drop. */
 export function stepCandidate(raft: Raft, message: Message): boolean {
   switch (kindOf(message)) {
     case MessageType.Prop:
@@ -17,7 +17,7 @@ export function stepCandidate(raft: Raft, message: Message): boolean {
     case MessageType.App:
     case MessageType.Heartbeat:
     case MessageType.Snap:
-      // Only the leader of this term sends these.
+      // Only the current term's leader sends these messages.
       raft.becomeFollower(message.term, message.from);
       return stepFollower(raft, message);
     case MessageType.VoteResp:

@@ -1,16 +1,16 @@
-// What a follower does with a message: obey the leader, forward the rest to it.
-// Raft paper §5.3, §7.
+// Message handling for followers: accept the leader's appends, heartbeats and snapshots, and forward requests
+// to it (Raft paper §5.3, §7).
 
 import { fatal } from "./assert.ts";
 import { findConfStateFault, isMember } from "./conf-change.ts";
-import { findContradiction, judgeContradiction, settleOrigin } from "./contradiction.ts";
+import { conflictsWithCommitted, verifyLogOrigin } from "./log-conflict.ts";
 import { hup } from "./election.ts";
 import type { RaftError } from "./errors.ts";
 import { kindOf, Message, MessageType } from "./message.ts";
 import type { Raft } from "./raft.ts";
 import { NONE, Role, type Snapshot } from "./types.ts";
 
-/** @returns false if the message was a proposal and had to be dropped. */
+/** @returns false if the message was a proposal and was dropped. */
 export function stepFollower(raft: Raft, message: Message): boolean {
   switch (kindOf(message)) {
     case MessageType.Prop:
@@ -18,15 +18,15 @@ export function stepFollower(raft: Raft, message: Message): boolean {
       forwardToLeader(raft, message, 0);
       return true;
     case MessageType.App:
-      hearLeader(raft, message);
+      onLeaderMessage(raft, message);
       handleAppend(raft, message);
       return true;
     case MessageType.Heartbeat:
-      hearLeader(raft, message);
+      onLeaderMessage(raft, message);
       handleHeartbeat(raft, message);
       return true;
     case MessageType.Snap:
-      hearLeader(raft, message);
+      onLeaderMessage(raft, message);
       handleSnapshot(raft, message);
       return true;
     case MessageType.TransferLeader:
@@ -42,7 +42,7 @@ export function stepFollower(raft: Raft, message: Message): boolean {
       receiveReadIndex(raft, message);
       return true;
     case MessageType.ForgetLeader:
-      // With reads by lease, followers must not elect anyone while the leader is in touch.
+      // With lease reads, a follower must not vote while the leader's lease may be valid.
       if (raft.options.readOnly === "safe") raft.lead = NONE;
       return true;
     default:
@@ -50,10 +50,10 @@ export function stepFollower(raft: Raft, message: Message): boolean {
   }
 }
 
-function hearLeader(raft: Raft, message: Message): void {
-  raft.electionElapsed = 0;
+function onLeaderMessage(raft: Raft, message: Message): void {
+  raft.resetElectionTimer();
   raft.lead = message.from;
-  if (raft.succession !== null) raft.succession.close();
+  if (raft.fastFailover !== null) raft.fastFailover.cancel();
 }
 
 function forwardToLeader(raft: Raft, message: Message, term: number): void {
@@ -67,46 +67,43 @@ function forwardToLeader(raft: Raft, message: Message, term: number): void {
 function handleAppend(raft: Raft, message: Message): void {
   const { log } = raft;
   if (!isWellFormed(message)) return;
-  const answer = raft.messageTo(message.from, MessageType.AppResp);
+  const response = raft.messageTo(message.from, MessageType.AppResp);
   if (message.index < log.committed) {
-    // Behind an append of this term that was accepted, a contradiction can only be forged.
-    if (raft.beginnings.acceptedAppendTerm !== raft.term && isContradictory(raft, message)) return;
-    // A late or repeated append. What is committed agrees, and this moves the leader's view forward; but a log that
-    // was begun with a list may be another one behind the entries that were compared.
-    const { wasEmpty, isOriginSettled } = raft.beginnings;
+    // After an accepted append of this term, a conflicting one can only be forged, so skip the check.
+    if (raft.regressionGuard.acceptedAppendTerm !== raft.term && conflictsWithCommitted(raft, message))
+      return;
+    // This append is delayed or duplicated. Committed entries match the leader's, so acknowledge the commit
+    // index. However, a freshly bootstrapped log may belong to another cluster, so acknowledge only the part
+    // that was compared.
+    const { wasEmpty, isOriginVerified } = raft.regressionGuard;
     const compared = message.index + message.entries.length;
-    answer.index = wasEmpty && !isOriginSettled ? Math.min(compared, log.committed) : log.committed;
-    raft.send(answer);
+    response.index = wasEmpty && !isOriginVerified ? Math.min(compared, log.committed) : log.committed;
+    raft.send(response);
     return;
   }
   const last = raft.trace === null ? append(raft, message) : appendTraced(raft, message);
   if (last >= 0) {
-    const { beginnings } = raft;
-    if (!beginnings.isOriginSettled) beginnings.isOriginSettled = settleOrigin(raft, message, last);
-    beginnings.acceptedAppendTerm = raft.term;
-    answer.index = last;
-    raft.send(answer);
+    const { regressionGuard } = raft;
+    if (!regressionGuard.isOriginVerified)
+      regressionGuard.isOriginVerified = verifyLogOrigin(raft, message, last);
+    regressionGuard.acceptedAppendTerm = raft.term;
+    response.index = last;
+    raft.send(response);
     return;
   }
-  // The term in the hint lets the leader skip all of its entries of higher terms (raft paper §5.3, end).
+  // The hint's term lets the leader skip all its entries with higher terms (end of Raft paper §5.3).
   const hint = log.findConflictByTerm(Math.min(message.index, log.lastIndex), message.logTerm);
-  answer.index = message.index;
-  answer.reject = true;
-  answer.rejectHint = hint.index;
-  answer.logTerm = hint.term;
-  raft.send(answer);
+  response.index = message.index;
+  response.reject = true;
+  response.rejectHint = hint.index;
+  response.logTerm = hint.term;
+  raft.send(response);
 }
 
-/** Whether an append contradicts what is committed here, and is to be ignored. @throws {RaftError} E_FATAL if this log is wrong. */
-function isContradictory(raft: Raft, message: Message): boolean {
-  const contradiction = findContradiction(raft, message);
-  if (contradiction === null) return false;
-  const error = judgeContradiction(raft, message, contradiction);
-  if (error !== null) throw error;
-  return true;
-}
-
-/** Whether the entries, if any, follow each other behind `index`, in terms that never fall and have begun. */
+/**
+ * Returns whether the entries are consecutive after `index`, with non-decreasing terms that do not exceed the
+ * message's.
+ */
 function isWellFormed(message: Message): boolean {
   const { entries, index } = message;
   let term = message.logTerm;
@@ -122,7 +119,7 @@ function append(raft: Raft, message: Message): number {
   return raft.log.maybeAppend(message.index, message.logTerm, message.commit, message.entries);
 }
 
-/** The same, telling the trace hook what has changed. */
+/** Like `append`, but reports the changes to the trace hook. */
 function appendTraced(raft: Raft, message: Message): number {
   const { committed, lastIndex } = raft.log;
   const first = message.entries[raft.log.findConflict(message.entries)];
@@ -139,7 +136,7 @@ function appendTraced(raft: Raft, message: Message): number {
 function handleHeartbeat(raft: Raft, message: Message): void {
   const { log } = raft;
   if (message.commit > log.lastIndex && raft.options.onCommitRegression === "recover") {
-    // Entries this node once acknowledged are gone; ask for them again.
+    // This node has lost entries that it acknowledged. Request them again.
     const loss = raft.messageTo(message.from, MessageType.AppResp);
     loss.index = message.commit;
     loss.reject = true;
@@ -147,29 +144,36 @@ function handleHeartbeat(raft: Raft, message: Message): void {
     raft.send(loss);
     return;
   }
-  if (message.commit > log.lastIndex && raft.beginnings.wasEmpty) throw lostStorage(message, log.lastIndex);
+  if (message.commit > log.lastIndex && raft.regressionGuard.wasEmpty)
+    throw lostStorageError(message, log.lastIndex);
   const committed = log.committed;
   log.commitTo(message.commit);
   if (raft.trace !== null && log.committed > committed) raft.trace({ t: "commit", commit: log.committed });
-  const answer = raft.messageTo(message.from, MessageType.HeartbeatResp);
-  answer.context = contextToEcho(raft, message);
-  raft.send(answer);
+  const response = raft.messageTo(message.from, MessageType.HeartbeatResp);
+  response.context = contextToEcho(raft, message);
+  raft.send(response);
 }
 
-/** The leader knows of acknowledgements by this id that are older than this run of the node, which has begun with nothing. */
-function lostStorage({ from, commit }: Message, lastIndex: number): RaftError {
+/**
+ * Creates the error for a node that started with empty storage although the leader has earlier
+ * acknowledgements from its ID.
+ */
+function lostStorageError({ from, commit }: Message, lastIndex: number): RaftError {
   return fatal(
-    `commit ${commit} is above the last index ${lastIndex}: by what leader ${from} knows, this member has acknowledged ` +
-      `entry ${commit}, but it was started with empty storage. Its disk was lost, or its id was used before. ` +
-      `Remove it from the cluster, and add it again under an id that was never used`,
+    `commit ${commit} is above the last index ${lastIndex}: according to leader ${from}, this member has acknowledged ` +
+      `entry ${commit}, but it was started with empty storage. Its disk was lost, or its ID was reused. ` +
+      `Remove it from the cluster and add it again with a new ID`,
     { details: { from, commit, lastIndex } },
   );
 }
 
-/** The answer to a heartbeat with a context counts for the leader's lease, so it is a promise. */
+/**
+ * Returns the context for a heartbeat response. Echoing it extends the leader's read lease, so it is a
+ * promise not to vote.
+ */
 function contextToEcho({ lease, compat }: Raft, { context }: Message): Uint8Array | null {
   if (lease === null || context === null) return context;
-  // By the rules of etcd 2.x no vote may be withheld, so nothing is promised, and nothing echoed.
+  // In etcd2 mode, this node cannot withhold its vote, so it makes no promise.
   if (compat === "etcd2") return null;
   lease.promise();
   return context;
@@ -177,21 +181,23 @@ function contextToEcho({ lease, compat }: Raft, { context }: Message): Uint8Arra
 
 function handleSnapshot(raft: Raft, message: Message): void {
   const isRestored = restore(raft, message.snapshot);
-  const answer = raft.messageTo(message.from, MessageType.AppResp);
-  answer.index = isRestored ? raft.log.lastIndex : raft.log.committed;
-  raft.send(answer);
+  const response = raft.messageTo(message.from, MessageType.AppResp);
+  response.index = isRestored ? raft.log.lastIndex : raft.log.committed;
+  raft.send(response);
 }
 
-/** Replaces log and configuration by a snapshot; false if it brings nothing. */
+/**
+ * Replaces the log and configuration with a snapshot. Returns false if the snapshot is obsolete or rejected.
+ */
 function restore(raft: Raft, snapshot: Snapshot): boolean {
   const { index, term, confState } = snapshot.meta;
   if (index <= raft.log.committed || raft.role !== Role.Follower) return false;
   const isSelfRequired = raft.options.snapshotWithoutSelf === "reject" && raft.compat === "modern";
   if (isSelfRequired && !isMember(confState, raft.id)) return false;
-  // Nobody can have a snapshot of a term that has not begun, or of members that cannot be.
+  // A valid snapshot cannot have a future term or an inconsistent configuration.
   if (term > raft.term || findConfStateFault(confState) !== null) return false;
   if (raft.log.matchTerm(index, term)) {
-    // The log has it already: keep the log.
+    // The log already contains the snapshot's last entry, so only advance the commit index.
     raft.log.commitTo(index);
     return false;
   }

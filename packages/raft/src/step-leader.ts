@@ -1,16 +1,16 @@
-// What a leader does with a message: append proposals, and learn from answers what its peers have.
-// Raft paper §5.3, §5.4. Hot path.
+// Message handling for the leader: append proposals, and track each peer's progress from its responses
+// (Raft paper §5.3, §5.4). Hot path.
 
-import { refuseStranger } from "./contradiction.ts";
+import { assertLeaderWasMember } from "./log-conflict.ts";
 import { kindOf, MessageType, type Message } from "./message.ts";
 import { proposeMessage } from "./propose.ts";
 import { ProgressState, type Progress } from "./progress.ts";
 import type { Raft } from "./raft.ts";
 import { acknowledgeReads, readIndex, releaseHeldReads, renewLease } from "./read-index.ts";
 import { broadcastAppend, broadcastHeartbeat, sendAppend, sendNextEntries } from "./replication.ts";
-import { NONE } from "./types.ts";
+import { NONE, Role } from "./types.ts";
 
-/** @returns false if the message was a proposal and had to be dropped. */
+/** @returns false if the message was a proposal and was dropped. */
 export function stepLeader(raft: Raft, message: Message): boolean {
   switch (kindOf(message)) {
     case MessageType.Beat:
@@ -28,8 +28,8 @@ export function stepLeader(raft: Raft, message: Message): boolean {
     case MessageType.App:
     case MessageType.Heartbeat:
     case MessageType.Snap:
-      // Another leader of the same term: impossible as long as votes are kept.
-      refuseStranger(raft, message.from);
+      // Another leader in the same term. This is impossible unless a node has lost its vote record.
+      assertLeaderWasMember(raft, message.from);
       if (raft.trace !== null) raft.trace({ t: "violation", message });
       return true;
     default: {
@@ -57,7 +57,7 @@ function stepFromPeer(raft: Raft, peer: Progress, message: Message): void {
       handleSnapStatus(peer, message.reject);
       return;
     case MessageType.Unreachable:
-      // What is in flight was probably lost.
+      // The in-flight appends were probably lost.
       if (peer.state === ProgressState.Replicate) peer.becomeProbe();
       return;
     case MessageType.TransferLeader:
@@ -67,48 +67,49 @@ function stepFromPeer(raft: Raft, peer: Progress, message: Message): void {
   }
 }
 
-/** The peer refused an append: step back to where the logs may agree, and try again. */
+/** Handles a rejected append by lowering `next` to where the logs may match and retrying. */
 function handleReject(raft: Raft, peer: Progress, message: Message): void {
-  if (isAnnouncedLoss(raft, peer, message)) {
+  if (reportsLostEntries(raft, peer, message)) {
     peer.match = message.rejectHint;
     peer.becomeProbe();
     sendAppend(raft, peer);
     return;
   }
-  const hint = peer.isNew && raft.log.firstIndex === 1 ? 0 : findAgreement(raft, message);
+  const hint = peer.isNew && raft.log.firstIndex === 1 ? 0 : findMatchHint(raft, message);
   if (!peer.maybeDecrementTo(message.index, hint)) return;
   if (peer.state === ProgressState.Replicate) peer.becomeProbe();
   sendAppend(raft, peer);
 }
 
 /**
- * The highest index at which the logs may agree. For a member that was just added it is not asked for: it gets
- * the whole log if that is here, so that it notices if what it has is from another cluster.
+ * Returns the highest index at which the logs may match. The caller skips this for a newly added member and
+ * sends it the whole log if possible, so that the member can detect a log from another cluster.
  */
-function findAgreement({ log }: Raft, { rejectHint, logTerm }: Message): number {
-  // A 2.x peer names no term; its hint is its last index.
+function findMatchHint({ log }: Raft, { rejectHint, logTerm }: Message): number {
+  // An etcd 2.x peer sends no term, and its hint is its last index.
   return logTerm > 0 ? log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
 }
 
-/** Whether the peer says that it lost entries it had acknowledged. */
-function isAnnouncedLoss(raft: Raft, peer: Progress, message: Message): boolean {
+/** Returns whether the rejection reports that the peer lost entries that it had acknowledged. */
+function reportsLostEntries(raft: Raft, peer: Progress, message: Message): boolean {
   if (raft.options.onCommitRegression === "throw" || message.logTerm !== 0) return false;
-  // The index is that of the heartbeat which revealed it.
+  // Such a rejection echoes the commit index of the heartbeat that revealed the loss.
   return message.index === Math.min(peer.match, raft.log.committed) && message.rejectHint < message.index;
 }
 
-/** The peer, or this node itself, has everything through `index`. */
+/** Handles an acknowledgement through `index` from a peer or from this node. */
 function handleAccept(raft: Raft, peer: Progress, index: number): void {
-  // Nobody can have what this leader has never had.
+  // Ignore acknowledgements of entries that this leader never had.
   if (index > raft.log.lastIndex) return;
-  const isNews = peer.maybeUpdate(index);
-  if (!isNews && !(peer.match === index && peer.state === ProgressState.Probe)) return;
+  const hasAdvanced = peer.maybeUpdate(index);
+  if (!hasAdvanced && !(peer.match === index && peer.state === ProgressState.Probe)) return;
   switch (peer.state) {
     case ProgressState.Probe:
       peer.becomeReplicate();
       break;
     case ProgressState.Snapshot:
-      // Any snapshot that lets us go on from the own log will do, not only the one that was sent.
+      // Resume as soon as the peer can continue from our log, even if it got there through a different
+      // snapshot.
       if (peer.match + 1 >= raft.log.firstIndex) peer.becomeReplicate();
       break;
     case ProgressState.Replicate:
@@ -123,7 +124,7 @@ function handleAccept(raft: Raft, peer: Progress, index: number): void {
     sendAppend(raft, peer);
   }
   if (isSelf) return;
-  // A probe may have ended, or the window opened: fill it.
+  // The probe may have succeeded or the window may have opened, so send as much as flow control allows.
   while (sendNextEntries(raft, peer));
   if (peer.id === raft.leadTransferee && peer.match === raft.log.lastIndex) sendTimeoutNow(raft, peer);
 }
@@ -132,11 +133,11 @@ function handleSnapStatus(peer: Progress, hasFailed: boolean): void {
   if (peer.state !== ProgressState.Snapshot) return;
   if (hasFailed) peer.pendingSnapshot = 0;
   peer.becomeProbe();
-  // Wait for the peer's answer, or after a failure for the next round of heartbeats.
+  // Pause until the peer acknowledges the snapshot or, after a failure, until the next heartbeat response.
   peer.isFlowPaused = true;
 }
 
-/** Steps down unless a quorum was heard of since the last check. */
+/** Steps down unless a quorum has responded since the last check. */
 function checkQuorum(raft: Raft): void {
   if (!raft.tracker.isQuorumActive(raft.id)) {
     raft.becomeFollower(raft.term, NONE);
@@ -147,13 +148,31 @@ function checkQuorum(raft: Raft): void {
   }
 }
 
-/** Hands leadership to `peer` once it has the whole log (Ongaro's thesis §3.10). */
+/** Gives up leadership, as `RawNode.stepDown` describes. */
+export function stepDown(raft: Raft): boolean {
+  const { progresses, config } = raft.tracker;
+  const active = progresses.filter(
+    ({ id, isRecentlyActive }) => id !== raft.id && isRecentlyActive && config.voters.includes(id),
+  );
+  if (raft.role !== Role.Leader || active.length <= config.voters.length / 2) return false;
+  const transferee = active.toSorted((a, b) => b.match - a.match).find(({ id }) => raft.supportsTransfer(id));
+  if (transferee === undefined) {
+    raft.becomeFollower(raft.term, NONE);
+    // Delay this node's next campaign so that every follower times out first.
+    raft.resetElectionTimer(raft.options.electionTick);
+  } else {
+    transferLeader(raft, transferee);
+  }
+  return true;
+}
+
+/** Transfers leadership to `peer` once it has the whole log (Ongaro's thesis §3.10). */
 function transferLeader(raft: Raft, peer: Progress): void {
-  if (peer.isLearner || raft.compat === "etcd2") return;
+  if (peer.isLearner || !raft.supportsTransfer(peer.id)) return;
   if (raft.leadTransferee === peer.id) return;
   raft.leadTransferee = NONE;
   if (peer.id === raft.id) return;
-  // The transfer has one election timeout to succeed.
+  // The transfer must finish within one election timeout.
   raft.electionElapsed = 0;
   raft.leadTransferee = peer.id;
   if (peer.match === raft.log.lastIndex) sendTimeoutNow(raft, peer);
@@ -161,6 +180,6 @@ function transferLeader(raft: Raft, peer: Progress): void {
 }
 
 function sendTimeoutNow(raft: Raft, peer: Progress): void {
-  if (raft.lease !== null) raft.lease.giveUp();
+  if (raft.lease !== null) raft.lease.revoke();
   raft.send(raft.messageTo(peer.id, MessageType.TimeoutNow));
 }

@@ -1,48 +1,50 @@
-// What raft asks of the entries that are stable. Answers that occur in normal operation (compacted,
-// not there yet, not ready) are sentinel values; whatever is thrown is fatal.
+// The interface through which raft reads stable state. Expected conditions (compacted, unavailable,
+// temporarily unavailable) are returned as sentinel values. Any exception is fatal to the node.
 
 import type { ConfState, Entry, HardState, Snapshot } from "./types.ts";
 
-/** The answer for an index at or below the point of compaction. */
+/** Returned for an index that has been compacted. */
 export const COMPACTED: Compacted = Object.freeze({ reason: "compacted" });
-/** The type of `COMPACTED`: the entries asked for are covered by a snapshot. */
+/** The type of `COMPACTED`: a snapshot covers the requested entries. */
 export type Compacted = { readonly reason: "compacted" };
 
-/** The answer for an index above the last one. */
+/** Returned for an index beyond the last entry. */
 export const UNAVAILABLE: Unavailable = Object.freeze({ reason: "unavailable" });
-/** The type of `UNAVAILABLE`: the entries asked for are not there yet. */
+/** The type of `UNAVAILABLE`: the requested entries do not exist yet. */
 export type Unavailable = { readonly reason: "unavailable" };
 
-/** The answer of `snapshot` while one is being prepared; raft asks again at the next occasion. */
+/** Returned by `snapshot` while a snapshot is being prepared. Raft retries later. */
 export const TEMPORARILY_UNAVAILABLE: TemporarilyUnavailable = Object.freeze({
   reason: "temporarily unavailable",
 });
 /** The type of `TEMPORARILY_UNAVAILABLE`. */
 export type TemporarilyUnavailable = { readonly reason: "temporarily unavailable" };
 
-/** What a node starts from. `confState` is that of the snapshot, not of the last entry. */
+/** The state that a node starts from. `confState` is the snapshot's configuration, not the last entry's. */
 export interface InitialState {
   readonly hardState: HardState;
   readonly confState: ConfState;
 }
 
 /**
- * Stable entries, hard state and snapshot of one node.
+ * One node's stable entries, hard state and snapshot.
  *
- * Every call is synchronous: a store on disk keeps in memory what it may be asked for. Arrays that
- * were returned are never changed afterwards.
+ * All methods are synchronous, so a disk-based implementation must keep whatever raft may request in memory.
+ * It must not modify an array after returning it.
  */
 export interface Storage {
-  /** What was saved last, read once when a node starts. */
+  /** Returns the last saved state. Raft reads it only at startup. */
   initialState(): InitialState;
-  /** The index of the first entry that `entries` can return; its predecessor's term is still known. */
+  /**
+   * Returns the first index available from `entries`. The term of the preceding entry must also be available.
+   */
   firstIndex(): number;
-  /** The index of the last entry, or of the snapshot when there is no entry after it. */
+  /** Returns the index of the last entry, or the snapshot's index if no entry follows it. */
   lastIndex(): number;
-  /** The term of entry `index`; valid for firstIndex−1 through lastIndex. */
+  /** Returns the term of entry `index`. Valid from firstIndex − 1 through lastIndex. */
   term(index: number): number | Compacted | Unavailable;
-  /** A prefix of [lo, hi) of at most `maxSizeBytes` encoded bytes, but always at least one entry. */
+  /** Returns a prefix of [lo, hi) of at most `maxSizeBytes` encoded bytes, but at least one entry. */
   entries(lo: number, hi: number, maxSizeBytes: number): readonly Entry[] | Compacted | Unavailable;
-  /** The most recent snapshot. Its index may be 0 only as long as nothing was ever compacted. */
+  /** Returns the most recent snapshot. Its index may be 0 only if the log has never been compacted. */
   snapshot(): Snapshot | TemporarilyUnavailable;
 }

@@ -1,5 +1,5 @@
-// A power cut in the middle of a batch: etcd's log has the entries of a batch before its hard state, so
-// entries of a term can be on disk without that term.
+// Recovery from power loss in the middle of a write. etcd's WAL stores a batch's entries before its hard
+// state, so entries can be on disk without their term or commit index.
 
 import { expect, test } from "vitest";
 import { id as idOf, TestCluster, TestNode, TestStorage } from "./cluster.test.support.ts";
@@ -26,7 +26,7 @@ function tornStorage(): MemoryStorage {
   return storage;
 }
 
-test("a node starts in the term of its last entry if the hard state behind the entry was lost", () => {
+test("starts in the last entry's term if the hard state after it was lost", () => {
   const node = new RawNode({ id, storage: tornStorage(), random: () => 0 });
 
   node.tick();
@@ -34,7 +34,7 @@ test("a node starts in the term of its last entry if the hard state behind the e
   expect(node.status()).toMatchObject({ term: 3, vote: NONE, role: Role.Follower, lastIndex: 6, commit: 5 });
 });
 
-test("its first Ready makes that term durable before anything is promised in it", () => {
+test("persists the recovered term in the first Ready", () => {
   const node = new RawNode({ id, storage: tornStorage(), random: () => 0 });
 
   expect(node.hasReady()).toBe(true);
@@ -46,7 +46,10 @@ function addition(index: number, nodeId: string): Entry {
   return { term: 1, index, type: EntryType.ConfChange, data: encodeConfChange(change) };
 }
 
-/** The log of a cluster of three that has grown to five, as a disk has it that knows of a commit index or does not. */
+/**
+ * Returns the storage of a cluster that grew from three to five voters, with the given persisted commit
+ * index.
+ */
 function grownStorage(commit: number): TestStorage {
   const storage = new TestStorage({ ...EMPTY_CONF_STATE, voters: ["1", "2", "3"].map(idOf) });
   storage.append([
@@ -58,7 +61,7 @@ function grownStorage(commit: number): TestStorage {
   return storage;
 }
 
-test("a change of membership that another one follows is in force, also if the commit index behind them was lost", () => {
+test("treats a configuration change followed by another as committed, even if the commit index was lost", () => {
   const node = new TestNode({ id: "2", restartFrom: grownStorage(1) });
 
   node.drain();
@@ -66,7 +69,7 @@ test("a change of membership that another one follows is in force, also if the c
   expect(node.raw.status()).toMatchObject({ commit: 2, config: { voters: ["1", "2", "3", "4"] } });
 });
 
-test("the first members, whom nobody has proposed one by one, are no such changes", () => {
+test("does not infer commitment from bootstrap entries", () => {
   const storage = new TestStorage(EMPTY_CONF_STATE);
   storage.append(["1", "2"].map((nodeId, i) => addition(i + 1, nodeId)));
   const node = new TestNode({ id: "1", restartFrom: storage });
@@ -77,7 +80,7 @@ test("the first members, whom nobody has proposed one by one, are no such change
   expect(node.raw.status()).toMatchObject({ commit: 0, role: Role.Follower, config: { voters: [] } });
 });
 
-test("a member that has lost it is not elected by a majority from before both changes", () => {
+test("a member that lost its commit index is not elected by a quorum from before both changes", () => {
   const sound = ["1", "4", "5"].map((one) => new TestNode({ id: one, restartFrom: grownStorage(3) }));
   const torn = ["2", "3"].map((one) => new TestNode({ id: one, restartFrom: grownStorage(1) }));
   const cluster = new TestCluster([...sound, ...torn]);

@@ -1,10 +1,10 @@
-// The trace hook: one call per transition, for logs and for tools that check them against a model.
-// Without a hook nothing is built.
+// The trace hook, which receives every state transition for logging or for checking against a model. Without
+// a hook, no events are allocated.
 
 import type { Message } from "./message.ts";
 import type { ConfState, NodeId, Role } from "./types.ts";
 
-/** What happened inside a node. */
+/** A state transition or message event in a node. */
 export type TraceEvent =
   | { readonly t: "role"; readonly role: Role; readonly term: number; readonly lead: NodeId }
   | { readonly t: "term"; readonly term: number }
@@ -22,8 +22,8 @@ export type TraceEvent =
       readonly from: NodeId;
       readonly by: "quorum" | "leader";
     }
-  /** A message that cannot occur as long as there is one leader per term. */
+  /** A message that is impossible if each term has at most one leader. */
   | { readonly t: "violation"; readonly message: Message };
 
-/** Receives the transitions of one node, in order. It must not call the node. */
+/** Receives one node's events in order. It must not call back into the node. */
 export type RaftTrace = (event: TraceEvent) => void;

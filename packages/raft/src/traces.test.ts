@@ -1,5 +1,5 @@
-// Recorded executions of two real raft implementations, replayed event by event; and proof that the
-// replay would notice a difference.
+// Replays recorded executions of two real Raft implementations event by event, and checks that the replay
+// detects differences.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { parseTrace, type Trace, type TraceEvent, type TraceState } from "./trac
 
 const OWN = join(import.meta.dirname, "../../../conformance/raft-traces");
 const directory = process.env["KV_RAFT_TRACES"] ?? OWN;
-/** One in ten in `npm test`, all in the gate. */
+/** `npm test` replays one trace in ten; CI replays all of them. */
 const STEP = process.env["KV_CASES"] === "all" ? 1 : 10;
 const files = readdirSync(directory)
   .filter((file) => file.endsWith(".jsonl.gz"))
@@ -20,13 +20,13 @@ function load(file: string, from = directory): Trace {
   return parseTrace(gunzipSync(readFileSync(join(from, file))).toString());
 }
 
-test.for(files)("the core does what was recorded in %s", (file) => {
+test.for(files)("matches the recording %s", (file) => {
   const verdict = judge(load(file));
 
   expect(verdict.isPassed, verdict.text).toBe(true);
 });
 
-/** The recording with one event changed: the last but a few for which `change` gives another one. */
+/** Returns the trace with `change` applied to the tenth-last event that it affects. */
 function alter(trace: Trace, change: (event: TraceEvent) => TraceEvent | null): Trace {
   const candidates = trace.events.flatMap((event, i) => (change(event) === null ? [] : [i]));
   const chosen = candidates.at(-10);
@@ -42,8 +42,8 @@ function withOtherCommit(event: TraceEvent): TraceEvent | null {
   return typeof commit === "number" ? { ...event, st: { ...event.st, commit: commit + 1 } } : null;
 }
 
-/** Messages of types that both comparisons look at: AppResp, VoteResp, HeartbeatResp. */
-function withoutAnswer(event: TraceEvent): TraceEvent | null {
+/** Drops AppResp, VoteResp and HeartbeatResp, which both comparison modes check. */
+function withoutResponse(event: TraceEvent): TraceEvent | null {
   const messages = event.rd?.msgs ?? [];
   const kept = messages.filter((message) => ![4, 6, 9].includes(message.type));
   return kept.length === messages.length ? null : { ...event, rd: { ...event.rd, msgs: kept } };
@@ -53,14 +53,14 @@ function longer(state: TraceState): TraceState {
   return { ...state, rt: Number(state["rt"]) + 5 };
 }
 
-/** The recording in which the node that campaigns first has a longer timeout when it does. */
+/** Returns the trace with a longer election timeout for the first node that campaigns. */
 function withOtherTimeout(trace: Trace): Trace {
   const { events } = trace;
   const campaign = events.findIndex(
     (event) => event.ev === "tick" && (event.st?.["state"] === 1 || event.st?.["state"] === 3),
   );
   const node = events[campaign]?.n;
-  if (node === undefined) throw new Error("nobody campaigns after a timeout in this recording");
+  if (node === undefined) throw new Error("no node campaigns after a timeout in this recording");
   const drawn = events.findLastIndex(
     (event, i) => i < campaign && event.n === node && "rt" in (event.st ?? {}),
   );
@@ -73,21 +73,21 @@ function withOtherTimeout(trace: Trace): Trace {
   };
 }
 
-describe.for(["m-012-crash", "m-020-flow", "v2-017-partition5", "v2-023-crash"])("a replay of %s", (name) => {
+describe.for(["m-012-crash", "m-020-flow", "v2-017-partition5", "v2-023-crash"])("replaying %s", (name) => {
   const trace = load(`${name}.jsonl.gz`, OWN);
 
-  test("fails when one commit index is altered", () => {
+  test("fails if a commit index is altered", () => {
     const { matched, difference } = replay(alter(trace, withOtherCommit));
 
     expect(difference).toContain("commit: recorded");
     expect(matched).toBeGreaterThan(1_000);
   });
 
-  test("fails when one message is missing", () => {
-    expect(replay(alter(trace, withoutAnswer)).difference).toMatch(/(msgs|messages): recorded/);
+  test("fails if a message is missing", () => {
+    expect(replay(alter(trace, withoutResponse)).difference).toMatch(/(msgs|messages): recorded/);
   });
 
-  test("fails when one election timeout is altered", () => {
+  test("fails if an election timeout is altered", () => {
     expect(replay(withOtherTimeout(trace)).difference).not.toBeNull();
   });
 });

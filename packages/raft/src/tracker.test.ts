@@ -13,7 +13,7 @@ function trackerOf(voters: readonly string[], outgoing: readonly string[] = []):
   return tracker;
 }
 
-/** The highest index that more than half of the members have, found by trying all. */
+/** Finds the highest index on a majority by brute force. */
 function naiveMajority(voters: readonly string[], matches: ReadonlyMap<string, number>): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   const reached = (index: number): boolean =>
@@ -35,7 +35,7 @@ const anyVoters = fc.uniqueArray(fc.integer({ min: 1, max: 12 }).map(String), { 
 const anyMatches = fc.dictionary(fc.integer({ min: 1, max: 12 }).map(String), fc.nat(8));
 const anyVotes = fc.dictionary(fc.integer({ min: 1, max: 12 }).map(String), fc.boolean());
 
-test("F-31: the committed index is the smaller of what both halves have", () => {
+test("F-31: the committed index is the minimum over both voter sets", () => {
   fc.assert(
     fc.property(anyVoters, anyVoters, anyMatches, (voters, outgoing, record) => {
       const matches = new Map(Object.entries(record));
@@ -51,7 +51,7 @@ test("F-31: the committed index is the smaller of what both halves have", () => 
   );
 });
 
-test("F-32: a vote is won when both halves are, and lost when either is", () => {
+test("F-32: an election is won if both voter sets grant it, and lost if either rejects it", () => {
   fc.assert(
     fc.property(anyVoters, anyVoters, anyVotes, (voters, outgoing, record) => {
       const votes = new Map(Object.entries(record));
@@ -66,7 +66,7 @@ test("F-32: a vote is won when both halves are, and lost when either is", () => 
   );
 });
 
-describe("activity", () => {
+describe("isQuorumActive", () => {
   test.for([
     [["1", "2", "3"], [], [], false],
     [["1", "2", "3"], [], ["2"], true],
@@ -74,19 +74,16 @@ describe("activity", () => {
     [["1", "2", "3"], ["1", "4", "5"], ["2"], false],
     [["1", "2", "3"], ["1", "4", "5"], ["2", "4"], true],
     [["1"], [], [], true],
-  ] as const)(
-    "of %o && %o with %o active makes a quorum with the leader: %s",
-    ([voters, outgoing, active, isQuorum]) => {
-      const tracker = trackerOf(voters, outgoing);
-      for (const progress of tracker.progresses) {
-        progress.isRecentlyActive = active.some((one) => one === progress.id);
-      }
+  ] as const)("for %o && %o with the leader and %o active: %s", ([voters, outgoing, active, isQuorum]) => {
+    const tracker = trackerOf(voters, outgoing);
+    for (const progress of tracker.progresses) {
+      progress.isRecentlyActive = active.some((one) => one === progress.id);
+    }
 
-      expect(tracker.isQuorumActive(id("1"))).toBe(isQuorum);
-    },
-  );
+    expect(tracker.isQuorumActive(id("1"))).toBe(isQuorum);
+  });
 
-  test("F-16: of a learner does not count", () => {
+  test("F-16: does not count learners", () => {
     const tracker = new Tracker(16, 0);
     tracker.switchTo({ ...EMPTY_CONF_STATE, voters: ["1", "2"].map(id), learners: ["3"].map(id) }, 10);
     for (const progress of tracker.progresses) progress.isRecentlyActive = progress.id === "3";
@@ -96,7 +93,7 @@ describe("activity", () => {
   });
 });
 
-test("members that stay keep their progress, new ones are probed from the last index, removed ones go", () => {
+test("switchTo keeps existing progress, probes new members from the last index and drops removed ones", () => {
   const tracker = trackerOf(["1", "2"]);
   for (const progress of tracker.progresses) progress.maybeUpdate(7);
 
@@ -110,7 +107,7 @@ test("members that stay keep their progress, new ones are probed from the last i
   expect(tracker.get(id("3"))?.isRecentlyActive).toBe(true);
 });
 
-test("a renewed member starts without progress", () => {
+test("switchTo resets the progress of a renewed member", () => {
   const tracker = trackerOf(["1", "2"]);
   for (const progress of tracker.progresses) progress.maybeUpdate(7);
 
@@ -119,7 +116,7 @@ test("a renewed member starts without progress", () => {
   expect(tracker.progresses.map((progress) => progress.match)).toEqual([7, 0]);
 });
 
-test("a configuration that contradicts itself is fatal", () => {
+test("switchTo throws on an inconsistent configuration", () => {
   const config = { ...EMPTY_CONF_STATE, voters: ["1"].map(id), learners: ["1"].map(id) };
 
   expect(() => new Tracker(16, 0).switchTo(config, 1)).toThrow("learner 1 is also a voter");

@@ -1,6 +1,5 @@
-// All members with their Progress, the configuration in force, and the quorums that follow from it.
-// In a joint configuration a decision needs a majority of both halves (Ongaro's thesis §4.3).
-// Hot path.
+// Tracks the active configuration and each member's Progress, and computes quorums. In a joint configuration,
+// a decision needs a majority of both voter sets (Ongaro's thesis §4.3). Hot path.
 
 import { assert } from "./assert.ts";
 import { compareNodeIds } from "./codec/index.ts";
@@ -9,25 +8,25 @@ import { Inflights } from "./inflights.ts";
 import { Progress } from "./progress.ts";
 import { EMPTY_CONF_STATE, type ConfState, type NodeId } from "./types.ts";
 
-/** How a vote stands. */
+/** The outcome of an election so far. */
 export const VoteResult = { Pending: 0, Lost: 1, Won: 2 } as const;
 export type VoteResult = (typeof VoteResult)[keyof typeof VoteResult];
 
 const NO_VOTES: ReadonlyMap<NodeId, boolean> = new Map();
 const NO_PROGRESSES: readonly Progress[] = Object.freeze([]);
 
-// Indexes in ascending order while a quorum is computed, and nothing between two calls: shared, so
-// that an idle group stays small. Doubles hold every index exactly.
+// Holds sorted indexes while a quorum is computed. All trackers share it to keep idle groups small, so it
+// carries no state between calls. A double represents every index exactly.
 let scratch = new Float64Array(8);
 
-/** The members of a group as one of them sees it. */
+/** One node's view of its group's members (etcd's ProgressTracker). */
 export class Tracker {
-  /** In ascending order of ids; learners included. */
+  /** All members, including learners, in ascending ID order. */
   progresses: readonly Progress[] = NO_PROGRESSES;
   config: ConfState = EMPTY_CONF_STATE;
   #incoming: readonly Progress[] = NO_PROGRESSES;
   #outgoing: readonly Progress[] = NO_PROGRESSES;
-  // Null outside of campaigns.
+  // Null unless this node is campaigning.
   #votes: Map<NodeId, boolean> | null = null;
   readonly #maxInflightCount: number;
   readonly #maxInflightSizeBytes: number;
@@ -38,7 +37,7 @@ export class Tracker {
   }
 
   get(id: NodeId): Progress | undefined {
-    // Groups are small: this is faster than a map (bench: 64 proposals per round).
+    // Groups are small, so a linear scan beats a Map (measured with 64 proposals per round).
     for (let i = 0; i < this.progresses.length; i++) {
       if (this.progresses[i]!.id === id) return this.progresses[i];
     }
@@ -49,22 +48,26 @@ export class Tracker {
     return this.config.voters.includes(id) || this.config.votersOutgoing.includes(id);
   }
 
-  /** Whether `id` alone decides. A leader that was removed does not, however few are left. */
+  /**
+   * Returns whether `id` is the only voter. This is false for a removed leader even if only one voter
+   * remains.
+   */
   isSingleton(id: NodeId): boolean {
     return this.#incoming.length === 1 && this.#outgoing.length === 0 && this.#incoming[0]!.id === id;
   }
 
-  /** The voters of both halves, in ascending order of ids. */
+  /** Returns the incoming and outgoing voters in ascending ID order. */
   voterIds(): readonly NodeId[] {
     const ids = new Set([...this.config.voters, ...this.config.votersOutgoing]);
     return [...ids].toSorted(compareNodeIds);
   }
 
   /**
-   * Puts a configuration into force. Members that stay keep their progress, except `renewed` ones; new
-   * ones start without any and count as recently active, so that they are not held against the leader.
+   * Switches to a new configuration. Existing members keep their progress unless they are in `renewed`. New
+   * members start as recently active, so that the quorum check does not depose the leader before they can
+   * respond.
    *
-   * @throws {RaftError} E_FATAL if the configuration contradicts itself.
+   * @throws {RaftError} E_FATAL if the configuration is inconsistent.
    */
   switchTo(config: ConfState, lastIndex: number, renewed?: ReadonlySet<NodeId>): void {
     const fault = findConfStateFault(config);
@@ -83,19 +86,22 @@ export class Tracker {
     if (this.progresses.length > scratch.length) scratch = new Float64Array(this.progresses.length);
   }
 
-  /** The highest index a quorum has; +∞ if there is no voter. */
+  /** Returns the highest index replicated on a quorum, or +∞ if there are no voters. */
   committedIndex(): number {
     const incoming = this.#majorityMatch(this.#incoming);
     if (this.#outgoing.length === 0) return incoming;
     return Math.min(incoming, this.#majorityMatch(this.#outgoing));
   }
 
-  /** The highest position a quorum of voters has acknowledged; whoever is not in `acks` has none. */
+  /**
+   * Returns the highest read position that a quorum of voters has acknowledged. Voters missing from `acks`
+   * count as 0.
+   */
   committedAck(acks: ReadonlyMap<NodeId, number>): number {
     return Math.min(this.#majorityAck(this.#incoming, acks), this.#majorityAck(this.#outgoing, acks));
   }
 
-  /** Whether the leader `self` heard of a quorum since the last check. */
+  /** Returns whether a quorum, counting the leader `self`, has been active since the last check. */
   isQuorumActive(self: NodeId): boolean {
     return isMajorityActive(this.#incoming, self) && isMajorityActive(this.#outgoing, self);
   }
@@ -104,13 +110,13 @@ export class Tracker {
     this.#votes = null;
   }
 
-  /** Takes the first answer of each member; later ones change nothing. */
+  /** Records a member's vote. Only its first response counts. */
   recordVote(id: NodeId, isGranted: boolean): void {
     this.#votes ??= new Map();
     if (!this.#votes.has(id)) this.#votes.set(id, isGranted);
   }
 
-  /** The answers so far. */
+  /** Returns the votes recorded so far. */
   votes(): ReadonlyMap<NodeId, boolean> {
     return this.#votes ?? NO_VOTES;
   }
@@ -141,21 +147,21 @@ export class Tracker {
   }
 }
 
-/** Insertion sort into the scratch array: groups are small, and nothing is allocated. */
+/** Inserts a value into the sorted scratch array. Insertion sort suits small groups and allocates nothing. */
 function insertSorted(count: number, value: number): void {
   let at = count;
   for (; at > 0 && scratch[at - 1]! > value; at--) scratch[at] = scratch[at - 1]!;
   scratch[at] = value;
 }
 
-/** The highest value that more than half of the first `count` in the scratch array reach. */
+/** Returns the highest value reached by a majority of the first `count` scratch values. */
 function majority(count: number): number {
   if (count === 0) return Number.POSITIVE_INFINITY;
   const quorum = Math.floor(count / 2) + 1;
   return scratch[count - quorum]!;
 }
 
-/** Those of `progresses` whose ids are in `ids`; all `ids` are among them. */
+/** Returns the progresses of `ids`, all of which must be present in `progresses`. */
 function select(progresses: readonly Progress[], ids: readonly NodeId[]): readonly Progress[] {
   if (ids.length === 0) return NO_PROGRESSES;
   if (ids.length === progresses.length) return progresses;
@@ -169,7 +175,7 @@ function isMajorityActive(voters: readonly Progress[], self: NodeId): boolean {
   return active >= Math.floor(voters.length / 2) + 1;
 }
 
-/** An empty half counts as won, so that it never stands in the way of the other one. */
+/** Tallies the votes of one voter set. An empty set counts as won, so that the other set decides. */
 function tally(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   if (voters.length === 0) return VoteResult.Won;
   let granted = 0;

@@ -1,6 +1,6 @@
-// Leader transfer: group H of raft-tests.md.
+// Leadership transfer (group H of raft-tests.md).
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { MessageType } from "./message.ts";
 import {
   bytes,
@@ -29,7 +29,7 @@ function acknowledge(node: TestNode, from: string): void {
   node.raw.step(message(AppResp, { from, to: "1", term, index }));
 }
 
-test("H-01: to a follower with the whole log it is done in one round", () => {
+test("H-01: transfers to an up-to-date follower in one round", () => {
   const cluster = TestCluster.of(3, { preVote: true, checkQuorum: true });
   cluster.campaign("1");
 
@@ -40,7 +40,7 @@ test("H-01: to a follower with the whole log it is done in one round", () => {
   expect([cluster.node("1").raw.lead, cluster.node("1").raw.term]).toEqual(["2", 2]);
 });
 
-test("H-02: a follower that lacks entries gets them first", () => {
+test("H-02: catches a lagging transferee up before sending TimeoutNow", () => {
   const node = leader();
   node.raw.propose(bytes("x"));
   node.drain();
@@ -57,7 +57,7 @@ test("H-02: a follower that lacks entries gets them first", () => {
   ).toEqual(["2"]);
 });
 
-test("H-03: a follower that needs a snapshot gets it first", () => {
+test("H-03: sends a snapshot first if the transferee needs one", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
   cluster.isolate("3");
@@ -76,10 +76,10 @@ test("H-03: a follower that needs a snapshot gets it first", () => {
 });
 
 test.for([
-  ["H-04: itself", "1"],
-  ["H-05: a stranger", "9"],
+  ["H-04: the leader itself", "1"],
+  ["H-05: a non-member", "9"],
   ["H-06, J-12: a learner", "4"],
-] as const)("%s is no target", ([, target]) => {
+] as const)("%s is ignored as a transferee", ([, target]) => {
   const node = leader({ learners: ["4"] });
 
   node.raw.transferLeader(id(target));
@@ -88,7 +88,7 @@ test.for([
   expect(node.raw.propose(bytes("x")).ok).toBe(true);
 });
 
-test("H-07: a follower asks its leader to transfer", () => {
+test("H-07: a follower forwards a transfer request to the leader", () => {
   const cluster = TestCluster.of(3);
   cluster.campaign("1");
 
@@ -101,7 +101,7 @@ test("H-07: a follower asks its leader to transfer", () => {
   expect(cluster.node("2").raw.role).toBe(Role.Leader);
 });
 
-test("H-08, H-09, H-11, J-14: proposals are dropped for one election timeout, which asking again does not extend", () => {
+test("H-08, H-09, H-11, J-14: drops proposals for one election timeout, which a repeated request does not extend", () => {
   const node = leader();
   node.raw.transferLeader(id("2"));
   node.raw.tick(5);
@@ -116,7 +116,7 @@ test("H-08, H-09, H-11, J-14: proposals are dropped for one election timeout, wh
   expect(node.raw.propose(bytes("x")).ok).toBe(true);
 });
 
-test("H-10: another target replaces the first", () => {
+test("H-10: a request for another transferee replaces the first", () => {
   const node = leader();
   node.raw.transferLeader(id("2"));
   node.drain();
@@ -128,9 +128,9 @@ test("H-10: another target replaces the first", () => {
 });
 
 test.for([
-  ["H-12: removed", 1],
-  ["H-13: demoted", 3],
-] as const)("%s, a target is given up", ([, type]) => {
+  ["H-12: removing the", 1],
+  ["H-13: demoting the", 3],
+] as const)("%s transferee aborts the transfer", ([, type]) => {
   const node = leader();
   node.raw.transferLeader(id("2"));
 
@@ -139,7 +139,7 @@ test.for([
   expect(node.raw.status().transferee).toBe(NONE);
 });
 
-test("H-14: a leader that sees a higher term gives up leadership and transfer", () => {
+test("H-14: a higher term ends both the leadership and the transfer", () => {
   const node = leader();
   node.raw.transferLeader(id("2"));
 
@@ -148,7 +148,7 @@ test("H-14: a leader that sees a higher term gives up leadership and transfer", 
   expect([node.raw.role, node.raw.status().transferee]).toEqual([Role.Follower, NONE]);
 });
 
-test("H-15: a node outside of the configuration does not campaign when it is told to", () => {
+test("H-15: a non-member ignores TimeoutNow", () => {
   const node = new TestNode({ id: "4", term: 1 });
 
   node.raw.step(message(TimeoutNow, { from: "1", to: "4", term: 1 }));
@@ -156,7 +156,7 @@ test("H-15: a node outside of the configuration does not campaign when it is tol
   expect(node.raw.role).toBe(Role.Follower);
 });
 
-test("H-16, H-17, J-13: the target campaigns without a pre-vote, and leases do not stand against it", () => {
+test("H-16, H-17, J-13: the transferee skips PreVote and overrides vote leases", () => {
   const setup = { preVote: true, checkQuorum: true, term: 1 };
   const target = new TestNode({ ...setup, id: "2" });
   target.raw.step(message(Heartbeat, { from: "1", to: "2", term: 1 }));
@@ -175,7 +175,7 @@ test("H-16, H-17, J-13: the target campaigns without a pre-vote, and leases do n
   expect(other.drain()).toMatchObject([{ reject: false, term: 2 }]);
 });
 
-test("H-18: an order of an older term is ignored", () => {
+test("H-18: ignores TimeoutNow from an older term", () => {
   const node = new TestNode({ term: 3 });
 
   node.raw.step(message(TimeoutNow, { from: "2", to: "1", term: 2 }));
@@ -183,7 +183,7 @@ test("H-18: an order of an older term is ignored", () => {
   expect([node.raw.role, node.raw.term]).toEqual([Role.Follower, 3]);
 });
 
-test("H-19: a target with a change of membership to apply refuses", () => {
+test("H-19: a transferee with an unapplied configuration change does not campaign", () => {
   const node = new TestNode({ term: 1 });
   const entries = [{ ...entryAt(1, 1), type: 1 as const }];
   node.raw.step(message(App, { from: "2", to: "1", term: 1, entries, commit: 1 }));
@@ -193,7 +193,7 @@ test("H-19: a target with a change of membership to apply refuses", () => {
   expect(node.raw.role).toBe(Role.Follower);
 });
 
-test("H-20: a candidate by transfer answers the old leader's heartbeat with its term and goes on", () => {
+test("H-20: a campaigning transferee responds to the old leader's heartbeat with its term and continues", () => {
   const node = new TestNode({ checkQuorum: true, term: 1 });
   node.raw.step(message(TimeoutNow, { from: "2", to: "1", term: 1 }));
   node.drain();
@@ -202,4 +202,51 @@ test("H-20: a candidate by transfer answers the old leader's heartbeat with its 
 
   expect(node.raw.role).toBe(Role.Candidate);
   expect(node.drain()).toMatchObject([{ type: AppResp, to: "2", term: 2 }]);
+});
+
+function clusterOfThree(setup: Parameters<typeof TestCluster.of>[1]): TestCluster {
+  const cluster = TestCluster.of(3, setup);
+  cluster.campaign("1");
+  return cluster;
+}
+
+describe("stepDown", () => {
+  test("transfers leadership to the active voter with the longest log", () => {
+    const cluster = clusterOfThree({});
+    cluster.isolate("2");
+    cluster.node("1").raw.propose(new Uint8Array([1]));
+    cluster.settle();
+
+    expect(cluster.node("1").raw.stepDown()).toBe(true);
+    cluster.settle();
+
+    expect(cluster.node("3").raw.role).toBe(Role.Leader);
+  });
+
+  test("in a mixed cluster, transfers only to a member that supports it", () => {
+    const cluster = clusterOfThree({ compat: "etcd2", supportsTransfer: (member) => member === "3" });
+
+    cluster.node("1").raw.stepDown();
+
+    expect(cluster.node("1").drain()).toMatchObject([{ type: MessageType.TimeoutNow, to: "3" }]);
+  });
+
+  test("among etcd 2.x members, sends nothing and lets a follower campaign first", () => {
+    const cluster = clusterOfThree({ compat: "etcd2" });
+    const { raw } = cluster.node("1");
+
+    raw.stepDown();
+    raw.tick(19);
+
+    expect([raw.role, raw.term, cluster.node("1").drain()]).toEqual([Role.Follower, 1, []]);
+  });
+
+  test("does nothing on a follower, or if the other active voters do not form a quorum", () => {
+    const cluster = TestCluster.of(3);
+    cluster.isolate("3");
+    cluster.campaign("1");
+
+    expect(["1", "2"].map((member) => cluster.node(member).raw.stepDown())).toEqual([false, false]);
+    expect(cluster.node("1").raw.role).toBe(Role.Leader);
+  });
 });

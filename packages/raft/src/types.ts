@@ -1,20 +1,22 @@
-// The records of raft: what is in the log, what must be durable, who belongs to the cluster.
-// Field names are those of the raft paper and of etcd's wire form.
+// Raft's data types: log entries, durable state and configurations. Field names follow the Raft paper and
+// etcd's raftpb.
 
-/** A member id: lower-case hex of a 64-bit number, without leading zeros. Never a JavaScript number: ids use all 64 bits. */
+/**
+ * A member ID: a 64-bit number in lower-case hex without leading zeros. It is a string because IDs use all 64
+ * bits.
+ */
 export type NodeId = string & { readonly __nodeId: unique symbol };
 
-/** The id that means "nobody". */
+/** The placeholder ID for no node, as in "no leader" or "no vote". */
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- this is where the brand comes from
 export const NONE: NodeId = "0" as NodeId;
 
-/** What an entry carries. `ConfChangeV2` is unknown to etcd 2.x. */
+/** The type of an entry's payload. etcd 2.x does not know `ConfChangeV2`. */
 export const EntryType = { Normal: 0, ConfChange: 1, ConfChangeV2: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 /**
- * One log entry. `data` null or of length 0 in a normal entry is a no-op: it moves the applied
- * index and does nothing else.
+ * A log entry. A normal entry with null or empty `data` is a no-op, which only advances the applied index.
  */
 export interface Entry {
   readonly term: number;
@@ -23,27 +25,30 @@ export interface Entry {
   readonly data: Uint8Array | null;
 }
 
-/** What must survive a crash beside the entries. The empty one is `EMPTY_HARD_STATE`. */
+/** The state that must survive a crash, in addition to the entries. See also `EMPTY_HARD_STATE`. */
 export interface HardState {
   readonly term: number;
   readonly vote: NodeId;
   readonly commit: number;
 }
 
-/** The hard state of a node that has never voted nor heard of a term. */
+/** The hard state of a node that has never voted or seen a term. */
 export const EMPTY_HARD_STATE: HardState = Object.freeze({ term: 0, vote: NONE, commit: 0 });
 
-/** The role of a node in its term. `PreCandidate` exists only with PreVote. */
+/** A node's role in its term. `PreCandidate` occurs only with PreVote. */
 export const Role = { Follower: 0, Candidate: 1, Leader: 2, PreCandidate: 3 } as const;
 export type Role = (typeof Role)[keyof typeof Role];
 
-/** What a node believes at the moment; need not survive a crash. */
+/** Volatile state that does not need to be persisted. */
 export interface SoftState {
   readonly role: Role;
   readonly lead: NodeId;
 }
 
-/** A complete configuration. The lists are sets: compare them ignoring order; emitted ascending by 64-bit value. */
+/**
+ * A cluster configuration. Treat the lists as sets. This package emits them in ascending order of their
+ * 64-bit values.
+ */
 export interface ConfState {
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
@@ -52,7 +57,7 @@ export interface ConfState {
   readonly autoLeave: boolean;
 }
 
-/** The configuration without any member. */
+/** The configuration with no members. */
 export const EMPTY_CONF_STATE: ConfState = Object.freeze({
   voters: [],
   learners: [],
@@ -61,47 +66,50 @@ export const EMPTY_CONF_STATE: ConfState = Object.freeze({
   autoLeave: false,
 });
 
-/** The place of a snapshot in the log and the configuration as of that place. */
+/** A snapshot's log position and the configuration at that position. */
 export interface SnapshotMeta {
   readonly index: number;
   readonly term: number;
   readonly confState: ConfState;
 }
 
-/** The state of a snapshot that is not in memory: where it is read when somebody needs it. */
+/** Provides snapshot data that is not held in memory. */
 export interface SnapshotSource {
-  /** Of the whole state. */
+  /** The total size of the data. */
   readonly sizeBytes: number;
   /**
-   * The state in pieces, from its beginning at each call. It throws when the state is gone or damaged, always before
-   * the last piece: whoever passes the pieces on has never passed on all of a wrong state.
+   * Streams the data in chunks, starting from the beginning on each call. If the data is missing or corrupt,
+   * it throws before yielding the last chunk, so a consumer never forwards a complete but corrupt snapshot.
    */
   read(): AsyncIterable<Uint8Array>;
 }
 
-/** A state machine as of `meta.index`. It is empty (there is none) when `meta.index` is 0. */
+/** The state machine's contents at `meta.index`. An index of 0 means that there is no snapshot. */
 export interface Snapshot {
   readonly meta: SnapshotMeta;
   readonly data: Uint8Array | null;
-  /** Where the state is when `data` is null because nobody keeps it; only with `NodeOptions.snapshotFiles`. */
+  /**
+   * Provides the data if `data` is null because it is not held in memory. Set only with
+   * `NodeOptions.snapshotFiles`.
+   */
   readonly source?: SnapshotSource;
 }
 
-/** The snapshot that stands for "there is none". */
+/** The value that represents "no snapshot". */
 export const EMPTY_SNAPSHOT: Snapshot = Object.freeze({
   meta: Object.freeze({ index: 0, term: 0, confState: EMPTY_CONF_STATE }),
   data: null,
 });
 
-/** What a configuration change does. `AddLearner` is unknown to etcd 2.x. */
+/** The operation that a configuration change performs. etcd 2.x does not know `AddLearner`. */
 export const ConfChangeType = { AddNode: 0, RemoveNode: 1, UpdateNode: 2, AddLearner: 3 } as const;
 export type ConfChangeType = (typeof ConfChangeType)[keyof typeof ConfChangeType];
 
 /**
- * One change of membership, the content of an entry of type `ConfChange`.
+ * A single membership change, the payload of a `ConfChange` entry.
  *
- * `id` is the proposer's request id (a 64-bit number in hex, like a `NodeId`); `context` belongs to
- * the application (etcd puts the member's JSON there). A `nodeId` of "0" changes nothing.
+ * `id` is the proposer's request ID, a 64-bit hex number like a `NodeId`. `context` is opaque application
+ * data; etcd stores the member's JSON there. A change whose `nodeId` is "0" has no effect.
  */
 export interface ConfChange {
   readonly id: string;
@@ -110,11 +118,11 @@ export interface ConfChange {
   readonly context: Uint8Array | null;
 }
 
-/** How a joint configuration is left: by itself (`Auto`, `JointImplicit`) or by an explicit change. */
+/** How a joint configuration is left: automatically (`Auto`, `JointImplicit`) or by an explicit change. */
 export const ConfChangeTransition = { Auto: 0, JointImplicit: 1, JointExplicit: 2 } as const;
 export type ConfChangeTransition = (typeof ConfChangeTransition)[keyof typeof ConfChangeTransition];
 
-/** Several changes at once, the content of an entry of type `ConfChangeV2`. */
+/** An atomic change of several members, the payload of a `ConfChangeV2` entry. */
 export interface ConfChangeV2 {
   readonly transition: ConfChangeTransition;
   readonly changes: readonly { readonly type: ConfChangeType; readonly nodeId: NodeId }[];

@@ -1,4 +1,4 @@
-// Three members that count, in one page: no server, no bundler, nothing but the package.
+// A three-member replicated counter in one web page, with no server and no bundler.
 
 import { EntryType, MemoryStorage, parseNodeId, Role } from "@kv/raft";
 import { MemoryStable, runNode, systemClock } from "@kv/raft/node";
@@ -41,14 +41,14 @@ function draw() {
   }
 }
 
-/** Whoever leads in the highest term takes it; a leader that is cut off may not know yet that it is none any more. */
+/** Proposes to the leader with the highest term. An isolated leader may not know that it was deposed. */
 async function add() {
   const leaders = [...members.values()].filter(({ node }) => node.role === Role.Leader);
   const [leader] = leaders.toSorted((a, b) => b.node.term - a.node.term);
   try {
-    if (leader === undefined) throw new Error("nobody leads");
+    if (leader === undefined) throw new Error("no leader");
     const { index, result } = await leader.node.propose(Uint8Array.of(1));
-    show("answer", `entry ${index} makes it ${result}`);
+    show("answer", `entry ${index} applied, sum is ${result}`);
   } catch (error) {
     show("answer", error.message);
   }

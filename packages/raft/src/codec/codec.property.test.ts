@@ -77,9 +77,9 @@ interface Codec<T> {
   readonly size?: (value: T) => number;
 }
 
-// Checks the laws of one kind of record; a function, so that value and codec have the same type.
-function laws<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, size }: Codec<T>): void {
-  test(`decoding an encoded ${name} gives it back, and its size was foretold`, () => {
+// Defines the round-trip and robustness tests for one record type.
+function testCodec<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, size }: Codec<T>): void {
+  test(`any ${name} round-trips, and its computed size is exact`, () => {
     fc.assert(
       fc.property(arbitrary, (value) => {
         const bytes = encode(value);
@@ -90,8 +90,8 @@ function laws<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, siz
     );
   });
 
-  test(`any bytes are a ${name} or are refused with a RaftError`, () => {
-    const damaged = fc
+  test(`decoding arbitrary bytes as ${name} succeeds or throws a RaftError`, () => {
+    const corrupted = fc
       .tuple(arbitrary, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 }), fc.nat())
       .map(([value, changes, cut]) => {
         const bytes = encode(value).slice();
@@ -99,7 +99,7 @@ function laws<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, siz
         return bytes.subarray(0, cut % 4 === 0 ? cut % (bytes.length + 1) : bytes.length);
       });
     fc.assert(
-      fc.property(fc.oneof(fc.uint8Array({ maxLength: 100 }), damaged), (bytes) => {
+      fc.property(fc.oneof(fc.uint8Array({ maxLength: 100 }), corrupted), (bytes) => {
         try {
           decode(bytes);
         } catch (error) {
@@ -111,15 +111,19 @@ function laws<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, siz
   });
 }
 
-laws("entry", entry, { encode: encodeEntry, decode: decodeEntry, size: entrySize });
-laws("hard state", hardState, { encode: encodeHardState, decode: decodeHardState, size: hardStateSize });
-laws("configuration", confState, { encode: encodeConfState, decode: decodeConfState, size: confStateSize });
-laws("snapshot", snapshot, { encode: encodeSnapshot, decode: decodeSnapshot, size: snapshotSize });
-laws("message", message, { encode: encodeMessage, decode: decodeMessage, size: messageSize });
-laws("change", change, { encode: encodeConfChange, decode: decodeConfChange });
-laws("joint change", changeV2, { encode: encodeConfChangeV2, decode: decodeConfChangeV2 });
+testCodec("entry", entry, { encode: encodeEntry, decode: decodeEntry, size: entrySize });
+testCodec("hard state", hardState, { encode: encodeHardState, decode: decodeHardState, size: hardStateSize });
+testCodec("configuration", confState, {
+  encode: encodeConfState,
+  decode: decodeConfState,
+  size: confStateSize,
+});
+testCodec("snapshot", snapshot, { encode: encodeSnapshot, decode: decodeSnapshot, size: snapshotSize });
+testCodec("message", message, { encode: encodeMessage, decode: decodeMessage, size: messageSize });
+testCodec("change", change, { encode: encodeConfChange, decode: decodeConfChange });
+testCodec("joint change", changeV2, { encode: encodeConfChangeV2, decode: decodeConfChangeV2 });
 
-test("an encoded record shares no memory with later ones", () => {
+test("an encoded record is not overwritten by later encoding", () => {
   const first = encodeEntry({ term: 1, index: 1, type: 0, data: Uint8Array.of(1, 2, 3) });
   const before = first.slice();
 

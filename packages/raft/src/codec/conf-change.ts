@@ -1,4 +1,4 @@
-// Membership changes as protobuf: the content of configuration entries.
+// Protobuf encoding of configuration changes, the payload of ConfChange and ConfChangeV2 entries.
 
 import { RaftError } from "../errors.ts";
 import { ConfChangeTransition, ConfChangeType, NONE } from "../types.ts";
@@ -8,21 +8,25 @@ import { Reader } from "./reader.ts";
 import { nodeIdSize } from "./varint.ts";
 import { Writer } from "./writer.ts";
 
-/** A copy of its own. @throws {RaftError} E_CODEC if `change.id` is not a 64-bit hex number. */
+/**
+ * Encodes a change into a new buffer.
+ *
+ * @throws {RaftError} E_CODEC if `change.id` is not a 64-bit hex number.
+ */
 export function encodeConfChange(change: ConfChange): Uint8Array {
   const writer = new Writer();
   writer.nodeId(1, parseNodeId(change.id));
   writer.uint64(2, change.type);
   writer.nodeId(3, change.nodeId);
-  const context = change.context ?? null; // programs without types leave it out
+  const context = change.context ?? null; // JavaScript callers may omit it
   if (context !== null) writer.bytes(4, context);
   return writer.view();
 }
 
 /**
- * The context is a view of `bytes`.
+ * Decodes a change. Its context is a view of `bytes`.
  *
- * @throws {RaftError} E_CODEC, also for an unknown kind of change.
+ * @throws {RaftError} E_CODEC if the input is malformed or the change type is unknown.
  */
 export function decodeConfChange(bytes: Uint8Array): ConfChange {
   const reader = new Reader(bytes);
@@ -51,7 +55,7 @@ export function decodeConfChange(bytes: Uint8Array): ConfChange {
   return { id, type, nodeId, context };
 }
 
-/** A copy of its own. */
+/** Encodes a change into a new buffer. */
 export function encodeConfChangeV2(change: ConfChangeV2): Uint8Array {
   const writer = new Writer();
   writer.uint64(1, change.transition);
@@ -66,9 +70,10 @@ export function encodeConfChangeV2(change: ConfChangeV2): Uint8Array {
 }
 
 /**
- * The context is a view of `bytes`. No bytes at all are the change that leaves a joint configuration.
+ * Decodes a change. Its context is a view of `bytes`. Empty input decodes to the change that leaves a joint
+ * configuration.
  *
- * @throws {RaftError} E_CODEC, also for an unknown transition or kind of change.
+ * @throws {RaftError} E_CODEC if the input is malformed or the transition or change type is unknown.
  */
 export function decodeConfChangeV2(bytes: Uint8Array): ConfChangeV2 {
   const reader = new Reader(bytes);

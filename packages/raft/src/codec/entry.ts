@@ -1,4 +1,4 @@
-// Log entries as protobuf, byte for byte as etcd writes them. Hot path.
+// Protobuf encoding of log entries, byte-identical to etcd's. Hot path.
 
 import { RaftError } from "../errors.ts";
 import { EntryType, type Entry } from "../types.ts";
@@ -6,16 +6,16 @@ import { Reader } from "./reader.ts";
 import { delimitedSize, uint64Size } from "./varint.ts";
 import { Writer } from "./writer.ts";
 
-/** Tag and value of the type, which is always one byte. */
+/** The size of the type field: a one-byte tag and a one-byte value. */
 const TYPE_SIZE = 2;
 
-/** Encoded size in bytes; the measure of all size limits. */
+/** Returns the encoded size in bytes, which the message and apply limits count. */
 export function entrySize(entry: Entry): number {
   const size = TYPE_SIZE + 1 + uint64Size(entry.term) + 1 + uint64Size(entry.index);
   return entry.data === null ? size : size + delimitedSize(entry.data.length);
 }
 
-/** Data that is null stays away; data of length 0 is written. */
+/** Writes an entry's fields. Null data is omitted, but empty data is written. */
 export function writeEntry(writer: Writer, entry: Entry): void {
   writer.uint64(1, entry.type);
   writer.uint64(2, entry.term);
@@ -23,7 +23,7 @@ export function writeEntry(writer: Writer, entry: Entry): void {
   if (entry.data !== null) writer.bytes(4, entry.data);
 }
 
-/** Reads an entry up to the end of the reader's (nested) message. Its data is a view. */
+/** Reads an entry from the rest of the current message. Its data is a view of the reader's buffer. */
 export function readEntry(reader: Reader): Entry {
   let term = 0;
   let index = 0;
@@ -50,7 +50,7 @@ export function readEntry(reader: Reader): Entry {
   return { term, index, type, data };
 }
 
-/** A copy of its own. */
+/** Encodes an entry into a new buffer. */
 export function encodeEntry(entry: Entry): Uint8Array {
   const writer = new Writer(entrySize(entry));
   writeEntry(writer, entry);
@@ -58,7 +58,7 @@ export function encodeEntry(entry: Entry): Uint8Array {
 }
 
 /**
- * The data of the entry is a view of `bytes`.
+ * Decodes an entry. Its data is a view of `bytes`.
  *
  * @throws {RaftError} E_CODEC or E_U64_RANGE.
  */

@@ -1,4 +1,5 @@
-// Bytes in volume: random messages come back, random bytes and cut ones are refused with the right error.
+// High-volume codec tests: random messages round-trip, and random or truncated input fails with the right
+// error code.
 
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
@@ -25,16 +26,19 @@ const DECODERS: Readonly<Record<string, (bytes: Uint8Array) => unknown>> = {
   Message: decodeMessage,
 };
 
-/** A tenth in `npm test`, all in the gate. */
+/** `npm test` runs a tenth of the cases; CI runs all of them. */
 const SHARE = process.env["KV_CASES"] === "all" ? 1 : 0.1;
 const RANDOM_MESSAGE_COUNT = 100_000 * SHARE;
-/** `test:fuzz` does it a million times; each refusal costs a stack trace. */
+/** Lower than the million of `test:fuzz`, because every error captures a stack trace. */
 const RANDOM_BYTES_COUNT = 200_000 * SHARE;
 const MAX_RANDOM_BYTES = 200;
-/** What a writer may keep free so that it need not check each varint. */
+/** The spare capacity that a Writer reserves for one scalar field. */
 const WRITER_SLACK_BYTES = 16;
 
-/** Where a record may end without being damaged: behind any of its fields. Varints and bytes only, as in the vectors. */
+/**
+ * Returns the field boundaries, where truncation leaves a valid record. Handles only the wire types in the
+ * vectors.
+ */
 function fieldEnds(bytes: Uint8Array): Set<number> {
   const ends = new Set([0]);
   let at = 0;
@@ -55,8 +59,8 @@ function fieldEnds(bytes: Uint8Array): Set<number> {
   return ends;
 }
 
-/** The code of the error that `decode` throws; null if it throws none. */
-function refusal(decode: (bytes: Uint8Array) => unknown, bytes: Uint8Array): string | null {
+/** Returns the code of the error that `decode` throws, or null if it succeeds. */
+function errorCode(decode: (bytes: Uint8Array) => unknown, bytes: Uint8Array): string | null {
   try {
     decode(bytes);
     return null;
@@ -66,21 +70,18 @@ function refusal(decode: (bytes: Uint8Array) => unknown, bytes: Uint8Array): str
   }
 }
 
-test.for(vectors)(
-  "K-04: $kind $name is refused when it is cut anywhere but behind a field",
-  ({ hex, kind }) => {
-    const bytes = Uint8Array.from(Buffer.from(hex, "hex"));
-    const ends = fieldEnds(bytes);
+test.for(vectors)("K-04: rejects $kind $name truncated anywhere but at a field boundary", ({ hex, kind }) => {
+  const bytes = Uint8Array.from(Buffer.from(hex, "hex"));
+  const ends = fieldEnds(bytes);
 
-    for (let length = 0; length < bytes.length; length++) {
-      const code = refusal(DECODERS[kind]!, bytes.subarray(0, length));
+  for (let length = 0; length < bytes.length; length++) {
+    const code = errorCode(DECODERS[kind]!, bytes.subarray(0, length));
 
-      expect([length, code]).toEqual([length, ends.has(length) ? null : "E_CODEC"]);
-    }
-  },
-);
+    expect([length, code]).toEqual([length, ends.has(length) ? null : "E_CODEC"]);
+  }
+});
 
-/** Numbers of every length, small ones as often as large ones. */
+/** Returns a number with a uniformly distributed bit length. */
 function randomNumber(random: (n: number) => number): number {
   const bits = random(54);
   return bits > 30 ? random(2 ** 30) * 2 ** (bits - 31) : random(2 ** bits);
@@ -116,7 +117,7 @@ function randomMessage(random: (n: number) => number, types: readonly MessageTyp
   return message;
 }
 
-test("K-09: random messages come back, and their sizes were foretold", () => {
+test("K-09: random messages round-trip, and their computed sizes are exact", () => {
   const random = pseudoRandom(17);
   const types = Object.values(MessageType);
 
@@ -125,7 +126,7 @@ test("K-09: random messages come back, and their sizes were foretold", () => {
     const bytes = encodeMessage(message);
     const again = decodeMessage(bytes);
 
-    // Comparing bytes is quick; one in a thousand is also compared field by field.
+    // Compare bytes for speed, and compare one message in a thousand field by field.
     if (bytes.length !== messageSize(message) || !Buffer.from(encodeMessage(again)).equals(bytes)) {
       expect(again).toEqual(message);
       expect(bytes).toHaveLength(messageSize(message));
@@ -134,15 +135,15 @@ test("K-09: random messages come back, and their sizes were foretold", () => {
   }
 });
 
-test("K-10: random strings of bytes are messages or are refused with a RaftError", () => {
+test("K-10: decoding random bytes succeeds or throws a RaftError", () => {
   const random = pseudoRandom(23);
   const buffer = new Uint8Array(MAX_RANDOM_BYTES);
   const outcomes = new Map<string | null, number>();
   for (let i = 0; i < RANDOM_BYTES_COUNT; i++) {
     const length = random(MAX_RANDOM_BYTES + 1);
-    // Nobody reads far into random bytes, so that only the beginning is new each time.
+    // Decoding random bytes fails early, so only the first bytes need to change.
     for (let at = 0; at < Math.min(length, 12); at++) buffer[at] = random(256);
-    const code = refusal(decodeMessage, buffer.subarray(0, length));
+    const code = errorCode(decodeMessage, buffer.subarray(0, length));
     outcomes.set(code, (outcomes.get(code) ?? 0) + 1);
   }
 
@@ -151,7 +152,7 @@ test("K-10: random strings of bytes are messages or are refused with a RaftError
   expect(outcomes.get(null)).toBeGreaterThan(0);
 });
 
-test("K-11: a message of 10,000 entries is written into one buffer of its size", () => {
+test("K-11: encodes a message of 10,000 entries into one buffer of the right size", () => {
   const message = new Message(MessageType.App);
   message.entries = Array.from({ length: 10_000 }, (_, i): Entry => {
     return { term: 1, index: i + 1, type: EntryType.Normal, data: Uint8Array.of(i & 255) };
@@ -159,7 +160,7 @@ test("K-11: a message of 10,000 entries is written into one buffer of its size",
 
   const bytes = encodeMessage(message);
 
-  // A buffer that had to grow, or a part that was written on its own first, would leave a rest.
+  // A buffer that had to grow would have spare capacity.
   expect(bytes).toHaveLength(messageSize(message));
   expect(bytes.buffer.byteLength - bytes.length).toBeLessThan(WRITER_SLACK_BYTES);
   expect(decodeMessage(bytes).entries).toEqual(message.entries);

@@ -1,5 +1,5 @@
 /**
- * etcd's wire format of all records.
+ * Encoders and decoders for etcd's raft wire format (raftpb).
  *
  * @module @kv/raft/codec
  */
@@ -10,7 +10,7 @@ export { Writer } from "./writer.ts";
 export { Slab } from "./slab.ts";
 export { delimitedSize, nodeIdSize, uint64Size } from "./varint.ts";
 
-// Ids
+// Node IDs
 export {
   compareNodeIds,
   nodeIdFromBigInt,

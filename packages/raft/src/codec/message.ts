@@ -1,6 +1,5 @@
-// Messages as protobuf, byte for byte as etcd 2.3.8 writes them; `context` follows when there is
-// one. `vote` and `responses` belong to local storage messages, which never leave the process, and
-// are neither written nor read. Hot path.
+// Protobuf encoding of messages, byte-identical to etcd 2.3.8's, plus `context` if it is set. `vote` and
+// `responses` are not encoded, because only local storage messages use them. Hot path.
 
 import { RaftError } from "../errors.ts";
 import { Message, MessageType } from "../message.ts";
@@ -12,12 +11,12 @@ import { delimitedSize, nodeIdSize, uint64Size } from "./varint.ts";
 import { Writer } from "./writer.ts";
 
 const EMPTY_SNAPSHOT_SIZE = snapshotSize(EMPTY_SNAPSHOT);
-/** By number: the types are numbered from 0 without gaps. */
+/** Indexed by value. Message types are numbered consecutively from 0. */
 const MESSAGE_TYPES: readonly MessageType[] = Object.values(MessageType);
-/** Tag bytes of the nine scalars, plus the values of `type` and `reject`, which are one byte each. */
+/** One tag byte for each of the nine scalar fields, plus the one-byte values of `type` and `reject`. */
 const FIXED_SIZE = 9 + 2;
 
-/** Encoded size in bytes. */
+/** Returns the encoded size in bytes. */
 export function messageSize(message: Message): number {
   let size = FIXED_SIZE;
   size += nodeIdSize(message.to) + nodeIdSize(message.from);
@@ -30,7 +29,7 @@ export function messageSize(message: Message): number {
   return size;
 }
 
-/** An empty context stays away, as a missing one does. */
+/** Writes a message's fields. A null or empty context is omitted. */
 export function writeMessage(writer: Writer, message: Message): void {
   const { entries, context } = message;
   writer.uint64(1, message.type);
@@ -52,7 +51,10 @@ export function writeMessage(writer: Writer, message: Message): void {
   if (context !== null && context.length > 0) writer.bytes(12, context);
 }
 
-/** Reads up to the end of the reader's (nested) message. Bytes inside are views. */
+/**
+ * Reads a raft message from the rest of the current protobuf message. Byte fields are views of the reader's
+ * buffer.
+ */
 export function readMessage(reader: Reader): Message {
   const message = new Message(MessageType.Hup);
   let entries: Entry[] | null = null;
@@ -109,7 +111,7 @@ export function readMessage(reader: Reader): Message {
   return message;
 }
 
-/** A copy of its own. */
+/** Encodes a message into a new buffer. */
 export function encodeMessage(message: Message): Uint8Array {
   const writer = new Writer(messageSize(message));
   writeMessage(writer, message);
@@ -117,9 +119,9 @@ export function encodeMessage(message: Message): Uint8Array {
 }
 
 /**
- * Entry data, snapshot data and context are views of `bytes`.
+ * Decodes a message. Entry data, snapshot data and the context are views of `bytes`.
  *
- * @throws {RaftError} E_CODEC (also for a message type nobody knows) or E_U64_RANGE.
+ * @throws {RaftError} E_CODEC if the input is malformed or the message type is unknown, or E_U64_RANGE.
  */
 export function decodeMessage(bytes: Uint8Array): Message {
   return readMessage(new Reader(bytes));

@@ -21,15 +21,15 @@ test.each([
   ["051a205f97b5f955", "51a205f97b5f955"],
   ["0", "0"],
   ["100000000", "100000000"],
-])("%s is the id %s", (text, id) => {
+])("parses %s as %s", (text, id) => {
   expect(parseNodeId(text)).toBe(id);
 });
 
-test.each(["", "g", "0x1", " 1", "-1", "10000000000000000", "1\n"])("%j is no id", (text) => {
+test.each(["", "g", "0x1", " 1", "-1", "10000000000000000", "1\n"])("rejects %j", (text) => {
   expect(() => parseNodeId(text)).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });
 
-test("an id is the hex form of its number, in every representation", () => {
+test("converts IDs consistently between hex, bigint and halves", () => {
   fc.assert(
     fc.property(uint64, (value) => {
       const id = nodeIdFromBigInt(value);
@@ -42,12 +42,12 @@ test("an id is the hex form of its number, in every representation", () => {
   );
 });
 
-test("a number beyond 64 bits is no id", () => {
+test("rejects a bigint outside the unsigned 64-bit range", () => {
   expect(() => nodeIdFromBigInt(1n << 64n)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
   expect(() => nodeIdFromBigInt(-1n)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
 });
 
-test("ids are ordered by value, not as text", () => {
+test("orders IDs numerically, not lexically", () => {
   fc.assert(
     fc.property(uint64, uint64, (a, b) => {
       const order = compareNodeIds(nodeIdFromBigInt(a), nodeIdFromBigInt(b));
@@ -57,18 +57,18 @@ test("ids are ordered by value, not as text", () => {
   );
 });
 
-test("more ids than the table holds are all still right", () => {
+test("returns correct IDs after the intern table overflows", () => {
   for (let low = 0; low < 5000; low++)
     expect(nodeIdFromHalves(7, low)).toBe(((7n << 32n) | BigInt(low)).toString(16));
 });
 
-test("a string that was only cast to an id is refused when its number is needed", () => {
+test("rejects a malformed string cast to NodeId when it is converted", () => {
   for (const text of ["x", ":", "A/", "\u{661}"]) {
     expect(() => nodeIdLow(text as NodeId)).toThrow(expect.objectContaining({ code: "E_CODEC" }));
   }
 });
 
-test("the size of a varint is that of its shortest form", () => {
+test("computes the size of the shortest varint encoding", () => {
   fc.assert(
     fc.property(fc.oneof(uint64, fc.nat(20_000).map(BigInt)), (value) => {
       const bits = Math.max(1, value.toString(2).length);

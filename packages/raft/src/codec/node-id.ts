@@ -1,6 +1,6 @@
-// Member ids: lower-case hex strings above, two unsigned 32-bit halves below. Ids that were decoded
-// are interned, so that a message allocates no string and equal ids are mostly the same object.
-// Hot path.
+// Converts node IDs between lower-case hex strings (in the API) and two unsigned 32-bit halves (in the
+// codec). Decoded IDs are interned, so decoding a message allocates no strings and equal IDs are usually the
+// same object. Hot path.
 
 import { RaftError } from "../errors.ts";
 import type { NodeId } from "../types.ts";
@@ -9,9 +9,9 @@ const ID_HEX = /^[0-9a-fA-F]{1,16}$/;
 const LOW_DIGITS = 8;
 
 /**
- * Reads an id as people and flags write it: 1 to 16 hex digits, in any case, with or without leading zeros.
+ * Parses an ID of 1 to 16 hex digits, in either case and with optional leading zeros.
  *
- * @throws {RaftError} E_CODEC for anything else.
+ * @throws {RaftError} E_CODEC for any other input.
  */
 export function parseNodeId(text: string): NodeId {
   if (!ID_HEX.test(text)) throw new RaftError("E_CODEC", `"${text}" is not a 64-bit hex number`);
@@ -19,19 +19,23 @@ export function parseNodeId(text: string): NodeId {
   return nodeIdFromHalves(parseHex(text, 0, split), parseHex(text, split, text.length));
 }
 
-/** Orders ids by their 64-bit value: negative, 0 or positive, for `sort`. */
+/** Compares IDs by their 64-bit value. Suitable as a `sort` comparator. */
 export function compareNodeIds(a: NodeId, b: NodeId): number {
   if (a.length !== b.length) return a.length - b.length;
   if (a === b) return 0;
-  return a < b ? -1 : 1; // equally long hex strings order like their values
+  return a < b ? -1 : 1; // hex strings of equal length sort like their values
 }
 
-/** The id as a number. Not for hot paths. */
+/** Converts an ID to a bigint. Too slow for hot paths. */
 export function nodeIdToBigInt(id: NodeId): bigint {
   return BigInt(`0x${id}`);
 }
 
-/** @throws {RaftError} E_U64_RANGE unless 0 ≤ `value` < 2^64. */
+/**
+ * Converts a bigint to an ID.
+ *
+ * @throws {RaftError} E_U64_RANGE unless 0 ≤ `value` < 2^64.
+ */
 export function nodeIdFromBigInt(value: bigint): NodeId {
   if (value < 0n || value >= 1n << 64n) {
     throw new RaftError("E_U64_RANGE", `${value} is not an unsigned 64-bit number`);
@@ -39,24 +43,25 @@ export function nodeIdFromBigInt(value: bigint): NodeId {
   return nodeIdFromHalves(Number(value >> 32n), Number(value & 0xffff_ffffn));
 }
 
-/** The upper 32 bits, unsigned. */
+/** Returns the upper 32 bits, unsigned. */
 export function nodeIdHigh(id: NodeId): number {
   return id.length <= LOW_DIGITS ? 0 : parseHex(id, 0, id.length - LOW_DIGITS);
 }
 
-/** The lower 32 bits, unsigned. */
+/** Returns the lower 32 bits, unsigned. */
 export function nodeIdLow(id: NodeId): number {
   return parseHex(id, Math.max(0, id.length - LOW_DIGITS), id.length);
 }
 
-// The table is bounded, because ids arrive from the network: a few probes, then the oldest guess goes.
+// The intern table has a fixed size, because IDs come from the network. If all probed slots hold other IDs,
+// the new ID evicts the one in its home slot.
 const TABLE_SLOTS = 1024;
 const PROBES = 4;
 const highs = new Uint32Array(TABLE_SLOTS);
 const lows = new Uint32Array(TABLE_SLOTS);
 const ids: (NodeId | null)[] = Array.from({ length: TABLE_SLOTS }, () => null);
 
-/** The interned id of two unsigned 32-bit halves. */
+/** Returns the interned ID for two unsigned 32-bit halves. */
 export function nodeIdFromHalves(high: number, low: number): NodeId {
   const home = (Math.imul(high, 0x9e37_79b1) ^ Math.imul(low, 0x85eb_ca6b)) >>> 22;
   for (let probe = 0; probe < PROBES; probe++) {
@@ -78,7 +83,7 @@ function intern(slot: number, high: number, low: number): NodeId {
   return id;
 }
 
-// Unsigned value of at most 8 digits.
+// Parses at most 8 hex digits as an unsigned integer.
 function parseHex(text: string, start: number, end: number): number {
   let value = 0;
   for (let i = start; i < end; i++) {

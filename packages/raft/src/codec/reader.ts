@@ -1,6 +1,5 @@
-// Reads protobuf fields from a bounded range of bytes, whatever their order. Nothing is trusted:
-// every length is checked, every loop ends, and the only error is a RaftError.
-// Hot path.
+// Reads protobuf fields, in any order, from a byte range. The input is untrusted: every length is checked,
+// every loop terminates, and only RaftError is thrown. Hot path.
 
 import { RaftError } from "../errors.ts";
 import type { NodeId } from "../types.ts";
@@ -13,11 +12,11 @@ const LENGTH_DELIMITED = 2;
 const FIXED_32 = 5;
 
 const TWO_32 = 0x1_0000_0000;
-/** Above this a number is not below 2^53. */
+/** The largest upper half of a number below 2^53. */
 const SAFE_HIGH = 0x1f_ffff;
 
 /**
- * A decoder over a range of bytes. The caller moves from field to field and reads or skips each:
+ * A protobuf decoder over a byte range. The caller iterates over the fields and reads or skips each one:
  *
  * ```ts
  * while (reader.next()) {
@@ -26,11 +25,11 @@ const SAFE_HIGH = 0x1f_ffff;
  * }
  * ```
  *
- * Bytes are handed out as views, which pin the whole buffer.
- * All methods throw RaftError E_CODEC for truncated or malformed input and for an unexpected wire type.
+ * Byte fields are returned as views, which keep the whole buffer alive. All methods throw a RaftError with
+ * code E_CODEC if the input is truncated or malformed, or a field has an unexpected wire type.
  */
 export class Reader {
-  /** Number of the current field, after `next` said true. */
+  /** The current field number. Valid after `next` returns true. */
   field = 0;
 
   readonly #bytes: Uint8Array;
@@ -42,19 +41,18 @@ export class Reader {
 
   /** Reads `bytes` in [start, end). */
   constructor(bytes: Uint8Array, start: number = 0, end: number = bytes.length) {
-    if (!(start >= 0 && start <= end && end <= bytes.length))
-      throw malformed("the range lies outside of the bytes");
+    if (!(start >= 0 && start <= end && end <= bytes.length)) throw malformed("range is out of bounds");
     this.#bytes = bytes;
     this.#position = start;
     this.#end = end;
   }
 
-  /** Whether the (nested) message has no more fields. */
+  /** Whether the current message has no more fields. */
   get atEnd(): boolean {
     return this.#position >= this.#end;
   }
 
-  /** Moves to the next field; false at the end of the message. */
+  /** Advances to the next field. Returns false at the end of the current message. */
   next(): boolean {
     if (this.#position >= this.#end) return false;
     const first = this.#bytes[this.#position]!;
@@ -63,7 +61,7 @@ export class Reader {
       this.#position++;
     } else {
       this.#varint();
-      if (this.#high !== 0) throw malformed("a tag is above 32 bits");
+      if (this.#high !== 0) throw malformed("tag exceeds 32 bits");
       tag = this.#low;
     }
     this.field = tag >>> 3;
@@ -72,7 +70,7 @@ export class Reader {
     return true;
   }
 
-  /** Passes over the current field. Groups are refused. */
+  /** Skips the current field. Groups are rejected. */
   skip(): void {
     switch (this.#wireType) {
       case VARINT:
@@ -88,11 +86,15 @@ export class Reader {
         this.#advance(4);
         return;
       default:
-        throw malformed("a field is a group or of an unknown wire type");
+        throw malformed("unsupported wire type");
     }
   }
 
-  /** @throws {RaftError} E_U64_RANGE above 2^53−1: corruption or an attack. */
+  /**
+   * Reads an unsigned varint.
+   *
+   * @throws {RaftError} E_U64_RANGE above 2^53−1, which indicates corrupt or malicious input.
+   */
   uint64(): number {
     this.#expect(VARINT);
     const first = this.#bytes[this.#position]!;
@@ -105,7 +107,7 @@ export class Reader {
     return this.#high * TWO_32 + this.#low;
   }
 
-  /** Any unsigned 64-bit number: a number when it is safe, else a bigint. */
+  /** Reads an unsigned 64-bit varint. Returns a number if it is a safe integer, and a bigint otherwise. */
   uint64OrBigint(): number | bigint {
     this.#expect(VARINT);
     this.#varint();
@@ -113,7 +115,7 @@ export class Reader {
     return this.#high * TWO_32 + this.#low;
   }
 
-  /** A signed 64-bit number (not zigzag). */
+  /** Reads a signed 64-bit varint (two's complement, not zigzag). */
   int64(): bigint {
     this.#expect(VARINT);
     this.#varint();
@@ -121,26 +123,26 @@ export class Reader {
     return BigInt.asIntN(64, (BigInt(this.#high) << 32n) | BigInt(this.#low));
   }
 
-  /** Reads a 64-bit number and returns its upper half; `low` has the lower one until the next read. */
+  /** Reads a 64-bit varint and returns its upper half. `low` holds the lower half until the next read. */
   uint64High(): number {
     this.#expect(VARINT);
     this.#varint();
     return this.#high;
   }
 
-  /** Lower 32 bits of the number that `uint64High` has read. */
+  /** The lower 32 bits of the value that `uint64High` read. */
   get low(): number {
     return this.#low;
   }
 
-  /** A varint of 64 bits as an interned node id. */
+  /** Reads a 64-bit varint as an interned node ID. */
   nodeId(): NodeId {
     this.#expect(VARINT);
     this.#varint();
     return nodeIdFromHalves(this.#high, this.#low);
   }
 
-  /** Appends one id, or all of a packed field, to `ids`. */
+  /** Appends the current field's ID to `ids`, or all of its IDs if the field is packed. */
   nodeIds(ids: NodeId[]): void {
     if (this.#wireType !== LENGTH_DELIMITED) {
       ids.push(this.nodeId());
@@ -154,14 +156,14 @@ export class Reader {
     this.close(outer);
   }
 
-  /** A varint; everything but 0 is true. */
+  /** Reads a varint as a boolean. Any non-zero value is true. */
   bool(): boolean {
     this.#expect(VARINT);
     this.#varint();
     return this.#low !== 0 || this.#high !== 0;
   }
 
-  /** A view of the bytes of this field. */
+  /** Returns a view of the current field's bytes. */
   bytes(): Uint8Array {
     this.#expect(LENGTH_DELIMITED);
     const length = this.#lengthPrefix();
@@ -170,7 +172,10 @@ export class Reader {
     return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + start, length);
   }
 
-  /** Passes over the bytes of this field, for who has them already: from here, in what this reads, up to `position`. */
+  /**
+   * Skips the current field's bytes and returns their start offset, without creating a view. They end at
+   * `position`.
+   */
   bytesStart(): number {
     this.#expect(LENGTH_DELIMITED);
     const length = this.#lengthPrefix();
@@ -179,12 +184,12 @@ export class Reader {
     return start;
   }
 
-  /** Up to where it has been read. */
+  /** The offset of the next unread byte. */
   get position(): number {
     return this.#position;
   }
 
-  /** UTF-8; a byte b that is not part of it becomes the lone surrogate U+DC00+b (text.ts). */
+  /** Reads a UTF-8 string. Each invalid byte b becomes the lone surrogate U+DC00+b (see text.ts). */
   string(): string {
     this.#expect(LENGTH_DELIMITED);
     const length = this.#lengthPrefix();
@@ -193,7 +198,10 @@ export class Reader {
     return readText(this.#bytes, start, start + length);
   }
 
-  /** Enters the nested message of this field: `next` then moves inside it. Returns what `close` wants back. */
+  /**
+   * Enters the current field's nested message, so that `next` iterates over its fields. Pass the result to
+   * `close`.
+   */
   open(): number {
     this.#expect(LENGTH_DELIMITED);
     const length = this.#lengthPrefix();
@@ -203,7 +211,7 @@ export class Reader {
     return outer;
   }
 
-  /** Leaves a nested message, read to its end or not. */
+  /** Leaves a nested message, skipping any unread fields. */
   close(outer: number): void {
     this.#position = this.#end;
     this.#end = outer;
@@ -221,10 +229,10 @@ export class Reader {
 
   #lengthPrefix(): number {
     this.#varint();
-    return this.#high * TWO_32 + this.#low; // not exact above 2^53, where it is too long anyway
+    return this.#high * TWO_32 + this.#low; // inexact above 2^53, but such a length is out of range anyway
   }
 
-  // Leaves the number in #high and #low. Accepts padded forms of up to ten bytes, as etcd does.
+  // Decodes a varint into #high and #low. Like etcd, accepts padded encodings of up to ten bytes.
   #varint(): void {
     const bytes = this.#bytes;
     const end = this.#end;
@@ -245,7 +253,7 @@ export class Reader {
       } else if (shift < 63) {
         high |= bits << (shift - 32);
       } else {
-        if (bits > 1) throw malformed("a varint is above 64 bits");
+        if (bits > 1) throw malformed("varint exceeds 64 bits");
         high |= bits << 31;
       }
     }
@@ -256,7 +264,7 @@ export class Reader {
 }
 
 function truncated(): RaftError {
-  return malformed("the bytes end inside a field");
+  return malformed("unexpected end of input");
 }
 
 function malformed(message: string): RaftError {

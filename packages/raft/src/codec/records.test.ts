@@ -28,7 +28,7 @@ import {
   snapshotSize,
 } from "./records.ts";
 
-// Written by the marshalling of etcd 2.3.8. Numbers are decimal text, ids and bytes are hex.
+// A test vector produced by etcd 2.3.8's marshalling. Numbers are decimal strings; IDs and bytes are hex.
 interface Vector {
   readonly hex: string;
   readonly kind: "Entry" | "ConfChange" | "HardState" | "Snapshot" | "Message";
@@ -109,7 +109,7 @@ function messageOf(value: VectorValue): Message {
   return message;
 }
 
-describe("K-01: the bytes of etcd 2.3.8", () => {
+describe("K-01: matches etcd 2.3.8's encoding", () => {
   test.each(vectors.filter((vector) => vector.kind === "Entry"))("entry $name", ({ hex, size, value }) => {
     const entry = entryOf(value);
 
@@ -168,18 +168,18 @@ describe("K-01: the bytes of etcd 2.3.8", () => {
   );
 });
 
-test("a configuration of voters only is written as 2.x does, without auto_leave", () => {
+test("encodes a voters-only configuration like etcd 2.x, without auto_leave", () => {
   const state = voters(["1", "8e9e05c52164694d"]);
 
   expect(toHex(encodeConfState(state))).toBe("080108cdd2918bd2b881cf8e01");
 });
 
-test("K-03: a configuration of 3.4, which ends with auto_leave, and a packed one are read", () => {
+test("K-03: decodes etcd 3.4's configuration with auto_leave, and packed IDs", () => {
   expect(decodeConfState(bytes("080108022800"))).toEqual(voters(["1", "2"]));
   expect(decodeConfState(bytes("0a020102"))).toEqual(voters(["1", "2"]));
 });
 
-test("modern configuration fields are written when they say something", () => {
+test("encodes learners and joint configuration fields if they are set", () => {
   const state: ConfState = {
     voters: [id("1")],
     learners: [id("2")],
@@ -195,13 +195,13 @@ test("modern configuration fields are written when they say something", () => {
   expect(decodeConfState(encoded)).toEqual(state);
 });
 
-test("K-07: the empty snapshot inside a decoded message is the shared one", () => {
+test("K-07: decodes an empty snapshot as the shared EMPTY_SNAPSHOT", () => {
   const heartbeat = decodeMessage(bytes("08081002180120022800300040054a0812060a001000180050005800"));
 
   expect(heartbeat.snapshot).toBe(EMPTY_SNAPSHOT);
 });
 
-test("K-02: fields may come in any order, unknown ones are passed over and missing ones are zero", () => {
+test("K-02: accepts any field order, skips unknown fields and defaults missing ones to zero", () => {
   const data = "2203616263";
   const unknown = "7a0161f80101890101020304050607087d01020304";
 
@@ -213,7 +213,7 @@ test("K-02: fields may come in any order, unknown ones are passed over and missi
   });
 });
 
-test("K-08: no data and empty data are different, and each comes back as it was", () => {
+test("K-08: distinguishes null data from empty data", () => {
   const none: Entry = { term: 1, index: 2, type: 0, data: null };
   const empty: Entry = { ...none, data: new Uint8Array(0) };
 
@@ -224,12 +224,12 @@ test("K-08: no data and empty data are different, and each comes back as it was"
   expect([none, empty].map((entry) => decodeEntry(encodeEntry(entry)))).toEqual([none, empty]);
 });
 
-test("K-07: a message without the field of the snapshot has the empty one, like one that writes it", () => {
+test("K-07: decodes an absent and an empty snapshot field alike", () => {
   expect(decodeMessage(bytes("0808")).snapshot).toEqual(EMPTY_SNAPSHOT);
   expect(decodeMessage(bytes("08084a00")).snapshot).toEqual(EMPTY_SNAPSHOT);
 });
 
-test("K-12: the joint change that leaves by itself is two bytes, and no bytes at all are the same", () => {
+test("K-12: encodes the leave-joint change as two bytes, and also decodes it from empty input", () => {
   const leave = { transition: 0, changes: [], context: null } as const;
 
   expect(toHex(encodeConfChangeV2(leave))).toBe("0800");
@@ -238,8 +238,8 @@ test("K-12: the joint change that leaves by itself is two bytes, and no bytes at
 });
 
 test.each([
-  ["data that is longer than the bytes", "08002205616263"],
-  ["an end inside a varint", "080018ff"],
+  ["a length beyond the input", "08002205616263"],
+  ["a truncated varint", "080018ff"],
   ["K-05: a varint of eleven bytes", "10808080808080808080808001"],
   ["K-05: a varint above 64 bits", "10ffffffffffffffffff02"],
   ["K-06: a length of 2^63", "0800 22 80808080808080808001"],
@@ -247,15 +247,15 @@ test.each([
   ["a group", "0b0c"],
   ["a field number of 0", "0000"],
   ["an unknown wire type", "0f00"],
-  ["another wire type than the field has", "0d01000000"],
-  ["a type of entry that nobody knows", "0803"],
-])("%s is refused", (_, hex) => {
+  ["a mismatched wire type", "0d01000000"],
+  ["an unknown entry type", "0803"],
+])("%s is rejected", (_, hex) => {
   expect(() => decodeEntry(bytes(hex.replaceAll(" ", "")))).toThrow(
     expect.objectContaining({ code: "E_CODEC" }),
   );
 });
 
-test("K-05: an index above 2^53-1 is out of range, and the largest one below is not", () => {
+test("K-05: accepts an index of 2^53-1 and rejects a larger one", () => {
   const largest = encodeEntry({ term: 1, index: Number.MAX_SAFE_INTEGER, type: 0, data: null });
 
   expect(decodeEntry(largest).index).toBe(Number.MAX_SAFE_INTEGER);
@@ -264,11 +264,11 @@ test("K-05: an index above 2^53-1 is out of range, and the largest one below is 
   );
 });
 
-test("a message of a type that nobody knows is refused", () => {
+test("rejects an unknown message type", () => {
   expect(() => decodeMessage(bytes("0818"))).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });
 
-test("a nested message cannot reach beyond its own length", () => {
-  // field 7 is an entry of two bytes, whose second field is cut by that length
+test("does not read beyond the length of a nested message", () => {
+  // Field 7 is a two-byte entry, and that length cuts its varint short.
   expect(() => decodeMessage(bytes("3a02108001"))).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });

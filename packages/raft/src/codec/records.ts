@@ -1,5 +1,5 @@
-// HardState, ConfState and Snapshot as protobuf. A ConfState without learners, joint halves and
-// autoLeave is written as etcd 2.x does; the modern fields follow only when they say something.
+// Protobuf encoding of HardState, ConfState and Snapshot. The fields for learners and joint consensus are
+// written only if they are set, so a plain ConfState is byte-identical to etcd 2.x's.
 
 import { EMPTY_CONF_STATE, EMPTY_SNAPSHOT, NONE } from "../types.ts";
 import type { ConfState, HardState, NodeId, Snapshot, SnapshotMeta } from "../types.ts";
@@ -7,19 +7,19 @@ import { Reader } from "./reader.ts";
 import { delimitedSize, nodeIdSize, uint64Size } from "./varint.ts";
 import { Writer } from "./writer.ts";
 
-/** Encoded size in bytes. */
+/** Returns the encoded size in bytes. */
 export function hardStateSize(state: HardState): number {
   return 3 + uint64Size(state.term) + nodeIdSize(state.vote) + uint64Size(state.commit);
 }
 
-/** Appends the fields of a hard state, without a length before them. */
+/** Writes a hard state's fields without a length prefix. */
 export function writeHardState(writer: Writer, state: HardState): void {
   writer.uint64(1, state.term);
   writer.nodeId(2, state.vote);
   writer.uint64(3, state.commit);
 }
 
-/** Reads up to the end of the reader's (nested) message. */
+/** Reads a hard state from the rest of the current message. */
 export function readHardState(reader: Reader): HardState {
   let term = 0;
   let vote: NodeId = NONE;
@@ -42,19 +42,23 @@ export function readHardState(reader: Reader): HardState {
   return { term, vote, commit };
 }
 
-/** A copy of its own. */
+/** Encodes a hard state into a new buffer. */
 export function encodeHardState(state: HardState): Uint8Array {
   const writer = new Writer(hardStateSize(state));
   writeHardState(writer, state);
   return writer.view();
 }
 
-/** @throws {RaftError} E_CODEC or E_U64_RANGE. */
+/**
+ * Decodes a hard state.
+ *
+ * @throws {RaftError} E_CODEC or E_U64_RANGE.
+ */
 export function decodeHardState(bytes: Uint8Array): HardState {
   return readHardState(new Reader(bytes));
 }
 
-/** Encoded size in bytes. */
+/** Returns the encoded size in bytes. */
 export function confStateSize(state: ConfState): number {
   const ids =
     idsSize(state.voters) +
@@ -64,7 +68,7 @@ export function confStateSize(state: ConfState): number {
   return ids + (state.autoLeave ? 2 : 0);
 }
 
-/** Appends the fields of a configuration, without a length before them. */
+/** Writes a configuration's fields without a length prefix. */
 export function writeConfState(writer: Writer, state: ConfState): void {
   for (const id of state.voters) writer.nodeId(1, id);
   for (const id of state.learners) writer.nodeId(2, id);
@@ -73,7 +77,7 @@ export function writeConfState(writer: Writer, state: ConfState): void {
   if (state.autoLeave) writer.bool(5, true);
 }
 
-/** Reads up to the end of the reader's (nested) message. Ids may be packed or not. */
+/** Reads a configuration from the rest of the current message. Accepts packed and unpacked IDs. */
 export function readConfState(reader: Reader): ConfState {
   const voters: NodeId[] = [];
   const learners: NodeId[] = [];
@@ -104,28 +108,32 @@ export function readConfState(reader: Reader): ConfState {
   return { voters, learners, votersOutgoing, learnersNext, autoLeave };
 }
 
-/** A copy of its own. */
+/** Encodes a configuration into a new buffer. */
 export function encodeConfState(state: ConfState): Uint8Array {
   const writer = new Writer(confStateSize(state));
   writeConfState(writer, state);
   return writer.view();
 }
 
-/** @throws {RaftError} E_CODEC. */
+/**
+ * Decodes a configuration.
+ *
+ * @throws {RaftError} E_CODEC.
+ */
 export function decodeConfState(bytes: Uint8Array): ConfState {
   return readConfState(new Reader(bytes));
 }
 
-/** Encoded size in bytes. */
+/** Returns the encoded size in bytes. */
 export function snapshotSize(snapshot: Snapshot): number {
   const stateBytes = snapshot.source?.sizeBytes ?? snapshot.data?.length ?? null;
   return (stateBytes === null ? 0 : delimitedSize(stateBytes)) + delimitedSize(metaSize(snapshot.meta));
 }
 
 /**
- * Data that is null stays away; the metadata is always written.
+ * Writes a snapshot's fields. Null data is omitted; the metadata is always written.
  *
- * @throws {RaftError} E_CODEC if the state is in a source, unless the writer takes those.
+ * @throws {RaftError} E_CODEC if the snapshot has a `source` and the writer does not support sources.
  */
 export function writeSnapshot(writer: Writer, snapshot: Snapshot): void {
   const { meta, data, source } = snapshot;
@@ -140,7 +148,10 @@ export function writeSnapshot(writer: Writer, snapshot: Snapshot): void {
   writer.uint64(3, meta.term);
 }
 
-/** Reads up to the end of the reader's (nested) message. The data is a view. An empty one is `EMPTY_SNAPSHOT` itself. */
+/**
+ * Reads a snapshot from the rest of the current message. Its data is a view of the reader's buffer. Returns
+ * the shared `EMPTY_SNAPSHOT` if it is empty.
+ */
 export function readSnapshot(reader: Reader): Snapshot {
   let data: Uint8Array | null = null;
   let meta = EMPTY_SNAPSHOT.meta;
@@ -158,7 +169,7 @@ export function readSnapshot(reader: Reader): Snapshot {
   return data === null && meta === EMPTY_SNAPSHOT.meta ? EMPTY_SNAPSHOT : { meta, data };
 }
 
-/** A copy of its own. */
+/** Encodes a snapshot into a new buffer. */
 export function encodeSnapshot(snapshot: Snapshot): Uint8Array {
   const writer = new Writer(snapshotSize(snapshot));
   writeSnapshot(writer, snapshot);
@@ -166,7 +177,7 @@ export function encodeSnapshot(snapshot: Snapshot): Uint8Array {
 }
 
 /**
- * The data of the snapshot is a view of `bytes`.
+ * Decodes a snapshot. Its data is a view of `bytes`.
  *
  * @throws {RaftError} E_CODEC or E_U64_RANGE.
  */
@@ -200,7 +211,7 @@ function readMeta(reader: Reader): SnapshotMeta {
         reader.skip();
     }
   }
-  // Every message carries an empty snapshot: one shared object for all of them.
+  // Share one object for the empty snapshot that almost every message carries.
   const isEmpty = index === 0 && term === 0 && confState === EMPTY_CONF_STATE;
   return isEmpty ? EMPTY_SNAPSHOT.meta : { index, term, confState };
 }

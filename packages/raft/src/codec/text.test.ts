@@ -12,8 +12,8 @@ function encode(text: string): Uint8Array {
 
 const decode = (bytes: Uint8Array): string => readText(bytes, 0, bytes.length);
 
-// Pieces of UTF-8 and of what is nearly UTF-8, so that long texts of both kinds come up.
-const pieces = fc
+// Concatenates valid and nearly valid UTF-8 fragments, to generate long inputs of both kinds.
+const fragments = fc
   .array(
     fc.oneof(
       fc.constantFrom(
@@ -41,16 +41,16 @@ const wellFormed = fc
   })
   .map((points) => String.fromCodePoint(...points));
 
-test("any bytes survive the way through text", () => {
+test("arbitrary bytes round-trip through a string", () => {
   fc.assert(
-    fc.property(fc.oneof(fc.uint8Array({ maxLength: 80 }), pieces), (bytes) => {
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 80 }), fragments), (bytes) => {
       expect(encode(decode(bytes))).toEqual(bytes);
     }),
     { numRuns: 1000 },
   );
 });
 
-test("well-formed text is UTF-8, of every length", () => {
+test("encodes well-formed strings of any length as UTF-8", () => {
   fc.assert(
     fc.property(wellFormed, (text) => {
       const bytes = encode(text);
@@ -69,16 +69,16 @@ test.each([
   ["f4908080", "\udcf4\udc90\udc80\udc80"],
   ["efbbbf61", "\ufeffa"],
   ["e2e282ac", "\udce2€"],
-])("bytes %s are the text %j", (hex, text) => {
+])("decodes %s as %j and encodes it back", (hex, text) => {
   expect(decode(fromHex(hex))).toBe(text);
   expect(toHex(encode(text))).toBe(hex);
 });
 
-test("a lone surrogate that stands for no byte becomes U+FFFD", () => {
+test("encodes a lone surrogate outside the escape range as U+FFFD", () => {
   expect(toHex(encode("\ud800x\udc00"))).toBe("efbfbd78efbfbd");
 });
 
-test("an escape in a long text is written as its byte", () => {
+test("encodes an escaped byte in a long string as that byte", () => {
   const text = `${"x".repeat(100)}\udc80`;
 
   expect(encode(text)).toEqual(Uint8Array.of(...Array.from({ length: 100 }, () => 0x78), 0x80));

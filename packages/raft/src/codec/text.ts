@@ -1,6 +1,5 @@
-// Text as bytes. Valid UTF-8 is text; a byte b that is not part of valid UTF-8 becomes the lone
-// surrogate U+DC00+b and back, so that every byte string survives a round trip through a string.
-// Hot path.
+// Lossless conversion between bytes and strings. Each byte b that is not part of valid UTF-8 maps to the lone
+// surrogate U+DC00+b and back, so any byte sequence survives a round trip through a string. Hot path.
 
 const ESCAPE_FIRST = 0xdc80;
 const ESCAPE_LAST = 0xdcff;
@@ -8,27 +7,28 @@ const ESCAPE_BASE = 0xdc00;
 const REPLACEMENT = 0xfffd;
 const CONTINUATION = 0x80;
 
-// Up to here a loop over the units is faster than the call into the engine's own coder
-// (both take 50 to 70 ns at 50 units; at 200 the loop takes 290 and the coder 85).
+// Up to this many code units, a plain loop is faster than TextEncoder and TextDecoder. Both take 50 to 70 ns
+// at 50 units; at 200 units the loop takes 290 ns and the built-in 85 ns.
 const SHORT_TEXT = 48;
 
-/** Most bytes that one UTF-16 unit becomes. */
+/** The maximum encoded size of one UTF-16 code unit. */
 export const TEXT_UNIT_MAX_BYTES = 3;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
 
 /**
- * Writes `text` into `target` from `at` on and returns where it ends. The caller has made room.
+ * Encodes `text` into `target` at offset `at` and returns the end offset. The caller must reserve enough
+ * space.
  *
- * Lone surrogates that stand for no byte become U+FFFD.
+ * Lone surrogates that do not represent an escaped byte become U+FFFD.
  */
 export function writeText(target: Uint8Array, at: number, text: string): number {
   if (text.length <= SHORT_TEXT || !text.isWellFormed()) return writeByUnit(target, at, text);
   return at + encoder.encodeInto(text, target.subarray(at)).written;
 }
 
-/** Reads bytes [start, end) as text. */
+/** Decodes the bytes in [start, end). */
 export function readText(source: Uint8Array, start: number, end: number): string {
   if (end - start <= SHORT_TEXT) {
     let text = "";
@@ -44,7 +44,7 @@ export function readText(source: Uint8Array, start: number, end: number): string
   try {
     return decoder.decode(bytes);
   } catch {
-    return readEscaped(bytes); // not UTF-8 as a whole: the slow way keeps what is not
+    return readEscaped(bytes); // invalid UTF-8: the slow path preserves the invalid bytes
   }
 }
 
@@ -83,11 +83,11 @@ function writeCodePoint(target: Uint8Array, at: number, point: number): number {
   return end;
 }
 
-// Whether a surrogate pair starts at i.
+// Returns whether a surrogate pair starts at i.
 function isPair(text: string, i: number): boolean {
   const code = text.charCodeAt(i);
   if (code < 0xd800 || code > 0xdbff) return false;
-  const next = text.charCodeAt(i + 1); // NaN at the end
+  const next = text.charCodeAt(i + 1); // NaN past the end
   return next >= 0xdc00 && next <= 0xdfff;
 }
 
@@ -110,7 +110,7 @@ function readEscaped(bytes: Uint8Array): string {
   return parts.join("");
 }
 
-// Length of the valid UTF-8 sequence at i, 0 when there is none (Unicode table 3-7).
+// Returns the length of the valid UTF-8 sequence at i, or 0 if there is none (Unicode table 3-7).
 function sequenceLength(bytes: Uint8Array, i: number): number {
   const lead = bytes[i]!;
   if (lead < 0x80) return 1;

@@ -23,7 +23,7 @@ test.each([
   [2 ** 32 - 1, "08ffffffff0f"],
   [2 ** 35, "08808080808001"],
   [Number.MAX_SAFE_INTEGER, "08ffffffffffffff0f"],
-])("%d is written as the shortest varint", (value, hex) => {
+])("writes %d as the shortest varint", (value, hex) => {
   const writer = new Writer();
 
   writer.uint64(1, value);
@@ -32,14 +32,11 @@ test.each([
   expect(readerAt(writer).uint64()).toBe(value);
 });
 
-test.each([-1, 19.99, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])(
-  "%d is no unsigned number that is safe",
-  (value) => {
-    expect(() => new Writer().uint64(1, value)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
-  },
-);
+test.each([-1, 19.99, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])("uint64 rejects %d", (value) => {
+  expect(() => new Writer().uint64(1, value)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
+});
 
-test("64-bit numbers come back whole from halves, as a number or as a bigint", () => {
+test("64-bit values round-trip as halves, numbers or bigints", () => {
   fc.assert(
     fc.property(fc.bigInt({ min: 0n, max: UINT64_MAX }), (value) => {
       const writer = new Writer();
@@ -62,7 +59,7 @@ test("64-bit numbers come back whole from halves, as a number or as a bigint", (
   );
 });
 
-test("signed numbers come back, and negative ones take ten bytes", () => {
+test("signed values round-trip, and negative ones take ten bytes", () => {
   fc.assert(
     fc.property(fc.bigInt({ min: -(1n << 63n), max: (1n << 63n) - 1n }), (value) => {
       const writer = new Writer();
@@ -77,7 +74,7 @@ test("signed numbers come back, and negative ones take ten bytes", () => {
   expect(toHex(writer.view())).toBe("08ffffffffffffffffff01");
 });
 
-test("a signed number beyond 64 bits is refused", () => {
+test("int64 rejects out-of-range and fractional values", () => {
   expect(() => new Writer().int64(1, 1n << 64n)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
   expect(() => new Writer().int64(1, -(1n << 63n) - 1n)).toThrow(
     expect.objectContaining({ code: "E_U64_RANGE" }),
@@ -85,7 +82,7 @@ test("a signed number beyond 64 bits is refused", () => {
   expect(() => new Writer().int64(1, -0.5)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
 });
 
-test("fields above 15 have a tag of two bytes", () => {
+test("writes a two-byte tag for field numbers above 15", () => {
   const writer = new Writer();
 
   writer.bool(17, true);
@@ -95,14 +92,14 @@ test("fields above 15 have a tag of two bytes", () => {
   expect([reader.field, reader.bool(), reader.next()]).toEqual([17, true, false]);
 });
 
-test("a padded varint is read as its value", () => {
+test("reads a padded varint", () => {
   const reader = new Reader(fromHex("0885808080808080808000"));
   reader.next();
 
   expect(reader.uint64()).toBe(5);
 });
 
-test("what outgrows the buffer keeps what was written before", () => {
+test("keeps earlier output when the buffer grows", () => {
   const writer = new Writer(1);
   const long = new Uint8Array(1000).fill(7);
 
@@ -115,7 +112,7 @@ test("what outgrows the buffer keeps what was written before", () => {
   expect(reader.bytes()).toEqual(long);
 });
 
-test("bytes that were taken do not change when the writer goes on", () => {
+test("take returns bytes that later writes do not modify", () => {
   const writer = new Writer();
   writer.uint64(1, 1);
   const taken = writer.take();
@@ -126,7 +123,7 @@ test("bytes that were taken do not change when the writer goes on", () => {
   expect(toHex(writer.view())).toBe("1002");
 });
 
-test("a reader of a range sees nothing beside it, and a range outside of the bytes is refused", () => {
+test("a reader stays within its range and rejects an out-of-bounds range", () => {
   const bytes = fromHex("ff0801ff");
   const reader = new Reader(bytes, 1, 3);
 
@@ -136,7 +133,7 @@ test("a reader of a range sees nothing beside it, and a range outside of the byt
   expect(() => new Reader(bytes, 3, 5)).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });
 
-test("leaving a nested message passes over what was not read of it", () => {
+test("close skips the unread fields of a nested message", () => {
   const writer = new Writer();
   writer.message(1, 4);
   writer.uint64(1, 5);
@@ -153,7 +150,7 @@ test("leaving a nested message passes over what was not read of it", () => {
 });
 
 test.each([43, 44, 50, 127, 128])(
-  "a text whose bytes outnumber its %d units has the right length before it",
+  "writes the correct length prefix for %d multi-byte characters",
   (length) => {
     const text = "€".repeat(length);
     const writer = new Writer();

@@ -1,5 +1,5 @@
-// Writes protobuf fields into one growing buffer: varints on numbers, 64-bit ids as two halves,
-// nested messages behind a length that is known beforehand. Hot path.
+// Writes protobuf fields into a growable buffer. Varints use plain numbers, and 64-bit IDs use two 32-bit
+// halves. The size of a nested message must be known in advance. Hot path.
 
 import { RaftError } from "../errors.ts";
 import type { NodeId, SnapshotSource } from "../types.ts";
@@ -11,49 +11,53 @@ const VARINT = 0;
 const LENGTH_DELIMITED = 2;
 
 const DEFAULT_SIZE_BYTES = 256;
-/** Most bytes of a tag plus a varint: field numbers below 2^29, values of 64 bits. */
+/** The maximum size of a tag (field number below 2^29) plus a 64-bit varint. */
 const SCALAR_MAX_BYTES = 15;
 const TWO_32 = 0x1_0000_0000;
 const TWO_28 = 0x1000_0000;
 
 /**
- * An encoder over a buffer that it owns and reuses. Each method writes one whole field, zero or not:
- * what may be left out is decided by the caller.
+ * A protobuf encoder with a reusable buffer. Each method writes its field even if the value is zero; the
+ * caller decides which fields to omit.
  *
- * `view` lends what was written, `take` copies it.
+ * `view` returns the output without copying it, and `take` returns a copy.
  */
 export class Writer {
   #buffer: Uint8Array;
   #length = 0;
 
-  /** @param sizeBytes what can be written without growing. */
+  /** @param sizeBytes The initial capacity. */
   constructor(sizeBytes: number = DEFAULT_SIZE_BYTES) {
     this.#buffer = new Uint8Array(sizeBytes + SCALAR_MAX_BYTES);
   }
 
-  /** Bytes written since the last `reset` or `take`. */
+  /** The number of bytes written since the last `reset` or `take`. */
   get length(): number {
     return this.#length;
   }
 
-  /** Forgets what was written and keeps the buffer. */
+  /** Discards the output and keeps the buffer. */
   reset(): void {
     this.#length = 0;
   }
 
-  /** What was written, inside the own buffer: valid until something else is written. */
+  /** Returns a view of the output, valid until the next write. */
   view(): Uint8Array {
     return this.#buffer.subarray(0, this.#length);
   }
 
-  /** A copy of what was written; then starts anew. */
+  /** Returns a copy of the output and resets the writer. */
   take(): Uint8Array {
     const bytes = this.#buffer.slice(0, this.#length);
     this.#length = 0;
     return bytes;
   }
 
-  /** @throws {RaftError} E_U64_RANGE unless `value` is a safe, non-negative integer. */
+  /**
+   * Writes an unsigned varint.
+   *
+   * @throws {RaftError} E_U64_RANGE unless `value` is a non-negative safe integer.
+   */
   uint64(field: number, value: number): void {
     if (!(Number.isSafeInteger(value) && value >= 0)) throw rangeError(value);
     this.#reserve(SCALAR_MAX_BYTES);
@@ -61,22 +65,27 @@ export class Writer {
     this.#varint(value);
   }
 
-  /** A 64-bit number given as two unsigned 32-bit halves. */
+  /** Writes a 64-bit varint from two unsigned 32-bit halves. */
   uint64Halves(field: number, high: number, low: number): void {
     this.#reserve(SCALAR_MAX_BYTES);
     this.#tag(field, VARINT);
     this.#halves(high, low);
   }
 
-  /** @throws {RaftError} E_CODEC if `id` is not a hex number. */
+  /**
+   * Writes a node ID as a varint.
+   *
+   * @throws {RaftError} E_CODEC if `id` is not a hex number.
+   */
   nodeId(field: number, id: NodeId): void {
     this.uint64Halves(field, nodeIdHigh(id), nodeIdLow(id));
   }
 
   /**
-   * A number of any 64 bits; negative ones take ten bytes, as in protobuf.
+   * Writes a signed or unsigned 64-bit varint. Negative values take ten bytes, as protobuf specifies.
    *
-   * @throws {RaftError} E_U64_RANGE outside of [-2^63, 2^64), or for a number that is not a safe integer.
+   * @throws {RaftError} E_U64_RANGE if `value` is outside [-2^63, 2^64) or is a number but not a safe
+   *   integer.
    */
   int64(field: number, value: number | bigint): void {
     if (typeof value === "number" && value >= 0) {
@@ -90,24 +99,28 @@ export class Writer {
     this.uint64Halves(field, Number(bits >> 32n), Number(bits & 0xffff_ffffn));
   }
 
-  /** Writes a field of one byte, also when it is false. */
+  /** Writes a boolean field, even if it is false. */
   bool(field: number, value: boolean): void {
     this.#reserve(SCALAR_MAX_BYTES);
     this.#tag(field, VARINT);
     this.#buffer[this.#length++] = value ? 1 : 0;
   }
 
-  /** Writes a length-delimited field; the bytes are copied. */
+  /** Writes a length-delimited field, copying `value`. */
   bytes(field: number, value: Uint8Array): void {
     this.message(field, value.length);
     this.raw(value);
   }
 
-  /** UTF-8; a lone surrogate U+DC80 to U+DCFF is written as the byte it stands for (text.ts). */
+  /**
+   * Writes a UTF-8 string. Lone surrogates U+DC80 to U+DCFF are written as the bytes they escape (see
+   * text.ts).
+   */
   string(field: number, value: string): void {
     this.#reserve(SCALAR_MAX_BYTES + TEXT_UNIT_MAX_BYTES * value.length);
     this.#tag(field, LENGTH_DELIMITED);
-    // The size is known only afterwards: leave room as for ASCII, and move the text if that was wrong.
+    // The encoded size is not known yet. Size the length prefix for ASCII, and move the text if the prefix
+    // turns out longer.
     const guessed = this.#length + uint64Size(value.length);
     const size = writeText(this.#buffer, guessed, value) - guessed;
     const start = this.#length + uint64Size(size);
@@ -116,25 +129,29 @@ export class Writer {
     this.#length += size;
   }
 
-  /** The head of a nested message: its `sizeBytes` bytes must be written next. */
+  /** Writes the tag and length of a nested message. The caller must write exactly `sizeBytes` bytes next. */
   message(field: number, sizeBytes: number): void {
     this.#reserve(SCALAR_MAX_BYTES);
     this.#tag(field, LENGTH_DELIMITED);
     this.#varint(sizeBytes);
   }
 
-  /** Bytes as they are, without a tag. */
+  /** Writes bytes without a tag or length prefix. */
   raw(value: Uint8Array): void {
     this.#reserve(value.length);
     this.#buffer.set(value, this.#length);
     this.#length += value.length;
   }
 
-  /** Bytes that are read later. This writer has no place for them; one that has overrides this. @throws {RaftError} E_CODEC */
+  /**
+   * Writes snapshot data that is streamed later. Subclasses that support streaming override this method.
+   *
+   * @throws {RaftError} E_CODEC, always, in this base class.
+   */
   source(source: SnapshotSource): void {
     throw new RaftError(
       "E_CODEC",
-      `the state of the snapshot, ${source.sizeBytes} bytes, is not in memory: send what its source reads`,
+      `snapshot data (${source.sizeBytes} bytes) is not in memory; stream it from its source`,
     );
   }
 
@@ -161,7 +178,7 @@ export class Writer {
       this.#varint(high * TWO_32 + low);
       return;
     }
-    // 28 bits of the lower half, then the four that are left join the upper half.
+    // Write 28 bits of the lower half. Its remaining four bits are encoded with the upper half.
     for (let shift = 0; shift < 28; shift += 7) this.#buffer[this.#length++] = ((low >>> shift) & 127) | 128;
     this.#varint(high * 16 + (low >>> 28));
   }

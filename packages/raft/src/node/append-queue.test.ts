@@ -34,7 +34,7 @@ function queued(...readys: Ready[]): AppendQueue {
 const positions = (batch: AppendBatch): string[] =>
   batch.save.entries.map(({ term, index }) => `${term}/${index}`);
 
-test("requests become one batch: all entries, the last hard state, a sync if one wants it, responses in order", () => {
+test("merges requests into one batch with all entries, the last hard state and responses in order", () => {
   const [first, second, third] = [1, 2, 3].map((term) => new Message(MessageType.AppResp, NONE, NONE, term));
   const queue = queued(
     ready(
@@ -56,8 +56,8 @@ test("requests become one batch: all entries, the last hard state, a sync if one
 test.each([
   ["the tail", [entry(3, 2)], ["1/1", "1/2", "2/3"]],
   ["everything", [entry(1, 2), entry(2, 2)], ["2/1", "2/2"]],
-  ["everything and what is on disk before it", [entry(0, 2)], ["2/0"]],
-])("later entries replace %s", (_, later, joined) => {
+  ["everything, including saved entries", [entry(0, 2)], ["2/0"]],
+])("later entries overwrite %s", (_, later, joined) => {
   const queue = queued(
     ready({ entries: [entry(1, 1), entry(2, 1), entry(3, 1), entry(4, 1)] }),
     ready({ entries: later }),
@@ -66,7 +66,7 @@ test.each([
   expect(positions(queue.take(true))).toEqual(joined);
 });
 
-test("a snapshot begins a batch of its own", () => {
+test("starts a new batch at each snapshot", () => {
   const queue = queued(
     ready({ entries: [entry(1, 1)] }),
     ready({ snapshot: snapshotAt(9), hardState: { term: 2, vote: NONE, commit: 9 } }),
@@ -80,7 +80,7 @@ test("a snapshot begins a batch of its own", () => {
   expect(batches.map(positions)).toEqual([["1/1"], ["2/10"], []]);
 });
 
-test("messages alone are nothing to write", () => {
+test("writes nothing for a batch that has only responses", () => {
   const response = new Message(MessageType.AppResp);
 
   const batch = queued(ready({ responses: [response] })).take(true);
@@ -88,21 +88,21 @@ test("messages alone are nothing to write", () => {
   expect(batch).toMatchObject({ isWritten: false, responses: [response] });
 });
 
-test("a Ready that appends nothing leaves the queue empty", () => {
+test("ignores a Ready without an append request", () => {
   expect(queued({ ...ready({}), appendRequest: null }).isEmpty).toBe(true);
 });
 
 test.each([
-  ["one entry of a turn that has sent nothing", [entry(1, 1)], true, true],
-  ["one entry of a turn that has sent something", [entry(1, 1)], false, false],
+  ["one entry, nothing sent", [entry(1, 1)], true, true],
+  ["one entry, messages sent", [entry(1, 1)], false, false],
   ["two entries", [entry(1, 1), entry(2, 1)], true, false],
   ["a hard state", [], true, false],
-])("whether a batch is lone: %s", (_, entries, isQuiet, isLone) => {
+])("sets mayBlock and its deprecated alias: %s", (_, entries, isQuiet, mayBlock) => {
   const queue = queued(ready({ entries, hardState: { term: 1, vote: NONE, commit: 0 } }));
 
-  expect(queue.take(isQuiet).save.isLone).toBe(isLone);
+  expect(queue.take(isQuiet).save).toMatchObject({ mayBlock, isLone: mayBlock });
 });
 
-test("a batch with a snapshot has to be synced", () => {
+test("requires an fsync for a batch with a snapshot", () => {
   expect(queued(ready({ snapshot: snapshotAt(9) })).take(true).save.mustSync).toBe(true);
 });

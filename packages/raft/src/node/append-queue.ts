@@ -1,17 +1,15 @@
-// Append requests that wait for the disk. What gathers while one save is in flight becomes one batch.
+// Queues append requests for the disk. Requests that arrive during a save form the next batch (group commit).
 // Hot path.
 
-import type { Message } from "../message.ts";
+import { NO_ENTRIES, type Message } from "../message.ts";
 import type { AppendRequest, Ready } from "../ready.ts";
 import type { Entry, HardState } from "../types.ts";
-import type { SaveBatch } from "./storage.ts";
+import type { SaveBatch } from "./interfaces.ts";
 
-const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
-
-/** A batch for the disk, and the messages that may be delivered, in order, once it is durable. */
+/** A batch to save, and the messages to deliver in order once it is durable. */
 export interface AppendBatch {
   readonly save: SaveBatch;
-  /** False if there is nothing to write: only messages that had to wait for what came before. */
+  /** False if there is nothing to write and the responses only waited for earlier saves. */
   readonly isWritten: boolean;
   readonly responses: readonly Message[];
 }
@@ -21,7 +19,7 @@ interface Append {
   readonly mustSync: boolean;
 }
 
-/** Append requests in the order of their Readys. */
+/** Append requests in Ready order. */
 export class AppendQueue {
   readonly #appends: Append[] = [];
 
@@ -29,8 +27,8 @@ export class AppendQueue {
     return this.#appends.length === 0;
   }
 
-  /** Whether all that waits is one entry. */
-  get isLone(): boolean {
+  /** Whether the queue holds exactly one request with one entry. */
+  get hasSingleEntry(): boolean {
     return this.#appends.length === 1 && this.#appends[0]!.request.entries.length === 1;
   }
 
@@ -38,19 +36,20 @@ export class AppendQueue {
     if (request !== null) this.#appends.push({ request, mustSync });
   }
 
-  /** Takes as much as one save can hold: a snapshot begins a batch. `isQuiet`: this turn has sent nothing. */
+  /** Takes the next batch. A snapshot starts a new batch. `isQuiet` means this iteration has sent nothing. */
   take(isQuiet: boolean): AppendBatch {
     const appends = this.#appends.splice(0, this.#batchCount());
     let hardState: HardState | null = null;
     const snapshot = appends[0]?.request.snapshot ?? null;
-    let mustSync = snapshot !== null; // it is acknowledged as entries are
+    let mustSync = snapshot !== null; // a snapshot is acknowledged like entries
     for (const append of appends) {
       hardState = append.request.hardState ?? hardState;
       mustSync ||= append.mustSync;
     }
     const entries = joinEntries(appends);
+    const mayBlock = isQuiet && entries.length === 1;
     return {
-      save: { hardState, entries, snapshot, mustSync, isLone: isQuiet && entries.length === 1 },
+      save: { hardState, entries, snapshot, mustSync, mayBlock, isLone: mayBlock },
       isWritten: hardState !== null || entries.length > 0 || snapshot !== null,
       responses: joinResponses(appends),
     };
@@ -62,8 +61,8 @@ export class AppendQueue {
   }
 }
 
-// Later entries replace earlier ones from their first index on. Behind a long write thousands of requests wait, so what is
-// joined already is not copied for each.
+// Concatenates the entries. A later request overwrites earlier ones from its first index on. Thousands of
+// requests can queue up during a slow write, so this avoids copying the result for each request.
 function joinEntries(appends: readonly Append[]): readonly Entry[] {
   if (appends.length === 1) return appends[0]!.request.entries;
   const parts = appends.map(({ request }) => request.entries).filter(({ length }) => length > 0);

@@ -1,12 +1,13 @@
-// Committed entries to the state machine, each once and in order; changes of membership also to raft. The machine
-// may be slow: then it gets a few entries at a time, and the loop goes on in between.
-// Hot path: one call of the machine per run of normal entries.
+// Applies committed entries to the state machine once and in order, and passes configuration changes on to
+// raft. A slow state machine gets small batches so that the loop can run between them.
+//
+// Hot path: one `apply` call per run of normal entries.
 
 import { assert, fatal } from "../assert.ts";
 import { changeIn } from "../conf-entries.ts";
-import { Message, MessageType } from "../message.ts";
-import type { ApplyConfChangeResult, RawNode } from "../raw-node.ts";
-import { APPLY_WORKER, type ApplyRequest } from "../ready.ts";
+import type { Message } from "../message.ts";
+import type { ApplyConfChangeResult } from "../raw-node.ts";
+import { applyResponse, type ApplyRequest } from "../ready.ts";
 import {
   ConfChangeType,
   EntryType,
@@ -19,64 +20,62 @@ import {
   type SnapshotMeta,
 } from "../types.ts";
 import type { Clock } from "./clock.ts";
-import type { Pending } from "./pending.ts";
+import type { Pending } from "./pending-proposals.ts";
 import { isPromise } from "./promises.ts";
-import type { AsyncStateMachine } from "./state-machine.ts";
+import type { AsyncStateMachine } from "./interfaces.ts";
+import type { Started } from "./start.ts";
 
-/** A change that changes nothing: what damaged bytes are taken for, on every member alike. */
+/** A no-op change. Every member substitutes it for a change that cannot be decoded. */
 const NO_CHANGE: ConfChange = { id: NONE, type: ConfChangeType.AddNode, nodeId: NONE, context: null };
 
-/** Entries in the first call of the machine; how many follow depends on how long it takes. */
+/** Size of the first batch. Later batch sizes adapt to the state machine's speed. */
 const FIRST_CALL_ENTRIES = 64;
 const MAX_CALL_ENTRIES = 1_048_576;
 
-/** A call may take that much longer than one with a single entry, where that alone takes more than a turn. */
-const TIMES_SINGLE = 2.5;
+/** If a single-entry call already exceeds the time budget, a batch may take this many times as long. */
+const SINGLE_CALL_FACTOR = 2.5;
 
-/** What raft has made of a change of membership, and whether the state machine has refused it. */
+/** Raft's result for a configuration change, and whether the state machine rejected the change. */
 interface Changed {
   readonly outcome: ApplyConfChangeResult;
-  readonly isRefused: boolean;
+  readonly isRejected: boolean;
 }
 
-export interface ApplyOptions {
-  readonly raft: RawNode;
+export interface ApplyOptions extends Started {
   readonly machine: AsyncStateMachine;
   readonly pending: Pending;
   readonly clock: Clock;
-  /** What the state machine contains already, and the configuration as of there. */
-  readonly applied: number;
-  readonly confState: ConfState;
-  /** Settles when the machine contains that; null if it does. */
-  readonly restoring: Promise<void> | null;
-  /** Through here the entries are the `bootstrap` list of this life, which raft has put in force unasked; else 0. */
+  /**
+   * Last index of this run's `bootstrap` entries, or 0. Raft applied them without consulting the state
+   * machine.
+   */
   readonly bootstrapped: number;
-  /** How long the machine may work in one turn of the event loop. */
-  readonly turnMs: number;
-  /** Called after each change of membership. */
+  /** Time budget for the state machine in one event-loop iteration. */
+  readonly budgetMs: number;
+  /** Called after each configuration change. */
   readonly onChange: (confState: ConfState) => void;
-  /** Called when the machine has taken a snapshot of the leader. */
+  /** Called after the state machine has restored a snapshot from the leader. */
   readonly onRestored: (meta: SnapshotMeta) => void;
-  /** Called when the machine has taken entries. */
+  /** Called after each applied batch. */
   readonly onApplied: (entries: readonly Entry[], durationMs: number) => void;
-  /** Called when there is more to do in the next turn. */
+  /** Called if work remains for the next iteration. */
   readonly onMore: () => void;
-  /** Called when the machine has taken its time: with what is to be done now, or with the reason why it failed. */
+  /** Called when an asynchronous state machine call settles, with its continuation or its error. */
   readonly onDone: (done: { readonly finish: () => void } | { readonly cause: unknown }) => void;
 }
 
-/** What has been applied, and how more is. */
+/** Feeds the state machine and tracks the applied index. */
 export class Apply {
   readonly #options: ApplyOptions;
-  /** The first one is under way: `#position` of its entries are applied. */
+  /** Queued requests. The first `#position` entries of the first request are already applied. */
   readonly #requests: ApplyRequest[] = [];
   #position = 0;
   #callEntries = FIRST_CALL_ENTRIES;
-  /** How long the last two calls with a single entry took. */
+  /** Durations of the last two single-entry calls. */
   #singleMs: readonly [number, number] = [0, 0];
   #applied: number;
   #confState: ConfState;
-  #isInMachine = false;
+  #isBusy = false;
   #nextSnapshot: Snapshot | null = null;
   #machineDone: Promise<void> = Promise.resolve();
 
@@ -87,9 +86,9 @@ export class Apply {
     this.#confState = confState;
     if (restoring === null) return;
     this.#applied = 0;
-    this.#isInMachine = true;
+    this.#isBusy = true;
     this.#await(restoring, () => {
-      this.#isInMachine = false;
+      this.#isBusy = false;
       this.#applied = applied;
     });
   }
@@ -99,40 +98,40 @@ export class Apply {
     return this.#applied;
   }
 
-  /** The configuration as of `applied`. */
+  /** The configuration at `applied`. */
   get confState(): ConfState {
     return this.#confState;
   }
 
-  /** Whether the state machine is at work: what it contains then is not what `applied` says. */
-  get isInMachine(): boolean {
-    return this.#isInMachine;
+  /** Whether a state machine call is in progress. If so, its state may not match `applied`. */
+  get isBusy(): boolean {
+    return this.#isBusy;
   }
 
-  /** Whether nothing waits for the machine, and it for nothing. */
+  /** Whether no request is queued and no call is in progress. */
   get isIdle(): boolean {
-    return this.#requests.length === 0 && !this.#isInMachine;
+    return this.#requests.length === 0 && !this.#isBusy;
   }
 
-  /** Resolves when the machine is not at work any more. */
+  /** Resolves when no state machine call is in progress. */
   async settled(): Promise<void> {
-    // The end of one piece of work may begin the next.
+    // Finishing one call may start the next.
     for (let awaited = null; awaited !== this.#machineDone;) await (awaited = this.#machineDone);
   }
 
-  /** Takes entries that are committed and durable, and applies them now if nothing is before them. */
+  /** Queues committed, durable entries. Applies them immediately if the queue was empty. */
   add(request: ApplyRequest): void {
     this.#requests.push(request);
     if (this.#requests.length === 1) this.work();
   }
 
-  /** Applies what waits, as far as the time of this turn allows. */
+  /** Applies queued entries until this iteration's time budget is spent. */
   work(): void {
     if (this.isIdle) return;
-    const { clock, turnMs, onMore } = this.#options;
+    const { clock, budgetMs, onMore } = this.#options;
     const startMs = clock.now();
-    for (let now = startMs; !this.#isInMachine && this.#requests.length > 0;) {
-      if (now - startMs >= turnMs) {
+    for (let now = startMs; !this.#isBusy && this.#requests.length > 0;) {
+      if (now - startMs >= budgetMs) {
         onMore();
         return;
       }
@@ -140,24 +139,24 @@ export class Apply {
     }
   }
 
-  /** Leaves the machine alone until `work` has ended, in whatever way: somebody reads it. */
+  /** Suspends applying until `work` settles, so that a snapshot can read a consistent state. */
   hold(work: Promise<unknown>): void {
-    this.#isInMachine = true;
+    this.#isBusy = true;
     this.#await(Promise.allSettled([work]), () => {
-      this.#isInMachine = false;
+      this.#isBusy = false;
       this.#restoreNext();
     });
   }
 
-  /** Starts over from a snapshot that is durable. All entries before it must be applied. */
+  /** Restores the state machine from a durable snapshot. All queued entries must have been applied. */
   restore(snapshot: Snapshot): void {
     assert(this.#requests.length === 0, "a snapshot is restored when all entries before it are applied");
-    if (this.#isInMachine) this.#nextSnapshot = snapshot; // it is still at work on an older one
+    if (this.#isBusy) this.#nextSnapshot = snapshot; // still busy with an older snapshot
     else this.#restore(snapshot);
   }
 
   #restore(snapshot: Snapshot): void {
-    this.#isInMachine = true;
+    this.#isBusy = true;
     const restoring = this.#options.machine.restore(snapshot);
     if (isPromise(restoring)) this.#await(restoring, () => this.#restored(snapshot.meta));
     else this.#restored(snapshot.meta);
@@ -165,7 +164,7 @@ export class Apply {
 
   #restored(meta: SnapshotMeta): void {
     const { pending, onChange, onRestored } = this.#options;
-    this.#isInMachine = false;
+    this.#isBusy = false;
     this.#applied = meta.index;
     this.#confState = meta.confState;
     pending.skipThrough(meta.index);
@@ -180,14 +179,14 @@ export class Apply {
     if (next !== null) this.#restore(next);
   }
 
-  // One call of the machine: normal entries, of which the last may be a change of membership. Returns the time.
+  // Applies one run of normal entries, which may end in a configuration change. Returns the current time.
   #call(startMs: number): number {
     const { machine, clock } = this.#options;
     this.#joinRequests();
     const request = this.#requests[0]!;
     const run = this.#nextRun(request.entries);
     assert(run[0]!.index === this.#applied + 1, "entries are applied in order and without gaps");
-    this.#isInMachine = true;
+    this.#isBusy = true;
     const results = machine.apply(run);
     if (isPromise(results)) {
       this.#await(results, (late) => this.#finish(run, late, clock.now() - startMs));
@@ -198,8 +197,8 @@ export class Apply {
     return now;
   }
 
-  // What was committed one by one while the machine was at work goes to it together: a transaction costs much the same for
-  // one entry as for many.
+  // Merges small requests that queued up during the previous call. A database transaction costs about the
+  // same for one entry as for many.
   #joinRequests(): void {
     const requests = this.#requests;
     if (requests.length === 1 || this.#position > 0) return;
@@ -209,7 +208,7 @@ export class Apply {
     for (; count < requests.length && entries.length < this.#callEntries; count++) {
       for (const entry of requests[count]!.entries) entries.push(entry);
     }
-    requests.splice(0, count, { entries, response: this.#responseFor(entries) });
+    requests.splice(0, count, { entries, response: applyResponse(this.#options.raft.id, entries) });
   }
 
   #nextRun(entries: readonly Entry[]): readonly Entry[] {
@@ -226,24 +225,24 @@ export class Apply {
     const last = run[run.length - 1]!;
     this.#applied = last.index;
     if (last.type === EntryType.Normal) {
-      this.#tell(run, results, durationMs, null);
+      this.#report(run, results, durationMs, null);
       return;
     }
-    const accepted = this.#ask(last);
+    const accepted = this.#validateChange(last);
     const outcome = raft.applyConfChange(accepted);
-    const isRefused = "nodeId" in accepted && accepted.nodeId === NONE;
+    const isRejected = "nodeId" in accepted && accepted.nodeId === NONE;
     const end = (): void => {
       this.#applied = last.index;
-      this.#tell(run, results, durationMs, { outcome, isRefused });
+      this.#report(run, results, durationMs, { outcome, isRejected });
     };
     const storing = machine.storeMembership?.(outcome.confState, last.index);
     if (isPromise(storing)) {
-      this.#applied = last.index - 1; // the machine does not contain the change yet
+      this.#applied = last.index - 1; // the change is not stored yet
       this.#await(storing, end);
     } else end();
   }
 
-  #tell(
+  #report(
     run: readonly Entry[],
     results: readonly unknown[],
     durationMs: number,
@@ -251,12 +250,12 @@ export class Apply {
   ): void {
     const { raft, pending, onChange, onApplied } = this.#options;
     const last = run[run.length - 1]!;
-    this.#isInMachine = false;
+    this.#isBusy = false;
     if (changed !== null) {
       this.#confState = changed.outcome.confState;
       onChange(this.#confState);
     }
-    const change = changed === null || changed.isRefused ? null : changed.outcome;
+    const change = changed === null || changed.isRejected ? null : changed.outcome;
     if (!pending.isEmpty) {
       for (let i = 0; i < run.length; i++) {
         const entry = run[i]!;
@@ -268,7 +267,7 @@ export class Apply {
     onApplied(run, durationMs);
   }
 
-  // Raft learns of each call by itself: the log may be compacted up to there.
+  // Acknowledges each call to raft separately, so that the log can be compacted up to that index.
   #confirm(run: readonly Entry[]): Message {
     const { entries, response } = this.#requests[0]!;
     this.#position += run.length;
@@ -276,21 +275,16 @@ export class Apply {
       this.#requests.shift();
       this.#position = 0;
     }
-    return run.length === entries.length ? response : this.#responseFor(run);
+    return run.length === entries.length ? response : applyResponse(this.#options.raft.id, run);
   }
 
-  #responseFor(entries: readonly Entry[]): Message {
-    const response = new Message(MessageType.StorageApplyResp, this.#options.raft.id, APPLY_WORKER);
-    response.entries = entries;
-    return response;
-  }
-
-  // As many entries as the machine takes in the time of a turn. Where twice as many may be too many, one more shows whether
-  // it is the entries that take the time, or the call. A call that takes long also with a single entry, as a transaction on
-  // a slow disk does, gets more of them: one by one, they would never catch up. One slow call alone does not count.
+  // Adapts the batch size to the time budget. If doubling might exceed the budget, the size grows by one,
+  // which shows whether the cost is per entry or per call. A high cost per call, such as a transaction on a
+  // slow disk, raises the budget, because single-entry batches would never catch up. One slow call alone does
+  // not raise it.
   #adapt(count: number, durationMs: number): void {
     if (count === 1) this.#singleMs = [this.#singleMs[1], durationMs];
-    const limitMs = Math.max(this.#options.turnMs, TIMES_SINGLE * Math.min(...this.#singleMs));
+    const limitMs = Math.max(this.#options.budgetMs, SINGLE_CALL_FACTOR * Math.min(...this.#singleMs));
     if (durationMs > limitMs) this.#callEntries = Math.max(1, Math.floor((count * limitMs) / durationMs));
     else if (count === this.#callEntries) {
       this.#callEntries = Math.min(MAX_CALL_ENTRIES, durationMs * 2 < limitMs ? 2 * count : count + 1);
@@ -305,19 +299,18 @@ export class Apply {
     );
   }
 
-  #ask(entry: Entry): ConfChange | ConfChangeV2 {
+  #validateChange(entry: Entry): ConfChange | ConfChangeV2 {
     const change = changeIn(entry) ?? NO_CHANGE;
     if (!("nodeId" in change)) return change;
     const accepted: ConfChange | undefined = this.#options.machine.applyConfChange(change);
     if (accepted?.nodeId === undefined) {
-      throw new TypeError(
-        "applyConfChange has to return the change, with nodeId 0 to refuse it, and no promise",
-      );
+      throw new TypeError("applyConfChange must return the change synchronously, with nodeId 0 to reject it");
     }
-    // Here it would go on counting, and not after a restart, nor for members that join.
+    // Raft already counts this member, but would not after a restart, and neither would members that join
+    // later.
     if (accepted.nodeId === NONE && entry.index <= this.#options.bootstrapped) {
       throw fatal(
-        `the state machine refuses ${change.nodeId} of the bootstrap list: correct the list or its context, and begin with empty storage`,
+        `the state machine rejected bootstrap member ${change.nodeId}: fix the list or its context and restart with empty storage`,
       );
     }
     return accepted;

@@ -1,4 +1,4 @@
-// Snapshots that a node takes by itself, and what stays of the log for members that are behind.
+// Tests automatic snapshots and log retention for lagging members.
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MessageType } from "../message.ts";
@@ -8,7 +8,7 @@ import { bytes, Cluster, LogMachine, text, type Member } from "./cluster.test.su
 
 type Numbers = Omit<SnapshotPolicy, "take" | "onError">;
 
-/** Three members, of which the first leads and takes snapshots of its values. */
+/** Starts three members. Member 1 is the leader and has the snapshot policy. */
 async function withPolicy(
   numbers: Numbers,
   more: Partial<SnapshotPolicy> = {},
@@ -41,8 +41,8 @@ async function withPolicy(
   return { cluster, leader, errors, write };
 }
 
-describe("a node that takes snapshots by itself", () => {
-  test("takes one every so many entries, with the state of then", async () => {
+describe("automatic snapshots", () => {
+  test("takes a snapshot every everyEntries entries, with the state at that index", async () => {
     const { leader, write } = await withPolicy({ everyEntries: 5, keepEntries: 0 });
     const first = leader.node.appliedIndex;
     expect(leader.disk.snapshots).toHaveLength(0);
@@ -55,10 +55,11 @@ describe("a node that takes snapshots by itself", () => {
     ]);
     expect(first).toBe(4);
     expect(leader.disk.snapshots[0]!.meta.confState.voters).toHaveLength(3);
-    expect(leader.node.status().figures.snapshotsTaken).toBe(2);
+    expect(leader.node.status().metrics.snapshotsTaken).toBe(2);
+    expect(leader.node.status().figures, "deprecated alias").toStrictEqual(leader.node.status().metrics);
   });
 
-  test("takes one after so many bytes, if that comes first", async () => {
+  test("takes a snapshot after everyBytes bytes", async () => {
     const { leader, write } = await withPolicy({ everyBytes: 1000 });
     await write("x".repeat(600));
     expect(leader.disk.snapshots).toHaveLength(0);
@@ -68,7 +69,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(leader.disk.snapshots).toHaveLength(1);
   });
 
-  test("counts the bytes of earlier starts when the state machine has kept its state", async () => {
+  test("counts bytes applied before a restart of a persistent state machine", async () => {
     const snapshots = { take: () => bytes("state"), onError: () => {}, everyBytes: 1000 };
     const one = new Cluster(1, { snapshots });
     onTestFinished(() => one.stop());
@@ -86,7 +87,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(disk.snapshots).toHaveLength(1);
   });
 
-  test("keeps entries that a member lacks, and forgets them when it has them", async () => {
+  test("retains entries until a lagging member has caught up", async () => {
     const { cluster, leader, write } = await withPolicy({ everyEntries: 5, keepEntries: 1 });
     const slow = cluster.member("3");
     cluster.cut(slow);
@@ -102,7 +103,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(leader.node.status().firstIndex).toBeGreaterThan(30);
   });
 
-  test("keeps no more than so many bytes for a member that is away", async () => {
+  test("retains at most keepBytes for an unreachable member", async () => {
     const { cluster, leader, write } = await withPolicy({ everyEntries: 5, keepEntries: 0, keepBytes: 7200 });
     const away = cluster.member("3");
     cluster.cut(away);
@@ -117,7 +118,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(away.node.appliedIndex).toBe(leader.node.appliedIndex);
   });
 
-  test("counts what short entries take besides their data", async () => {
+  test("counts per-entry overhead against keepBytes", async () => {
     const { cluster, leader, write } = await withPolicy({
       everyEntries: 5,
       keepEntries: 0,
@@ -132,9 +133,9 @@ describe("a node that takes snapshots by itself", () => {
   });
 
   test.each([
-    ["keeps what follows a snapshot while a member still gets it", 4000, 1, false],
-    ["keeps what follows one that was delivered while the member still writes it", 4000, 1, true],
-    ["sends a member the next snapshot if it must forget what follows the first one", 2500, 2, false],
+    ["retains the entries after a snapshot that is being sent", 4000, 1, false],
+    ["retains the entries after a delivered snapshot that is still being written", 4000, 1, true],
+    ["sends a second snapshot if the entries after the first exceed keepBytes", 2500, 2, false],
   ])("%s", async (_, keepBytes, snapshotCount, isDelivered) => {
     const { cluster, leader, write } = await withPolicy({ everyEntries: 5, keepEntries: 0, keepBytes });
     const late = cluster.member("3");
@@ -143,7 +144,7 @@ describe("a node that takes snapshots by itself", () => {
     const step = late.node.step.bind(late.node);
     let isSent = false;
     late.node.step = (message) => {
-      // It takes long to write the first one.
+      // Stall the write of the first snapshot.
       if (message.type === MessageType.Snap && !isSent) {
         isSent = true;
         late.disk.hold();
@@ -164,7 +165,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(late.node.appliedIndex).toBe(leader.node.appliedIndex);
   });
 
-  test("goes on without one that cannot be made, says so, and tries again later", async () => {
+  test("reports a failed snapshot to onError and retries later", async () => {
     let isBroken = true;
     const take = (): Promise<Uint8Array> =>
       isBroken ? Promise.reject(new RangeError("Invalid string length")) : Promise.resolve(bytes("state"));
@@ -181,7 +182,7 @@ describe("a node that takes snapshots by itself", () => {
     expect(leader.fatal).toEqual([]);
   });
 
-  test("takes one at a time, at the index of the moment in which it was asked", async () => {
+  test("takes one snapshot at a time, at the index where take was called", async () => {
     const written = Promise.withResolvers<Uint8Array>();
     let callCount = 0;
     const take = (): Promise<Uint8Array> => {
@@ -199,17 +200,17 @@ describe("a node that takes snapshots by itself", () => {
     expect(leader.disk.snapshots[0]!.meta.index).toBe(5);
   });
 
-  test.each(["bytes", "pieces"])(
-    "has the state of then from a database that takes its time for %s",
+  test.each(["bytes", "chunks"])(
+    "captures a consistent state from an asynchronous take that returns %s",
     async (form) => {
       const machine = new LogMachine();
       const answered = Promise.withResolvers<void>();
       const count = (): Uint8Array => bytes(String(machine.values.length));
-      const pieces = async function* (): AsyncGenerator<Uint8Array> {
+      const chunks = async function* (): AsyncGenerator<Uint8Array> {
         yield await Promise.resolve(count());
       };
       const take = (): ReturnType<SnapshotPolicy["take"]> =>
-        answered.promise.then(() => (form === "bytes" ? count() : pieces()));
+        answered.promise.then(() => (form === "bytes" ? count() : chunks()));
       const one = new Cluster(1, { machine, snapshots: { take, onError: () => {}, everyEntries: 5 } });
       onTestFinished(() => one.stop());
       const { node, disk } = await one.elect();
@@ -226,7 +227,7 @@ describe("a node that takes snapshots by itself", () => {
     },
   );
 
-  test("has the state of then from a generator, too, while more is applied in the same turn", async () => {
+  test("captures a consistent state from a generator while more entries are applied", async () => {
     const machine = new LogMachine();
     const take = async function* (): AsyncGenerator<Uint8Array> {
       yield await Promise.resolve(bytes(String(machine.values.length)));
@@ -248,7 +249,7 @@ describe("a node that takes snapshots by itself", () => {
   });
 
   test.each([{ everyEntries: 0 }, { everyBytes: -1 }, { keepEntries: Number.NaN }])(
-    "refuses %o",
+    "rejects the policy %o",
     (numbers) => {
       const start = (): unknown =>
         new Cluster(1, { snapshots: { take: () => bytes(""), onError: () => {}, ...numbers } });

@@ -1,4 +1,4 @@
-// The page of examples/browser without a browser: its script in a context that has what the page uses, and no more.
+// Runs the script of examples/browser in a VM context with a minimal fake DOM.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 const FOLDER = join(import.meta.dirname, "../../examples/browser");
 
-/** What the page needs of one. */
+/** The part of a DOM element that the page uses. */
 class Element {
   textContent = "";
   click: () => void = () => {};
@@ -22,7 +22,7 @@ async function until(isTrue: () => boolean): Promise<void> {
   while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
-test("the page for browsers elects, counts, and goes on without the leader", async () => {
+test("the browser example elects a leader, counts and fails over", async () => {
   const { output } = await build({
     input: join(FOLDER, "page.js"),
     resolve: {
@@ -51,13 +51,13 @@ test("the page for browsers elects, counts, and goes on without the leader", asy
   });
   const text = (name: string): string => elements.get(name)!.textContent;
   const leaders = (): string[] => ["1", "2", "3"].filter((id) => text(`role${id}`) === "leader");
-  /** Clicks until it was done: the leader may have changed. */
+  /** Clicks until a proposal succeeds, since the leader may have changed. */
   const add = async (...expected: string[]): Promise<void> => {
     for (;;) {
       elements.get("answer")!.textContent = "";
       elements.get("add")!.click();
       await until(() => text("answer") !== "");
-      if (expected.some((sum) => text("answer").endsWith(`makes it ${sum}`))) return;
+      if (expected.some((sum) => text("answer").endsWith(`sum is ${sum}`))) return;
     }
   };
 
@@ -68,7 +68,7 @@ test("the page for browsers elects, counts, and goes on without the leader", asy
   const [first = ""] = leaders();
   elements.get(`cut${first}`)!.click();
   await until(() => leaders().some((id) => id !== first));
-  await add("2", "3"); // an answer may be late, and its number counts then
+  await add("2", "3"); // a proposal that timed out may still have been applied
   elements.get(`cut${first}`)!.click();
   await until(() => Number(text(`sum${first}`)) > 1);
 

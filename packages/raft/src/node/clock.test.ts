@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { systemClock } from "./clock.ts";
 
-test("the system clock calls back no sooner than asked, and not at all when cancelled", async () => {
+test("fires a timer no earlier than its delay, and never after it is cancelled", async () => {
   const calls: string[] = [];
   const started = systemClock.now();
   const cancel = systemClock.after(0, () => calls.push("cancelled"));
@@ -13,7 +13,7 @@ test("the system clock calls back no sooner than asked, and not at all when canc
   expect(calls).toEqual([]);
 });
 
-test("what is deferred runs after what was resolved in this turn", async () => {
+test("runs deferred callbacks after pending microtasks", async () => {
   const order: string[] = [];
 
   const deferred = new Promise<void>((resolve) => {
@@ -28,7 +28,7 @@ test("what is deferred runs after what was resolved in this turn", async () => {
   expect(order).toEqual(["resolved", "deferred"]);
 });
 
-test("a delay may be longer than the platform's timers know", () => {
+test("supports delays above the setTimeout limit", () => {
   vi.useFakeTimers();
   try {
     const days = 86_400_000;

@@ -1,19 +1,22 @@
-// Time as the driver sees it. The only file of this package that touches the timers of the platform.
+// The driver's clock. This is the only file in the package that uses platform timers.
 
-/** Monotonic time and the two ways to be called later. */
+/** A monotonic clock with timers. */
 export interface Clock {
-  /** Monotonic milliseconds from an arbitrary start. */
+  /** Returns monotonic milliseconds since an arbitrary origin. */
   now(): number;
-  /** Calls back once, not before `delayMs` have passed, which may be `Infinity` or more than `setTimeout` takes. Returns a function that cancels. */
+  /**
+   * Calls `callback` once, after at least `delayMs`. The delay may exceed `setTimeout`'s limit or be
+   * `Infinity`. Returns a function that cancels the timer.
+   */
   after(delayMs: number, callback: () => void): () => void;
-  /** Calls back once when this turn of the event loop has handled the input that was ready. */
+  /** Calls `callback` once, after the event loop has handled pending I/O, like `setImmediate`. */
   defer(callback: () => void): void;
 }
 
-/** The longest delay that timers know (24.8 days); with a longer one they go off at once. */
+/** The largest delay that `setTimeout` supports (24.8 days). A larger one fires immediately. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
-/** The clock of the platform. */
+/** A `Clock` backed by the platform's timers. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delayMs, callback) => {
@@ -27,7 +30,7 @@ export const systemClock: Clock = {
     wait(delayMs);
     return () => clearTimeout(timer);
   },
-  // Node runs it right behind the poll for input; browsers have only timers.
+  // Node.js runs `setImmediate` right after polling for I/O. Browsers only have timers.
   defer: (callback) => {
     if (typeof setImmediate === "function") setImmediate(callback);
     else setTimeout(callback, 0);

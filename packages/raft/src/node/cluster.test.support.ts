@@ -1,5 +1,4 @@
-// A cluster in one thread for the tests of the driver: time moves only by hand, the network delivers
-// only what is not cut, and saves settle only when the test says so (or at once).
+// An in-process cluster for driver tests, with a manual clock, partitions, and saves that a test can hold.
 
 import { parseNodeId } from "../codec/index.ts";
 import type { RaftError } from "../errors.ts";
@@ -10,8 +9,7 @@ import { systemClock, type Clock } from "./clock.ts";
 import { MemoryStable } from "./memory-stable.ts";
 import { runNode, type RaftNode } from "./node.ts";
 import type { AsyncNodeOptions } from "./options.ts";
-import type { StateMachine } from "./state-machine.ts";
-import type { SaveBatch, StableStorage } from "./storage.ts";
+import type { SaveBatch, StableStorage, StateMachine } from "./interfaces.ts";
 
 export const TICK_MS = 100;
 
@@ -21,7 +19,7 @@ export const bytes = (data: string): Uint8Array => new TextEncoder().encode(data
 
 export async function readAll(source: SnapshotSource): Promise<Uint8Array> {
   let whole = "";
-  for await (const piece of source.read()) whole += text(piece);
+  for await (const chunk of source.read()) whole += text(chunk);
   return bytes(whole);
 }
 
@@ -59,14 +57,14 @@ export class ManualClock implements Clock {
     this.#deferred.push(callback);
   }
 
-  /** One turn of the event loop behind the timers. */
+  /** Runs the deferred callbacks, like one event-loop iteration. */
   runDeferred(): void {
     const deferred = this.#deferred;
     this.#deferred = [];
     for (const callback of deferred) callback();
   }
 
-  /** Fires what is due, once each: after a stall a timer fires only once. */
+  /** Fires each due timer once, as happens after a pause. */
   fireTimers(): void {
     const due = this.#timers.filter((timer) => timer.at <= this.time);
     this.#timers = this.#timers.filter((timer) => timer.at > this.time);
@@ -74,7 +72,7 @@ export class ManualClock implements Clock {
   }
 }
 
-/** A disk whose saves settle by hand after `hold`, and at once otherwise. */
+/** A disk that completes writes immediately, or on request after `hold`. */
 export class TestDisk implements StableStorage {
   readonly batches: SaveBatch[] = [];
   readonly snapshots: Snapshot[] = [];
@@ -108,7 +106,7 @@ export class TestDisk implements StableStorage {
     return Promise.resolve();
   }
 
-  /** What survives a crash: everything whose save has settled. */
+  /** Returns what would survive a crash: all completed writes. */
   load(): MemoryStorage {
     return this.#memory.load();
   }
@@ -122,7 +120,7 @@ export class TestDisk implements StableStorage {
     for (const { resolve } of this.#held.splice(0)) resolve();
   }
 
-  /** Lets what is in flight settle and holds the next. */
+  /** Completes the writes in flight and keeps holding later ones. */
   releaseOnce(): void {
     for (const { resolve } of this.#held.splice(0)) resolve();
   }
@@ -137,14 +135,14 @@ export class TestDisk implements StableStorage {
   }
 }
 
-/** Remembers everything that it was given. */
+/** A state machine that records its calls. */
 export class LogMachine implements StateMachine {
   entries: Entry[] = [];
   readonly changes: ConfChange[] = [];
   readonly restored: Snapshot[] = [];
-  refuse = false;
+  rejectsChanges = false;
 
-  /** The data of the entries that have some. */
+  /** The data of all non-empty normal entries. */
   get values(): string[] {
     return this.entries.filter(({ data, type }) => type === 0 && data !== null).map(({ data }) => text(data));
   }
@@ -156,7 +154,7 @@ export class LogMachine implements StateMachine {
 
   applyConfChange(change: ConfChange): ConfChange {
     this.changes.push(change);
-    return this.refuse ? { ...change, nodeId: parseNodeId("0") } : change;
+    return this.rejectsChanges ? { ...change, nodeId: parseNodeId("0") } : change;
   }
 
   restore(snapshot: Snapshot): void {
@@ -170,7 +168,7 @@ export interface Member {
   readonly node: RaftNode;
   readonly machine: LogMachine;
   readonly disk: TestDisk;
-  /** Everything that it has sent. */
+  /** All messages that the member has sent. */
   readonly sent: Message[];
   readonly fatal: RaftError[];
 }
@@ -189,7 +187,7 @@ export class Cluster {
     for (const id of this.ids) this.start(id, new TestDisk(), { bootstrap, ...options });
   }
 
-  /** Starts a member, or starts it again, from what its disk has. */
+  /** Starts or restarts a member from its disk. */
   start(id: NodeId, disk: TestDisk, options: Partial<AsyncNodeOptions> = {}): Member {
     const machine = new LogMachine();
     const fatal: RaftError[] = [];
@@ -227,7 +225,7 @@ export class Cluster {
     this.#cut.add(member.id);
   }
 
-  /** States of snapshots are on their way until `released`. */
+  /** Delays the transfer of snapshot files until `released` resolves. */
   holdStates(released: Promise<void>): void {
     this.#statesHeld = released;
   }
@@ -236,7 +234,7 @@ export class Cluster {
     this.#cut.clear();
   }
 
-  /** Lets everything happen that needs no time. */
+  /** Runs all pending work without advancing the clock. */
   async settle(): Promise<void> {
     do {
       this.clock.runDeferred();
@@ -252,7 +250,7 @@ export class Cluster {
     }
   }
 
-  /** Lets member 1, or another one, become leader. */
+  /** Makes the given member the leader. */
   async elect(id = "1"): Promise<Member> {
     await this.settle();
     const member = this.member(id);
@@ -291,7 +289,7 @@ export class Cluster {
     }
   }
 
-  // A fixed sequence, the same in every run.
+  // A deterministic linear congruential generator.
   #random(n: number): number {
     this.#seed = (Math.imul(this.#seed, 1_103_515_245) + 12_345) >>> 0;
     return Math.floor((this.#seed / 2 ** 32) * n);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { Message, MessageType } from "../message.ts";
-import { coalesce } from "./outbox.ts";
+import { coalesce } from "./coalesce.ts";
 
 const self = parseNodeId("1");
 
@@ -13,13 +13,13 @@ const accept = (index: number, to = "2", term = 5): Message =>
 const reject = (index: number): Message => message(MessageType.AppResp, "2", { index, reject: true });
 
 test.each([
-  ["of acceptances in a row the last stays", [accept(1), accept(2), accept(3)], [2]],
-  ["a rejection between them keeps both sides", [accept(1), accept(2), reject(3), accept(4)], [1, 2, 3]],
-  ["a lower index does not cover a higher one", [accept(3), accept(2)], [0, 1]],
-  ["another leader's acceptance covers nothing", [accept(1), accept(2, "3")], [0, 1]],
-  ["another term's acceptance covers nothing", [accept(1), accept(2, "2", 6)], [0, 1]],
+  ["keeps only the last of consecutive acknowledgements", [accept(1), accept(2), accept(3)], [2]],
+  ["does not merge across a rejection", [accept(1), accept(2), reject(3), accept(4)], [1, 2, 3]],
+  ["does not let a lower index supersede a higher one", [accept(3), accept(2)], [0, 1]],
+  ["does not merge across recipients", [accept(1), accept(2, "3")], [0, 1]],
+  ["does not merge across terms", [accept(1), accept(2, "2", 6)], [0, 1]],
   [
-    "other messages stay in their places",
+    "preserves the order of other messages",
     [accept(1), message(MessageType.VoteResp, "2"), accept(2), message(MessageType.Vote, "2")],
     [1, 2, 3],
   ],

@@ -1,10 +1,10 @@
-// Messages that need not leave at all. Hot path.
+// Removes redundant outgoing messages. Hot path.
 
 import { MessageType, type Message } from "../message.ts";
 
 /**
- * The messages without acceptances that a later one to the same leader covers: same peer, same term,
- * no lower index, and no rejection in between.
+ * Drops each successful `AppResp` that a later one supersedes: same leader, same term, equal or higher index,
+ * and no rejection in between.
  */
 export function coalesce(messages: readonly Message[]): readonly Message[] {
   if (messages.length < 2) return messages;

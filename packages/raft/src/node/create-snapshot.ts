@@ -1,63 +1,60 @@
-// The order in which an own snapshot comes into being: durable first, then in memory, then the
-// entries that it covers go.
+// Creates a local snapshot: writes it to disk, records it in memory, then compacts the log.
 
 import { RaftError } from "../errors.ts";
-import type { MemoryStorage } from "../memory-storage.ts";
 import { ProgressState } from "../progress.ts";
-import type { RawNode } from "../raw-node.ts";
 import type { ProgressStatus } from "../status.ts";
 import type { ConfState, SnapshotMeta, SnapshotSource } from "../types.ts";
-import { ProducerError, type Disk } from "./disk.ts";
-import type { Loop } from "./loop.ts";
-import type { SnapshotFiles } from "./storage.ts";
+import { ProducerError, type Disk } from "./write-serializer.ts";
+import type { Loop, LoopOptions } from "./loop.ts";
+import type { SnapshotFiles } from "./interfaces.ts";
 
-/** A state machine as of an applied entry. */
+/** The state machine's state at an applied index. */
 export interface SnapshotRequest {
-  /** The last entry that `data` contains. */
+  /** Index of the last entry reflected in `data`. */
   readonly index: number;
-  /** The configuration as of `index`: `appliedConfState` at that moment. */
+  /** The configuration at `index`. Read `appliedConfState` together with the state. */
   readonly confState: ConfState;
   /**
-   * The state, whole or in pieces. It is what followers that are far behind get: kept, not copied, or with
-   * `NodeOptions.snapshotFiles` written as it comes and not kept. When there is an error, or when a newer snapshot
-   * of the leader arrives first, not all pieces are taken, or none.
+   * The state, as one buffer or in chunks. Lagging followers receive it. The node retains a buffer without
+   * copying it, unless `NodeOptions.snapshotFiles` is set, in which case it streams the state to disk. On an
+   * error, or if a newer snapshot arrives from the leader, the node may read only some of the chunks, or
+   * none.
    */
   readonly data: Uint8Array | AsyncIterable<Uint8Array>;
-  /** Entries before `index` that stay in memory, so that a slow follower needs no snapshot. */
+  /** Number of entries before `index` to keep in memory, so that a slow follower needs no snapshot. */
   readonly keepEntries: number;
   /**
-   * As many bytes of them at most. With it the entries behind a snapshot that is on its way to a follower stay too, within
-   * the same limit: without them it would need another snapshot as soon as it has that one. No limit if left out.
+   * Size limit, in bytes, for the retained entries. Default: no limit. If it is set and a follower is
+   * receiving a snapshot, the node also retains the entries after that snapshot, up to this limit. The
+   * follower can then catch up from the log instead of needing another snapshot.
    */
   readonly keepBytes?: number;
 }
 
-/** Whether the state machine can be what the request says. @throws {RaftError} as `RaftNode.createSnapshot`. */
+/**
+ * Rejects a request made while entries are being applied, or for an index that has not been applied.
+ *
+ * @throws {RaftError} see `RaftNode.createSnapshot`.
+ */
 export function checkSnapshotRequest(
   { index }: SnapshotRequest,
-  { appliedIndex, isInMachine }: { readonly appliedIndex: number; readonly isInMachine: boolean },
+  { appliedIndex, isBusy }: { readonly appliedIndex: number; readonly isBusy: boolean },
 ): void {
-  if (isInMachine) {
+  if (isBusy) {
     throw new RaftError(
       "E_BUSY",
-      "the state machine is applying entries: take the snapshot when `apply` has returned, with the index of then",
+      "the state machine is applying entries: take the snapshot after `apply` has returned, at the new applied index",
     );
   }
   if (index > appliedIndex) {
-    throw new RaftError("E_UNAVAILABLE", `entry ${index} is not applied, the last one is ${appliedIndex}`);
+    throw new RaftError("E_UNAVAILABLE", `entry ${index} is beyond the applied index ${appliedIndex}`);
   }
 }
 
-/** Where a snapshot goes. */
-export interface SnapshotTargets {
-  readonly raft: RawNode;
-  readonly memory: MemoryStorage;
-  readonly disk: Disk;
-  readonly loop: Loop;
-  readonly files: SnapshotFiles | null;
-}
+/** The components that storing a snapshot involves. */
+type SnapshotTargets = Pick<LoopOptions, "raft" | "memory" | "disk" | "files"> & { readonly loop: Loop };
 
-/** Stores a snapshot and compacts the log in memory. @throws {RaftError} as `RaftNode.createSnapshot`. */
+/** Stores a snapshot and compacts the in-memory log. @throws {RaftError} see `RaftNode.createSnapshot`. */
 export async function createSnapshot(targets: SnapshotTargets, request: SnapshotRequest): Promise<void> {
   const { memory, disk, loop, files } = targets;
   const { index, confState, data } = request;
@@ -66,18 +63,18 @@ export async function createSnapshot(targets: SnapshotTargets, request: Snapshot
   if (index <= memory.snapshot().meta.index || typeof term !== "number") {
     throw new RaftError(
       "E_SNAP_OUT_OF_DATE",
-      `there is a snapshot at ${memory.snapshot().meta.index} already`,
+      `a snapshot already exists at index ${memory.snapshot().meta.index}`,
     );
   }
   const meta = { index, term, confState };
   let state: Uint8Array | SnapshotSource;
   try {
-    state = files === null ? await saveKept(disk, meta, data) : await saveToFile(disk, files, meta, data);
+    state = files === null ? await saveInMemory(disk, meta, data) : await saveToFile(disk, files, meta, data);
   } catch (cause) {
     if (cause instanceof ProducerError) throw cause.cause;
     throw loop.fail(cause);
   }
-  // A newer snapshot of the leader may have taken its place.
+  // A newer snapshot may have arrived from the leader during the write.
   if (index <= memory.snapshot().meta.index) return;
   memory.createSnapshot(index, confState, state instanceof Uint8Array ? state : null);
   if (!(state instanceof Uint8Array)) memory.releaseState(state);
@@ -91,22 +88,28 @@ function releasedThrough(
 ): number {
   const released = index - keepEntries;
   if (keepBytes === undefined) return released;
-  const sent = Object.values(raft.status().progress ?? {}).flatMap((peer) => snapshotUnderWay(peer) ?? []);
+  const sent = Object.values(raft.status().progress ?? {}).flatMap(
+    (peer) => inflightSnapshotIndex(peer) ?? [],
+  );
   return Math.max(Math.min(released, ...sent), memory.startOfLast(keepBytes, index));
 }
 
 /**
- * The index of the snapshot that a member is getting; null if it gets none. When the transport has delivered it, the
- * member still has to write it, which may take longer: until it says that it has, it is probed behind it.
+ * Returns the index of the snapshot that a peer is receiving, or null. After delivery the peer still has to
+ * write the snapshot, which may take longer. Until it acknowledges, the leader probes it at that index.
  */
-export function snapshotUnderWay(peer: ProgressStatus): number | null {
+export function inflightSnapshotIndex(peer: ProgressStatus): number | null {
   const { state, match, next, pendingSnapshot, recentActive } = peer;
   if (state === ProgressState.Snapshot) return pendingSnapshot;
   return state === ProgressState.Probe && recentActive && next - 1 > match ? next - 1 : null;
 }
 
-async function saveKept(disk: Disk, meta: SnapshotMeta, data: SnapshotRequest["data"]): Promise<Uint8Array> {
-  if (!(data instanceof Uint8Array)) return disk.gatherSnapshot(meta, data);
+async function saveInMemory(
+  disk: Disk,
+  meta: SnapshotMeta,
+  data: SnapshotRequest["data"],
+): Promise<Uint8Array> {
+  if (!(data instanceof Uint8Array)) return disk.bufferSnapshot(meta, data);
   await disk.saveSnapshot({ meta, data });
   return data;
 }
@@ -119,9 +122,9 @@ async function saveToFile(
 ): Promise<SnapshotSource> {
   let sizeBytes = 0;
   const counted = async function* (): AsyncGenerator<Uint8Array> {
-    for await (const piece of data instanceof Uint8Array ? [data] : data) {
-      sizeBytes += piece.length;
-      yield piece;
+    for await (const chunk of data instanceof Uint8Array ? [data] : data) {
+      sizeBytes += chunk.length;
+      yield chunk;
     }
   };
   await disk.streamSnapshot(files, meta, counted());

@@ -1,70 +1,110 @@
-// What a node tells those who listen.
+// A node's events, and the reporter that emits them and updates the metrics.
 
 import type { RaftError } from "../errors.ts";
 import type { Message } from "../message.ts";
 import type { ConfChange, ConfState, NodeId, Role, SnapshotMeta } from "../types.ts";
+import { isMember } from "../conf-change.ts";
+import { zeroMetrics, type Counters } from "./status.ts";
 
-/** Events of a node by name, with what they carry. */
+/** Maps each event name to its payload. */
 export interface NodeEvents {
-  /** Leader or own role have changed. `lead` is "0" while there is none. */
+  /** The leader or this node's role changed. `lead` is "0" if there is no leader. */
   readonly leader: { readonly lead: NodeId; readonly role: Role; readonly term: number };
-  /** A snapshot of the leader has replaced the state machine. */
+  /** The state machine was restored from a leader's snapshot. */
   readonly snapshot: SnapshotMeta;
-  /** A configuration has been applied, also one that is the same as before. Nobody waits for a listener: see `storeMembership`. */
+  /**
+   * A configuration was applied, possibly an unchanged one. Listeners are not awaited, so use
+   * `storeMembership` to persist it.
+   */
   readonly membership: ConfState;
-  /** This member was removed from the cluster. It elects and is elected no more: stop it, and never use its id again. */
+  /** This member was removed and no longer takes part in elections. Stop it and never reuse its ID. */
   readonly removed: ConfState;
-  /** A message was refused that no honest member sends: its commit index is above anything that this node has acknowledged. */
+  /**
+   * The node rejected a message that no correct member sends: its commit index exceeds anything this node has
+   * acknowledged.
+   */
   readonly forged: Message;
-  /** What was submitted and is in no log, nor ever will be: its term was over, or the leader took nothing. */
+  /** Submitted data that will never reach a log, because its term ended or the leader did not accept it. */
   readonly dropped: readonly Uint8Array[];
-  /** The same for changes of membership. */
+  /** Like `dropped`, for submitted configuration changes. */
   readonly droppedChanges: readonly ConfChange[];
-  /** So many entries were written, and are durable; for histograms. */
+  /** A save of `count` entries finished. Intended for histograms. */
   readonly saved: { readonly count: number; readonly durationMs: number };
-  /** So many entries were applied, in one call of the state machine; for histograms. */
+  /** The state machine applied `count` entries in one call. Intended for histograms. */
   readonly applied: { readonly count: number; readonly durationMs: number };
-  /** What became of a snapshot for another member. Those that are lost are sent again. */
+  /** The result of sending a snapshot. The leader resends lost snapshots. */
   readonly snapshotSent: { readonly to: NodeId; readonly delivered: boolean };
-  /** The node has failed, and is silent from now on. */
+  /** The node failed and sends no further messages. */
   readonly error: RaftError;
 }
 
 type Listener<T> = (event: T) => void;
 
-/** Listeners by event. What a listener throws is fatal for the node that emits. */
+/** A typed event emitter. An exception in a listener is fatal for the node. */
 export class EventHub {
-  readonly #listeners: { readonly [Name in keyof NodeEvents]: Set<Listener<NodeEvents[Name]>> } = {
-    leader: new Set(),
-    snapshot: new Set(),
-    membership: new Set(),
-    removed: new Set(),
-    forged: new Set(),
-    dropped: new Set(),
-    droppedChanges: new Set(),
-    saved: new Set(),
-    applied: new Set(),
-    snapshotSent: new Set(),
-    error: new Set(),
-  };
+  readonly #listeners: { [Name in keyof NodeEvents]?: Set<Listener<NodeEvents[Name]>> } = {};
 
-  /** Returns a function that removes the listener. */
+  /** Adds a listener and returns a function that removes it. */
   on<Name extends keyof NodeEvents>(name: Name, listener: Listener<NodeEvents[Name]>): () => void {
     const own: Listener<NodeEvents[Name]> = (event) => listener(event);
-    const listeners: Set<Listener<NodeEvents[Name]>> = this.#listeners[name];
+    const table: { [One in Name]?: Set<Listener<NodeEvents[One]>> } = this.#listeners;
+    const listeners = (table[name] ??= new Set());
     listeners.add(own);
     return () => {
       listeners.delete(own);
     };
   }
 
-  /** Whether anybody listens: what happens often is not even put together for nobody. */
+  /** Whether the event has listeners. Lets hot paths skip building a payload. */
   has(name: keyof NodeEvents): boolean {
-    return this.#listeners[name].size > 0;
+    return (this.#listeners[name]?.size ?? 0) > 0;
   }
 
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void {
-    const listeners: Set<Listener<NodeEvents[Name]>> = this.#listeners[name];
-    for (const listener of listeners) listener(event);
+    for (const listener of this.#listeners[name] ?? []) listener(event);
+  }
+}
+
+/** Updates the metrics and emits events. Hot path: builds a payload only if the event has listeners. */
+export class Reporter {
+  readonly events: EventHub = new EventHub();
+  readonly metrics: Counters = zeroMetrics();
+  readonly #id: NodeId;
+  #isMember: boolean;
+
+  /** @param confState the node's initial configuration. */
+  constructor(id: NodeId, confState: ConfState) {
+    this.#id = id;
+    this.#isMember = isMember(confState, id);
+  }
+
+  saved(count: number, durationMs: number): void {
+    this.metrics.saves++;
+    this.metrics.savedEntries += count;
+    this.metrics.saveMs += durationMs;
+    if (this.events.has("saved")) this.events.emit("saved", { count, durationMs });
+  }
+
+  applied(count: number, durationMs: number): void {
+    this.metrics.appliedEntries += count;
+    this.metrics.applyMs += durationMs;
+    if (this.events.has("applied")) this.events.emit("applied", { count, durationMs });
+  }
+
+  membership(confState: ConfState): void {
+    this.events.emit("membership", confState);
+    const isMemberNow = isMember(confState, this.#id);
+    if (this.#isMember && !isMemberNow) this.events.emit("removed", confState);
+    this.#isMember = isMemberNow;
+  }
+
+  restored(meta: SnapshotMeta): void {
+    this.metrics.snapshotsReceived++;
+    this.events.emit("snapshot", meta);
+  }
+
+  snapshotSent(to: NodeId, delivered: boolean): void {
+    this.metrics[delivered ? "snapshotsDelivered" : "snapshotsLost"]++;
+    this.events.emit("snapshotSent", { to, delivered });
   }
 }

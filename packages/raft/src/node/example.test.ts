@@ -1,4 +1,4 @@
-// The example over sockets, as three processes: it counts, and goes on counting without its leader.
+// Runs examples/counter.mts as three processes over Unix sockets.
 
 import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { once } from "node:events";
@@ -10,7 +10,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 const EXAMPLE = join(import.meta.dirname, "../../examples/counter.mts");
 
-/** One process of the example, and the lines that it has printed. */
+/** One example process and its output. */
 class Process {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: string[] = [];
@@ -31,13 +31,13 @@ class Process {
     this.#child.stdin.write(`${line}\n`);
   }
 
-  /** The next line that `pattern` fits; lines before it are forgotten. */
+  /** Returns the next line that matches `pattern`, discarding earlier lines. */
   async line(pattern: RegExp): Promise<string> {
     for (;;) {
       for (let line = this.#lines.shift(); line !== undefined; line = this.#lines.shift()) {
         if (pattern.test(line)) return line;
       }
-      if (this.#child.exitCode !== null) throw new Error(`the process has ended: ${this.#errors.join("")}`);
+      if (this.#child.exitCode !== null) throw new Error(`the process exited: ${this.#errors.join("")}`);
       await new Promise<void>((resolve) => (this.#waiting = resolve));
     }
   }
@@ -50,7 +50,7 @@ class Process {
   }
 }
 
-test("three processes count together over sockets, and two of them without the third", async () => {
+test("the counter example replicates over sockets and survives the loss of its leader", async () => {
   const directory = mkdtempSync(join(tmpdir(), "raft-example-"));
   const ids = ["1", "2", "3"];
   const addresses = ids.map((id) => `${id}=${join(directory, id)}`);

@@ -1,24 +1,26 @@
 /**
- * The driver: it owns a state machine and runs it on a disk, a network and a state machine of yours.
+ * The driver, which runs the raft core on your storage, transport and state machine.
  *
  * @module @kv/raft/node
  */
 
 // The driver
 export { RaftNode, runNode } from "./node.ts";
-export type { NodeStatus, SubmitOutcome } from "./node.ts";
 export type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 export type { SnapshotPolicy } from "./auto-snapshots.ts";
-export type { NodeFigures } from "./figures.ts";
+export type { NodeMetrics, NodeStatus, SubmitOutcome } from "./status.ts";
 export type { AddMemberOptions } from "./add-member.ts";
 export type { NodeEvents } from "./events.ts";
 export type { Proposed } from "./proposal.ts";
 export type { SnapshotRequest } from "./create-snapshot.ts";
 export type { WaitOptions } from "./waiter.ts";
 
-// What it stands on
+// Interfaces and default implementations
 export { systemClock, type Clock } from "./clock.ts";
-export type { SaveBatch, SnapshotFiles, StableStorage } from "./storage.ts";
+export type { SaveBatch, SnapshotFiles, StableStorage } from "./interfaces.ts";
 export { MemoryStable } from "./memory-stable.ts";
-export type { AsyncStateMachine, StateMachine } from "./state-machine.ts";
-export type { Transport } from "./transport.ts";
+export type { AsyncStateMachine, StateMachine } from "./interfaces.ts";
+export type { Transport } from "./interfaces.ts";
+
+// Deprecated aliases
+export type * from "./deprecated.ts";

@@ -1,4 +1,4 @@
-// The driver's part in reads by lease: it tells the core of all time that has passed, before anything else.
+// Tests that the driver reports all elapsed time to the core before it serves a lease read.
 
 import { expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
@@ -9,7 +9,7 @@ import { bytes, Cluster, TestDisk, TICK_MS, type Member } from "./cluster.test.s
 
 const ELECTION_TICKS = 10;
 
-/** Three members with reads by lease; member 1 leads and has its lease. */
+/** Starts three members with lease reads. Member 1 is the leader and holds a lease. */
 async function leaseCluster(initialTicks = 0): Promise<{ readonly three: Cluster; readonly leader: Member }> {
   const three = new Cluster(0);
   onTestFinished(() => three.stop());
@@ -25,7 +25,7 @@ async function leaseCluster(initialTicks = 0): Promise<{ readonly three: Cluster
   return { three, leader: three.member("1") };
 }
 
-/** A read that member 2 asks of the leader. */
+/** Creates a read request forwarded by member 2. */
 function forwarded(leader: Member): Message {
   const message = new Message(MessageType.ReadIndex, leader.id, parseNodeId("2"));
   message.entries = [{ term: 0, index: 0, type: EntryType.Normal, data: bytes("r") }];
@@ -36,7 +36,7 @@ function answerCount(leader: Member): number {
   return leader.sent.filter(({ type }) => type === MessageType.ReadIndexResp).length;
 }
 
-test("a leader answers by its lease although nobody can be reached", async () => {
+test("a partitioned leader serves reads while its lease is valid", async () => {
   const { three, leader } = await leaseCluster();
   three.cut(leader);
 
@@ -48,7 +48,7 @@ test("a leader answers by its lease although nobody can be reached", async () =>
   expect(await read).toBe(leader.node.status().commit);
 });
 
-test("a leader that stood still answers nothing by the lease from before, whatever it hears of first", async () => {
+test("a leader serves no read from a lease that expired during a pause", async () => {
   const { three, leader } = await leaseCluster();
   three.cut(leader);
 
@@ -59,7 +59,7 @@ test("a leader that stood still answers nothing by the lease from before, whatev
   expect(answerCount(leader)).toBe(0);
 });
 
-test("a save that ends after a pause lets nothing be answered either", async () => {
+test("a save that completes after a pause does not release reads under an expired lease", async () => {
   const { three, leader } = await leaseCluster();
   leader.disk.hold();
   leader.node.submit(bytes("x"));
@@ -68,18 +68,18 @@ test("a save that ends after a pause lets nothing be answered either", async () 
   let isAnswered = false;
   leader.node.read().then(
     () => (isAnswered = true),
-    () => {}, // the node is stopped at the end
+    () => {}, // rejected when the test stops the node
   );
 
   three.clock.time += ELECTION_TICKS * TICK_MS;
   leader.disk.release();
-  // The save is noticed before the next turn of the loop.
+  // The save completes before the loop's next iteration.
   await new Promise<void>((resolve) => systemClock.defer(resolve));
 
   expect(isAnswered).toBe(false);
 });
 
-test("ticks that count as passed at the start shorten no promise", async () => {
+test("initialTicks does not shorten the vote embargo after a start", async () => {
   const { three } = await leaseCluster(ELECTION_TICKS - 1);
 
   const elections = three.member("1").sent.filter(({ type }) => type === MessageType.PreVote);

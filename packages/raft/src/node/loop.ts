@@ -1,13 +1,12 @@
-// The one Ready loop. Inputs of a turn are collected and stepped; then each Ready is
-// sent, saved and applied. It has two lanes, so that what is committed is applied and
-// answered while the next batch is being written:
+// The Ready loop. Each iteration steps the queued inputs, then sends, saves and applies each Ready. Appending
+// and applying are pipelined, so committed entries are applied while the next batch is written:
 //
-//   turn:    messages ─► ticks ─► proposals ─► pass ─► pass … ─► nothing to do
+//   iteration: messages ─► ticks ─► proposals ─► pass ─► pass … ─► idle
 //
-//   pass:    ready ─► send what promises nothing
-//                  ├─► append lane: one save in flight; what gathers meanwhile is the next batch
-//                  │      durable ─► memory ─► acknowledgements and votes leave, the own copy counts
-//                  └─► apply lane: entries that are committed, and durable here ─► state machine
+//   pass:      ready ─► send messages that do not depend on the disk
+//                    ├─► append: one save in flight; later requests form the next batch
+//                    │      durable ─► memory ─► send acknowledgements and votes, count the local copy
+//                    └─► apply: committed, locally durable entries ─► state machine
 //
 // Hot path.
 
@@ -21,80 +20,85 @@ import { NONE, Role, type NodeId } from "../types.ts";
 import { AppendQueue, type AppendBatch } from "./append-queue.ts";
 import type { Apply } from "./apply.ts";
 import type { Clock } from "./clock.ts";
-import type { Deliveries } from "./deliveries.ts";
-import type { Disk } from "./disk.ts";
-import { HangingDisk } from "./hanging-disk.ts";
-import type { News } from "./news.ts";
-import { coalesce } from "./outbox.ts";
+import type { SnapshotSender } from "./snapshot-sends.ts";
+import type { Disk } from "./write-serializer.ts";
+import { DiskStallDetector } from "./disk-stall.ts";
+import type { Reporter } from "./events.ts";
+import { coalesce } from "./coalesce.ts";
 import type { ProposalQueue } from "./proposal-queue.ts";
 import { Queue } from "./queue.ts";
-import { releaseState } from "./release-state.ts";
+import { releaseState } from "./snapshot-chunks.ts";
 import type { Reads } from "./reads.ts";
-import type { SaveBatch, SnapshotFiles } from "./storage.ts";
+import type { SaveBatch, SnapshotFiles } from "./interfaces.ts";
 import { Ticker } from "./ticker.ts";
 
-/** Passes in one turn; then sockets are read before the next. */
-const MAX_PASSES_PER_TURN = 8;
+/** After this many passes the loop yields so that sockets can be read. */
+const MAX_PASSES_PER_ITERATION = 8;
 
 export interface LoopOptions {
   readonly raft: RawNode;
   readonly memory: MemoryStorage;
   readonly files: SnapshotFiles | null;
   readonly disk: Disk;
-  readonly deliveries: Deliveries;
+  readonly sender: SnapshotSender;
   readonly apply: Apply;
   readonly proposals: ProposalQueue;
   readonly reads: Reads;
-  readonly news: News;
+  readonly reporter: Reporter;
   readonly clock: Clock;
   readonly tickMs: number;
   readonly maxDueTicks: number;
   readonly electionTicks: number;
-  /** Whether reads depend on the clock. */
+  /** Whether reads use the leader lease, and therefore depend on the clock. */
   readonly isLeaseRead: boolean;
   readonly maxQueuedMessages: number;
-  /** Called once, when the node fails. */
+  /** Called once if the node fails. */
   readonly onFailed: (error: RaftError) => void;
 }
 
-/** `failed` and `stopped` are final. While `stopping`, the save in flight is finished and nothing else begun. */
+/**
+ * `failed` and `stopped` are final. While `stopping`, the loop finishes the current save and starts no new
+ * work.
+ */
 export type LoopState = "running" | "stopping" | "stopped" | "failed";
 
-/** Drives one RawNode until it is stopped or fails. */
+/** Drives a RawNode until it stops or fails. */
 export class Loop {
-  /** Messages that were not processed: queue full, not for this node, or refused by raft. */
+  /** Messages dropped because the queue was full, they were misaddressed, or raft rejected them. */
   droppedMessageCount = 0;
   readonly #options: LoopOptions;
   readonly #messages: Queue<Message>;
   readonly #appends = new AppendQueue();
-  readonly #ended: NodeId[] = [];
-  // The leader's snapshot, while the state machine is still at work on what came before.
+  readonly #downPeers: NodeId[] = [];
+  // A snapshot from the leader, held until the state machine has applied all earlier entries.
   #heldSnapshot: Message | null = null;
-  // The leader's order to take over. Raft ignores it while a change of membership is not applied.
-  #order: { readonly message: Message; readonly commit: number } | null = null;
-  // Votes for this node that came before its own one was on the disk, by who gave them.
+  // A pending `TimeoutNow`. Raft ignores that message while a configuration change is unapplied, so the loop
+  // retries it.
+  #timeoutNow: { readonly message: Message; readonly commit: number } | null = null;
+  // Votes received before this node's own vote was durable, by voter.
   readonly #earlyVotes = new Map<NodeId, Message>();
-  /** The last term that had a leader. */
+  /** The latest term with a known leader. */
   #ledTerm = 0;
-  readonly #hangingDisk: HangingDisk;
+  readonly #diskStall: DiskStallDetector;
   readonly #ticker: Ticker;
   #state: LoopState = "running";
   #failure: RaftError | null = null;
   #isScheduled = false;
-  // Nothing was sent to peers in this turn, so nothing waits for its end to leave.
+  // True if this iteration has sent nothing, so blocking the event loop would delay no outgoing message.
   #isQuiet = true;
-  // A lone entry that was sent is written in the next turn: the message leaves first, and the disk may then keep the thread.
+  // A single entry that was just sent is saved in the next iteration. That lets the message go out before the
+  // fsync blocks the thread.
   #isHeldBack = false;
   #isDue = false;
-  // The save in flight, until what follows from it is done. Never rejects.
+  // The current save, including its follow-up work. Never rejects.
   #saveInFlight: Promise<void> = Promise.resolve();
 
   constructor(options: LoopOptions) {
     this.#options = options;
     this.#messages = new Queue(options.maxQueuedMessages);
-    this.#hangingDisk = new HangingDisk(options.electionTicks);
+    this.#diskStall = new DiskStallDetector(options.electionTicks);
     const { clock, tickMs, maxDueTicks } = options;
-    // A tick is not stepped by the timer itself: what the sockets hold goes first.
+    // The timer only schedules an iteration, so that received messages are stepped before ticks.
     this.#ticker = new Ticker({ clock, tickMs, maxDueCount: maxDueTicks, onDue: () => this.schedule() });
     this.schedule();
   }
@@ -103,7 +107,7 @@ export class Loop {
     return this.#state;
   }
 
-  /** Why nothing is taken any more, or null. */
+  /** Returns the error for new requests if the node has stopped or failed, otherwise null. */
   endError(): RaftError | null {
     if (this.#state === "running") return null;
     if (this.#state === "failed")
@@ -111,14 +115,14 @@ export class Loop {
     return new RaftError("E_STOPPED", "the node was stopped");
   }
 
-  /** Makes a turn happen when the present one of the event loop has read its input. */
+  /** Schedules an iteration to run after the event loop has read pending input. */
   schedule(): void {
     if (this.#isScheduled || this.#state !== "running") return;
     this.#isScheduled = true;
-    this.#options.clock.defer(this.#onTurn);
+    this.#options.clock.defer(this.#onIteration);
   }
 
-  /** Queues a message of a peer. Whatever is wrong with it, it is only dropped and counted. */
+  /** Queues a message from a peer. Drops and counts it if it is misaddressed or the queue is full. */
   step(message: Message): void {
     if (this.#state !== "running") return;
     const { raft } = this.#options;
@@ -127,25 +131,25 @@ export class Loop {
     else this.droppedMessageCount++;
   }
 
-  /** The process of a peer has ended. What it has sent before is stepped first. */
-  processEnded(id: NodeId): void {
+  /** Records that a peer's process has exited. Its queued messages are stepped first. */
+  peerDown(id: NodeId): void {
     if (this.#state !== "running") return;
-    this.#ended.push(id);
+    this.#downPeers.push(id);
     this.schedule();
   }
 
-  /** Gives raft an input at once. */
-  input(give: (raft: RawNode) => void): void {
+  /** Passes an input to raft immediately. */
+  input(callback: (raft: RawNode) => void): void {
     if (this.#state !== "running") return;
     try {
-      give(this.#options.raft);
+      callback(this.#options.raft);
       this.schedule();
     } catch (cause) {
       this.fail(cause);
     }
   }
 
-  /** The state machine has taken its time and is done, or has failed. */
+  /** Continues after an asynchronous state machine call has settled. */
   readonly applied = (done: { readonly finish: () => void } | { readonly cause: unknown }): void => {
     if (this.#state === "failed") return;
     try {
@@ -157,17 +161,17 @@ export class Loop {
     }
   };
 
-  /** Refuses new input and resolves when the save in flight is finished, and the state machine is not at work. */
+  /** Stops accepting input. Resolves when the current save and state machine call have finished. */
   async stop(): Promise<void> {
     if (this.#state === "running") this.#state = "stopping";
     this.#ticker.stop();
-    this.#options.deliveries.forget();
+    this.#options.sender.reset();
     await this.#saveInFlight;
     await this.#options.apply.settled();
     if (this.#state === "stopping") this.#state = "stopped";
   }
 
-  /** Ends everything at once: nothing is sent, voted or answered from here on. */
+  /** Fails the node immediately. It sends no messages, votes or responses afterwards. */
   fail(cause: unknown): RaftError {
     const isFatal = cause instanceof RaftError && cause.code === "E_FATAL";
     const error = isFatal ? cause : fatal("the node has failed", { cause });
@@ -175,19 +179,19 @@ export class Loop {
     this.#state = "failed";
     this.#failure = error;
     this.#ticker.stop();
-    this.#options.deliveries.forget();
+    this.#options.sender.reset();
     this.#messages.clear();
     this.#options.onFailed(error);
     return error;
   }
 
-  readonly #onTurn = (): void => {
+  readonly #onIteration = (): void => {
     this.#isScheduled = false;
     if (this.#state !== "running") return;
     this.#isQuiet = true;
     this.#isDue = this.#isHeldBack;
     try {
-      this.#passTime();
+      this.#advanceLeaseClock();
       this.#stepMessages();
       this.#stepTicks();
       this.#work();
@@ -202,17 +206,17 @@ export class Loop {
     this.#heldSnapshot = null;
     if (held !== null) this.#stepMessage(held);
     this.#messages.drain(this.#stepMessage);
-    if (this.#ended.length === 0) return;
-    for (const id of this.#ended.splice(0)) this.#options.raft.reportProcessEnded(id);
+    if (this.#downPeers.length === 0) return;
+    for (const id of this.#downPeers.splice(0)) this.#options.raft.reportPeerDown(id);
   }
 
   readonly #stepMessage = (message: Message): void => {
-    if (message.type === MessageType.Prop && !this.#mayTake(message)) {
+    if (message.type === MessageType.Prop && !this.#mayAccept(message)) {
       this.droppedMessageCount++;
       return;
     }
-    const { raft, apply, deliveries, news } = this.#options;
-    // A configuration of the snapshot must not be changed by entries before it.
+    const { raft, apply, sender, reporter } = this.#options;
+    // Earlier entries must not be applied on top of the snapshot's configuration.
     if (message.type === MessageType.Snap && !apply.isIdle) {
       this.#heldSnapshot = message;
       return;
@@ -221,17 +225,18 @@ export class Loop {
       this.#earlyVotes.set(message.from, message);
       return;
     }
-    news.figures.receivedMessages++;
+    reporter.metrics.receivedMessages++;
     const outcome = raft.step(message);
-    deliveries.answered(message);
-    if (message.type === MessageType.TimeoutNow) this.#order = { message, commit: raft.commit };
+    sender.onResponse(message);
+    if (message.type === MessageType.TimeoutNow) this.#timeoutNow = { message, commit: raft.commit };
     if (outcome.ok) return;
     this.droppedMessageCount++;
-    if (outcome.code === "E_FORGED") news.events.emit("forged", message);
+    if (outcome.code === "E_FORGED") reporter.events.emit("forged", message);
   };
 
-  // The others may be a majority without the own vote. But who leads in a term that its disk does not know can be elected in it
-  // once more after a crash, and write other entries in the places of those that somebody has already.
+  // Peers can form a quorum before this node's own vote is durable. If it became leader in a term that is not
+  // on its disk, it could crash, win the same term again, and write different entries at indexes it had
+  // already replicated.
   #isEarlyVote({ term }: Message): boolean {
     const { raft, memory } = this.#options;
     return term === raft.term && memory.initialState().hardState.term < term;
@@ -244,14 +249,15 @@ export class Loop {
     for (const vote of votes) this.#stepMessage(vote);
   }
 
-  // A proposal that names a term is for the leader of that term only: its sender repeats it later.
-  #mayTake({ term }: Message): boolean {
+  // Only the leader of that term may accept a proposal that carries a term, because the sender retries it in
+  // later terms.
+  #mayAccept({ term }: Message): boolean {
     const { raft } = this.#options;
     return term === 0 || (term === raft.term && raft.role === Role.Leader);
   }
 
-  // Before anything is read or answered: this process may have stood still.
-  #passTime(): void {
+  // Advances the lease clock before any read is served, because the process may have been paused.
+  #advanceLeaseClock(): void {
     const { raft, isLeaseRead } = this.#options;
     if (isLeaseRead) raft.elapse(this.#ticker.takePassed());
   }
@@ -262,32 +268,32 @@ export class Loop {
     const { raft, reads, disk } = this.#options;
     raft.tick(dueCount);
     reads.tick(raft, dueCount);
-    if (disk.isSaving) this.#hangingDisk.tick(raft, dueCount);
+    if (disk.isSaving) this.#diskStall.tick(raft, dueCount);
   }
 
-  // Proposals wait for the disk too: they become one batch when it is free.
+  // Proposals are held during a save and become one batch when the disk is free.
   #work(): void {
     const { raft, disk, apply, proposals, reads } = this.#options;
     if (!apply.isIdle) apply.work();
     reads.settle(apply.applied);
-    if (disk.isSaving) proposals.refuseAwaited(raft);
+    if (disk.isSaving) proposals.rejectAwaited(raft);
     else proposals.flush(raft);
     reads.flush(raft);
     for (let passes = 0; this.#state === "running" && raft.hasReady(); passes++) {
-      if (passes === MAX_PASSES_PER_TURN) {
+      if (passes === MAX_PASSES_PER_ITERATION) {
         this.schedule();
         return;
       }
       this.#pass();
     }
-    if (this.#order !== null) this.#repeatOrder(this.#order);
+    if (this.#timeoutNow !== null) this.#retryTimeoutNow(this.#timeoutNow);
   }
 
-  #repeatOrder({ message, commit }: { readonly message: Message; readonly commit: number }): void {
+  #retryTimeoutNow({ message, commit }: { readonly message: Message; readonly commit: number }): void {
     const { raft } = this.#options;
     const isWaiting = raft.term === message.term && raft.role === Role.Follower;
     if (isWaiting && raft.applied < commit) return;
-    this.#order = null;
+    this.#timeoutNow = null;
     if (!isWaiting) return;
     raft.step(message);
     this.schedule();
@@ -297,7 +303,7 @@ export class Loop {
     const { raft, apply, reads } = this.#options;
     const ready = raft.ready();
     this.#announce(ready);
-    reads.answer(ready.readStates);
+    reads.onReadStates(ready.readStates);
     if (ready.messages.length > 0) this.#send(ready.messages);
     this.#appends.add(ready);
     this.#maybeSave();
@@ -309,7 +315,7 @@ export class Loop {
   #maybeSave(): void {
     const { disk } = this.#options;
     while (!disk.isSaving && !this.#appends.isEmpty) {
-      this.#isHeldBack = !this.#isQuiet && !this.#isDue && this.#appends.isLone;
+      this.#isHeldBack = !this.#isQuiet && !this.#isDue && this.#appends.hasSingleEntry;
       if (this.#isHeldBack) return this.schedule();
       this.#isDue = false;
       const batch = this.#appends.take(this.#isQuiet);
@@ -318,7 +324,8 @@ export class Loop {
     }
   }
 
-  // Of what has nothing to write the answers are there at once, and raft may go on with them: no tick is to be waited for.
+  // A batch with nothing to write delivers its responses immediately, which may produce another Ready.
+  // Schedule it now instead of waiting for a tick.
   #saveRest(): void {
     this.#maybeSave();
     if (this.#state === "running" && this.#options.raft.hasReady()) this.schedule();
@@ -337,13 +344,13 @@ export class Loop {
 
   #onSaved({ save, responses }: AppendBatch, startMs: number): void {
     if (this.#state === "failed") return;
-    const { news, clock } = this.#options;
+    const { reporter, clock } = this.#options;
     this.#isQuiet = true;
-    this.#hangingDisk.answered();
+    this.#diskStall.saved();
     try {
-      news.saved(save.entries.length, clock.now() - startMs);
-      this.#passTime();
-      this.#remember(save);
+      reporter.saved(save.entries.length, clock.now() - startMs);
+      this.#advanceLeaseClock();
+      this.#storeInMemory(save);
       this.#deliver(responses);
       if (this.#state !== "running") return;
       this.#countEarlyVotes();
@@ -354,8 +361,9 @@ export class Loop {
     }
   }
 
-  // The batch is durable: raft may read it, and a snapshot becomes the state machine.
-  #remember({ hardState, entries, snapshot }: SaveBatch): void {
+  // Copies a durable batch into the in-memory storage, and restores the state machine if the batch has a
+  // snapshot.
+  #storeInMemory({ hardState, entries, snapshot }: SaveBatch): void {
     const { memory, files, apply } = this.#options;
     if (snapshot !== null) memory.applySnapshot(snapshot);
     if (hardState !== null) memory.setHardState(hardState);
@@ -373,29 +381,29 @@ export class Loop {
   }
 
   #send(messages: readonly Message[]): void {
-    const { raft, deliveries, news } = this.#options;
+    const { raft, sender, reporter } = this.#options;
     this.#isQuiet = false;
-    // Members of etcd ignore a message of an older term as well.
+    // Tag forwarded proposals with the term. etcd members also ignore messages from older terms.
     if (raft.role === Role.Follower) {
-      for (const message of messages) if (isOwnProposal(message, raft.id)) message.term = raft.term;
+      for (const message of messages) if (isLocalProposal(message, raft.id)) message.term = raft.term;
     }
-    news.figures.sentMessages += messages.length;
-    deliveries.send(messages);
+    reporter.metrics.sentMessages += messages.length;
+    sender.send(messages);
   }
 
   #announce({ softState }: Ready): void {
     if (softState === null) return;
-    const { raft, deliveries, news } = this.#options;
-    if (softState.role !== Role.Leader) deliveries.forget();
+    const { raft, sender, reporter } = this.#options;
+    if (softState.role !== Role.Leader) sender.reset();
     if (softState.lead !== NONE && raft.term !== this.#ledTerm) {
       this.#ledTerm = raft.term;
-      news.figures.leaders++;
+      reporter.metrics.leaders++;
     }
-    news.events.emit("leader", { lead: softState.lead, role: softState.role, term: raft.term });
+    reporter.events.emit("leader", { lead: softState.lead, role: softState.role, term: raft.term });
   }
 }
 
-// What a follower has submitted: it repeats that when its term is over.
-function isOwnProposal({ type, from }: Message, id: NodeId): boolean {
+// Whether this follower submitted the proposal, and may therefore retry it in a later term.
+function isLocalProposal({ type, from }: Message, id: NodeId): boolean {
   return type === MessageType.Prop && from === id;
 }

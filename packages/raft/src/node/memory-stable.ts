@@ -1,10 +1,10 @@
-// A disk that is only memory: for tests, simulations and members that may forget everything.
+// In-memory `StableStorage` for tests, simulations and members that need no durability.
 
 import { MemoryStorage } from "../memory-storage.ts";
 import type { Snapshot } from "../types.ts";
-import type { SaveBatch, StableStorage } from "./storage.ts";
+import type { SaveBatch, StableStorage } from "./interfaces.ts";
 
-/** Stable storage that outlives a node but not the process. */
+/** Stable storage that survives a node restart, but not a process restart. */
 export class MemoryStable implements StableStorage {
   readonly #saved = new MemoryStorage();
 
@@ -25,7 +25,7 @@ export class MemoryStable implements StableStorage {
     return Promise.resolve();
   }
 
-  /** What a node that starts now would find: a storage of its own. */
+  /** Returns a copy of the saved state, to pass as `memory` when restarting a node. */
   load(): MemoryStorage {
     const loaded = new MemoryStorage();
     const snapshot = this.#saved.snapshot();

@@ -10,10 +10,10 @@ import { runNode } from "./node.ts";
 import type { NodeOptions } from "./options.ts";
 
 async function cluster(size: number, options: Partial<NodeOptions> = {}): Promise<Cluster> {
-  const made = new Cluster(size, options);
-  onTestFinished(() => made.stop());
-  await made.settle();
-  return made;
+  const group = new Cluster(size, options);
+  onTestFinished(() => group.stop());
+  await group.settle();
+  return group;
 }
 
 const types = (member: Member): number[] => member.sent.map((message) => message.type);
@@ -26,8 +26,8 @@ const add = (id: string): { type: 0; nodeId: NodeId; context: null } => ({
   context: null,
 });
 
-describe("nothing is promised before it is durable", () => {
-  test("L-08: a follower acknowledges entries only after its save has settled", async () => {
+describe("durability", () => {
+  test("L-08: a follower acknowledges entries only after saving them", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const follower = three.member("2");
@@ -44,7 +44,7 @@ describe("nothing is promised before it is durable", () => {
     expect(types(follower)).toContain(MessageType.AppResp);
   });
 
-  test("L-08: a vote is sent only after its save has settled, a request for votes before", async () => {
+  test("L-08: sends a vote only after saving it, but a vote request immediately", async () => {
     const three = await cluster(3);
     for (const member of three.members.values()) member.disk.hold();
 
@@ -60,7 +60,7 @@ describe("nothing is promised before it is durable", () => {
     expect(types(voter)).toContain(MessageType.VoteResp);
   });
 
-  test("who has the votes of all others leads only when its own one is durable", async () => {
+  test("a candidate with all other votes becomes leader only once its own vote is durable", async () => {
     const three = await cluster(3);
     const { node, disk } = three.member("1");
     disk.hold();
@@ -76,7 +76,7 @@ describe("nothing is promised before it is durable", () => {
     expect(node.role).toBe(Role.Leader);
   });
 
-  test("the only member applies and answers only after its save has settled", async () => {
+  test("a single member applies and responds only after saving", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -105,7 +105,7 @@ describe("nothing is promised before it is durable", () => {
     expect(leader.sent.filter(({ entries }) => entries.length > 0).map(({ to }) => to)).toEqual(["2", "3"]);
   });
 
-  test("the leader's own copy does not count before it is durable", async () => {
+  test("the leader counts its own copy only once it is durable", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     three.cut(three.member("3"));
@@ -121,7 +121,7 @@ describe("nothing is promised before it is durable", () => {
     expect(leader.machine.values).toEqual(["a"]);
   });
 
-  test("L-07: a failing save makes the node silent for good", async () => {
+  test("L-07: a failed save permanently stops the node from sending", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     leader.disk.hold();
@@ -155,7 +155,7 @@ function failing(): never {
   throw new Error("a mistake in the state machine");
 }
 
-test("a failure that nobody listens for is printed", async () => {
+test("prints a fatal error if there is no handler", async () => {
   const print = vi.spyOn(console, "error").mockImplementation(() => undefined);
   const id = parseNodeId("1");
   const node = runNode({
@@ -179,8 +179,8 @@ test("a failure that nobody listens for is printed", async () => {
 });
 
 test.each([undefined, Promise.resolve()])(
-  "a state machine that answers a change of members with %s is told so",
-  async (answer) => {
+  "fails with a clear error if applyConfChange returns %s",
+  async (returned) => {
     const print = vi.spyOn(console, "error").mockImplementation(() => undefined);
     const id = parseNodeId("1");
     const node = runNode({
@@ -188,7 +188,7 @@ test.each([undefined, Promise.resolve()])(
       memory: new MemoryStorage(),
       stable: new MemoryStable(),
       transport: { send: () => undefined },
-      machine: { apply: () => [], applyConfChange: () => answer as never, restore: failing },
+      machine: { apply: () => [], applyConfChange: () => returned as never, restore: failing },
       clock: systemClock,
       tickMs: 1,
       bootstrap: [{ id }],
@@ -197,7 +197,7 @@ test.each([undefined, Promise.resolve()])(
     await expect(node.propose(bytes("a"))).rejects.toThrow();
     await node.stop();
 
-    expect(print.mock.calls[0]?.[0].cause.message).toContain("applyConfChange has to return the change");
+    expect(print.mock.calls[0]?.[0].cause.message).toContain("applyConfChange must return the change");
     print.mockRestore();
   },
 );
@@ -205,7 +205,7 @@ test.each([undefined, Promise.resolve()])(
 test.each([
   ["succeeds", (disk: TestDisk) => disk.release()],
   ["fails", (disk: TestDisk) => disk.fail(new Error("no space left"))],
-])("a node that has failed stays silent when its save %s, and says so once", async (_, settle) => {
+])("a failed node sends nothing when its save %s, and reports the failure once", async (_, settle) => {
   const three = await cluster(3);
   const leader = await three.elect();
   const follower = three.member("2");
@@ -226,8 +226,8 @@ test.each([
   expect(follower.sent).toEqual([]);
 });
 
-describe("batches", () => {
-  test("L-06: what comes while a save is in flight is the next batch", async () => {
+describe("batching", () => {
+  test("L-06: batches proposals that arrive during a save", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -247,7 +247,7 @@ describe("batches", () => {
     expect(leader.disk.inFlight).toBe(1);
   });
 
-  test("what comes in several turns of one save is one message per follower", async () => {
+  test("sends one message per follower for all proposals made during a save", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     leader.disk.hold();
@@ -269,7 +269,7 @@ describe("batches", () => {
     ]);
   });
 
-  test("what is committed is applied while the next batch is being written", async () => {
+  test("applies committed entries while the next batch is being written", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -285,7 +285,7 @@ describe("batches", () => {
     expect(leader.machine.values).toEqual(["a"]);
   });
 
-  test("acknowledgements that come during a later save are not held up by it", async () => {
+  test("processes acknowledgements during a later save", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     for (const follower of three.followers()) follower.disk.hold();
@@ -300,13 +300,13 @@ describe("batches", () => {
     await three.settle();
 
     expect(leader.disk.inFlight).toBe(1);
-    expect(leader.machine.values).toEqual(["a"]); // b has a quorum too, but is not durable here
+    expect(leader.machine.values).toEqual(["a"]); // b also has a quorum, but is not durable locally
     expect(await first).toMatchObject({ result: "applied a" });
     leader.disk.release();
     expect(await second).toMatchObject({ result: "applied b" });
   });
 
-  test("what a follower gets during a save is saved after it, even if nothing else happens", async () => {
+  test("a follower saves entries received during a save without further input", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const follower = three.member("2");
@@ -332,11 +332,11 @@ describe("batches", () => {
     ]);
   });
 
-  test("heartbeats go on while the disk is slow, and nobody campaigns", async () => {
+  test("heartbeats continue while all disks are slow, and no follower campaigns", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const { term } = leader.node;
-    leader.disk.hold();
+    for (const { disk } of three.members.values()) disk.hold();
     submitAll(leader, "a");
 
     await three.tick(50);
@@ -346,7 +346,7 @@ describe("batches", () => {
       expect([node.leader, node.term]).toEqual([leader.id, term]);
   });
 
-  test("entries that a follower gets together with their commit are not applied before they are durable", async () => {
+  test("a follower applies committed entries only once they are durable locally", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const late = three.member("3");
@@ -366,7 +366,7 @@ describe("batches", () => {
     expect(late.machine.values).toEqual(["a", "b"]);
   });
 
-  test("the submissions of one turn are one message per follower", async () => {
+  test("sends one message per follower for the submissions of one iteration", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     leader.sent.length = 0;
@@ -381,7 +381,7 @@ describe("batches", () => {
     ]);
   });
 
-  test("a leader sends a lone entry in one turn and writes it in the next, when the disk may keep the thread", async () => {
+  test("a leader sends a single entry first and saves it with mayBlock in the next iteration", async () => {
     const three = await cluster(3);
     const { node, disk, sent } = await three.elect();
     disk.batches.length = 0;
@@ -393,10 +393,10 @@ describe("batches", () => {
     expect(sent.map(({ entries }) => entries.length)).toEqual([1, 1]);
     expect(disk.batches).toEqual([]);
     three.clock.runDeferred();
-    expect(disk.batches).toMatchObject([{ entries: [{ data: bytes("x") }], isLone: true }]);
+    expect(disk.batches).toMatchObject([{ entries: [{ data: bytes("x") }], mayBlock: true }]);
   });
 
-  test("a commit index alone is saved without asking for a sync", async () => {
+  test("saves a commit index change without an fsync", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.batches.length = 0;
@@ -412,7 +412,7 @@ describe("batches", () => {
 });
 
 describe("a cluster", () => {
-  test("elects, replicates and goes on without its leader; every member applies all, once and in order", async () => {
+  test("fails over and applies every entry once and in order on all members", async () => {
     const three = await cluster(3);
     const first = await three.elect();
     submitAll(first, "a", "b");
@@ -434,7 +434,7 @@ describe("a cluster", () => {
     }
   });
 
-  test("starts again from what was durable", async () => {
+  test("restarts from durable state", async () => {
     const three = await cluster(3);
     submitAll(await three.elect(), "a", "b");
     await three.tick(1);
@@ -448,7 +448,7 @@ describe("a cluster", () => {
     for (const { machine } of three.members.values()) expect(machine.values).toEqual(["a", "b"]);
   });
 
-  test("a follower forwards what is submitted to it", async () => {
+  test("a follower forwards submissions to the leader", async () => {
     const three = await cluster(3);
     await three.elect();
 
@@ -458,7 +458,7 @@ describe("a cluster", () => {
     for (const { machine } of three.members.values()) expect(machine.values).toEqual(["a"]);
   });
 
-  test("one member after the other can be leader by request", async () => {
+  test("transfers leadership, and times out if the transferee is unreachable", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
 
@@ -474,7 +474,7 @@ describe("a cluster", () => {
     await rejected;
   });
 
-  test("leadership is told as an event, with the term", async () => {
+  test("emits a leader event with the term", async () => {
     const three = await cluster(3);
     const events: unknown[] = [];
     const undo = three.member("2").node.on("leader", (event) => events.push(event));
@@ -490,7 +490,7 @@ describe("a cluster", () => {
 });
 
 describe("membership", () => {
-  test("L-16: a change resolves with the configuration once it is applied, and each entry is named to the machine", async () => {
+  test("L-16: a change resolves with the new configuration, and apply sees every entry", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     submitAll(leader, "a");
@@ -509,33 +509,33 @@ describe("membership", () => {
     ]);
   });
 
-  test("a change that the machine refuses changes nothing", async () => {
+  test("a change that the state machine rejects has no effect", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
-    leader.machine.refuse = true;
+    leader.machine.rejectsChanges = true;
 
     const changed = leader.node.changeMembership(add("2"));
-    const refused = expect(changed).rejects.toMatchObject({ code: "E_CONF_CHANGE" });
+    const rejected = expect(changed).rejects.toMatchObject({ code: "E_CONF_CHANGE" });
     await one.settle();
 
-    await refused;
+    await rejected;
     expect(leader.node.appliedConfState.voters).toEqual(["1"]);
   });
 
-  test("L-16: of two changes at once the second is refused", async () => {
+  test("L-16: rejects the second of two concurrent changes", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
 
     const first = leader.node.changeMembership(add("2"));
     const second = leader.node.changeMembership(add("3"));
-    const refused = expect(second).rejects.toMatchObject({ code: "E_CONF_CHANGE" });
+    const rejected = expect(second).rejects.toMatchObject({ code: "E_CONF_CHANGE" });
     await one.settle();
 
     expect((await first).voters).toEqual(["1", "2"]);
-    await refused;
+    await rejected;
   });
 
-  test("several changes at once are one joint change, which is left by itself", async () => {
+  test("applies a joint change and leaves the joint configuration automatically", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     three.start(parseNodeId("4"), new TestDisk());
@@ -560,17 +560,17 @@ describe("membership", () => {
     expect(three.member("4").node.appliedConfState.voters).toEqual(["1", "2", "4"]);
   });
 
-  test("a joint change is refused when it changes nothing, removes everybody or meets members of etcd 2.x", async () => {
+  test("rejects a joint change that is empty, removes all voters or is made in etcd2 mode", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     const removeAll = [{ type: ConfChangeType.RemoveNode, nodeId: leader.id }];
 
     await expect(leader.node.changeMembershipJointly([])).rejects.toMatchObject({ code: "E_CONFIG" });
-    const everybody = expect(leader.node.changeMembershipJointly(removeAll)).rejects.toMatchObject({
+    const noVoters = expect(leader.node.changeMembershipJointly(removeAll)).rejects.toMatchObject({
       code: "E_CONF_CHANGE",
     });
     await one.settle();
-    await everybody;
+    await noVoters;
     leader.node.setCompat("etcd2");
     const modern = expect(
       leader.node.changeMembershipJointly([{ type: ConfChangeType.AddNode, nodeId: parseNodeId("2") }]),
@@ -581,12 +581,12 @@ describe("membership", () => {
     expect(leader.node.appliedConfState.voters).toEqual(["1"]);
   });
 
-  test("a change whose bytes are damaged is applied as none", async () => {
+  test("applies a corrupt change as a no-op", async () => {
     const three = await cluster(3);
     await three.elect();
     const forwarded = new Message(MessageType.Prop, three.ids[0], three.ids[1]);
-    const damaged = encodeConfChange({ id: "1", ...add("3") }).slice(0, -1);
-    forwarded.entries = [{ term: 0, index: 0, type: EntryType.ConfChange, data: damaged }];
+    const corrupt = encodeConfChange({ id: "1", ...add("3") }).slice(0, -1);
+    forwarded.entries = [{ term: 0, index: 0, type: EntryType.ConfChange, data: corrupt }];
 
     three.member("1").node.step(forwarded);
     submitAll(three.member("1"), "a");
@@ -600,7 +600,7 @@ describe("membership", () => {
 });
 
 describe("awaited proposals", () => {
-  test("L-02: results come in the order of the log", async () => {
+  test("L-02: returns results in log order", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
 
@@ -612,7 +612,7 @@ describe("awaited proposals", () => {
     expect(proposed.map(({ index }) => index - proposed[0]!.index)).toEqual([0, 1, 2]);
   });
 
-  test("L-04: an entry that another leader replaces is lost, one that survives the change of leader is not", async () => {
+  test("L-04: after a leader change, rejects an overwritten proposal and resolves a surviving one", async () => {
     const three = await cluster(3);
     const first = await three.elect();
     const kept = first.node.propose(bytes("kept"));
@@ -636,7 +636,7 @@ describe("awaited proposals", () => {
     expect(first.machine.values).toEqual(["kept", "other"]);
   });
 
-  test("L-05: a timeout says that the outcome is unknown, and a later commit does no harm", async () => {
+  test("L-05: rejects with E_UNKNOWN on timeout and tolerates a later commit", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     for (const follower of three.followers()) three.cut(follower);
@@ -651,7 +651,7 @@ describe("awaited proposals", () => {
     expect(leader.machine.values).toEqual(["a"]);
   });
 
-  test("without a leader a proposal waits for one, and what is only submitted is dropped", async () => {
+  test("without a leader, propose waits and submit drops", async () => {
     const three = await cluster(3);
     const member = three.member("1");
 
@@ -663,7 +663,7 @@ describe("awaited proposals", () => {
     expect(member.machine.values).toEqual(["a"]);
   });
 
-  test("without a leader until its timeout a proposal was never made", async () => {
+  test("rejects with E_PROPOSAL_DROPPED if no leader is elected before the timeout", async () => {
     const three = await cluster(3);
     for (const member of three.members.values()) three.cut(member);
 
@@ -674,7 +674,7 @@ describe("awaited proposals", () => {
     await dropped;
   });
 
-  test("a follower refuses to propose and names the leader", async () => {
+  test("a follower rejects a proposal with the leader's ID", async () => {
     const three = await cluster(3);
     await three.elect();
 
@@ -688,17 +688,17 @@ describe("awaited proposals", () => {
     await dropped;
   });
 
-  test("L-03: what a follower forwards is applied there too, and an awaited proposal names the leader to go to", async () => {
+  test("L-03: a follower applies its forwarded submission and redirects an awaited proposal", async () => {
     const three = await cluster(3);
     await three.elect();
     const follower = three.member("2");
 
     follower.node.submit(bytes("forwarded"));
-    const refused = follower.node.propose(bytes("awaited")).catch((error: unknown) => error);
+    const rejected = follower.node.propose(bytes("awaited")).catch((error: unknown) => error);
     await three.tick(1);
 
     expect(follower.machine.values).toEqual(["forwarded"]);
-    const error = await refused;
+    const error = await rejected;
     expect(error).toMatchObject({ code: "E_PROPOSAL_DROPPED", details: { lead: "1" } });
     const proposed = three.leader.node.propose(bytes("awaited"));
     await three.tick(1);
@@ -706,7 +706,7 @@ describe("awaited proposals", () => {
     expect(follower.machine.entries.find((entry) => entry.index === index)?.data).toEqual(bytes("awaited"));
   });
 
-  test("a proposal of which only a snapshot knows has an unknown outcome", async () => {
+  test("rejects with E_UNKNOWN if a snapshot replaces the proposal's index", async () => {
     const three = await cluster(3);
     const first = await three.elect();
     three.cut(first);
@@ -726,7 +726,7 @@ describe("awaited proposals", () => {
     expect(first.machine.restored).toHaveLength(1);
   });
 
-  test("proposals and submissions of one turn do not take each other's places", async () => {
+  test("matches results correctly when proposals and submissions share a batch", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
 
@@ -739,7 +739,7 @@ describe("awaited proposals", () => {
     expect(leader.machine.values.toSorted()).toEqual(["a", "b", "c", "d"]);
   });
 
-  test("what was submitted before the leader was lost is dropped, not kept for the next one", async () => {
+  test("drops queued submissions when the leader is lost", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     for (const follower of three.followers()) three.cut(follower);
@@ -753,7 +753,7 @@ describe("awaited proposals", () => {
     expect(leader.node.status()).toMatchObject({ lastIndex, droppedProposals: 1, queuedProposals: 0 });
   });
 
-  test("what waits for the disk when its term ends is in no log, and is told of", async () => {
+  test("emits dropped events for submissions whose term ends during a save", async () => {
     const three = await cluster(3);
     await three.elect();
     const follower = three.member("2");
@@ -777,13 +777,13 @@ describe("awaited proposals", () => {
     expect(follower.machine.values.slice(1)).toEqual(["b"]);
   });
 
-  test.each(["data", "a change of membership"])(
-    "%s that was forwarded to a leader whose term is over gets into no log, whoever leads then",
+  test.each(["data", "a membership change"])(
+    "%s forwarded in an earlier term is never appended",
     async (what) => {
       const three = await cluster(3);
       const first = await three.elect();
       const follower = three.member("2");
-      three.cut(first); // it gets the proposal later
+      three.cut(first); // the proposal is delivered late, below
       if (what === "data") submitAll(follower, "a");
       else follower.node.submitConfChange({ ...add("4"), id: "7" });
       await three.settle();
@@ -793,7 +793,7 @@ describe("awaited proposals", () => {
       await three.tick(3);
 
       expect(first.node.role).toBe(Role.Follower);
-      first.node.step(late); // it would pass it on
+      first.node.step(late); // a follower must not forward it
       await three.tick(1);
       void three.leader.node.transferLeader(first.id);
       await three.tick(3);
@@ -806,7 +806,7 @@ describe("awaited proposals", () => {
     },
   );
 
-  test("a signal ends the wait with its reason, also one that has fired already", async () => {
+  test("rejects with the abort reason, including for an already aborted signal", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     const controller = new AbortController();
@@ -820,7 +820,7 @@ describe("awaited proposals", () => {
     await expect(leader.node.propose(bytes("b"), { signal: controller.signal })).rejects.toThrow("enough");
   });
 
-  test("L-13: a full queue is busy and recovers", async () => {
+  test("L-13: reports busy while the queue is full, then recovers", async () => {
     const one = await cluster(1, { maxQueuedProposals: 2 });
     const leader = await one.elect();
 
@@ -835,7 +835,7 @@ describe("awaited proposals", () => {
 });
 
 describe("reads", () => {
-  test("L-15: a read resolves when the machine contains everything that was committed before", async () => {
+  test("L-15: resolves once all previously committed entries are applied", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const follower = three.member("3");
@@ -850,7 +850,7 @@ describe("reads", () => {
     expect(await read).toEqual([leader.node.appliedIndex, "a"]);
   });
 
-  test("L-15: a leader that is cut off confirms no read; an unanswered request is repeated under a new name", async () => {
+  test("L-15: a partitioned leader confirms no read, and a follower retries with a new context", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     for (const follower of three.followers()) three.cut(follower);
@@ -874,7 +874,7 @@ describe("reads", () => {
   });
 });
 
-test("a read that has ended without a leader is forgotten: the next one is not asked for it", async () => {
+test("sends no request for a read that timed out while there was no leader", async () => {
   const three = await cluster(3);
   const { node, sent } = three.member("2");
   const ended = expect(node.read({ timeoutMs: TICK_MS })).rejects.toMatchObject({ code: "E_UNAVAILABLE" });
@@ -888,7 +888,7 @@ test("a read that has ended without a leader is forgotten: the next one is not a
 });
 
 describe("snapshots", () => {
-  test("L-12: a member that is far behind gets the snapshot, and goes on from there", async () => {
+  test("L-12: a lagging member restores the snapshot and resumes replication", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const late = three.member("3");
@@ -920,7 +920,7 @@ describe("snapshots", () => {
     expect(late.disk.load().snapshot().meta.index).toBe(index);
   });
 
-  test("L-12: a snapshot waits for the save in flight, and the log keeps its tail", async () => {
+  test("L-12: a snapshot waits for the current save and retains keepEntries entries", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     submitAll(leader, "a", "b", "c", "d");
@@ -952,7 +952,7 @@ describe("snapshots", () => {
     ).rejects.toMatchObject({ code: "E_UNAVAILABLE" });
   });
 
-  test("a snapshot of the leader takes the place of an own one that waits for it", async () => {
+  test("a snapshot from the leader supersedes a waiting local one", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const late = three.member("3");
@@ -977,7 +977,7 @@ describe("snapshots", () => {
     expect(late.node.status().firstIndex).toBe(index + 1);
   });
 
-  test("a snapshot that cannot be written is fatal", async () => {
+  test("a failed snapshot write is fatal", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -990,7 +990,7 @@ describe("snapshots", () => {
     expect(leader.fatal).toHaveLength(1);
   });
 
-  test("a member that starts from a snapshot and the entries behind it applies only those", async () => {
+  test("a member that restarts from a snapshot applies only the entries after it", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     submitAll(leader, "a");
@@ -1010,8 +1010,8 @@ describe("snapshots", () => {
   });
 });
 
-describe("time", () => {
-  test("L-10: after a pause, messages that have arrived come before the ticks that were missed: no election", async () => {
+describe("ticks", () => {
+  test("L-10: after a pause, steps received messages before missed ticks and starts no election", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const follower = three.member("2");
@@ -1029,7 +1029,7 @@ describe("time", () => {
     expect(follower.node.status()).toMatchObject({ term, lead: leader.id, electionElapsed: 5 });
   });
 
-  test("L-10: a pause counts as half an election timeout at most", async () => {
+  test("L-10: a pause counts as at most half an election timeout", async () => {
     const three = await cluster(3);
     await three.elect();
     const follower = three.member("2");
@@ -1044,7 +1044,7 @@ describe("time", () => {
     expect(follower.node.status().electionElapsed).toBe(5);
   });
 
-  test("who stands for election again while its vote is being written wins without waiting for a tick", async () => {
+  test("a node that campaigns again while saving its vote wins without waiting for a tick", async () => {
     const one = await cluster(1);
     const { node, disk } = one.member("1");
     disk.hold();
@@ -1060,7 +1060,7 @@ describe("time", () => {
     expect(node.role).toBe(Role.Leader);
   });
 
-  test("ticks that count as passed bring the first election forward", async () => {
+  test("initialTicks speeds up the first election", async () => {
     const one = await cluster(1, { initialTicks: 9 });
 
     await one.tick(11);
@@ -1069,8 +1069,8 @@ describe("time", () => {
   });
 });
 
-describe("what goes wrong outside", () => {
-  test("L-14: messages that are not for this node, or too many, are dropped and counted", async () => {
+describe("external faults", () => {
+  test("L-14: drops and counts misaddressed and excess messages", async () => {
     const one = await cluster(1, { maxQueuedMessages: 1 });
     const { node } = one.member("1");
     const [id] = one.ids;
@@ -1088,12 +1088,12 @@ describe("what goes wrong outside", () => {
     expect(node.status().isFailed).toBe(false);
   });
 
-  test("a forged commit index is dropped, counted and told", async () => {
+  test("drops, counts and reports a forged commit index", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     const { node } = three.member("2");
-    const told: Message[] = [];
-    node.on("forged", (message) => told.push(message));
+    const reported: Message[] = [];
+    node.on("forged", (message) => reported.push(message));
     const heartbeat = new Message(MessageType.Heartbeat, node.id, leader.id, node.term);
     heartbeat.commit = 1_000;
 
@@ -1102,12 +1102,12 @@ describe("what goes wrong outside", () => {
     submitAll(leader, "a");
     await three.tick(2);
 
-    expect(told).toEqual([heartbeat]);
+    expect(reported).toEqual([heartbeat]);
     expect(node.status()).toMatchObject({ isFailed: false, droppedMessages: 1 });
     expect(three.member("2").machine.values).toEqual(["a"]);
   });
 
-  test("a state machine that throws makes the node fail", async () => {
+  test("fails if the state machine throws", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.machine.apply = () => {
@@ -1121,7 +1121,7 @@ describe("what goes wrong outside", () => {
     expect(one.clock.timerCount).toBe(0);
   });
 
-  test("a commit index beyond the log that a node has just started from makes it fail", async () => {
+  test("fails on a commit index beyond its log right after a restart", async () => {
     const three = await cluster(3);
     await three.elect();
     const { id, disk, node } = three.member("2");
@@ -1138,7 +1138,7 @@ describe("what goes wrong outside", () => {
 });
 
 describe("stop", () => {
-  test("L-11, J-38: finishes the pass in flight, rejects the rest and closes the disk; twice is once", async () => {
+  test("L-11, J-38: finishes the current save, rejects pending requests, closes the disk and is idempotent", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -1167,7 +1167,7 @@ describe("stop", () => {
     expect(one.clock.timerCount).toBe(0);
   });
 
-  test("L-11: waits for the snapshot in flight", async () => {
+  test("L-11: waits for the snapshot in progress", async () => {
     const one = await cluster(1);
     const leader = await one.elect();
     leader.disk.hold();
@@ -1183,7 +1183,7 @@ describe("stop", () => {
     expect(leader.disk.isClosed).toBe(true);
   });
 
-  test("after it a node sends nothing, and its timers are gone", async () => {
+  test("sends no messages afterwards", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
     await leader.node.stop();
@@ -1199,7 +1199,7 @@ describe("stop", () => {
   });
 });
 
-test("L-17: the clock, the election and the failure of one cluster are not seen by another in the process", async () => {
+test("L-17: clusters in one process share no clock, election or failure state", async () => {
   const [one, other] = [await cluster(3), await cluster(3)];
 
   await one.tick(40);
@@ -1221,7 +1221,7 @@ test("L-17: the clock, the election and the failure of one cluster are not seen 
   expect([...other.members.values()].flatMap(({ fatal }) => fatal)).toEqual([]);
 });
 
-test("the memory that raft reads mirrors what is durable", async () => {
+test("the in-memory storage mirrors the durable state", async () => {
   const memory = new MemoryStorage();
   const one = await cluster(1, { memory });
   const leader = await one.elect();
@@ -1234,6 +1234,6 @@ test("the memory that raft reads mirrors what is durable", async () => {
   expect(memory.lastIndex()).toBe(commit);
 });
 
-test("a disk of memory gives back what was saved", () => {
+test("a new in-memory disk loads an empty log", () => {
   expect(new TestDisk().load().lastIndex()).toBe(0);
 });

@@ -1,54 +1,56 @@
-// Proposals that are in the log and not decided: matched by index and term when entries are applied.
-// Whatever is at an index when it is applied is final (raft paper §5.3).
+// Tracks proposals that are in the log but not yet applied, and matches them to applied entries by index and
+// term. The entry applied at an index is final (Raft paper §5.3).
 
 import { RaftError } from "../errors.ts";
 import type { Entry } from "../types.ts";
 import { unknownOutcome, type Applied, type AwaitedProposal } from "./proposal.ts";
 
-interface Place {
+interface Slot {
   readonly term: number;
   readonly proposal: AwaitedProposal;
 }
 
-/** Awaited proposals by index. An index can have several, of different terms; at most one is committed. */
+/**
+ * Awaited proposals by index. An index can hold proposals from several terms, of which at most one commits.
+ */
 export class Pending {
-  readonly #places = new Map<number, Place[]>();
+  readonly #slots = new Map<number, Slot[]>();
 
   get isEmpty(): boolean {
-    return this.#places.size === 0;
+    return this.#slots.size === 0;
   }
 
   add(index: number, term: number, proposal: AwaitedProposal): void {
-    const places = this.#places.get(index);
-    if (places === undefined) this.#places.set(index, [{ term, proposal }]);
-    else places.push({ term, proposal });
+    const slots = this.#slots.get(index);
+    if (slots === undefined) this.#slots.set(index, [{ term, proposal }]);
+    else slots.push({ term, proposal });
   }
 
-  /** Decides what was proposed at the index of an applied entry. */
+  /** Settles the proposals at the index of an applied entry. */
   settle(applied: Applied): void {
     const { entry } = applied;
-    const places = this.#places.get(entry.index);
-    if (places === undefined) return;
-    this.#places.delete(entry.index);
-    for (const { term, proposal } of places) {
+    const slots = this.#slots.get(entry.index);
+    if (slots === undefined) return;
+    this.#slots.delete(entry.index);
+    for (const { term, proposal } of slots) {
       if (term === entry.term) proposal.applied(applied);
       else proposal.reject(lost(entry, term));
     }
   }
 
-  /** A snapshot has taken the place of the entries through `index`: what became of them is not known. */
+  /** Rejects proposals up to `index` with E_UNKNOWN, because a snapshot has replaced their entries. */
   skipThrough(index: number): void {
-    for (const [at, places] of this.#places) {
+    for (const [at, slots] of this.#slots) {
       if (at > index) continue;
-      this.#places.delete(at);
-      for (const { proposal } of places) proposal.reject(unknownOutcome("a snapshot covers the entry"));
+      this.#slots.delete(at);
+      for (const { proposal } of slots) proposal.reject(unknownOutcome("a snapshot covers the entry"));
     }
   }
 
-  /** Hands out everything and forgets it. */
+  /** Removes and returns all proposals. */
   takeAll(): AwaitedProposal[] {
-    const proposals = [...this.#places.values()].flatMap((places) => places.map((place) => place.proposal));
-    this.#places.clear();
+    const proposals = [...this.#slots.values()].flatMap((slots) => slots.map((slot) => slot.proposal));
+    this.#slots.clear();
     return proposals;
   }
 }

@@ -1,16 +1,18 @@
-// What programs return where a promise may or must be. Their arrow functions return more than a type of `void` says.
+// Checks values returned by application callbacks. A callback typed as `void` may return any value at run
+// time.
 
-/** Whether `value` is to be waited for. */
+/** Whether `value` is a thenable. */
 export function isPromise<Result>(value: Result | Promise<Result>): value is Promise<Result> {
   return typeof value === "object" && value !== null && "then" in value;
 }
 
 /**
- * The promise that a function of the storage has to return: without one, nobody knows when its data is durable.
+ * Checks that a storage method returned a promise. Without one, the node cannot know when the data is
+ * durable.
  *
- * @throws {TypeError} naming the function.
+ * @throws {TypeError} if `value` is not a promise.
  */
-export function promisedBy(name: string, value: Promise<void>): Promise<void> {
+export function assertPromise(name: string, value: Promise<void>): Promise<void> {
   if (isPromise(value)) return value;
-  throw new TypeError(`${name} must return a promise that resolves when all is durable`);
+  throw new TypeError(`${name} must return a promise that resolves when the data is durable`);
 }

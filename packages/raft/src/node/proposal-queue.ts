@@ -1,39 +1,32 @@
-// Proposals of one turn become one batch: one append, one message per follower, one write.
-// Hot path: `submit`.
+// Batches the proposals of one iteration into one append, one message per follower and one write. `submit` is
+// a hot path.
 
 import { changeConfiguration } from "../conf-change.ts";
 import { RaftError } from "../errors.ts";
 import type { RawNode } from "../raw-node.ts";
 import { NONE, Role, type ConfChange } from "../types.ts";
-import type { Pending } from "./pending.ts";
-import { giveUp, type AwaitedProposal, type ChangeProposal, type DataProposal } from "./proposal.ts";
+import type { EventHub } from "./events.ts";
+import type { Pending } from "./pending-proposals.ts";
+import type { AwaitedProposal, ChangeProposal, DataProposal } from "./proposal.ts";
 
-/** Collects proposals until they can be handed to raft. At most `limit` wait here. */
+/** Holds up to `limit` proposals until they can be passed to raft. */
 export class ProposalQueue {
-  /** Proposals without anyone awaiting them that raft did not take. */
+  /** Number of submitted (not awaited) proposals that were dropped. */
   droppedCount = 0;
   readonly #limit: number;
   readonly #pending: Pending;
-  readonly #onDropped: (data: readonly Uint8Array[]) => void;
-  readonly #onDroppedChanges: (changes: readonly ConfChange[]) => void;
-  /** In which all that waits here was submitted. */
+  readonly #events: EventHub;
+  /** The term in which the queued submissions were made. */
   #submittedTerm = 0;
   readonly #submitted: Uint8Array[] = [];
   readonly #submittedChanges: ConfChange[] = [];
   #awaited: DataProposal[] = [];
   #awaitedChanges: ChangeProposal[] = [];
 
-  /** `onDropped` and `onDroppedChanges` are told what was submitted and is in no log. */
-  constructor(
-    limit: number,
-    pending: Pending,
-    onDropped: (data: readonly Uint8Array[]) => void,
-    onDroppedChanges: (changes: readonly ConfChange[]) => void,
-  ) {
+  constructor(limit: number, pending: Pending, events: EventHub) {
     this.#limit = limit;
     this.#pending = pending;
-    this.#onDropped = onDropped;
-    this.#onDroppedChanges = onDroppedChanges;
+    this.#events = events;
   }
 
   get length(): number {
@@ -45,13 +38,13 @@ export class ProposalQueue {
     return this.length >= this.#limit;
   }
 
-  /** `term` is the present one: in a later one `data` is not proposed any more. */
+  /** Queues `data` for the current `term`. It is dropped if the term changes before the next flush. */
   submit(data: Uint8Array, term: number): void {
     this.#enter(term);
     this.#submitted.push(data);
   }
 
-  /** The same for a change of membership. */
+  /** Like `submit`, for a configuration change. */
   submitChange(change: ConfChange, term: number): void {
     this.#enter(term);
     this.#submittedChanges.push(change);
@@ -66,9 +59,9 @@ export class ProposalQueue {
   }
 
   /**
-   * Hands everything to raft. Without a leader, what is awaited stays and the rest is dropped, and so is what was
-   * submitted in an older term. At a follower, what is awaited is refused, because a forwarded entry cannot be
-   * recognised when it comes back; the rest is forwarded.
+   * Passes the queue to raft. Submissions are dropped if there is no leader or their term has ended, while
+   * awaited proposals wait for a leader. A follower forwards submissions but rejects awaited proposals,
+   * because it cannot recognize a forwarded entry when it is applied.
    */
   flush(raft: RawNode): void {
     if (this.length === 0) return;
@@ -80,29 +73,30 @@ export class ProposalQueue {
       this.#forgetSettled();
       return;
     }
-    this.refuseAwaited(raft);
+    this.rejectAwaited(raft);
     this.#proposeData(raft);
     this.#proposeChanges(raft);
   }
 
-  /** Refuses what is awaited at a follower. Nobody has to wait for its disk to learn who leads. */
-  refuseAwaited(raft: RawNode): void {
+  /**
+   * Rejects awaited proposals on a follower, so that callers learn the leader without waiting for the disk.
+   */
+  rejectAwaited(raft: RawNode): void {
     if (this.#awaited.length === 0 && this.#awaitedChanges.length === 0) return;
     if (raft.role === Role.Leader || raft.lead === NONE) return;
-    for (const proposal of this.#awaited) giveUp(proposal, droppedError(raft));
-    for (const proposal of this.#awaitedChanges) giveUp(proposal, droppedError(raft));
-    this.#awaited = [];
-    this.#awaitedChanges = [];
+    for (const proposal of this.#takeAwaited()) proposal.abort(droppedError(raft));
   }
 
-  /** Hands out everything that is awaited, and forgets all. */
+  /** Empties the queue and returns the awaited proposals. */
   takeAll(): AwaitedProposal[] {
-    const proposals = [...this.#awaited, ...this.#awaitedChanges];
-    this.#awaited = [];
-    this.#awaitedChanges = [];
+    const proposals = this.#takeAwaited();
     this.#dropSubmitted();
     this.#dropSubmittedChanges();
     return proposals;
+  }
+
+  #takeAwaited(): AwaitedProposal[] {
+    return [...this.#awaited.splice(0), ...this.#awaitedChanges.splice(0)];
   }
 
   #proposeData(raft: RawNode): void {
@@ -130,12 +124,11 @@ export class ProposalQueue {
       if (!raft.proposeConfChange(change).ok) this.#submittedChanges.push(change);
     }
     this.#dropSubmittedChanges();
-    const awaited = this.#awaitedChanges;
-    if (awaited.length === 0) return;
-    this.#awaitedChanges = [];
-    for (const proposal of awaited) {
+    if (this.#awaitedChanges.length === 0) return;
+    for (const proposal of this.#awaitedChanges.splice(0)) {
       if (proposal.isSettled) continue;
-      // From the log it would reach the state machine first, which may accept it and never learns that raft has not.
+      // Reject an invalid change now. Once in the log, the state machine could accept it and never learn that
+      // raft did not.
       const tried = changeConfiguration(raft.confState, proposal.change);
       if ("error" in tried) {
         proposal.reject(tried.error);
@@ -143,7 +136,7 @@ export class ProposalQueue {
       }
       const outcome = raft.proposeConfChange(proposal.change);
       if (!outcome.ok && outcome.code === "E_CONF_CHANGE") {
-        proposal.reject(new RaftError("E_CONF_CHANGE", "members of etcd 2.x do not understand the change"));
+        proposal.reject(new RaftError("E_CONF_CHANGE", "etcd 2.x members do not support this change"));
       } else if (!outcome.ok || outcome.forwarded) {
         proposal.reject(droppedError(raft));
       } else {
@@ -166,14 +159,14 @@ export class ProposalQueue {
     if (this.#submitted.length === 0) return;
     const dropped = this.#submitted.splice(0);
     this.droppedCount += dropped.length;
-    this.#onDropped(dropped);
+    this.#events.emit("dropped", dropped);
   }
 
   #dropSubmittedChanges(): void {
     if (this.#submittedChanges.length === 0) return;
     const dropped = this.#submittedChanges.splice(0);
     this.droppedCount += dropped.length;
-    this.#onDroppedChanges(dropped);
+    this.#events.emit("droppedChanges", dropped);
   }
 
   #enter(term: number): void {
@@ -186,6 +179,6 @@ export class ProposalQueue {
 
 function droppedError(raft: RawNode): RaftError {
   const { id, lead } = raft;
-  const reason = lead === id ? "the leader does not accept proposals at the moment" : `the leader is ${lead}`;
+  const reason = lead === id ? "the leader is not currently accepting proposals" : `the leader is ${lead}`;
   return new RaftError("E_PROPOSAL_DROPPED", reason, { details: { lead } });
 }

@@ -1,4 +1,4 @@
-// One proposal that someone awaits, from the call until its place in the log is decided.
+// Proposals that a caller awaits.
 
 import { RaftError } from "../errors.ts";
 import type { ApplyConfChangeResult } from "../raw-node.ts";
@@ -6,104 +6,85 @@ import { EntryType, type ConfChange, type ConfChangeV2, type ConfState, type Ent
 import type { Clock } from "./clock.ts";
 import { Waiter, type WaitOptions } from "./waiter.ts";
 
-/** Where a proposal was committed, and what the state machine answered. */
+/** The index at which a proposal was committed, and the state machine's result. */
 export interface Proposed {
   readonly index: number;
   readonly result: unknown;
 }
 
-/** What came of an entry: the answer of the state machine, and of raft if it was a change of membership. */
+/** An applied entry with the state machine's result and, for a configuration change, raft's result. */
 export interface Applied {
   readonly entry: Entry;
   readonly result: unknown;
-  /** null for a normal entry and for a change that the state machine refused. */
+  /** Null for a normal entry or a change that the state machine rejected. */
   readonly change: ApplyConfChangeResult | null;
 }
 
-/** What has an entry in the log, or will have one. */
-export interface AwaitedProposal {
-  /** Set when it is handed to raft. From then on its outcome is unknown until its index is applied. */
-  isInLog: boolean;
-  readonly isSettled: boolean;
-  /** Its own entry was applied. */
-  applied(applied: Applied): void;
-  reject(error: RaftError): void;
-}
+/** A proposal that is queued or in the log. */
+export type AwaitedProposal = DataProposal | ChangeProposal;
 
-/** Bytes for the state machine. */
-export class DataProposal implements AwaitedProposal {
-  readonly data: Uint8Array;
-  readonly promise: Promise<Proposed>;
+abstract class Proposal<T> extends Waiter<T> {
+  /** Set once raft has appended the proposal. Its outcome is then unknown until its index is applied. */
   isInLog = false;
-  readonly #waiter: Waiter<Proposed>;
 
-  constructor(data: Uint8Array, clock: Clock, options: WaitOptions) {
-    this.data = data;
-    this.#waiter = new Waiter(clock, options, () => timeoutError(this));
-    this.promise = this.#waiter.promise;
+  constructor(clock: Clock, options: WaitOptions) {
+    super(clock, options, () => timeoutError(this.isInLog));
   }
 
-  get isSettled(): boolean {
-    return this.#waiter.isSettled;
+  /** Called when the proposal's entry has been applied. */
+  abstract applied(applied: Applied): void;
+
+  /** Rejects with `error`, or with E_UNKNOWN if the proposal is in the log and may still be committed. */
+  abort(error: RaftError): void {
+    this.reject(this.isInLog ? unknownOutcome("the node stopped", error) : error);
+  }
+}
+
+/** A proposal of data for the state machine. */
+export class DataProposal extends Proposal<Proposed> {
+  readonly data: Uint8Array;
+
+  constructor(data: Uint8Array, clock: Clock, options: WaitOptions) {
+    super(clock, options);
+    this.data = data;
   }
 
   applied({ entry, result }: Applied): void {
-    this.#waiter.resolve({ index: entry.index, result });
-  }
-
-  reject(error: RaftError): void {
-    this.#waiter.reject(error);
+    this.resolve({ index: entry.index, result });
   }
 }
 
-/** A change of membership. */
-export class ChangeProposal implements AwaitedProposal {
+/** A proposal of a configuration change. */
+export class ChangeProposal extends Proposal<ConfState> {
   readonly change: ConfChange | ConfChangeV2;
-  readonly promise: Promise<ConfState>;
-  isInLog = false;
-  readonly #waiter: Waiter<ConfState>;
 
   constructor(change: ConfChange | ConfChangeV2, clock: Clock, options: WaitOptions) {
+    super(clock, options);
     this.change = change;
-    this.#waiter = new Waiter(clock, options, () => timeoutError(this));
-    this.promise = this.#waiter.promise;
-  }
-
-  get isSettled(): boolean {
-    return this.#waiter.isSettled;
   }
 
   applied({ entry, change }: Applied): void {
-    if (change === null) this.reject(new RaftError("E_CONF_CHANGE", refusalOf(entry)));
+    if (change === null) this.reject(new RaftError("E_CONF_CHANGE", rejectionReason(entry)));
     else if (change.error !== undefined) this.reject(change.error);
-    else this.#waiter.resolve(change.confState);
-  }
-
-  reject(error: RaftError): void {
-    this.#waiter.reject(error);
+    else this.resolve(change.confState);
   }
 }
 
-/** Ends the wait for a proposal: with `error` if raft never saw it, else with E_UNKNOWN, for it may still be committed. */
-export function giveUp(proposal: AwaitedProposal, error: RaftError): void {
-  proposal.reject(proposal.isInLog ? unknownOutcome("the node stopped", error) : error);
-}
-
-/** The error of a proposal that may or may not be committed. */
+/** Creates the error for a proposal that may or may not be committed. */
 export function unknownOutcome(reason: string, cause?: unknown): RaftError {
   return new RaftError("E_UNKNOWN", `${reason}; the proposal may still be committed`, { cause });
 }
 
-function timeoutError(proposal: AwaitedProposal): RaftError {
-  if (proposal.isInLog) return unknownOutcome("timed out");
+function timeoutError(isInLog: boolean): RaftError {
+  if (isInLog) return unknownOutcome("timed out");
   return new RaftError(
     "E_PROPOSAL_DROPPED",
-    "timed out without a leader, or behind its disk; nothing was proposed",
+    "timed out waiting for a leader or for the disk; nothing was proposed",
   );
 }
 
-function refusalOf(entry: Entry): string {
-  // While a change is under way the leader puts a no-op in the place of the next one.
-  if (entry.type === EntryType.Normal) return "another change of membership is under way";
-  return "the state machine refused the change";
+function rejectionReason(entry: Entry): string {
+  // The leader replaces a change with a no-op while an earlier change is pending.
+  if (entry.type === EntryType.Normal) return "another membership change is in progress";
+  return "the state machine rejected the change";
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Queue } from "./queue.ts";
 
-test("a full queue takes nothing and keeps what it has", () => {
+test("a full queue rejects new items and keeps the old ones", () => {
   const queue = new Queue<string>(2);
 
   expect([queue.push("a"), queue.push("b"), queue.push("c")]).toEqual([true, true, false]);
@@ -12,7 +12,7 @@ test("a full queue takes nothing and keeps what it has", () => {
   expect(queue.push("d")).toBe(true);
 });
 
-test("what arrives while the queue is drained waits for the next time", () => {
+test("items pushed during a drain wait for the next drain", () => {
   const queue = new Queue<number>(10);
   queue.push(1);
   queue.push(2);

@@ -1,6 +1,6 @@
-// A bounded queue that is always emptied as a whole. Hot path.
+// A bounded queue that is drained all at once. Hot path.
 
-/** Items in order of arrival, at most `limit` of them. */
+/** A FIFO queue of at most `limit` items. */
 export class Queue<T> {
   readonly limit: number;
   #items: T[] = [];
@@ -14,14 +14,14 @@ export class Queue<T> {
     return this.#items.length;
   }
 
-  /** False if the queue is full; then nothing has changed. */
+  /** Adds an item. Returns false if the queue is full. */
   push(item: T): boolean {
     if (this.#items.length >= this.limit) return false;
     this.#items.push(item);
     return true;
   }
 
-  /** Hands each item to `consume`. Items that arrive meanwhile stay for the next time. */
+  /** Passes each item to `consume`. Items pushed during the drain wait for the next one. */
   drain(consume: (item: T) => void): void {
     const items = this.#items;
     if (items.length === 0) return;

@@ -6,7 +6,7 @@ import { expect, test, vi } from "vitest";
 const README = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
 const EXAMPLE_MAX_LINES = 50;
 
-// The example as it stands, with the package names replaced by the sources they stand for.
+// Returns the README's first example, with package imports pointed at the sources.
 function exampleSource(): string {
   const [, code = ""] = /```ts\n([\s\S]*?)```/.exec(README) ?? [];
   return code
@@ -14,7 +14,7 @@ function exampleSource(): string {
     .replaceAll('"@kv/raft"', `"${new URL("../index.ts", import.meta.url).pathname}"`);
 }
 
-test("L-01: the example of the README counts on three members", async () => {
+test("L-01: the README example runs a counter on three members", async () => {
   const directory = mkdtempSync(join(tmpdir(), "raft-readme-"));
   const file = join(directory, "example.ts");
   writeFileSync(file, exampleSource());
@@ -31,7 +31,7 @@ test("L-01: the example of the README counts on three members", async () => {
   expect(lines.map((line) => line.replace(/entry \d+: /, ""))).toEqual(["1", "3", "6"]);
 });
 
-test("L-01: the example of the README fits on a page", () => {
+test("L-01: the README example fits on one page", () => {
   const lines = exampleSource()
     .split("\n")
     .filter((line) => line.trim() !== "");

@@ -1,6 +1,5 @@
-// Linearizable reads without a log entry. All reads of one turn share one request; an answer that
-// does not come is asked for again under a new name, because the core never repeats a request.
-// Raft paper §8.
+// Linearizable reads using ReadIndex (Raft paper §8). Reads from one iteration share a request. The core
+// never retries, so an unanswered request is resent with a new context.
 
 import type { RaftError } from "../errors.ts";
 import type { RawNode } from "../raw-node.ts";
@@ -9,28 +8,28 @@ import { NONE } from "../types.ts";
 import type { Waiter } from "./waiter.ts";
 
 interface ReadRequest {
-  /** Differs from all others, also from those of an earlier life of this node. */
+  /** The request context, unique across restarts of this node. */
   name: string;
   readonly waiters: Waiter<number>[];
   waitedTicks: number;
-  /** Where the read may be served, once known. */
+  /** The read index, once the leader has confirmed it. */
   index: number | null;
 }
 
-/** Reads that wait for the leader's word, and then for the state machine. */
+/** Tracks reads that are waiting for a read index or for the state machine to reach it. */
 export class Reads {
   readonly #retryTicks: number;
-  readonly #life: number;
+  readonly #incarnation: number;
   #requestCount = 0;
   #next: Waiter<number>[] = [];
   #requests: ReadRequest[] = [];
 
   /**
-   * @param life a random number that tells this life of the node from earlier ones.
-   * @param retryTicks how long to wait for an answer.
+   * @param incarnation a random number that distinguishes this run of the node from earlier ones.
+   * @param retryTicks ticks to wait for a response before retrying.
    */
-  constructor(life: number, retryTicks: number) {
-    this.#life = life;
+  constructor(incarnation: number, retryTicks: number) {
+    this.#incarnation = incarnation;
     this.#retryTicks = retryTicks;
   }
 
@@ -38,27 +37,29 @@ export class Reads {
     this.#next.push(waiter);
   }
 
-  /** Sends the reads of this turn, if there is a leader to ask. */
+  /** Sends one request for the queued reads, if there is a leader. */
   flush(raft: RawNode): void {
     if (this.#next.length === 0 || raft.lead === NONE) return;
     const request: ReadRequest = { name: "", waiters: this.#next, waitedTicks: 0, index: null };
     this.#next = [];
     this.#requests.push(request);
-    this.#ask(raft, request);
+    this.#sendRequest(raft, request);
   }
 
-  /** Asks again for what was not answered in time. Without a leader reads come and end, for days if need be: those are forgotten. */
+  /**
+   * Retries unanswered requests. Also prunes timed-out reads, which would pile up while there is no leader.
+   */
   tick(raft: RawNode, tickCount: number): void {
     if (this.#next.length > 0) this.#next = this.#next.filter((waiter) => !waiter.isSettled);
     for (const request of this.#requests) {
       if (request.index !== null) continue;
       request.waitedTicks += tickCount;
-      if (request.waitedTicks >= this.#retryTicks && raft.lead !== NONE) this.#ask(raft, request);
+      if (request.waitedTicks >= this.#retryTicks && raft.lead !== NONE) this.#sendRequest(raft, request);
     }
   }
 
-  /** Takes the answers of a Ready. */
-  answer(states: readonly ReadState[]): void {
+  /** Records the read indexes from a Ready. */
+  onReadStates(states: readonly ReadState[]): void {
     for (const { index, context } of states) {
       const name = new TextDecoder().decode(context);
       const request = this.#requests.find((one) => one.name === name);
@@ -66,7 +67,7 @@ export class Reads {
     }
   }
 
-  /** Resolves the reads that the state machine has caught up with. */
+  /** Resolves the reads whose index has been applied. */
   settle(applied: number): void {
     if (this.#requests.length === 0) return;
     this.#requests = this.#requests.filter((request) => {
@@ -84,8 +85,8 @@ export class Reads {
     this.#requests = [];
   }
 
-  #ask(raft: RawNode, request: ReadRequest): void {
-    request.name = `${this.#life}/${++this.#requestCount}`;
+  #sendRequest(raft: RawNode, request: ReadRequest): void {
+    request.name = `${this.#incarnation}/${++this.#requestCount}`;
     request.waitedTicks = 0;
     raft.readIndex(new TextEncoder().encode(request.name));
   }

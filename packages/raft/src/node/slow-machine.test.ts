@@ -1,12 +1,12 @@
-// State machines that are slow: the node goes on beside them, and what it says of them stays right.
+// Tests that a node stays responsive and consistent with a slow state machine.
 
 import { expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { ConfChangeType, type ConfChange, type ConfState, type Entry, type Snapshot } from "../types.ts";
 import { bytes, Cluster, LogMachine, text, TICK_MS, type Member } from "./cluster.test.support.ts";
-import type { AsyncStateMachine } from "./state-machine.ts";
+import type { AsyncStateMachine } from "./interfaces.ts";
 
-/** Answers when the test says so. */
+/** A state machine whose calls complete when the test releases them. */
 class HeldMachine implements AsyncStateMachine {
   readonly log = new LogMachine();
   readonly calls: (() => void)[] = [];
@@ -57,7 +57,7 @@ async function electWithHeld(): Promise<{ cluster: Cluster; leader: Member; mach
   return { cluster, leader, machines };
 }
 
-test("while a state machine takes its time, the leader goes on leading and committing", async () => {
+test("the leader keeps leading and committing while the state machine is blocked", async () => {
   const { cluster, leader, machines } = await electWithHeld();
   const { term } = leader.node;
   for (const machine of machines) machine.isHeld = true;
@@ -90,7 +90,7 @@ test("while a state machine takes its time, the leader goes on leading and commi
   expect(machines[0]!.log.values).toEqual(["a", "b"]);
 });
 
-test("a snapshot of the leader waits until the state machine is done with what came before it", async () => {
+test("a snapshot from the leader waits until earlier entries are applied", async () => {
   const { cluster, leader, machines } = await electWithHeld();
   const late = cluster.member("3");
   const machine = machines[2]!;
@@ -116,7 +116,7 @@ test("a snapshot of the leader waits until the state machine is done with what c
   expect(late.fatal).toEqual([]);
 });
 
-test("a start that restores slowly does not read from an empty state machine", async () => {
+test("reads wait for a slow restore at startup", async () => {
   const cluster = new Cluster(1);
   onTestFinished(() => cluster.stop());
   const { node, disk, id } = await cluster.elect();
@@ -140,7 +140,7 @@ test("a start that restores slowly does not read from an empty state machine", a
   expect(again.node.appliedIndex).toBeGreaterThan(index);
 });
 
-test("what an asynchronous state machine rejects with is fatal", async () => {
+test("a rejection from an asynchronous state machine is fatal", async () => {
   const log = new LogMachine();
   const cluster = clusterOf(1, () => ({
     apply: () => Promise.reject(new Error("no table")),
@@ -153,7 +153,7 @@ test("what an asynchronous state machine rejects with is fatal", async () => {
   expect(member.fatal).toMatchObject([{ code: "E_FATAL", cause: new Error("no table") }]);
 });
 
-test("a stop waits for the state machine", async () => {
+test("stop waits for the state machine", async () => {
   const { cluster, leader, machines } = await electWithHeld();
   machines[0]!.isHeld = true;
   const proposed = leader.node.propose(bytes("a"), { timeoutMs: 100 * TICK_MS });
@@ -169,7 +169,7 @@ test("a stop waits for the state machine", async () => {
   expect(await proposed).toMatchObject({ result: "applied a" });
 });
 
-/** A leader whose state machine is synchronous and takes `costMs` for a call with so many entries, and the sizes of its calls. */
+/** Elects a leader whose synchronous `apply` takes `costMs(count)`, and records its batch sizes. */
 async function electWithCost(costMs: (count: number) => number) {
   const cluster = new Cluster(3);
   onTestFinished(() => cluster.stop());
@@ -191,7 +191,7 @@ async function electWithCost(costMs: (count: number) => number) {
   return { cluster, leader, log, sizes };
 }
 
-test("a synchronous state machine that is slow gets few entries at once, and heartbeats go out in between", async () => {
+test("a slow synchronous state machine gets small batches so that heartbeats continue", async () => {
   const { cluster, leader, log, sizes } = await electWithCost((count) => count * (TICK_MS / 10));
   const { term } = leader.node;
   const before = log.entries.length;
@@ -205,7 +205,7 @@ test("a synchronous state machine that is slow gets few entries at once, and hea
   expect(Math.max(...sizes.slice(-20))).toBeLessThanOrEqual(3);
 });
 
-test("what is committed while a state machine is at work goes to it in one call", async () => {
+test("merges entries committed during a call into the next call", async () => {
   const { cluster, leader, machines } = await electWithHeld();
   const machine = machines[0]!;
   machine.isHeld = true;
@@ -230,11 +230,11 @@ test.for([
   { name: "little", usualMs: TICK_MS / 10 },
   { name: "most", usualMs: TICK_MS / 5 },
 ])(
-  "a state machine that was slow for a moment gets many entries at once again, also when each call takes $name of a turn",
+  "batch size recovers after a slow call when each call takes $name of the time budget",
   async ({ usualMs }) => {
-    let callMs = TICK_MS; // a sync that took long
+    let callMs = TICK_MS; // one slow fsync
     const { cluster, leader, log, sizes } = await electWithCost(() => callMs);
-    callMs = usualMs; // a transaction, whatever is in it
+    callMs = usualMs; // a fixed cost per transaction
     sizes.length = 0;
     for (let i = 0; i < 300; i++) leader.node.submit(bytes(`${i}`));
 
@@ -245,7 +245,7 @@ test.for([
   },
 );
 
-test("a state machine whose every call takes long gets many entries at once", async () => {
+test("a state machine with a high fixed cost per call gets large batches", async () => {
   const { cluster, log, leader, sizes } = await electWithCost(() => TICK_MS / 2);
   for (let i = 0; i < 300; i++) leader.node.submit(bytes(`${i}`));
   await cluster.tick(100);
@@ -258,7 +258,7 @@ test("a state machine whose every call takes long gets many entries at once", as
   expect(sizes.length).toBeLessThan(30);
 });
 
-/** A lone leader whose machine stores a change when the test says so, and has been given one. */
+/** Starts a single-member leader that is blocked in `storeMembership` until `finish` is called. */
 async function storingLeader(): Promise<{
   cluster: Cluster;
   leader: Member;
@@ -285,7 +285,7 @@ async function storingLeader(): Promise<{
   return { cluster, leader, happened, finish: stored.resolve };
 }
 
-test("nothing is applied, answered or put into a snapshot while the machine stores a change of membership", async () => {
+test("storeMembership blocks applying, responses and snapshots until it resolves", async () => {
   const { cluster, leader, happened, finish } = await storingLeader();
   void leader.node.propose(bytes("a")).then(() => happened.push("next"));
   await cluster.tick(3);
@@ -297,7 +297,7 @@ test("nothing is applied, answered or put into a snapshot while the machine stor
   expect(happened).toEqual(["stored 2 at 3", "event", "snapshot", "answered", "next"]);
 });
 
-test("a stop waits for a change that is stored behind a slow call of apply", async () => {
+test("stop waits for a storeMembership call that follows a slow apply", async () => {
   const stored = Promise.withResolvers<void>();
   const machine = Object.assign(new HeldMachine(), { storeMembership: () => stored.promise });
   const cluster = new Cluster(1, { machine });

@@ -1,19 +1,19 @@
-// Snapshots whose state nobody keeps in memory.
+// Tests chunked snapshots and `snapshotFiles`.
 
 import { expect, onTestFinished, test } from "vitest";
 import { EMPTY_CONF_STATE, type SnapshotMeta, type SnapshotSource } from "../types.ts";
 import { bytes, Cluster, readAll, TestDisk, text, type Member } from "./cluster.test.support.ts";
-import { Disk } from "./disk.ts";
+import { Disk } from "./write-serializer.ts";
 import type { SnapshotRequest } from "./create-snapshot.ts";
-import type { SnapshotFiles } from "./storage.ts";
+import type { SnapshotFiles } from "./interfaces.ts";
 
-/** One place for the files of all members. */
+/** In-memory snapshot files shared by all members. */
 class TestFiles implements SnapshotFiles {
   readonly states = new Map<number, string>();
 
   async save({ index }: SnapshotMeta, state: AsyncIterable<Uint8Array>): Promise<void> {
     let whole = "";
-    for await (const piece of state) whole += text(piece);
+    for await (const chunk of state) whole += text(chunk);
     this.states.set(index, whole);
   }
 
@@ -27,8 +27,8 @@ class TestFiles implements SnapshotFiles {
   }
 }
 
-async function* inPieces(...pieces: string[]): AsyncGenerator<Uint8Array> {
-  for (const piece of pieces) yield await Promise.resolve(bytes(piece));
+async function* inChunks(...chunks: string[]): AsyncGenerator<Uint8Array> {
+  for (const chunk of chunks) yield await Promise.resolve(bytes(chunk));
 }
 
 async function* failing(): AsyncGenerator<Uint8Array> {
@@ -41,16 +41,16 @@ function metaAt(index: number): SnapshotMeta {
 }
 
 async function cluster(size: number, files?: SnapshotFiles): Promise<Cluster> {
-  const made = new Cluster(size, files === undefined ? {} : { snapshotFiles: files });
-  onTestFinished(() => made.stop());
-  return made;
+  const group = new Cluster(size, files === undefined ? {} : { snapshotFiles: files });
+  onTestFinished(() => group.stop());
+  return group;
 }
 
 function requestOf({ node }: Member): Omit<SnapshotRequest, "data"> {
   return { index: node.appliedIndex, confState: node.appliedConfState, keepEntries: 0 };
 }
 
-test("a follower that is far behind gets the state from the file, also when the one it began with was removed", async () => {
+test("a lagging follower gets the state from a file, even if the first file was removed", async () => {
   const files = new TestFiles();
   const three = await cluster(3, files);
   const leader = await three.elect();
@@ -59,7 +59,7 @@ test("a follower that is far behind gets the state from the file, also when the 
   for (const state of ["old", "new"]) {
     leader.node.submit(bytes(state));
     await three.settle();
-    await leader.node.createSnapshot({ ...requestOf(leader), data: inPieces(state) });
+    await leader.node.createSnapshot({ ...requestOf(leader), data: inChunks(state) });
     if (state === "old") {
       three.heal();
       files.states.clear();
@@ -77,13 +77,13 @@ test("a follower that is far behind gets the state from the file, also when the 
 
   expect(late.machine.restored.map(({ data }) => text(data))).toEqual(["new"]);
   expect(late.machine.values).toEqual(["more"]);
-  // What it received is in its own file, so it keeps no state either: who comes next gets it from there.
+  // The follower has stored the received snapshot on its own disk.
   three.cut(leader);
   await three.elect("3");
   expect(late.disk.load().snapshot().data).toEqual(bytes("new"));
 });
 
-test("without files a state in pieces is gathered and kept, as one that came whole", async () => {
+test("without snapshotFiles, buffers a chunked state and keeps it in memory", async () => {
   const three = await cluster(3);
   const leader = await three.elect();
   const late = three.member("3");
@@ -92,7 +92,7 @@ test("without files a state in pieces is gathered and kept, as one that came who
   await three.settle();
   const request = requestOf(leader);
 
-  const created = leader.node.createSnapshot({ ...request, data: inPieces("sta", "te") });
+  const created = leader.node.createSnapshot({ ...request, data: inChunks("sta", "te") });
   await expect(leader.node.createSnapshot({ ...request, data: bytes("other") })).rejects.toMatchObject({
     code: "E_BUSY",
   });
@@ -104,7 +104,7 @@ test("without files a state in pieces is gathered and kept, as one that came who
   expect(late.machine.restored.map(({ data }) => text(data))).toEqual(["state"]);
 });
 
-test("a node that is stopped while a state is gathered begins no snapshot, and has not failed", async () => {
+test("stopping while chunks are buffered cancels the snapshot without failing the node", async () => {
   const one = await cluster(1);
   const leader = await one.elect();
   const held = Promise.withResolvers<Uint8Array>();
@@ -122,7 +122,7 @@ test("a node that is stopped while a state is gathered begins no snapshot, and h
 });
 
 test.each([true, false])(
-  "a state whose producer fails is no snapshot, and no harm to the node (with files: %s)",
+  "a producer error aborts the snapshot without failing the node (with files: %s)",
   async (hasFiles) => {
     const one = await cluster(1, hasFiles ? new TestFiles() : undefined);
     const leader = await one.elect();
@@ -131,7 +131,7 @@ test.each([true, false])(
     await expect(leader.node.createSnapshot({ ...request, data: failing() })).rejects.toThrow("no more");
 
     expect(leader.fatal).toEqual([]);
-    await leader.node.createSnapshot({ ...request, data: inPieces("whole") });
+    await leader.node.createSnapshot({ ...request, data: inChunks("whole") });
     expect(leader.node.status().firstIndex).toBe(request.index + 1);
   },
 );
@@ -148,7 +148,7 @@ async function* inOneBuffer(): AsyncGenerator<Uint8Array> {
 }
 
 test.each([true, false])(
-  "text instead of bytes is no snapshot, and no harm to the node (with files: %s)",
+  "a string chunk aborts the snapshot without failing the node (with files: %s)",
   async (hasFiles) => {
     const one = await cluster(1, hasFiles ? new TestFiles() : undefined);
     const leader = await one.elect();
@@ -161,7 +161,7 @@ test.each([true, false])(
   },
 );
 
-test("without files pieces may come one after the other in the same buffer", async () => {
+test("without snapshotFiles, copies chunks that share a buffer", async () => {
   const one = await cluster(1);
   const leader = await one.elect();
 
@@ -170,19 +170,19 @@ test("without files pieces may come one after the other in the same buffer", asy
   expect(leader.disk.snapshots.map(({ data }) => text(data))).toEqual(["state!"]);
 });
 
-test("a file that cannot be written is fatal", async () => {
+test("a failed file write is fatal", async () => {
   const files = new TestFiles();
   files.save = () => Promise.reject(new Error("no space left"));
   const one = await cluster(1, files);
   const leader = await one.elect();
 
-  const created = leader.node.createSnapshot({ ...requestOf(leader), data: inPieces("state") });
+  const created = leader.node.createSnapshot({ ...requestOf(leader), data: inChunks("state") });
 
   await expect(created).rejects.toMatchObject({ code: "E_FATAL" });
   expect(leader.fatal).toHaveLength(1);
 });
 
-test("an own state is broken off as soon as a newer one of the leader arrives", async () => {
+test("aborts a local snapshot when a newer one arrives from the leader", async () => {
   const disk = new Disk(new TestDisk());
   const files = new TestFiles();
   const next = Promise.withResolvers<void>();
@@ -213,7 +213,7 @@ test("an own state is broken off as soon as a newer one of the leader arrives", 
   expect(files.states.size).toBe(0);
 });
 
-test("a snapshot of the leader is written although the producer of the own one before it fails", async () => {
+test("writes the leader's snapshot even if the local snapshot's producer fails", async () => {
   const stable = new TestDisk();
   const disk = new Disk(stable);
   const next = Promise.withResolvers<Uint8Array>();
@@ -231,12 +231,12 @@ test("a snapshot of the leader is written although the producer of the own one b
   });
   next.reject(new Error("no more"));
 
-  await expect(own).rejects.toThrow("the state of a snapshot was not produced");
+  await expect(own).rejects.toThrow("failed to read the snapshot state");
   await received;
   expect(stable.load().snapshot().meta.index).toBe(9);
 });
 
-test("a node that starts from a state that it has keeps only its place", async () => {
+test("releases the snapshot state from memory after restoring it at startup", async () => {
   const files = new TestFiles();
   const one = await cluster(1);
   const leader = await one.elect();
@@ -255,7 +255,7 @@ test("a node that starts from a state that it has keeps only its place", async (
   expect(text(await readAll(source!))).toBe("state");
 });
 
-test("large entries leave the memory although few are kept, down to what the limit allows", async () => {
+test("keepBytes limits retained entries below keepEntries", async () => {
   const one = await cluster(1);
   const leader = await one.elect();
   for (let i = 0; i < 10; i++) leader.node.submit(new Uint8Array(1_000));
@@ -267,7 +267,7 @@ test("large entries leave the memory although few are kept, down to what the lim
   expect(leader.node.status().firstIndex).toBe(index - 2);
 });
 
-test("the log behind a snapshot stays as long as a follower is being sent that", async () => {
+test("retains the entries after a snapshot while it is being sent", async () => {
   const files = new TestFiles();
   const three = await cluster(3, files);
   const leader = await three.elect();
@@ -294,7 +294,7 @@ test("the log behind a snapshot stays as long as a follower is being sent that",
   expect(late.machine.values).toEqual(["second", "third"]);
 });
 
-test("the log behind a snapshot stays while a follower that was given it still writes it", async () => {
+test("retains the entries after a snapshot while the follower is writing it", async () => {
   const files = new TestFiles();
   const three = await cluster(3, files);
   const leader = await three.elect();

@@ -1,11 +1,11 @@
-// What becomes of snapshots for other members: whoever tells it, or nobody, the member gets one in the end.
+// Tests that a lagging member eventually gets a snapshot, however the transport reports results.
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MessageType, type Message } from "../message.ts";
 import { bytes, Cluster, text, type Member } from "./cluster.test.support.ts";
-import type { Transport } from "./transport.ts";
+import type { Transport } from "./interfaces.ts";
 
-/** A leader whose transport carries snapshots as `carry` says, and a member that needs one. */
+/** Starts a leader that sends snapshots through `carry`, and a member that needs one. */
 async function withLateMember(
   carry: (deliver: () => void, attempt: number) => Promise<void> | null,
 ): Promise<{ cluster: Cluster; leader: Member; late: Member; attempts: () => number }> {
@@ -38,8 +38,8 @@ async function withLateMember(
   return { cluster, leader, late: again, attempts: () => attempts };
 }
 
-describe("a snapshot for another member", () => {
-  test("is sent again when the transport's promise rejects, and nobody has to report anything", async () => {
+describe("an outgoing snapshot", () => {
+  test("is resent if sendSnapshot rejects", async () => {
     const { cluster, leader, late, attempts } = await withLateMember((deliver, attempt) => {
       if (attempt === 1) return Promise.reject(new Error("connection reset"));
       deliver();
@@ -53,11 +53,11 @@ describe("a snapshot for another member", () => {
     expect(attempts()).toBe(2);
     expect(ends).toEqual([false, true]);
     expect(late.machine.restored.map(({ data }) => text(data))).toEqual(["state"]);
-    expect(leader.node.status().figures).toMatchObject({ snapshotsLost: 1, snapshotsDelivered: 1 });
-    expect(late.node.status().figures.snapshotsReceived).toBe(1);
+    expect(leader.node.status().metrics).toMatchObject({ snapshotsLost: 1, snapshotsDelivered: 1 });
+    expect(late.node.status().metrics.snapshotsReceived).toBe(1);
   });
 
-  test("is taken for lost in the end when nobody says what became of it", async () => {
+  test("is resent after a timeout if no result is reported", async () => {
     const { cluster, late, attempts } = await withLateMember((deliver, attempt) => {
       if (attempt > 2) deliver();
       return null;
@@ -67,7 +67,7 @@ describe("a snapshot for another member", () => {
     await cluster.tick(10);
     expect(attempts()).toBe(2);
     await cluster.tick(10);
-    expect(attempts()).toBe(2); // the second has twice the time
+    expect(attempts()).toBe(2); // the timeout has doubled
     await cluster.tick(15);
 
     expect(attempts()).toBe(3);

@@ -1,38 +1,38 @@
-// Snapshots on their way to other members. A member gets nothing else until the leader knows what became of its
-// snapshot, so each one must have an end:
+// Tracks outgoing snapshots. Replication to a peer is paused until the leader knows the result, so every
+// transfer must produce one:
 //
-//   sendSnapshot       the promise of the transport tells
-//   send               reportSnapshot tells, or the member itself when it has the snapshot; or else time does
+//   sendSnapshot   the transport's promise
+//   send           reportSnapshot, the peer's acknowledgement, or a timeout
 
 import { MessageType, type Message } from "../message.ts";
 import type { NodeId } from "../types.ts";
 import type { Clock } from "./clock.ts";
-import type { Transport } from "./transport.ts";
+import type { Transport } from "./interfaces.ts";
 
-/** After this many losses in a row the time for the next is not doubled any more. */
+/** The timeout stops doubling after this many consecutive losses. */
 const MAX_DOUBLINGS = 6;
 
-export interface DeliveriesOptions {
+export interface SnapshotSenderOptions {
   readonly transport: Transport;
   readonly clock: Clock;
-  /** How long a snapshot may be on its way without any word. */
+  /** How long to wait for the result of a snapshot transfer. */
   readonly timeoutMs: number;
-  /** Called when a snapshot has ended of which nobody has told `ended`. */
+  /** Called with a result that did not come from `reportSnapshot`. */
   readonly onEnd: (to: NodeId, delivered: boolean) => void;
 }
 
-/** Hands messages to the transport, and sees to it that no snapshot is forgotten. */
-export class Deliveries {
-  readonly #options: DeliveriesOptions;
-  /** Those that went through `send`, until they have an end. */
+/** Passes messages to the transport and ensures that every snapshot transfer gets a result. */
+export class SnapshotSender {
+  readonly #options: SnapshotSenderOptions;
+  /** Snapshots passed to `send` that have no result yet, by peer. */
   readonly #open = new Map<NodeId, { readonly index: number; readonly cancel: () => void }>();
   readonly #lossCounts = new Map<NodeId, number>();
 
-  constructor(options: DeliveriesOptions) {
+  constructor(options: SnapshotSenderOptions) {
     this.#options = options;
   }
 
-  /** Hot path. */
+  /** Sends messages, handling snapshots separately. Hot path. */
   send(messages: readonly Message[]): void {
     const { transport } = this.#options;
     let hasSnapshot = false;
@@ -46,22 +46,22 @@ export class Deliveries {
     for (const message of messages) if (message.type === MessageType.Snap) this.#sendSnapshot(message);
   }
 
-  /** A member has answered. If it has the snapshot, nobody else needs to say so. Hot path. */
-  answered({ type, from, index, reject }: Message): void {
+  /** Treats an `AppResp` at or above the snapshot's index as proof of delivery. Hot path. */
+  onResponse({ type, from, index, reject }: Message): void {
     if (this.#open.size === 0 || type !== MessageType.AppResp || reject) return;
     const open = this.#open.get(from);
     if (open !== undefined && index >= open.index) this.#options.onEnd(from, true);
   }
 
-  /** The end of a snapshot was reported. */
-  ended(id: NodeId, delivered: boolean): void {
+  /** Records the result of a transfer and cancels its timeout. */
+  onResult(id: NodeId, delivered: boolean): void {
     this.#open.get(id)?.cancel();
     this.#open.delete(id);
     if (delivered) this.#lossCounts.delete(id);
   }
 
-  /** Only a leader waits for the end of snapshots. */
-  forget(): void {
+  /** Stops tracking all transfers. Only a leader needs their results. */
+  reset(): void {
     for (const { cancel } of this.#open.values()) cancel();
     this.#open.clear();
   }
@@ -73,14 +73,14 @@ export class Deliveries {
       transport.send([message]);
       return;
     }
-    // What it throws at once is a loss as well.
+    // A synchronous exception also counts as a failed transfer.
     new Promise<void>((resolve) => resolve(transport.sendSnapshot!(message))).then(
       () => onEnd(message.to, true),
-      () => onEnd(message.to, false), // why is known to the transport; raft sends another one
+      () => onEnd(message.to, false), // the transport logs the cause; raft resends
     );
   }
 
-  // A member that is slow may still be at it: each time it gets twice as long.
+  // Starts the timeout. It doubles on each attempt, because a slow peer may still be processing the snapshot.
   #watch({ to, snapshot }: Message): void {
     const { clock, timeoutMs, onEnd } = this.#options;
     const { index } = snapshot.meta;

@@ -1,4 +1,4 @@
-// How a node goes on after a restart: state machine, configuration and log stand at the same entry.
+// Tests that a restart aligns the state machine, configuration and log at the same index.
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
@@ -7,8 +7,8 @@ import { bytes, Cluster, LogMachine, text, type Member } from "./cluster.test.su
 
 const votersOf = (...ids: string[]): ConfState => ({ ...EMPTY_CONF_STATE, voters: ids.map(parseNodeId) });
 
-/** A lone leader that has applied "a", made a snapshot and applied "b". */
-async function loneLeader(): Promise<{ one: Cluster; leader: Member; snapshotIndex: number }> {
+/** Starts a single-member leader that applies "a", takes a snapshot and applies "b". */
+async function singleLeader(): Promise<{ one: Cluster; leader: Member; snapshotIndex: number }> {
   const one = new Cluster(1);
   onTestFinished(() => one.stop());
   const leader = await one.elect();
@@ -28,14 +28,14 @@ async function change(
 ): Promise<void> {
   const kind = type === 0 ? ConfChangeType.AddLearner : ConfChangeType.RemoveNode;
   const changed = leader.node.changeMembership({ type: kind, nodeId: parseNodeId(id), context: null });
-  const settled = changed.catch(() => null); // the machine may refuse it
+  const settled = changed.catch(() => null); // the state machine may reject it
   await one.settle();
   await settled;
 }
 
-describe("a node that starts from a snapshot", () => {
-  test("M-01: gives it to the state machine, and then the entries behind it", async () => {
-    const { one, leader } = await loneLeader();
+describe("starting from a snapshot", () => {
+  test("M-01: restores the snapshot and applies the entries after it", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
 
     const again = one.start(leader.id, leader.disk);
@@ -45,8 +45,8 @@ describe("a node that starts from a snapshot", () => {
     expect(again.machine.values).toEqual(["b"]);
   });
 
-  test("M-01: goes on when what the machine returns is no promise, as that of a short arrow function", async () => {
-    const { one, leader } = await loneLeader();
+  test("M-01: ignores a non-promise return value from restore", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
     const machine = new LogMachine();
     let sum = 0;
@@ -59,8 +59,8 @@ describe("a node that starts from a snapshot", () => {
     expect(machine.values).toEqual(["b"]);
   });
 
-  test("M-02: leaves a state machine alone that contains it already", async () => {
-    const { one, leader, snapshotIndex: applied } = await loneLeader();
+  test("M-02: skips the restore if the state machine already includes the snapshot", async () => {
+    const { one, leader, snapshotIndex: applied } = await singleLeader();
     await one.stop();
 
     const again = one.start(leader.id, leader.disk, {
@@ -72,8 +72,8 @@ describe("a node that starts from a snapshot", () => {
     expect(again.machine.values).toEqual(["b"]);
   });
 
-  test("M-01: gives it to a state machine that is behind it", async () => {
-    const { one, leader } = await loneLeader();
+  test("M-01: restores a state machine that is older than the snapshot", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
 
     const again = one.start(leader.id, leader.disk, { raft: { id: leader.id, random: () => 0, applied: 1 } });
@@ -81,18 +81,21 @@ describe("a node that starts from a snapshot", () => {
     expect(again.machine.restored).toHaveLength(1);
   });
 
-  test.each([0, 1])("takes its configuration, not that of a machine which stands at %d", async (applied) => {
-    const { one, leader } = await loneLeader();
-    await one.stop();
+  test.each([0, 1])(
+    "prefers the snapshot's configuration to that of a state machine at index %d",
+    async (applied) => {
+      const { one, leader } = await singleLeader();
+      await one.stop();
 
-    const raft = { id: leader.id, random: () => 0, applied, confState: EMPTY_CONF_STATE };
-    const again = one.start(leader.id, leader.disk, { raft });
+      const raft = { id: leader.id, random: () => 0, applied, confState: EMPTY_CONF_STATE };
+      const again = one.start(leader.id, leader.disk, { raft });
 
-    expect(again.node.status().config).toEqual(votersOf("1"));
-  });
+      expect(again.node.status().config).toEqual(votersOf("1"));
+    },
+  );
 
-  test("goes on when the snapshot has reached the disk before the commit index", async () => {
-    const { one, leader } = await loneLeader();
+  test("starts if the snapshot reached the disk before the commit index", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
     const memory = leader.disk.load();
     memory.setHardState({ ...memory.initialState().hardState, commit: 1 });
@@ -103,19 +106,17 @@ describe("a node that starts from a snapshot", () => {
     expect(again.machine.values).toEqual(["b"]);
   });
 
-  test("fails when its storage has left the end of an older log behind newer entries", async () => {
-    const { one, leader } = await loneLeader();
+  test("fails if the storage kept stale entries after newer ones", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
     const memory = leader.disk.load();
     memory.append([{ type: 0, term: leader.node.term - 1, index: memory.lastIndex() + 1, data: null }]);
 
-    expect(() => one.start(leader.id, leader.disk, { memory })).toThrow(
-      "a storage deletes all older entries",
-    );
+    expect(() => one.start(leader.id, leader.disk, { memory })).toThrow("the storage must truncate the log");
   });
 
-  test("fails when the state machine does not take it", async () => {
-    const { one, leader } = await loneLeader();
+  test("fails if restore throws", async () => {
+    const { one, leader } = await singleLeader();
     await one.stop();
     const machine = new LogMachine();
     machine.restore = () => {
@@ -128,13 +129,13 @@ describe("a node that starts from a snapshot", () => {
   });
 });
 
-describe("a node whose state machine contains more than the snapshot", () => {
-  test("M-03: starts with the changes of membership in between", async () => {
-    const lone = await loneLeader();
-    const { one, leader } = lone;
-    await change(lone, "2");
-    await change(lone, "3");
-    await change(lone, "2", 1);
+describe("starting with a state machine that is ahead of the snapshot", () => {
+  test("M-03: includes the membership changes since the snapshot", async () => {
+    const single = await singleLeader();
+    const { one, leader } = single;
+    await change(single, "2");
+    await change(single, "3");
+    await change(single, "2", 1);
     const { appliedIndex: applied, appliedConfState } = leader.node;
     await one.stop();
 
@@ -144,11 +145,11 @@ describe("a node whose state machine contains more than the snapshot", () => {
     expect(again.node.status().config).toEqual({ ...votersOf("1"), learners: ["3"] });
   });
 
-  test("M-04: takes the configuration that it is given, if the machine has refused a change", async () => {
-    const lone = await loneLeader();
-    const { one, leader } = lone;
-    leader.machine.refuse = true;
-    await change(lone, "2");
+  test("M-04: uses the given configuration if the state machine rejected a change", async () => {
+    const single = await singleLeader();
+    const { one, leader } = single;
+    leader.machine.rejectsChanges = true;
+    await change(single, "2");
     const { appliedIndex: applied, appliedConfState: confState } = leader.node;
     await one.stop();
 
@@ -158,8 +159,8 @@ describe("a node whose state machine contains more than the snapshot", () => {
     expect(again.node.status().config).toEqual(votersOf("1"));
   });
 
-  test("is not started when entries in between are missing", async () => {
-    const { one, leader } = await loneLeader();
+  test("fails if the entries since the snapshot are missing", async () => {
+    const { one, leader } = await singleLeader();
     const applied = leader.node.appliedIndex;
     await one.stop();
     const memory = leader.disk.load();
@@ -169,12 +170,12 @@ describe("a node whose state machine contains more than the snapshot", () => {
     const start = (): unknown =>
       one.start(leader.id, leader.disk, { memory, raft: { id: leader.id, random: () => 0, applied } });
 
-    expect(start).toThrow(/option applied: changes of membership .* give confState/);
+    expect(start).toThrow(/option applied: .* set confState/);
   });
 });
 
-test("M-05: a wrong configuration in a snapshot is corrected at the start, and in what others get", async () => {
-  const { one, leader, snapshotIndex: applied } = await loneLeader();
+test("M-05: corrects a snapshot's wrong configuration, including in the copy sent to peers", async () => {
+  const { one, leader, snapshotIndex: applied } = await singleLeader();
   await one.stop();
   const memory = leader.disk.load();
   memory.correctConfState(votersOf("1", "9"));
@@ -187,7 +188,7 @@ test("M-05: a wrong configuration in a snapshot is corrected at the start, and i
   expect(memory.snapshot().meta.confState).toEqual(votersOf("1"));
 });
 
-test("an impossible configuration is refused", () => {
+test("rejects an invalid configuration", () => {
   const confState = { ...votersOf("1"), learners: votersOf("1").voters };
 
   expect(() => new Cluster(1, { raft: { id: parseNodeId("1"), random: () => 0, confState } })).toThrow(
@@ -195,30 +196,28 @@ test("an impossible configuration is refused", () => {
   );
 });
 
-test("a node fails whose state machine refuses a first member, which raft counts already", async () => {
+test("fails if the state machine rejects a bootstrap member", async () => {
   const machine = new LogMachine();
-  machine.refuse = true;
+  machine.rejectsChanges = true;
   const one = new Cluster(1, { machine });
   onTestFinished(() => one.stop());
 
   await one.tick(5);
 
-  expect(one.member("1").fatal.map(String)).toEqual([
-    expect.stringContaining("refuses 1 of the bootstrap list"),
-  ]);
+  expect(one.member("1").fatal.map(String)).toEqual([expect.stringContaining("rejected bootstrap member 1")]);
 });
 
 test.each<[unknown, string]>([
-  [JSON.stringify(votersOf("1")), "confState.voters must be a list"],
-  [{ voters: ["1"], learners: [] }, "confState.votersOutgoing must be a list"],
-  [{ ...EMPTY_CONF_STATE, voters: [1] }, "number is no id of a member"],
-])("a configuration that has come back from a database as %j is refused", (stored, message) => {
+  [JSON.stringify(votersOf("1")), "confState.voters must be an array"],
+  [{ voters: ["1"], learners: [] }, "confState.votersOutgoing must be an array"],
+  [{ ...EMPTY_CONF_STATE, voters: [1] }, "number is not a valid member ID"],
+])("rejects the malformed stored configuration %j", (stored, message) => {
   const raft = { id: parseNodeId("1"), random: () => 0, confState: stored as ConfState };
 
   expect(() => new Cluster(1, { raft })).toThrow(message);
 });
 
-test("null, as from an empty column, counts as no configuration", async () => {
+test("treats a null confState as absent", async () => {
   const raft = Object.assign({ id: parseNodeId("1"), random: () => 0 }, { confState: null } as object);
   const one = new Cluster(1, { raft });
   onTestFinished(() => one.stop());

@@ -1,4 +1,4 @@
-// Where a node goes on: its state machine, its raft and its configuration have to stand at the same entry.
+// Starts a node with its state machine, raft state and configuration aligned at the same index.
 
 import { fatal } from "../assert.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
@@ -6,22 +6,23 @@ import { RawNode } from "../raw-node.ts";
 import type { ConfState } from "../types.ts";
 import type { AsyncNodeOptions } from "./options.ts";
 import { isPromise } from "./promises.ts";
-import { releaseState } from "./release-state.ts";
+import { releaseState } from "./snapshot-chunks.ts";
 
-/** A node of raft, and what the state machine contains. */
+/** A started RawNode and the state machine's applied index. */
 export interface Started {
   readonly raft: RawNode;
   readonly applied: number;
-  /** The configuration as of `applied`. */
+  /** The configuration at `applied`. */
   readonly confState: ConfState;
-  /** Settles when the machine contains all of it; null if it does. */
+  /** Resolves when the initial restore has finished. Null if no restore is in progress. */
   readonly restoring: Promise<void> | null;
 }
 
 /**
- * Starts raft where the state machine stands. A machine that does not have all of the snapshot gets it.
+ * Starts raft at the state machine's applied index. Restores the snapshot if the state machine is older than
+ * it.
  *
- * @throws {RaftError} E_CONFIG, or E_FATAL if the storage is damaged or the machine does not take the snapshot.
+ * @throws {RaftError} E_CONFIG, or E_FATAL if the storage is corrupt or the restore fails.
  */
 export function startRaft(options: AsyncNodeOptions): Started {
   const { memory } = options;
@@ -31,7 +32,7 @@ export function startRaft(options: AsyncNodeOptions): Started {
   catchUpCommit(memory, index);
   const isBehind = claimed < index;
   const applied = isBehind ? index : claimed;
-  // What is said of an entry below the snapshot does not count: the machine goes on from the snapshot.
+  // Ignore a configuration from before the snapshot, because the state machine restarts from the snapshot.
   const isCorrected = corrected !== undefined && !isBehind;
   const raft = new RawNode({
     ...others,
@@ -45,12 +46,15 @@ export function startRaft(options: AsyncNodeOptions): Started {
   if (options.snapshotFiles !== undefined) releaseState(memory, options.snapshotFiles);
   const { confState } = raft;
   if (options.bootstrap !== undefined) raft.bootstrap(options.bootstrap);
-  if (options.raft.readOnly === "lease") raft.elapse(0); // none of the initial ticks has passed
+  if (options.raft.readOnly === "lease") raft.elapse(0); // initial ticks are not real elapsed time
   raft.tick(options.initialTicks ?? 0);
   return { raft, applied, confState, restoring };
 }
 
-/** With what is left of an older leader behind those of a newer one, this member would vote for who lacks committed entries. */
+/**
+ * Checks that terms never decrease along the log. With stale entries after newer ones, this member could vote
+ * for a candidate that lacks committed entries.
+ */
 function checkTerms(memory: MemoryStorage): void {
   let reached = 0;
   for (let index = memory.firstIndex() - 1, last = memory.lastIndex(); index <= last; index++) {
@@ -58,14 +62,17 @@ function checkTerms(memory: MemoryStorage): void {
     if (typeof term !== "number") continue;
     if (term < reached) {
       throw fatal(
-        `entry ${index} has term ${term}, behind one of term ${reached}: a storage deletes all older entries from the first of a batch on, and all for a received snapshot`,
+        `entry ${index} has term ${term}, but follows an entry of term ${reached}: the storage must truncate the log at a batch's first index, and clear it for a received snapshot`,
       );
     }
     reached = term;
   }
 }
 
-/** The commit index is saved lazily, so a snapshot may be on the disk before it. What that contains is committed. */
+/**
+ * Raises the commit index to the snapshot's index. It is saved lazily, so the snapshot may reach the disk
+ * first.
+ */
 function catchUpCommit(memory: MemoryStorage, snapshotIndex: number): void {
   const { hardState } = memory.initialState();
   if (hardState.commit < snapshotIndex) memory.setHardState({ ...hardState, commit: snapshotIndex });
@@ -76,6 +83,6 @@ function restore({ machine, memory }: AsyncNodeOptions): Promise<void> | null {
     const restoring = machine.restore(memory.snapshot());
     return isPromise(restoring) ? restoring : null;
   } catch (cause) {
-    throw fatal("the state machine did not take the snapshot that the node starts from", { cause });
+    throw fatal("the state machine failed to restore the snapshot at startup", { cause });
   }
 }

@@ -1,22 +1,69 @@
-// What a running node tells about itself, and about what it was given.
+// The status and metrics that a running node reports.
 
 import type { Status } from "../status.ts";
-import type { NodeFigures } from "./figures.ts";
 
 /**
- * What became of `submit`. `ok`: it will be proposed with this turn's batch, which is no promise that it
- * is ever committed. `dropped`: there is no leader. `busy`: the queue is full. `stopped`: the node is, or has failed.
+ * The result of `submit`:
+ * - `ok`: queued for the next batch. It may still never be committed.
+ * - `dropped`: there is no leader.
+ * - `busy`: the queue is full.
+ * - `stopped`: the node has stopped or failed.
  */
 export type SubmitOutcome = "ok" | "dropped" | "busy" | "stopped";
 
-/** The state of raft, and of the queues around it. */
+/** Raft's status plus the state of the driver's queues. */
 export interface NodeStatus extends Status {
   readonly isFailed: boolean;
   readonly isSaving: boolean;
   readonly queuedProposals: number;
-  /** Proposals that nobody awaits and that found no leader to take them. */
+  /** Submissions dropped because no leader accepted them. */
   readonly droppedProposals: number;
-  /** Messages for others, from itself, refused, or too many. */
+  /** Messages dropped because they were misaddressed, rejected by raft, or exceeded the queue limit. */
   readonly droppedMessages: number;
-  readonly figures: NodeFigures;
+  /** Always set by `RaftNode.status`. */
+  readonly metrics?: NodeMetrics;
+  /** @deprecated Use `metrics`. */
+  readonly figures: NodeMetrics;
+}
+
+/** Counters since the node started. Durations are in milliseconds. */
+export interface NodeMetrics {
+  readonly sentMessages: number;
+  readonly receivedMessages: number;
+  /** Number of terms in which this node has seen a leader. */
+  readonly leaders: number;
+  /** Number of log writes. A mean duration above a few milliseconds indicates a slow disk. */
+  readonly saves: number;
+  readonly savedEntries: number;
+  readonly saveMs: number;
+  readonly appliedEntries: number;
+  /** Total time spent in the state machine's `apply`. */
+  readonly applyMs: number;
+  /** Local snapshots written. */
+  readonly snapshotsTaken: number;
+  /** Snapshots delivered to peers. `snapshotsLost` counts failed transfers. */
+  readonly snapshotsDelivered: number;
+  readonly snapshotsLost: number;
+  /** Snapshots received from a leader and restored. */
+  readonly snapshotsReceived: number;
+}
+
+/** A mutable `NodeMetrics`. */
+export type Counters = { -readonly [Name in keyof NodeMetrics]: number };
+
+export function zeroMetrics(): Counters {
+  return {
+    sentMessages: 0,
+    receivedMessages: 0,
+    leaders: 0,
+    saves: 0,
+    savedEntries: 0,
+    saveMs: 0,
+    appliedEntries: 0,
+    applyMs: 0,
+    snapshotsTaken: 0,
+    snapshotsDelivered: 0,
+    snapshotsLost: 0,
+    snapshotsReceived: 0,
+  };
 }

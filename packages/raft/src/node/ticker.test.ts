@@ -7,7 +7,7 @@ function ticker(clock: Clock): Ticker {
   return new Ticker({ clock, tickMs: 100, maxDueCount: 5, onDue: () => undefined });
 }
 
-test("a timer that is always late loses no tick", () => {
+test("loses no ticks if the timer is always late", () => {
   const clock = new ManualClock();
   const ticks = ticker(clock);
   let tickCount = 0;
@@ -21,7 +21,7 @@ test("a timer that is always late loses no tick", () => {
   expect(tickCount).toBe(30);
 });
 
-test("ticks that nobody took do not grow beyond the limit", () => {
+test("caps the backlog of due ticks", () => {
   const clock = new ManualClock();
   const ticks = ticker(clock);
 
@@ -33,7 +33,7 @@ test("ticks that nobody took do not grow beyond the limit", () => {
   expect([ticks.takeDue(), ticks.takeDue()]).toEqual([5, 0]);
 });
 
-test("the next timer lies in the future, even when time passes while it is set", () => {
+test("always sets a positive delay, even if time passes while setting the timer", () => {
   const clock = new ManualClock();
   const delays: number[] = [];
   const ticks = ticker({
@@ -55,7 +55,7 @@ test("the next timer lies in the future, even when time passes while it is set",
   expect(delays.filter((delayMs) => delayMs <= 0)).toEqual([]);
 });
 
-test("a stopped ticker has no timer", () => {
+test("stop cancels the timer", () => {
   const clock = new ManualClock();
   const ticks = ticker(clock);
 

@@ -1,18 +1,18 @@
-// Ticks by accumulated time: a timer that is late does not lose time, and a process that stood still
-// does not spend all of it at once.
+// Derives ticks from elapsed time, so that a late timer loses none. The backlog is capped, so that a paused
+// process does not replay all missed ticks when it resumes.
 
 import type { Clock } from "./clock.ts";
 
 export interface TickerOptions {
   readonly clock: Clock;
   readonly tickMs: number;
-  /** Ticks that may be due at once; what is missed beyond that never happened. */
+  /** Maximum backlog of ticks. Any excess is discarded. */
   readonly maxDueCount: number;
-  /** Called when ticks have become due. */
+  /** Called when ticks become due. */
   readonly onDue: () => void;
 }
 
-/** Counts the ticks that are due. Runs from construction until `stop`. */
+/** Counts due ticks from construction until `stop`. */
 export class Ticker {
   readonly #options: TickerOptions;
   #tickedAt: number;
@@ -27,14 +27,14 @@ export class Ticker {
     this.#cancel = options.clock.after(options.tickMs, this.#onTimer);
   }
 
-  /** How many ticks are due; they are no longer due afterwards. */
+  /** Returns the number of due ticks and resets it. */
   takeDue(): number {
     const dueCount = this.#dueCount;
     this.#dueCount = 0;
     return dueCount;
   }
 
-  /** How many ticks have passed by the clock since this was asked last: none is left out, and no timer waited for. */
+  /** Returns the ticks elapsed since the last call, read directly from the clock and not capped. */
   takePassed(): number {
     const { clock, tickMs } = this.#options;
     const passed = Math.floor((clock.now() - this.#passedAt) / tickMs);

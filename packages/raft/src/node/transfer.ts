@@ -1,35 +1,28 @@
-// Handing leadership over, and saying why it does not work.
+// Transfers leadership and explains failed transfers.
 
 import { RaftError } from "../errors.ts";
 import type { RawNode } from "../raw-node.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
-import type { Clock } from "./clock.ts";
-import type { EventHub } from "./events.ts";
-import type { Loop } from "./loop.ts";
 import { Waiter, type WaitOptions } from "./waiter.ts";
+import type { Parts } from "./wiring.ts";
 
-export interface TransferParts {
-  readonly raft: RawNode;
-  readonly events: EventHub;
-  readonly loop: Loop;
-  readonly clock: Clock;
-}
-
-/** Resolves when `to` leads. @throws {RaftError} as `RaftNode.transferLeader`. */
+/** Resolves when `to` is the leader. @throws {RaftError} see `RaftNode.transferLeader`. */
 export async function transferLeader(
-  { raft, events, loop, clock }: TransferParts,
+  { raft, reporter, loop, clock }: Parts,
   to: NodeId,
   options: WaitOptions,
 ): Promise<void> {
   if (raft.lead === to) return;
-  const obstacle = findObstacle(raft, to);
-  if (obstacle !== null) throw obstacle;
-  const waiter = new Waiter<void>(clock, options, () => timeoutError(raft, to));
+  const error = validateTransfer(raft, to);
+  if (error !== null) throw error;
+  const waiter = new Waiter<void>(clock, options, () =>
+    unavailable(`timed out before ${to} became leader: ${reasonOf(raft, to)}`),
+  );
   const undo = [
-    events.on("leader", ({ lead }) => {
+    reporter.events.on("leader", ({ lead }) => {
       if (lead === to) waiter.resolve();
     }),
-    events.on("error", (cause) => waiter.reject(cause)),
+    reporter.events.on("error", (cause) => waiter.reject(cause)),
   ];
   loop.input(() => raft.transferLeader(to));
   try {
@@ -39,27 +32,24 @@ export async function transferLeader(
   }
 }
 
-/** Why a transfer to `to` cannot begin, or null. Only the leader can tell. */
-function findObstacle(raft: RawNode, to: NodeId): RaftError | null {
-  if (raft.compat === "etcd2") return unavailable("members of etcd 2.x cannot hand over leadership");
+/** Returns an error if a transfer to `to` cannot start. Only the leader can check the transferee. */
+function validateTransfer(raft: RawNode, to: NodeId): RaftError | null {
+  const isSupported = raft.role === Role.Leader ? raft.supportsTransfer(to) : raft.compat === "modern";
+  if (!isSupported) return unavailable("etcd 2.x members do not support leadership transfer");
   if (raft.role !== Role.Leader || raft.confState.voters.includes(to)) return null;
   const isLearner = raft.confState.learners.includes(to);
-  return unavailable(`${to} cannot lead: it is ${isLearner ? "a learner" : "no member"}`);
+  return unavailable(`${to} cannot lead: it is ${isLearner ? "a learner" : "not a member"}`);
 }
 
-/** Why a transfer to `to` has taken too long. */
-function timeoutError(raft: RawNode, to: NodeId): RaftError {
-  return unavailable(`timed out before ${to} became leader: ${reasonOf(raft, to)}`);
-}
-
+/** Returns the likely cause of a timeout. */
 function reasonOf(raft: RawNode, to: NodeId): string {
   if (raft.lead === NONE) return "there is no leader";
   const { progress, lastIndex } = raft.status();
   const peer = progress?.[to];
-  if (peer === undefined) return `${raft.lead} leads`;
-  if (!peer.recentActive) return "it does not answer";
-  if (peer.match < lastIndex) return `it has entries through ${peer.match} of ${lastIndex}`;
-  return "it was told to take over, and was not elected";
+  if (peer === undefined) return `the leader is ${raft.lead}`;
+  if (!peer.recentActive) return "it is not responding";
+  if (peer.match < lastIndex) return `it has replicated up to index ${peer.match} of ${lastIndex}`;
+  return "it did not win the election";
 }
 
 function unavailable(message: string): RaftError {

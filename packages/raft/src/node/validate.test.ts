@@ -1,4 +1,4 @@
-// Mistakes of programs that a compiler does not see: refused at the call, and the node goes on.
+// Tests that invalid arguments are rejected at the call site and do not fail the node.
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
@@ -12,20 +12,17 @@ async function alone(): Promise<{ one: Cluster; member: Member }> {
   return { one, member: await one.elect() };
 }
 
-const refused = { code: "E_CONFIG" };
-const ODD_IDS = ["host-2", "0", "A", "01", 2, undefined] as unknown as NodeId[];
+const rejected = { code: "E_CONFIG" };
+const INVALID_IDS = ["host-2", "0", "A", "01", 2, undefined] as unknown as NodeId[];
 
-describe("a leader that is given something odd refuses it and leads on", () => {
+describe("a leader keeps running after rejecting", () => {
   test.each<[string, (member: Member) => Promise<unknown>]>([
-    ["text to propose", ({ node }) => node.propose("5" as unknown as Uint8Array)],
-    ["nothing to propose", ({ node }) => node.propose(undefined as unknown as Uint8Array)],
-    ["wider numbers than bytes", ({ node }) => node.propose(Uint32Array.of(1_000) as unknown as Uint8Array)],
+    ["a string passed to propose", ({ node }) => node.propose("5" as unknown as Uint8Array)],
+    ["undefined passed to propose", ({ node }) => node.propose(undefined as unknown as Uint8Array)],
+    ["a Uint32Array", ({ node }) => node.propose(Uint32Array.of(1_000) as unknown as Uint8Array)],
+    ["a DataView", ({ node }) => node.propose(new DataView(new ArrayBuffer(1)) as unknown as Uint8Array)],
     [
-      "a view without elements",
-      ({ node }) => node.propose(new DataView(new ArrayBuffer(1)) as unknown as Uint8Array),
-    ],
-    [
-      "wider numbers as pieces of the state",
+      "a Uint32Array snapshot chunk",
       ({ node }) =>
         node.createSnapshot({
           index: node.appliedIndex,
@@ -36,9 +33,9 @@ describe("a leader that is given something odd refuses it and leads on", () => {
           keepEntries: 0,
         }),
     ],
-    ["text to submit", async ({ node }) => node.submit("5" as unknown as Uint8Array)],
+    ["a string passed to submit", async ({ node }) => node.submit("5" as unknown as Uint8Array)],
     [
-      "text as state",
+      "a string as snapshot data",
       ({ node }) =>
         node.createSnapshot({
           index: node.appliedIndex,
@@ -47,27 +44,27 @@ describe("a leader that is given something odd refuses it and leads on", () => {
           keepEntries: 0,
         }),
     ],
-    ...ODD_IDS.map((id): [string, (member: Member) => Promise<unknown>] => [
+    ...INVALID_IDS.map((id): [string, (member: Member) => Promise<unknown>] => [
       `the id ${JSON.stringify(id)}`,
       ({ node }) => node.addMember(id),
     ]),
     [
-      "an odd id among several",
-      ({ node }) => node.changeMembershipJointly([{ type: ConfChangeType.AddNode, nodeId: ODD_IDS[0]! }]),
+      "an invalid ID in a joint change",
+      ({ node }) => node.changeMembershipJointly([{ type: ConfChangeType.AddNode, nodeId: INVALID_IDS[0]! }]),
     ],
     [
-      "a kind of change that was mistyped",
+      "an undefined change type",
       ({ node }) =>
         node.changeMembership({ type: undefined as never, nodeId: parseNodeId("2"), context: null }),
     ],
     [
-      "text as context",
+      "a string as context",
       ({ node }) => node.addMember(parseNodeId("2"), { context: "address" as unknown as Uint8Array }),
     ],
   ])("%s", async (_, give) => {
     const { one, member } = await alone();
 
-    await expect(give(member)).rejects.toMatchObject(refused);
+    await expect(give(member)).rejects.toMatchObject(rejected);
 
     member.node.submit(bytes("a"));
     await one.settle();
@@ -76,7 +73,7 @@ describe("a leader that is given something odd refuses it and leads on", () => {
   });
 });
 
-test("a change of membership without a context is one that has none", async () => {
+test("accepts a membership change without a context", async () => {
   const { one, member } = await alone();
   const change = { type: ConfChangeType.AddLearner, nodeId: parseNodeId("2") };
 
@@ -86,15 +83,15 @@ test("a change of membership without a context is one that has none", async () =
   expect((await changed).learners).toEqual(["2"]);
 });
 
-describe("a node does not start with", () => {
+describe("runNode rejects", () => {
   const snapshots = { take: () => bytes(""), onError: () => {} };
   test.each<[string, Partial<Record<keyof NodeOptions, unknown>>]>([
-    ["ticks of no length", { tickMs: 0 }],
-    ["ticks of unknown length", { tickMs: Number.NaN }],
-    ["a list of first members without itself", { bootstrap: [{ id: parseNodeId("2") }] }],
-    ["an odd id in the list", { bootstrap: [{ id: parseNodeId("1") }, { id: ODD_IDS[0] }] }],
-    ["snapshots whose errors nobody hears", { snapshots: { ...snapshots, onError: undefined } }],
+    ["a tickMs of 0", { tickMs: 0 }],
+    ["a tickMs of NaN", { tickMs: Number.NaN }],
+    ["a bootstrap list that omits the node", { bootstrap: [{ id: parseNodeId("2") }] }],
+    ["an invalid bootstrap ID", { bootstrap: [{ id: parseNodeId("1") }, { id: INVALID_IDS[0] }] }],
+    ["a snapshot policy without onError", { snapshots: { ...snapshots, onError: undefined } }],
   ])("%s", (_, options) => {
-    expect(() => new Cluster(1, options as Partial<NodeOptions>)).toThrow(expect.objectContaining(refused));
+    expect(() => new Cluster(1, options as Partial<NodeOptions>)).toThrow(expect.objectContaining(rejected));
   });
 });

@@ -1,8 +1,8 @@
-// What programs hand to a node by mistake, found at the call. Inside of the loop it would be a failure of the node, on a leader
-// of all places.
+// Validates arguments at the call site. Inside the loop, the same mistake would fail the node, usually the
+// leader.
 
-import { parseNodeId } from "../codec/index.ts";
 import { RaftError } from "../errors.ts";
+import { MEMBER_ID } from "../options.ts";
 import {
   ConfChangeType,
   NONE,
@@ -13,46 +13,43 @@ import {
 } from "../types.ts";
 import type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 
-/** Why `data` is not bytes, or null. Hot path. */
-export function findBytesFault(data: unknown, name: string): RaftError | null {
-  // Not by `instanceof`: test runners have arrays of their own.
+/** Returns an error unless `data` is a byte array. Hot path. */
+export function validateBytes(data: unknown, name: string): RaftError | null {
+  // Avoid `instanceof`: test runners may use another realm's Uint8Array.
   if (ArrayBuffer.isView(data) && "BYTES_PER_ELEMENT" in data && data.BYTES_PER_ELEMENT === 1) return null;
   return new RaftError("E_CONFIG", `${name} must be a Uint8Array, not ${describe(data)}`);
 }
 
-/** Why `data` is neither bytes nor gives some piece by piece, or null. */
-export function findStateFault(data: unknown): RaftError | null {
+/** Returns an error unless `data` is a byte array or an async iterable. */
+export function validateState(data: unknown): RaftError | null {
   if (typeof data === "object" && data !== null && Symbol.asyncIterator in data) return null;
-  return findBytesFault(data, "the state in a snapshot");
+  return validateBytes(data, "snapshot data");
 }
 
-/** Why a change of membership cannot be proposed by anybody, or null. */
-export function findChangeFault(change: Omit<ConfChange, "id"> | ConfChangeV2): RaftError | null {
+/** Returns an error if a configuration change is malformed. */
+export function validateChange(change: Omit<ConfChange, "id"> | ConfChangeV2): RaftError | null {
   for (const { type, nodeId } of "changes" in change ? change.changes : [change]) {
     if (!Object.values(ConfChangeType).includes(type))
       return new RaftError("E_CONFIG", `type must be a ConfChangeType, not ${describe(type)}`);
-    const fault = findIdFault(nodeId);
-    if (fault !== null) return fault;
+    const invalid = validateId(nodeId);
+    if (invalid !== null) return invalid;
   }
   const { context } = change;
-  return context === null || context === undefined ? null : findBytesFault(context, "context");
+  return context === null || context === undefined ? null : validateBytes(context, "context");
 }
 
-/** The same for a change that brings its own `id`, and may name nobody. */
-export function findSubmittedFault(change: ConfChange): RaftError | null {
+/** Validates a submitted change, which carries its own `id` and may have nodeId "0". */
+export function validateSubmittedChange(change: ConfChange): RaftError | null {
   const { id, nodeId }: { readonly id: unknown; readonly nodeId: NodeId } = change;
   if (typeof id !== "string" || !/^[0-9a-f]{1,16}$/i.test(id))
-    return new RaftError("E_CONFIG", `id must be a number of 64 bits in hex, not ${describe(id)}`);
-  return nodeId === NONE ? null : findChangeFault(change);
+    return new RaftError("E_CONFIG", `id must be a 64-bit hex string, not ${describe(id)}`);
+  return nodeId === NONE ? null : validateChange(change);
 }
 
-/** @throws {RaftError} E_CONFIG naming the option that is not acceptable. */
+/** @throws {RaftError} E_CONFIG naming the invalid option. */
 export function checkOptions({ raft, tickMs, bootstrap, snapshots }: NodeOptions | AsyncNodeOptions): void {
-  for (const { id } of [raft, ...(bootstrap ?? [])]) {
-    const fault = findIdFault(id);
-    if (fault !== null) throw fault;
-  }
-  const confState = raft.confState ?? null; // null, as from an empty column, is none as well
+  for (const { id } of [raft, ...(bootstrap ?? [])]) checkId(id);
+  const confState = raft.confState ?? null; // an empty database column yields null
   if (confState !== null) checkConfState(confState);
   if (!(tickMs > 0 && tickMs < Number.POSITIVE_INFINITY)) {
     throw new RaftError("E_CONFIG", `tickMs must be a positive number, not ${tickMs}`);
@@ -60,7 +57,7 @@ export function checkOptions({ raft, tickMs, bootstrap, snapshots }: NodeOptions
   if (bootstrap !== undefined && bootstrap.length > 0 && !bootstrap.some(({ id }) => id === raft.id)) {
     throw new RaftError(
       "E_CONFIG",
-      `${raft.id} is not in the bootstrap list: a member that joins later gets none, and is added at the leader`,
+      `${raft.id} is not in the bootstrap list: to join an existing cluster, omit bootstrap and call addMember on the leader`,
     );
   }
   for (const name of ["take", "onError"] as const) {
@@ -69,33 +66,27 @@ export function checkOptions({ raft, tickMs, bootstrap, snapshots }: NodeOptions
   }
 }
 
-/** It comes from the program's own disk, where it may have become text, or lost a part. */
+/** Validates a configuration loaded from application storage, which may be unparsed text or lack a field. */
 function checkConfState(confState: ConfState): void {
   for (const name of ["voters", "learners", "votersOutgoing", "learnersNext"] as const) {
     const ids: unknown = confState[name];
     if (!Array.isArray(ids))
-      throw new RaftError("E_CONFIG", `confState.${name} must be a list, not ${describe(ids)}`);
-    for (const id of confState[name]) {
-      const fault = findIdFault(id);
-      if (fault !== null) throw fault;
-    }
+      throw new RaftError("E_CONFIG", `confState.${name} must be an array, not ${describe(ids)}`);
+    for (const id of confState[name]) checkId(id);
   }
 }
 
-function findIdFault(id: NodeId): RaftError | null {
-  if (typeof id === "string" && id !== NONE && isNormal(id)) return null;
+function checkId(id: NodeId): void {
+  const invalid = validateId(id);
+  if (invalid !== null) throw invalid;
+}
+
+function validateId(id: NodeId): RaftError | null {
+  if (typeof id === "string" && MEMBER_ID.test(id)) return null;
   return new RaftError(
     "E_CONFIG",
-    `${describe(id)} is no id of a member: make one with parseNodeId, not "0"`,
+    `${describe(id)} is not a valid member ID: use parseNodeId with a non-zero value`,
   );
-}
-
-function isNormal(id: NodeId): boolean {
-  try {
-    return parseNodeId(id) === id;
-  } catch {
-    return false;
-  }
 }
 
 function describe(value: unknown): string {

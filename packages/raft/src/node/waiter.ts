@@ -1,8 +1,8 @@
-// A promise that someone waits for with a limit: a timeout, a signal, or both.
+// A promise with a timeout and an optional abort signal.
 
 import type { Clock } from "./clock.ts";
 
-/** How long to wait. Without `timeoutMs` it is 5 seconds. */
+/** Limits how long a call waits. `timeoutMs` defaults to 5 seconds. */
 export interface WaitOptions {
   readonly signal?: AbortSignal;
   readonly timeoutMs?: number;
@@ -10,16 +10,16 @@ export interface WaitOptions {
 
 const DEFAULT_TIMEOUT_MS = 5_000;
 
-/** Settles once: by its owner, by the clock or by the signal. Later attempts do nothing. */
+/** Settles once, through its owner, the timeout or the signal. Later attempts are ignored. */
 export class Waiter<T> {
   readonly promise: Promise<T>;
   readonly #resolve: (value: T) => void;
   readonly #reject: (error: unknown) => void;
   readonly #signal: AbortSignal | null;
   readonly #cancelTimer: () => void;
-  #isSettled = false;
+  isSettled = false;
 
-  /** @param timeoutError makes what the promise is rejected with when time is up. */
+  /** @param timeoutError creates the rejection reason on timeout. */
   constructor(clock: Clock, options: WaitOptions, timeoutError: () => Error) {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.promise = promise;
@@ -33,10 +33,6 @@ export class Waiter<T> {
     if (this.#signal?.aborted === true) this.#onAbort();
   }
 
-  get isSettled(): boolean {
-    return this.#isSettled;
-  }
-
   resolve(value: T): void {
     if (this.#settle()) this.#resolve(value);
   }
@@ -48,8 +44,8 @@ export class Waiter<T> {
   readonly #onAbort = (): void => this.reject(this.#signal?.reason);
 
   #settle(): boolean {
-    if (this.#isSettled) return false;
-    this.#isSettled = true;
+    if (this.isSettled) return false;
+    this.isSettled = true;
     this.#cancelTimer();
     this.#signal?.removeEventListener("abort", this.#onAbort);
     return true;

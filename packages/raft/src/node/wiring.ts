@@ -1,69 +1,65 @@
-// How the parts of a node are put together: each knows the others by what it calls.
+// Creates a node's components and connects them through callbacks.
 
-import type { RawNode } from "../raw-node.ts";
+import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import type { NodeId } from "../types.ts";
 import type { RaftError } from "../errors.ts";
 import { Apply } from "./apply.ts";
 import { AutoSnapshots } from "./auto-snapshots.ts";
-import { checkOptions, findStateFault } from "./check-input.ts";
+import { checkOptions, validateState } from "./validate.ts";
 import { createSnapshot, type SnapshotRequest } from "./create-snapshot.ts";
-import { Deliveries } from "./deliveries.ts";
-import { Disk } from "./disk.ts";
-import { Loop } from "./loop.ts";
-import { News } from "./news.ts";
+import { SnapshotSender } from "./snapshot-sends.ts";
+import { Disk } from "./write-serializer.ts";
+import { Loop, type LoopOptions } from "./loop.ts";
+import { Reporter } from "./events.ts";
 import {
-  DEFAULT_ELECTION_TICKS,
   DEFAULT_QUEUED_MESSAGES,
   DEFAULT_QUEUED_PROPOSALS,
   DEFAULT_SNAPSHOT_TIMEOUT_MS,
   type AsyncNodeOptions,
   type NodeOptions,
 } from "./options.ts";
-import { Pending } from "./pending.ts";
+import { Pending } from "./pending-proposals.ts";
 import { ProposalQueue } from "./proposal-queue.ts";
 import { Reads } from "./reads.ts";
 import { startRaft } from "./start.ts";
 
-/** The state machine may work for this part of a tick, then the loop looks at what has come. */
+/** Fraction of a tick that the state machine may use before the loop handles new input. */
 const APPLY_TICK_SHARE = 0.25;
 
-/** What a node consists of. */
-export interface Parts {
-  readonly raft: RawNode;
-  readonly disk: Disk;
-  readonly apply: Apply;
+/** The components of a node: the loop, and everything that it was created with. */
+export interface Parts extends LoopOptions {
   readonly pending: Pending;
-  readonly proposals: ProposalQueue;
-  readonly reads: Reads;
-  readonly news: News;
-  readonly deliveries: Deliveries;
   readonly loop: Loop;
-  /** Stores a snapshot that can be what it says. @throws {RaftError} as `RaftNode.createSnapshot`. */
+  /** Stores a snapshot without checking its index. @throws {RaftError} see `RaftNode.createSnapshot`. */
   readonly createSnapshot: (request: SnapshotRequest) => Promise<void>;
 }
 
-/** What the parts call when something has happened. */
+/** Callbacks from the components to the node. */
 export interface PartsHooks {
-  /** A snapshot for another member has ended. */
+  /** Called with the result of a snapshot transfer. */
   readonly onSnapshotSent: (to: NodeId, delivered: boolean) => void;
-  /** Called once, when the node fails. */
+  /** Called once if the node fails. */
   readonly onFailed: (error: RaftError) => void;
 }
 
-/** `life` tells this life of the node from earlier ones. @throws {RaftError} E_CONFIG, or E_FATAL for damaged storage. */
+/**
+ * Creates the components. `incarnation` distinguishes this run of the node from earlier ones.
+ *
+ * @throws {RaftError} E_CONFIG for invalid options, or E_FATAL for corrupt storage.
+ */
 export function connectParts(
   options: NodeOptions | AsyncNodeOptions,
-  life: number,
+  incarnation: number,
   { onSnapshotSent, onFailed }: PartsHooks,
 ): Parts {
   checkOptions(options);
   const { memory, clock, tickMs, snapshotFiles: files = null } = options;
   const electionTicks = options.raft.electionTick ?? DEFAULT_ELECTION_TICKS;
   const create = async (request: SnapshotRequest): Promise<void> => {
-    const error = loop.endError() ?? findStateFault(request.data);
+    const error = loop.endError() ?? validateState(request.data);
     if (error !== null) throw error;
     await createSnapshot({ raft, memory, disk, loop, files }, request);
-    news.figures.snapshotsTaken++;
+    reporter.metrics.snapshotsTaken++;
   };
   const { snapshots: policy } = options;
   const snapshots =
@@ -77,56 +73,53 @@ export function connectParts(
           hold: (reading) => apply.hold(reading),
           create,
         });
-  const { raft, applied, confState, restoring } = startRaft(options);
-  snapshots?.started(applied);
-  const news = new News(raft.id, confState);
+  const started = startRaft(options);
+  const { raft } = started;
+  snapshots?.started(started.applied);
+  const reporter = new Reporter(raft.id, started.confState);
   const disk = new Disk(options.stable);
   const pending = new Pending();
   const proposals = new ProposalQueue(
     options.maxQueuedProposals ?? DEFAULT_QUEUED_PROPOSALS,
     pending,
-    (data) => news.events.emit("dropped", data),
-    (changes) => news.events.emit("droppedChanges", changes),
+    reporter.events,
   );
-  const reads = new Reads(life, electionTicks);
+  const reads = new Reads(incarnation, electionTicks);
   const apply: Apply = new Apply({
-    raft,
+    ...started,
     machine: options.machine,
     pending,
     clock,
-    applied,
-    confState,
-    restoring,
     bootstrapped: options.bootstrap?.length ?? 0,
-    turnMs: tickMs * APPLY_TICK_SHARE,
-    onChange: (changed) => news.membership(changed),
+    budgetMs: tickMs * APPLY_TICK_SHARE,
+    onChange: (changed) => reporter.membership(changed),
     onRestored: (meta) => {
       snapshots?.restored(meta.index);
-      news.restored(meta);
+      reporter.restored(meta);
     },
     onApplied: (entries, durationMs) => {
-      news.applied(entries.length, durationMs);
+      reporter.applied(entries.length, durationMs);
       snapshots?.applied(entries);
     },
     onMore: () => loop.schedule(),
     onDone: (done) => loop.applied(done),
   });
-  const deliveries = new Deliveries({
+  const sender = new SnapshotSender({
     transport: options.transport,
     clock,
     timeoutMs: options.snapshotTimeoutMs ?? DEFAULT_SNAPSHOT_TIMEOUT_MS,
     onEnd: onSnapshotSent,
   });
-  const loop: Loop = new Loop({
+  const loopOptions: LoopOptions = {
     raft,
     memory,
     files,
     disk,
-    deliveries,
+    sender,
     apply,
     proposals,
     reads,
-    news,
+    reporter,
     clock,
     tickMs,
     maxDueTicks: Math.max(1, Math.floor(electionTicks / 2)),
@@ -134,17 +127,7 @@ export function connectParts(
     isLeaseRead: options.raft.readOnly === "lease",
     maxQueuedMessages: options.maxQueuedMessages ?? DEFAULT_QUEUED_MESSAGES,
     onFailed,
-  });
-  return {
-    raft,
-    disk,
-    apply,
-    pending,
-    proposals,
-    reads,
-    news,
-    deliveries,
-    loop,
-    createSnapshot: create,
   };
+  const loop: Loop = new Loop(loopOptions);
+  return { ...loopOptions, pending, loop, createSnapshot: create };
 }

@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { EMPTY_CONF_STATE, type Snapshot } from "../types.ts";
 import { TestDisk } from "./cluster.test.support.ts";
-import { Disk } from "./disk.ts";
-import type { SaveBatch } from "./storage.ts";
+import { Disk } from "./write-serializer.ts";
+import type { SaveBatch } from "./interfaces.ts";
 
 const snapshotAt = (index: number): Snapshot => ({
   meta: { index, term: 1, confState: EMPTY_CONF_STATE },
@@ -17,7 +17,7 @@ const batch = (snapshot: Snapshot | null): SaveBatch => ({
   isLone: false,
 });
 
-test("a received snapshot is not written while an own one is", async () => {
+test("a received snapshot waits for the local snapshot write", async () => {
   const stable = new TestDisk();
   const disk = new Disk(stable);
   await disk.save(batch(null));
@@ -33,7 +33,7 @@ test("a received snapshot is not written while an own one is", async () => {
   expect(stable.load().snapshot().meta.index).toBe(5);
 });
 
-test("saves go on while an own snapshot is being written", async () => {
+test("saves continue during a local snapshot write", async () => {
   const stable = new TestDisk();
   const disk = new Disk(stable);
   await disk.save(batch(null));
@@ -48,7 +48,7 @@ test("saves go on while an own snapshot is being written", async () => {
   expect(disk.hasSnapshot).toBe(false);
 });
 
-test("an own snapshot that waits for a save fails with it", async () => {
+test("a failed save also fails the local snapshot that waits for it", async () => {
   const stable = new TestDisk();
   const disk = new Disk(stable);
   stable.hold();
@@ -62,7 +62,7 @@ test("an own snapshot that waits for a save fails with it", async () => {
   expect(disk.hasSnapshot).toBe(false);
 });
 
-test("a second save before the first has settled is a mistake of the driver", async () => {
+test("a concurrent save fails an assertion", async () => {
   const stable = new TestDisk();
   const disk = new Disk(stable);
   stable.hold();
@@ -74,13 +74,13 @@ test("a second save before the first has settled is a mistake of the driver", as
   await first;
 });
 
-test("storage that returns no promise has not said that anything is durable", async () => {
-  const forgetful = new TestDisk();
-  forgetful.save = () => undefined as unknown as Promise<void>;
-  forgetful.saveSnapshot = () => undefined as unknown as Promise<void>;
+test("throws if a storage method returns no promise", async () => {
+  const broken = new TestDisk();
+  broken.save = () => undefined as unknown as Promise<void>;
+  broken.saveSnapshot = () => undefined as unknown as Promise<void>;
 
-  expect(() => new Disk(forgetful).save(batch(null))).toThrow("stable.save must return a promise");
-  await expect(new Disk(forgetful).saveSnapshot(snapshotAt(1))).rejects.toThrow(
+  expect(() => new Disk(broken).save(batch(null))).toThrow("stable.save must return a promise");
+  await expect(new Disk(broken).saveSnapshot(snapshotAt(1))).rejects.toThrow(
     "stable.saveSnapshot must return a promise",
   );
 });

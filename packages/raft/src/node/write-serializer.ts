@@ -1,26 +1,25 @@
-// Order among the writes of one node: at most one save at a time, the start of a snapshot never
-// inside a save, and two snapshots never at once.
+// Orders a node's writes: one save at a time, one snapshot at a time, and no snapshot starts during a save.
 
 import { assert } from "../assert.ts";
 import { RaftError } from "../errors.ts";
 import type { Snapshot, SnapshotMeta } from "../types.ts";
-import { promisedBy } from "./promises.ts";
-import { SnapshotPieces } from "./snapshot-pieces.ts";
-import type { SaveBatch, SnapshotFiles, StableStorage } from "./storage.ts";
+import { assertPromise } from "./promises.ts";
+import { SnapshotChunks } from "./snapshot-chunks.ts";
+import type { SaveBatch, SnapshotFiles, StableStorage } from "./interfaces.ts";
 
-/** Starts writes in the order that `StableStorage` is promised. */
+/** Starts writes in the order that the `StableStorage` contract guarantees. */
 export class Disk {
   readonly #stable: StableStorage;
   #isSaving = false;
-  // The state of an own snapshot is being gathered in memory.
-  #isGathering = false;
-  // No own snapshot is begun any more.
-  #isEnding = false;
-  // Index of the last snapshot that was received.
+  // Whether a local snapshot's chunks are being buffered in memory.
+  #isBuffering = false;
+  // Set at shutdown, after which no local snapshot may start.
+  #isClosing = false;
+  // Index of the last snapshot received from a leader.
   #receivedIndex = 0;
-  // The own snapshot: waiting for the save to end, or being written.
+  // The local snapshot, either waiting for the current save or being written.
   #waiting: (() => void) | null = null;
-  #giveUpWaiting: ((cause: unknown) => void) | null = null;
+  #rejectWaiting: ((cause: unknown) => void) | null = null;
   #writing: Promise<void> | null = null;
 
   constructor(stable: StableStorage) {
@@ -31,77 +30,78 @@ export class Disk {
     return this.#isSaving;
   }
 
-  /** Whether an own snapshot is being gathered, waiting or being written. */
+  /** Whether a local snapshot is being buffered, waiting or being written. */
   get hasSnapshot(): boolean {
-    return this.#isGathering || this.#waiting !== null || this.#writing !== null;
+    return this.#isBuffering || this.#waiting !== null || this.#writing !== null;
   }
 
-  /** Resolves when `batch` is durable. */
+  /** Writes `batch` and resolves when the storage has saved it. */
   save(batch: SaveBatch): Promise<void> {
     assert(!this.#isSaving, "at most one save is in flight");
     this.#isSaving = true;
     if (batch.snapshot !== null) this.#receivedIndex = batch.snapshot.meta.index;
-    const isBehindSnapshot = batch.snapshot !== null && this.#writing !== null;
-    const saved = isBehindSnapshot
-      ? this.#writing!.catch(passOverProducer).then(() => this.#stable.save(batch))
-      : promisedBy("stable.save", this.#stable.save(batch));
+    const mustAwaitSnapshot = batch.snapshot !== null && this.#writing !== null;
+    const saved = mustAwaitSnapshot
+      ? this.#writing!.catch(ignoreProducerError).then(() => this.#stable.save(batch))
+      : assertPromise("stable.save", this.#stable.save(batch));
     return saved.then(this.#onSaved, this.#onFailed);
   }
 
-  /** Resolves when the own snapshot is durable, or a received one that is newer. One at a time. */
+  /** Writes a local snapshot, unless a newer one has been received. Only one may be in progress. */
   saveSnapshot(snapshot: Snapshot): Promise<void> {
     return this.#afterSave(snapshot.meta, () =>
-      promisedBy("stable.saveSnapshot", this.#stable.saveSnapshot(snapshot)),
+      assertPromise("stable.saveSnapshot", this.#stable.saveSnapshot(snapshot)),
     );
   }
 
   /**
-   * The same for a state in pieces, as they come. It is broken off when a newer snapshot is received: that one waits.
+   * Streams a local snapshot to a file. Aborts if a newer snapshot arrives, because that one must wait for
+   * this write.
    *
-   * @throws {ProducerError} if no state came to its end; the disk is as before.
+   * @throws {ProducerError} if reading the state failed. The disk is unchanged.
    */
   streamSnapshot(files: SnapshotFiles, meta: SnapshotMeta, state: AsyncIterable<Uint8Array>): Promise<void> {
-    const pieces = new SnapshotPieces(state, () => meta.index > this.#receivedIndex);
+    const chunks = new SnapshotChunks(state, () => meta.index > this.#receivedIndex);
     return this.#afterSave(meta, () =>
-      files.save(meta, pieces).catch((error: unknown) => {
-        if (pieces.failure !== null) throw new ProducerError(pieces.failure.error);
-        if (!pieces.isBrokenOff) throw error;
+      files.save(meta, chunks).catch((error: unknown) => {
+        if (chunks.failure !== null) throw new ProducerError(chunks.failure.error);
+        if (!chunks.isAborted) throw error;
       }),
     );
   }
 
-  /** The same for storage that takes a state as a whole. @returns the state. @throws {ProducerError} */
-  async gatherSnapshot(meta: SnapshotMeta, state: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-    assert(!this.hasSnapshot, "at most one own snapshot is being written");
-    this.#isGathering = true;
+  /** Buffers the chunks, saves them as one snapshot and returns the state. @throws {ProducerError} */
+  async bufferSnapshot(meta: SnapshotMeta, state: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+    assert(!this.hasSnapshot, "at most one local snapshot is being written");
+    this.#isBuffering = true;
     let data: Uint8Array;
     try {
-      data = await gather(state);
-      if (this.#isEnding) throw new RaftError("E_STOPPED", "the node was stopped");
+      data = await concatChunks(state);
+      if (this.#isClosing) throw new RaftError("E_STOPPED", "the node was stopped");
     } catch (error) {
       throw new ProducerError(error);
     } finally {
-      this.#isGathering = false;
+      this.#isBuffering = false;
     }
     await this.saveSnapshot({ meta, data });
     return data;
   }
 
-  /** Resolves when no own snapshot is being written, and none will be; whether it has failed is told by `saveSnapshot`. */
+  /** Blocks new local snapshots and waits for the current write. `saveSnapshot` reports its errors. */
   async settled(): Promise<void> {
-    this.#isEnding = true;
+    this.#isClosing = true;
     await this.#writing?.catch(() => null);
   }
 
-  /** To be called when nothing is in flight any more. */
+  /** Closes the storage. No write may be in flight. */
   close(): Promise<void> {
     return this.#stable.close();
   }
 
   #afterSave({ index }: SnapshotMeta, write: () => Promise<void>): Promise<void> {
-    assert(!this.hasSnapshot, "at most one own snapshot is being written");
+    assert(!this.hasSnapshot, "at most one local snapshot is being written");
     return new Promise((resolve, reject) => {
-      this.#giveUpWaiting = reject;
+      this.#rejectWaiting = reject;
       this.#waiting = () => {
         this.#waiting = null;
         if (index <= this.#receivedIndex) {
@@ -122,40 +122,41 @@ export class Disk {
     this.#waiting?.();
   };
 
-  // Nothing is written any more: a snapshot that waits would wait for ever, and so would who closes the node behind it.
+  // Nothing is written after a failed save. Reject a waiting snapshot, or it and any shutdown that awaits it
+  // would hang.
   readonly #onFailed = (cause: unknown): never => {
-    if (this.#waiting !== null) this.#giveUpWaiting?.(cause);
+    if (this.#waiting !== null) this.#rejectWaiting?.(cause);
     this.#waiting = null;
     throw cause;
   };
 }
 
-/** Whoever produces the state of a snapshot has thrown; nothing is wrong with the disk. */
+/** Wraps an error from the producer of a snapshot's state, to distinguish it from a disk error. */
 export class ProducerError extends Error {
   override readonly name = "ProducerError";
 
   constructor(cause: unknown) {
-    super("the state of a snapshot was not produced", { cause });
+    super("failed to read the snapshot state", { cause });
   }
 }
 
-// Without an own snapshot the disk is as it was before, and takes what has waited for it.
-function passOverProducer(error: unknown): void {
+// A producer error leaves the disk unchanged, so the waiting save can proceed.
+function ignoreProducerError(error: unknown): void {
   if (!(error instanceof ProducerError)) throw error;
 }
 
-async function gather(state: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const pieces: Uint8Array[] = [];
+async function concatChunks(state: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
   let sizeBytes = 0;
-  for await (const piece of new SnapshotPieces(state, () => true)) {
-    pieces.push(new Uint8Array(piece)); // the next one may come in the same buffer
-    sizeBytes += piece.length;
+  for await (const chunk of new SnapshotChunks(state, () => true)) {
+    chunks.push(new Uint8Array(chunk)); // the producer may reuse the buffer
+    sizeBytes += chunk.length;
   }
   const data = new Uint8Array(sizeBytes);
   let offset = 0;
-  for (const piece of pieces) {
-    data.set(piece, offset);
-    offset += piece.length;
+  for (const chunk of chunks) {
+    data.set(chunk, offset);
+    offset += chunk.length;
   }
   return data;
 }

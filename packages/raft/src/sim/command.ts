@@ -1,17 +1,17 @@
-// What clients of a simulation ask for, as the bytes of an entry.
+// Encodes the commands of simulated clients as entry data.
 
 /** The operations on a register. */
 export const CommandKind = { Write: 0, Cas: 1, Read: 2 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
-/** An operation on one register, named by `id`: applied once, however often it is in the log. */
+/** An operation on one register. Commands are deduplicated by `id`. */
 export interface Command {
   readonly id: number;
   readonly kind: CommandKind;
   readonly key: number;
-  /** What to write. */
+  /** The value to write. */
   readonly value: number;
-  /** What a compare-and-swap compares with. */
+  /** The value that a compare-and-swap expects. */
   readonly expected: number;
 }
 
@@ -28,7 +28,7 @@ export function encodeCommand(command: Command): Uint8Array {
   return data;
 }
 
-/** The command in an entry, or null for a no-op. */
+/** Decodes a command. Returns null for a no-op. */
 export function decodeCommand(data: Uint8Array | null): Command | null {
   if (data === null || data.length !== SIZE_BYTES) return null;
   const view = new DataView(data.buffer, data.byteOffset);

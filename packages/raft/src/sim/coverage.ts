@@ -1,5 +1,5 @@
-// What has happened in simulations, counted. A simulator whose faults never occur finds nothing: the
-// tests fail while any of these is 0.
+// Counts simulation events. The tests fail if any counter stays at 0, because a fault that never occurs tests
+// nothing.
 
 /** The kinds of event that are counted. */
 export const COVERED = [
@@ -65,34 +65,34 @@ export const COVERED = [
   "formerLeaderUnanswered",
 ] as const;
 
-/** A kind of event that is counted. */
+/** The name of a counted event. */
 export type Covered = (typeof COVERED)[number];
 
 /** Counters by kind of event. */
 export class Coverage {
   readonly #counts = new Map<Covered, number>();
 
-  /** Notes that an event has happened once more. */
+  /** Increments the counter for `kind`. */
   count(kind: Covered): void {
     this.#counts.set(kind, this.of(kind) + 1);
   }
 
-  /** How often an event has happened. */
+  /** Returns the count for `kind`. */
   of(kind: Covered): number {
     return this.#counts.get(kind) ?? 0;
   }
 
-  /** Adds the counters of another execution. */
+  /** Adds the counts from another run. */
   add(other: Coverage): void {
     for (const kind of COVERED) this.#counts.set(kind, this.of(kind) + other.of(kind));
   }
 
-  /** What has never happened. */
+  /** Returns the kinds that never occurred. */
   missing(): Covered[] {
     return COVERED.filter((kind) => this.of(kind) === 0);
   }
 
-  /** The counters as plain data. */
+  /** Returns the counts as a plain object. */
   toRecord(): Record<string, number> {
     return Object.fromEntries(COVERED.map((kind) => [kind, this.of(kind)]));
   }

@@ -1,16 +1,15 @@
-// What a disk would show after a power cut: a snapshot, the entries behind it and a hard state. Each
-// entry carries the digest of the whole log up to it, so that two logs are compared by one number.
+// The durable state of a simulated disk: a snapshot, the entries after it, and a hard state.
 
 import { MemoryStorage } from "../memory-storage.ts";
 import { EMPTY_HARD_STATE, EMPTY_SNAPSHOT, type Entry, type HardState, type Snapshot } from "../types.ts";
 
-/** What one write puts into the log. The order in a batch is that of etcd's log. */
+/** One WAL record. A batch writes its records in the same order as etcd. */
 export type DiskRecord =
   | { readonly kind: "snapshot"; readonly snapshot: Snapshot }
   | { readonly kind: "entry"; readonly entry: Entry }
   | { readonly kind: "hardState"; readonly hardState: HardState };
 
-/** The content of a disk. */
+/** The data that survives a power failure. */
 export class DiskImage {
   hardState: HardState = EMPTY_HARD_STATE;
   snapshot: Snapshot = EMPTY_SNAPSHOT;
@@ -24,14 +23,16 @@ export class DiskImage {
     return this.lastIndex === 0 && this.hardState.term === 0;
   }
 
-  /** The term of an entry; null if it is above the last. What a snapshot covers has the term of the snapshot. */
+  /**
+   * Returns an entry's term, or null past the end of the log. Compacted entries report the snapshot's term.
+   */
   term(index: number): number | null {
     const { index: base, term } = this.snapshot.meta;
     if (index <= base) return term;
     return this.#entries[index - base - 1]?.term ?? null;
   }
 
-  /** Whether the entry of this index and term is here, as itself or in the snapshot. */
+  /** Whether the log or the snapshot includes the entry with this index and term. */
   has(index: number, term: number): boolean {
     return index <= this.snapshot.meta.index || this.term(index) === term;
   }
@@ -50,7 +51,7 @@ export class DiskImage {
     }
   }
 
-  /** Takes a snapshot of the own state machine: the entries behind it stay. */
+  /** Stores a local snapshot and keeps the entries after it. */
   compact(snapshot: Snapshot): void {
     const covered = snapshot.meta.index - this.snapshot.meta.index;
     if (covered <= 0) return;
@@ -58,7 +59,7 @@ export class DiskImage {
     this.snapshot = snapshot;
   }
 
-  /** What a node that starts now finds. */
+  /** Returns the storage that a restarting node would load. */
   load(): MemoryStorage {
     const memory = new MemoryStorage();
     if (this.snapshot.meta.index > 0) memory.applySnapshot(this.snapshot);

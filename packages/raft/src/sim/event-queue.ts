@@ -1,19 +1,18 @@
-// What is going to happen, by time; what happens at the same time keeps its order. A binary heap.
-// Hot path.
+// A binary heap of scheduled events. Hot path.
 
-/** Something that happens at a moment of virtual time. */
+/** An event scheduled in virtual time. */
 export interface SimEvent {
   readonly timeMs: number;
   readonly order: number;
   readonly run: () => void;
 }
 
-/** Events that come out by time, and by order of arrival among those of one time. */
+/** Orders events by time, and by insertion order for equal times. */
 export class EventQueue {
   readonly #heap: SimEvent[] = [];
   #count = 0;
 
-  /** The time of the next event; infinity if there is none. */
+  /** The time of the next event, or infinity if the queue is empty. */
   get nextTimeMs(): number {
     return this.#heap.length === 0 ? Number.POSITIVE_INFINITY : this.#heap[0]!.timeMs;
   }
@@ -32,7 +31,7 @@ export class EventQueue {
     heap[at] = event;
   }
 
-  /** Takes the next event, or null. */
+  /** Removes and returns the next event, or null if the queue is empty. */
   pop(): SimEvent | null {
     const heap = this.#heap;
     const first = heap[0];

@@ -1,22 +1,24 @@
-// What clients of registers asked for and what they were told: the material of the checker.
+// Client histories, the input of the linearizability checker.
 
-/** What a client does to a register. */
+/** The type of a register operation. */
 export type RegisterFunction = "read" | "write" | "cas";
 
 /**
- * One operation of a client on one register.
+ * One client operation on one register.
  *
- * `call` and `return` are places in the order of all calls and returns, each used once. A client that
- * saw no answer has `return` null: the operation may take effect at any time after `call`, or never.
+ * `call` and `return` are unique positions in the global order of calls and returns. If the client got no
+ * response, `return` is null, and the operation may take effect at any time after `call`, or never.
  */
 export interface RegisterOperation {
   readonly client: number;
   readonly key: number;
   readonly f: RegisterFunction;
-  /** read: null; write: the value; cas: what to compare with and what to write. */
+  /** Null for a read, the value for a write, and [expected, replacement] for a cas. */
   readonly arg: null | number | readonly [number | null, number];
   readonly call: number;
   readonly return: number | null;
-  /** read: the value, null if there is none; write: true; cas: whether it compared equal; without an answer "unknown". */
+  /**
+   * The value read (null if unset), true for a write, whether a cas matched, or "unknown" without a response.
+   */
   readonly out: number | boolean | null | "unknown";
 }

@@ -1,24 +1,27 @@
 /**
- * A simulator of whole clusters: one seed, one execution.
+ * A deterministic cluster simulator. A seed determines the whole execution.
  *
  * @module @kv/raft/sim
  */
 
-// One execution from a seed
+// Simulation
 export { simulate, type SimulationOptions, type SimulationResult } from "./simulation.ts";
 export { shrink, type Shrunk } from "./shrink.ts";
 export { SIM_PROFILES, type SimProfile } from "./profile.ts";
-export type { Program } from "./company.ts";
-export type { WrongJoin } from "./newcomer.ts";
-export type { GrowthDeed } from "./growth.ts";
-export type { Action, Deed, OperationPath } from "./plan.ts";
-export type { SiegeDeed, Temptation } from "./siege.ts";
-export type { Weather } from "./sim-network.ts";
+export type { Implementation } from "./peer-kinds.ts";
+export type { InvalidJoin } from "./scenarios/invalid-join.ts";
+export type { DoubleAddAction } from "./scenarios/double-add.ts";
+export type { Action, ActionSpec, OperationPath } from "./plan.ts";
+export type { LeasePartitionAction, ElectionTrigger } from "./scenarios/lease-partition.ts";
+export type { NetworkConditions } from "./sim-network.ts";
 export type { Violation } from "./world.ts";
 
-// What has happened
+// Coverage
 export { COVERED, Coverage, type Covered } from "./coverage.ts";
 
-// Histories of clients
+// Linearizability checking
 export { checkLinearizable, type Verdict } from "./linearizability.ts";
 export type { RegisterFunction, RegisterOperation } from "./history.ts";
+
+// Deprecated aliases
+export type * from "./deprecated.ts";

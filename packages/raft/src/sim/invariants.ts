@@ -1,7 +1,6 @@
-// What must hold in every execution, checked at each step from what the nodes do: what they write, what
-// they send, what they commit and apply. Raft paper, figure 3.
+// Checks Raft's safety properties (Raft paper, figure 3) whenever a node writes, sends, commits or applies.
 //
-// A log is known by digests: that of (index, term) covers the entry and everything before it.
+// Logs are compared by digest. The digest at (index, term) covers that entry and all earlier ones.
 
 import { MessageType, type Message } from "../message.ts";
 import type { SaveBatch } from "../node/index.ts";
@@ -9,31 +8,31 @@ import { Role, type ConfState, type Entry, type NodeId } from "../types.ts";
 import type { DiskImage } from "./disk-image.ts";
 import type { World } from "./world.ts";
 
-/** Terms stay below this in a simulation, so that (index, term) is one number. */
+/** Upper bound on simulated terms, which lets (index, term) be packed into one number. */
 const TERM_LIMIT = 2 ** 20;
 
-/** What the rules need to know about a member. */
+/** A member whose disk the checker inspects. */
 export interface Observed {
   readonly id: NodeId;
-  /** What would survive a power cut. */
+  /** The member's durable state. */
   readonly image: DiskImage;
 }
 
-/** What a new leader must have, to be looked at when its first own entry is written, and so all before it. */
+/** A committed entry that a new leader must have. Checked when the leader writes its first entry. */
 interface Claim {
   readonly term: number;
   readonly firstOwn: number;
   readonly committed: { readonly index: number; readonly term: number };
 }
 
-// The log that a node has asked its disk to keep, by index: terms and digests.
+// Terms and digests, by index, of the log that a node has passed to its disk.
 interface WrittenLog {
   base: number;
   readonly terms: number[];
   readonly digests: number[];
 }
 
-/** Watches all members over their whole history and reports the first rule that is broken. */
+/** Observes all members across restarts and reports the first violation. */
 export class Invariants {
   readonly #world: World;
   readonly #images = new Map<NodeId, DiskImage>();
@@ -48,14 +47,14 @@ export class Invariants {
   readonly #bootstrapCount: number;
   #commit: { readonly index: number; readonly term: number };
 
-  /** @param bootstrapCount entries that every member starts with, committed. */
+  /** @param bootstrapCount the number of committed entries that every member starts with. */
   constructor(world: World, bootstrapCount: number) {
     this.#world = world;
     this.#bootstrapCount = bootstrapCount;
     this.#commit = { index: bootstrapCount, term: 1 };
   }
 
-  /** The highest index that is known to be committed. */
+  /** The highest index known to be committed. */
   get commitIndex(): number {
     return this.#commit.index;
   }
@@ -65,13 +64,13 @@ export class Invariants {
     this.#logs.set(id, { base: 0, terms: [1], digests: [0] });
   }
 
-  /** A member of which only this is known: whether an entry of the cluster is on its disk. */
+  /** Registers an unchecked member. `has` reports whether its disk holds one of the cluster's entries. */
   watchNewcomer(id: NodeId, has: DiskImage["has"]): void {
     this.#images.delete(id);
     this.#newcomers.set(id, has);
   }
 
-  /** A disk has been opened again after a crash: what was not durable is forgotten. */
+  /** Resets a member's log to its durable state after a crash. */
   reopened(id: NodeId, image: DiskImage): void {
     this.#claims.delete(id);
     const { index, term } = image.snapshot.meta;
@@ -79,11 +78,11 @@ export class Invariants {
     for (let at = index + 1; at <= image.lastIndex; at++) {
       const entryTerm = image.term(at) ?? 0;
       log.terms.push(entryTerm);
-      log.digests.push(this.#digests.get(placeOf(at, entryTerm)) ?? 0);
+      log.digests.push(this.#digests.get(keyOf(at, entryTerm)) ?? 0);
     }
   }
 
-  /** Log matching: entries of the same index and term have the same log before them. */
+  /** Checks log matching: entries with the same index and term have identical prefixes. */
   saved(id: NodeId, { snapshot, entries }: SaveBatch): void {
     if (snapshot !== null) this.#startLog(id, snapshot.meta.index, snapshot.meta.term);
     const log = this.#logs.get(id);
@@ -94,13 +93,13 @@ export class Invariants {
     log.digests.length = log.terms.length;
     for (const entry of entries) {
       const digest = digestOf(entry, log.digests.at(-1) ?? 0);
-      const place = placeOf(entry.index, entry.term);
+      const place = keyOf(entry.index, entry.term);
       const known = this.#digests.get(place);
       if (known === undefined) this.#digests.set(place, digest);
       else if (known !== digest) {
         this.#world.violate(
           "log-matching",
-          `${id} has another log up to ${entry.index} of term ${entry.term}`,
+          `${id} has a different log up to ${entry.index} of term ${entry.term}`,
         );
       }
       log.terms.push(entry.term);
@@ -109,7 +108,7 @@ export class Invariants {
     this.#checkClaim(id, log);
   }
 
-  /** Election safety, and that the log of the new leader is long enough; what is in it is seen as it is written. */
+  /** Checks election safety and the length of the new leader's log. Its contents are checked once written. */
   leads(id: NodeId, term: number, lastIndex: number): void {
     const other = this.#leaders.get(term);
     if (other !== undefined && other !== id) {
@@ -123,8 +122,8 @@ export class Invariants {
   }
 
   /**
-   * Leader completeness. Until then other entries may stand on the disk than in the log: a slow disk has not replaced them
-   * yet.
+   * Checks leader completeness once the leader writes its first entry. Before that, a slow disk may still
+   * hold entries that the in-memory log has replaced.
    */
   #checkClaim(id: NodeId, log: WrittenLog): void {
     const claim = this.#claims.get(id);
@@ -141,12 +140,12 @@ export class Invariants {
     );
   }
 
-  /** Whether a member has been elected in this term or a later one. */
+  /** Whether the member was elected in `term` or later. */
   hasLedSince(id: NodeId, term: number): boolean {
     return [...this.#leaders].some(([ledTerm, leader]) => leader === id && ledTerm >= term);
   }
 
-  /** Nothing leaves that promises what is not durable; no two votes in a term. */
+  /** Checks that a response acknowledges only durable state, and that a member votes once per term. */
   sent(id: NodeId, message: Message): void {
     const { type, term, to, index, reject } = message;
     const image = this.#images.get(id);
@@ -168,11 +167,11 @@ export class Invariants {
     this.#votes.set(`${id}/${term}`, to);
   }
 
-  /** Commit evidence: what a leader commits is durable at a quorum; nobody is ahead of the leaders. */
+  /** Checks that a committed entry is durable on a quorum, and that a leader committed it first. */
   committed(id: NodeId, commit: number, role: Role, term: number, confState: ConfState): void {
     if (commit <= this.#commit.index) return;
     if (role !== Role.Leader) {
-      this.#world.violate("commit-evidence", `${id} commits ${commit}, no leader has yet`);
+      this.#world.violate("commit-evidence", `${id} commits ${commit}, which no leader has committed`);
       return;
     }
     const { voters, votersOutgoing } = confState;
@@ -183,7 +182,7 @@ export class Invariants {
     this.#commit = { index: commit, term };
   }
 
-  /** State machine safety: all apply the same entry at an index, and only what is committed. */
+  /** Checks state machine safety: members apply only committed entries, and the same entry at each index. */
   applied(id: NodeId, entry: Entry): void {
     const { index } = entry;
     if (index > this.#commit.index) {
@@ -193,11 +192,13 @@ export class Invariants {
     const known = this.#applied.get(index);
     if (known === undefined) this.#applied.set(index, digest);
     else if (known !== digest) {
-      this.#world.violate("state-machine-safety", `${id} applies another entry at ${index}`);
+      this.#world.violate("state-machine-safety", `${id} applies a different entry at ${index}`);
     }
   }
 
-  /** The configuration as of an index is the same everywhere, once a new member has all members of the bootstrap. */
+  /**
+   * Checks that all members have the same configuration at an index, once the bootstrap entries are applied.
+   */
   configured(id: NodeId, index: number, confState: ConfState): void {
     if (index < this.#bootstrapCount) return;
     const text = JSON.stringify(confState);
@@ -209,11 +210,11 @@ export class Invariants {
   }
 
   #startLog(id: NodeId, index: number, term: number): WrittenLog {
-    const digest = index === 0 ? 0 : (this.#digests.get(placeOf(index, term)) ?? null);
+    const digest = index === 0 ? 0 : (this.#digests.get(keyOf(index, term)) ?? null);
     if (digest === null) {
       this.#world.violate(
         "log-matching",
-        `${id} has a snapshot at ${index} of term ${term}, no log has that`,
+        `${id} has a snapshot at ${index} of term ${term}, which matches no log`,
       );
     }
     const log: WrittenLog = { base: index, terms: [term], digests: [digest ?? 0] };
@@ -230,7 +231,7 @@ export class Invariants {
   }
 }
 
-function placeOf(index: number, term: number): number {
+function keyOf(index: number, term: number): number {
   return index * TERM_LIMIT + term;
 }
 

@@ -1,10 +1,10 @@
-// Reads by lease under everything the simulator has, clocks as different as the lease bears; thousands of
-// seeds run by `test:sim`. That these notice a broken lease is shown by the table of mutations.
+// Simulates lease reads under all faults and the maximum tolerated clock skew. `test:sim` runs thousands of
+// seeds, and the mutation tests show that these seeds detect a broken lease.
 
 import { expect, test } from "vitest";
 import { simulate, type SimulationResult } from "./simulation.ts";
 
-/** The gate runs all. */
+/** CI runs the larger sample. */
 const SEED_COUNT = process.env["KV_CASES"] === "all" ? 200 : 20;
 
 async function firstViolation(leaseTicks?: number): Promise<SimulationResult | null> {
@@ -19,11 +19,11 @@ async function firstViolation(leaseTicks?: number): Promise<SimulationResult | n
   return null;
 }
 
-test("reads by lease are linearizable", async () => {
+test("lease reads are linearizable", async () => {
   expect((await firstViolation())?.violation).toBeUndefined();
 });
 
-test("reads of a leader that trusts its lease as long as it leads are not", async () => {
+test("a lease that never expires causes stale reads", async () => {
   expect((await firstViolation(Number.POSITIVE_INFINITY))?.violation).toMatchObject({
     invariant: "linearizability",
   });

@@ -1,7 +1,7 @@
-// The checker against recorded histories with known verdicts, against small ones made by hand, against
-// trying all orders, and against the clock.
+// Tests the linearizability checker on small example histories, on generated histories (compared with a
+// brute-force search), and on published Jepsen histories if they are available outside the repository.
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
@@ -18,13 +18,10 @@ type Row = [
   out: RegisterOperation["out"],
 ];
 
-const recorded = JSON.parse(
-  gunzipSync(
-    readFileSync(
-      join(import.meta.dirname, "../../../../conformance/linearizability/register-histories.json.gz"),
-    ),
-  ).toString(),
-) as { histories: { name: string; linearizable: boolean; ops: Row[] }[] };
+const JEPSEN_HISTORIES = join(
+  import.meta.dirname,
+  "../../../../../shared/external/linearizability/register-histories.json.gz",
+);
 
 function history(rows: readonly Row[], key = 0): RegisterOperation[] {
   return rows.map(([client, f, arg, call, end, out]) => ({ client, key, f, arg, call, return: end, out }));
@@ -36,24 +33,25 @@ const isLinearizable = (operations: readonly RegisterOperation[]): boolean => {
   return kind === "linearizable";
 };
 
-test("recorded histories of both verdicts are found at all", () => {
-  expect(recorded.histories).toHaveLength(68);
-  expect(new Set(recorded.histories.map(({ linearizable }) => linearizable))).toStrictEqual(
-    new Set([true, false]),
-  );
+test("agrees with the published verdicts on Jepsen histories of etcd", ({ skip }) => {
+  skip(!existsSync(JEPSEN_HISTORIES), "../shared/external/linearizability is not present");
+  const { histories } = JSON.parse(gunzipSync(readFileSync(JEPSEN_HISTORIES)).toString()) as {
+    histories: { name: string; linearizable: boolean; ops: Row[] }[];
+  };
+
+  expect(histories).toHaveLength(68);
+  expect(new Set(histories.map(({ linearizable }) => linearizable))).toStrictEqual(new Set([true, false]));
+  for (const { name, ops, linearizable } of histories)
+    expect(isLinearizable(history(ops)), name).toBe(linearizable);
 });
 
-test.for(recorded.histories)("recorded history $name", ({ ops, linearizable }) => {
-  expect(isLinearizable(history(ops))).toBe(linearizable);
-});
-
-describe("by hand", () => {
+describe("example histories", () => {
   const cases: readonly (readonly [string, boolean, readonly Row[]])[] = [
-    ["nothing happened", true, []],
+    ["an empty history", true, []],
     ["a read before any write", true, [[0, "read", null, 1, 2, null]]],
-    ["a value that nobody wrote", false, [[0, "read", null, 1, 2, 7]]],
+    ["a read of an unwritten value", false, [[0, "read", null, 1, 2, 7]]],
     [
-      "-1, which nobody wrote either",
+      "a read of -1, which was never written",
       false,
       [
         [0, "write", 5, 1, 2, true],
@@ -79,7 +77,7 @@ describe("by hand", () => {
       ],
     ],
     [
-      "reads that go back",
+      "non-monotonic reads",
       false,
       [
         [0, "write", 1, 1, 6, true],
@@ -123,7 +121,7 @@ describe("by hand", () => {
       ],
     ],
     [
-      "a swap from nothing",
+      "a swap on an unset register",
       true,
       [
         [0, "cas", [null, 2], 1, 2, true],
@@ -174,7 +172,7 @@ describe("by hand", () => {
       ],
     ],
     [
-      "an unknown swap from a value that never was",
+      "an unknown swap from an unwritten value",
       false,
       [
         [1, "cas", [1, 2], 3, null, "unknown"],
@@ -195,7 +193,7 @@ describe("by hand", () => {
     expect(isLinearizable(history(rows))).toBe(verdict);
   });
 
-  test("keys do not know of each other; the verdict names the key and the operation", () => {
+  test("checks keys independently and reports the failing key and operation", () => {
     const good = history([[0, "write", 1, 1, 2, true]]);
     const bad = history([[0, "read", null, 3, 4, 1]], 5);
 
@@ -206,7 +204,7 @@ describe("by hand", () => {
     });
   });
 
-  test("a search that takes too long is given up", () => {
+  test("returns undecided at the step limit", () => {
     const writes = Array.from({ length: 12 }, (_, i): Row => [i, "write", i + 1, i + 1, 100 + i, true]);
     const read: Row = [20, "read", null, 200, 201, 99];
 
@@ -217,7 +215,7 @@ describe("by hand", () => {
   });
 });
 
-/** What a register that is correct could have answered: each operation takes effect at some moment between call and return. */
+/** Generates a linearizable history, in which each operation takes effect between its call and its return. */
 function generate(
   random: RandomStream,
   clientCount: number,
@@ -266,7 +264,7 @@ function generate(
   return operations;
 }
 
-/** Tries every order: for histories of a few operations. */
+/** Checks a small history by trying every order. */
 function bruteForce(operations: readonly RegisterOperation[]): boolean {
   const place = (left: readonly RegisterOperation[], value: number | null): boolean => {
     if (left.every((one) => one.return === null)) return true;
@@ -284,7 +282,7 @@ function bruteForce(operations: readonly RegisterOperation[]): boolean {
   return place(operations, null);
 }
 
-test("agrees with trying all orders, whatever was answered", () => {
+test("agrees with a brute-force search on random histories", () => {
   const random = new RandomStream(1, "small histories");
   const verdicts = { true: 0, false: 0 };
   for (let i = 0; i < 2_000; i++) {
@@ -306,7 +304,7 @@ describe("12 clients with 3000 operations each on 10 keys", () => {
   const operations = generate(new RandomStream(2, "long history"), 12, 3_000, 10);
   const LIMIT_MS = 10_000;
 
-  test("are decided in less than 10 s", () => {
+  test("are accepted within 10 s", () => {
     const start = performance.now();
 
     expect(operations).toHaveLength(36_000);
@@ -314,7 +312,7 @@ describe("12 clients with 3000 operations each on 10 keys", () => {
     expect(performance.now() - start).toBeLessThan(LIMIT_MS);
   });
 
-  test("and so they are with one wrong answer near the end", () => {
+  test("are rejected within 10 s if one late read is wrong", () => {
     const at = operations.findLastIndex(({ f, return: end }) => f === "read" && end !== null);
     const wrong = operations.with(at, { ...operations[at]!, out: 1 });
     const start = performance.now();
@@ -324,7 +322,7 @@ describe("12 clients with 3000 operations each on 10 keys", () => {
   });
 });
 
-test("writes without an answer that nobody has seen do not multiply the orders to try", () => {
+test("unanswered writes of unobserved values do not blow up the search", () => {
   const lost = Array.from({ length: 40 }, (_, i): Row => [i, "write", 100 + i, i + 1, null, "unknown"]);
   const operations = history([
     ...lost,

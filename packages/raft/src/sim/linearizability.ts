@@ -1,28 +1,28 @@
-// Whether a concurrent history could have been produced one operation at a time: the search of Wing and
-// Gong with the memory of Lowe, for each key by itself (P-compositionality: a history is linearizable
-// exactly if its part for each object is). raft-tests.md says how in part III. Hot path.
+// Checks linearizability with the Wing and Gong search and Lowe's memoization. Each key is checked
+// separately, because a history is linearizable if and only if each object's subhistory is
+// (P-compositionality). See raft-tests.md.
 //
-//   place the first operations in order of call; an operation can be next if it was called before the
-//   earliest return among those not placed yet; a state that was seen before is not tried again
+// The search tries operations in call order. An operation can be next if it was called before the earliest
+// return among the unplaced operations. Visited states are skipped. Hot path.
 
 import type { RegisterOperation } from "./history.ts";
 import { SearchState } from "./search-state.ts";
 
 const DEFAULT_STEP_LIMIT = 20_000_000;
-/** Stands for every value that no operation tells from others: which one it was makes no difference. */
+/** Replaces all values that no operation observes, because they are interchangeable. */
 const UNSEEN = Number.NEGATIVE_INFINITY;
 
-/** What is known of a history. `key` is where it fails, or where the search was given up. */
+/** The result of a check. `key` is the register that failed or that exceeded the step limit. */
 export type Verdict =
   | { readonly kind: "linearizable" }
   | { readonly kind: "not-linearizable"; readonly key: number; readonly stuck: RegisterOperation }
   | { readonly kind: "undecided"; readonly key: number };
 
 /**
- * Looks for an order of the operations in which every read sees the last write before it and nothing
- * takes effect before it was called or after it had returned. Keys are judged one by one.
+ * Searches for a sequential order in which every read sees the latest write, and every operation takes effect
+ * between its call and its return. Keys are checked independently.
  *
- * `stepLimit` operations are tried for one key before the search is given up: 20 million by default.
+ * The result is "undecided" if a key needs more than `stepLimit` steps. The default is 20 million.
  */
 export function checkLinearizable(
   operations: readonly RegisterOperation[],
@@ -42,13 +42,13 @@ interface Choice {
   readonly valueBefore: number | null;
 }
 
-// Null if there is an order; otherwise the operation that could not be placed in the longest attempt.
+// Returns null if an order exists, otherwise the operation that blocked the longest attempt.
 function searchKey(
   operations: readonly RegisterOperation[],
   stepLimit: number,
 ): RegisterOperation | "undecided" | null {
   const known = operations.filter((one) => one.return !== null).toSorted((a, b) => a.call - b.call);
-  // Without an answer a read says nothing, and whatever else happened need not have happened.
+  // An unanswered read constrains nothing. Other unanswered operations are optional.
   const unknown = operations.filter((one) => one.return === null && one.f !== "read");
   const all = withoutUnseen([...known, ...unknown.toSorted((a, b) => a.call - b.call)]);
   const state = new SearchState(known.length, all.length);
@@ -80,17 +80,17 @@ function searchKey(
   return null;
 }
 
-/** The same history with one value for all that no read returned and no comparison asked for. */
+/** Replaces written values that no read returns and no cas expects with `UNSEEN`. */
 function withoutUnseen(operations: readonly RegisterOperation[]): RegisterOperation[] {
   const seen = new Set<unknown>();
   for (const { f, arg, out } of operations) {
     if (f === "read") seen.add(out);
     else if (arg !== null && typeof arg !== "number") seen.add(arg[0]);
   }
-  const told = (value: number): number => (seen.has(value) ? value : UNSEEN);
+  const normalize = (value: number): number => (seen.has(value) ? value : UNSEEN);
   return operations.map((one) => {
-    if (typeof one.arg === "number") return { ...one, arg: told(one.arg) };
-    return one.arg === null ? one : { ...one, arg: [one.arg[0], told(one.arg[1])] };
+    if (typeof one.arg === "number") return { ...one, arg: normalize(one.arg) };
+    return one.arg === null ? one : { ...one, arg: [one.arg[0], normalize(one.arg[1])] };
   });
 }
 
@@ -98,7 +98,7 @@ function isUnseen({ f, arg }: RegisterOperation): boolean {
   return f === "write" && arg === UNSEEN;
 }
 
-/** Nothing that was called after this moment can be next. */
+/** Returns the earliest return among unplaced operations. No operation called later can be next. */
 function earliestReturn(known: readonly RegisterOperation[], state: SearchState): number {
   let earliest = Number.POSITIVE_INFINITY;
   for (let i = state.base; i < known.length; i++) {
@@ -109,7 +109,7 @@ function earliestReturn(known: readonly RegisterOperation[], state: SearchState)
   return earliest;
 }
 
-// Places the first operation from `start` on that can be next and leads to a new state.
+// Places the first eligible operation at or after `start` that leads to an unvisited state.
 function findNext(
   all: readonly RegisterOperation[],
   knownCount: number,
@@ -124,11 +124,11 @@ function findNext(
     const operation = all[i]!;
     if (operation.call > deadline) {
       if (i >= knownCount) break;
-      i = knownCount - 1; // the rest of the known ones was called later still
+      i = knownCount - 1; // the remaining completed operations were called later
       continue;
     }
     if (state.has(i)) continue;
-    // Writes without an answer that nobody has seen are all alike: the first ones do.
+    // Unanswered writes of unobserved values are interchangeable, so try only the first.
     if (i >= knownCount && isUnseen(operation)) {
       if (hasUnseen) continue;
       hasUnseen = true;
@@ -141,13 +141,13 @@ function findNext(
   return { position: -1, valueBefore, tried };
 }
 
-/** The value after an operation; undefined if it cannot have had that outcome. */
+/** Returns the register's value after an operation, or undefined if its recorded outcome is impossible. */
 function step(value: number | null, { f, arg, out }: RegisterOperation): number | null | undefined {
   if (f === "read") return out === value ? value : undefined;
   if (f === "write") return typeof arg === "number" ? arg : undefined;
   if (arg === null || typeof arg === "number") return undefined;
   const [expected, replacement] = arg;
-  // Without effect an operation that saw no answer need not be placed.
+  // An unanswered operation that has no effect does not need to be placed.
   if (value !== expected) return out === false ? value : undefined;
   return out === false ? undefined : replacement;
 }

@@ -1,44 +1,43 @@
-// What one process knows of the programs that run as the other members, and the profile that follows from
-// it: all of raft's rules while all others are known to be its like. The transport of a real member tells it
-// by what connections announce; here by greetings that go where no link is cut.
+// Tracks which implementation each peer runs, and selects the compatibility mode as the server does: "modern" unless
+// a peer is known to be etcd 2.x. Periodic greetings over uncut links stand in for the transport's capability header.
 
 import type { Compat } from "../options.ts";
 import type { ConfState, NodeId } from "../types.ts";
 
-/** What runs as a member: this implementation, or one that knows only etcd 2.x and is not told of others. */
-export type Program = "kv" | "etcd2";
+/** The implementation that a member runs: this library, or an emulated etcd 2.x that is unaware of it. */
+export type Implementation = "kv" | "etcd2";
 
-/** How often processes greet each other: what a dial and its repetition take. */
+/** Interval between greetings, roughly the time of a dial and one retry. */
 export const GREETING_MS = 200;
 
-/** One process among others. */
-export class Company {
-  readonly program: Program;
+/** One process's view of its peers' implementations. */
+export class PeerKinds {
+  readonly program: Implementation;
   readonly #self: NodeId;
-  readonly #heard = new Map<NodeId, Program>();
+  readonly #heard = new Map<NodeId, Implementation>();
   #compat: Compat = "etcd2";
 
-  constructor(self: NodeId, program: Program) {
+  constructor(self: NodeId, program: Implementation) {
     this.#self = self;
     this.program = program;
   }
 
-  /** The profile as it was decided last. */
+  /** The mode that `decide` last selected. */
   get compat(): Compat {
     return this.#compat;
   }
 
-  /** A greeting of `id` has come. */
-  heard(id: NodeId, program: Program): void {
+  /** Records a greeting from `id`. */
+  heard(id: NodeId, program: Implementation): void {
     this.#heard.set(id, program);
   }
 
-  /** Whether the other one has said in this life that it is no etcd 2.x. */
+  /** Whether the peer has identified itself to this process as kv. */
   isKv(id: NodeId): boolean {
     return this.#heard.get(id) === "kv";
   }
 
-  /** Decides again; true if the profile is another one now. */
+  /** Recomputes the mode. Returns true if it changed. */
   decide(members: ConfState): boolean {
     const compat = this.wanted(members);
     if (compat === this.#compat) return false;
@@ -46,10 +45,10 @@ export class Company {
     return true;
   }
 
-  /** The profile that is right among these members, as far as they were heard. */
+  /** Returns the correct mode for these members, given the greetings received so far. */
   wanted({ voters, learners, votersOutgoing }: ConfState): Compat {
     const all = [...voters, ...learners, ...votersOutgoing];
     if (this.program === "etcd2" || !all.includes(this.#self)) return "etcd2";
-    return all.every((id) => id === this.#self || this.#heard.get(id) === "kv") ? "modern" : "etcd2";
+    return all.some((id) => id !== this.#self && this.#heard.get(id) === "etcd2") ? "etcd2" : "modern";
   }
 }

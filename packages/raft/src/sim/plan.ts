@@ -1,21 +1,27 @@
-// Everything that is done to a cluster, drawn before it starts: faults, changes of membership and the
-// operations of clients. A plan with some of its actions left out is a plan too, which is how a
-// failure is shrunk; an action that makes no sense when its time has come does nothing.
+// Generates a simulation's plan of faults, membership changes and client operations before it starts.
+//
+// Any subset of a plan is also a valid plan, which makes shrinking possible. An action that does not apply
+// when it is due does nothing.
 
-import type { Program } from "./company.ts";
-import { drawGrowth, GROWTH_MS, type GrowthDeed } from "./growth.ts";
+import type { Implementation } from "./peer-kinds.ts";
+import { drawDoubleAdd, DOUBLE_ADD_MS, type DoubleAddAction } from "./scenarios/double-add.ts";
 import type { RegisterFunction } from "./history.ts";
-import type { WrongJoin } from "./newcomer.ts";
+import type { InvalidJoin } from "./scenarios/invalid-join.ts";
 import type { ClusterShape, SimProfile } from "./profile.ts";
 import type { RandomStream } from "./random-stream.ts";
-import { drawHomecoming, HOMECOMING_MS } from "./homecoming.ts";
-import { drawSiege, SIEGE_MS, type SiegeDeed } from "./siege.ts";
-import type { Weather } from "./sim-network.ts";
+import { drawEtcd2Rejoin, ETCD2_REJOIN_MS } from "./scenarios/etcd2-rejoin.ts";
+import {
+  drawLeasePartition,
+  LEASE_PARTITION_MS,
+  type LeasePartitionAction,
+} from "./scenarios/lease-partition.ts";
+import type { NetworkConditions } from "./sim-network.ts";
+import { drawSwarm } from "./swarm.ts";
 
-/** What is done. Members are counted from 0 in the order in which they joined, modulo their number. */
-export type Deed =
-  | SiegeDeed
-  | GrowthDeed
+/** One action. Members are numbered from 0 in join order, modulo the member count. */
+export type ActionSpec =
+  | LeasePartitionAction
+  | DoubleAddAction
   | {
       readonly kind: "operation";
       readonly client: number;
@@ -31,9 +37,9 @@ export type Deed =
   | { readonly kind: "partition"; readonly side: number; readonly durationMs: number }
   | { readonly kind: "isolateLeader"; readonly durationMs: number }
   | { readonly kind: "cut"; readonly from: number; readonly to: number; readonly durationMs: number }
-  /** A member's connection to the leader breaks, and breaks again, although both live. */
+  /** A member's connection to the leader drops repeatedly while both keep running. */
   | { readonly kind: "flap"; readonly member: number; readonly count: number; readonly everyMs: number }
-  | { readonly kind: "weather"; readonly weather: Weather; readonly durationMs: number }
+  | { readonly kind: "weather"; readonly weather: NetworkConditions; readonly durationMs: number }
   | { readonly kind: "diskStall"; readonly member: number; readonly durationMs: number }
   | { readonly kind: "diskFailure"; readonly member: number }
   | { readonly kind: "snapshot"; readonly member: number; readonly keepEntries: number }
@@ -43,72 +49,76 @@ export type Deed =
   | { readonly kind: "promote"; readonly member: number }
   | { readonly kind: "removeMember"; readonly member: number }
   | { readonly kind: "addRemoved" }
-  | { readonly kind: "joinWrongly"; readonly how: WrongJoin }
+  | { readonly kind: "joinWrongly"; readonly how: InvalidJoin }
   | { readonly kind: "loseLearnerDisk" }
   | { readonly kind: "replaceMember"; readonly member: number }
   | {
       readonly kind: "replaceProgram";
       readonly member: number;
-      readonly program: Program;
+      readonly program: Implementation;
       readonly downMs: number;
     }
   | { readonly kind: "fallBack"; readonly member: number; readonly durationMs: number };
 
 /**
- * How an operation reaches the log. `leader`: proposed and awaited at whoever leads. `claimant`: at who
- * believes to lead, in the lowest term; a read is confirmed there. `anyone`: the same at the member named. `forward`: submitted to the member named, and recognised when applied.
+ * Where a client sends an operation:
+ * - `leader`: proposes on the leader with the highest term.
+ * - `claimant`: proposes or reads on the leader with the lowest term, which may be stale.
+ * - `anyone`: proposes or reads on the given member.
+ * - `forward`: submits to the given member and recognizes the entry when it is applied.
  */
 export type OperationPath = "leader" | "claimant" | "anyone" | "forward";
 
-/** A deed with its time and its number in the plan, by which it is named. */
+/** A scheduled action. `number` identifies it within the plan. */
 export interface Action {
   readonly number: number;
   readonly atMs: number;
-  readonly deed: Deed;
+  /** What to do. */
+  readonly deed: ActionSpec;
 }
 
-/** The first moment at which something may go wrong: by then the members have written their first state. */
+/** Faults start at this time, after the members have written their initial state. */
 const FAULTS_FROM_MS = 500;
-/** From here on nothing new goes wrong. */
+/** No fault starts after this time. */
 export const FAULTS_END_MS = 9_000;
 
 const OPERATION_COUNT = 220;
 const FAULT_MAX_COUNT = 24;
 
-/** Draws a plan: each seed has only some kinds of fault, because all of them at once hide each other. */
+/** Generates a plan. */
 export function drawPlan(random: RandomStream, shape: ClusterShape, profile: SimProfile): Action[] {
-  const deeds: { atMs: number; deed: Deed }[] = [];
+  const actions: { atMs: number; spec: ActionSpec }[] = [];
   const at = (): number => random.between(FAULTS_FROM_MS, FAULTS_END_MS);
-  for (let i = 0; i < OPERATION_COUNT; i++) deeds.push({ atMs: at(), deed: drawOperation(random, shape) });
+  for (let i = 0; i < OPERATION_COUNT; i++) actions.push({ atMs: at(), spec: drawOperation(random, shape) });
 
-  const kinds = KINDS[profile];
-  const enabled = kinds.filter(() => random.chance(0.4));
-  const count = enabled.length === 0 ? 0 : random.between(2, FAULT_MAX_COUNT);
-  for (let i = 0; i < count; i++) {
-    const draw = enabled[random.below(enabled.length)]!;
-    deeds.push({ atMs: at(), deed: draw(random, random.below(8)) });
-  }
+  drawSwarm(random, KINDS[profile], { share: 0.4, maxCount: FAULT_MAX_COUNT }, (draw) => {
+    actions.push({ atMs: at(), spec: draw(random, random.below(8)) });
+  });
   if (profile === "lease" && random.chance(0.5)) {
     const fromMs = random.between(2_500, 5_000);
-    // Other faults would mostly help the leader.
-    if (random.chance(0.7)) deeds.splice(OPERATION_COUNT);
-    const others = deeds.splice(0).filter(({ atMs }) => atMs < fromMs || atMs > fromMs + SIEGE_MS);
-    deeds.push(...others, ...drawSiege(random, shape, fromMs));
+    // Drop the other faults, which would mostly mask a lease violation.
+    if (random.chance(0.7)) actions.splice(OPERATION_COUNT);
+    const others = actions
+      .splice(0)
+      .filter(({ atMs }) => atMs < fromMs || atMs > fromMs + LEASE_PARTITION_MS);
+    actions.push(...others, ...drawLeasePartition(random, shape, fromMs));
   }
   if (profile === "rolling" && shape.memberCount > 2 && random.chance(0.25)) {
     const fromMs = random.between(1_000, 3_500);
-    const others = deeds.splice(0).filter(({ atMs }) => atMs < fromMs || atMs > fromMs + HOMECOMING_MS);
-    deeds.push(...others, ...drawHomecoming(random, shape, fromMs));
+    const others = actions.splice(0).filter(({ atMs }) => atMs < fromMs || atMs > fromMs + ETCD2_REJOIN_MS);
+    actions.push(...others, ...drawEtcd2Rejoin(random, shape, fromMs));
   }
   if (profile === "modern" && shape.memberCount > 2 && random.chance(0.2)) {
     const fromMs = random.between(2_000, 4_000);
-    const others = deeds.splice(0).filter(({ atMs }) => atMs < fromMs || atMs > fromMs + GROWTH_MS);
-    deeds.push(...others, ...drawGrowth(random, shape, fromMs));
+    const others = actions.splice(0).filter(({ atMs }) => atMs < fromMs || atMs > fromMs + DOUBLE_ADD_MS);
+    actions.push(...others, ...drawDoubleAdd(random, shape, fromMs));
   }
-  return deeds.toSorted((a, b) => a.atMs - b.atMs).map((one, number) => ({ number, ...one }));
+  return actions
+    .toSorted((a, b) => a.atMs - b.atMs)
+    .map(({ atMs, spec }, number) => ({ number, atMs, deed: spec }));
 }
 
-function drawOperation(random: RandomStream, shape: ClusterShape): Deed {
+function drawOperation(random: RandomStream, shape: ClusterShape): ActionSpec {
   return {
     kind: "operation",
     client: random.below(shape.clientCount),
@@ -119,7 +129,7 @@ function drawOperation(random: RandomStream, shape: ClusterShape): Deed {
   };
 }
 
-type DrawFault = (random: RandomStream, member: number) => Deed;
+type DrawFault = (random: RandomStream, member: number) => ActionSpec;
 
 const FAULTS: readonly DrawFault[] = [
   (random, member) => ({ kind: "crash", member, downMs: random.between(10, 3_000) }),
@@ -165,7 +175,7 @@ const MODERN_FAULTS: readonly DrawFault[] = [
 ];
 
 const LEASE_FAULTS: readonly DrawFault[] = [
-  // As much as a lease of half an election timeout of 10 ticks bears: 1.34 / 0.75 is less than 9 / 5.
+  // The largest skew that a 5-tick lease with a 10-tick election timeout tolerates: 1.34 / 0.75 < 9 / 5.
   (random, member) => ({ kind: "skew", member, rate: random.between(75, 134) / 100 }),
   (random, member) => ({ kind: "fallBack", member, durationMs: random.between(100, 3_000) }),
   (random) => ({ kind: "isolateLeader", durationMs: random.between(1_000, 5_000) }),

@@ -1,4 +1,4 @@
-// The simulator finds bugs: nodes are given parts that break one rule each, and some seed has to show it.
+// Tests the simulator by injecting bugs into nodes. Some seed must detect each bug.
 
 import { describe, expect, test } from "vitest";
 import { MemoryStorage } from "../memory-storage.ts";
@@ -12,7 +12,7 @@ type Plant = Pick<SimulationOptions, "wrap" | "read">;
 
 const SEED_LIMIT = 250;
 
-/** The first seed of which the execution breaks a rule. */
+/** Returns the first seed that violates an invariant. */
 async function findFailure(
   plant: Plant,
 ): Promise<{ readonly options: SimulationOptions; readonly result: SimulationResult }> {
@@ -24,7 +24,7 @@ async function findFailure(
   throw new Error(`${SEED_LIMIT} seeds have not found the fault`);
 }
 
-/** A message as `change` makes it on its way out. */
+/** Injects a bug that alters outgoing messages. */
 function sending(change: (message: Message) => Partial<Message>): Plant {
   return {
     wrap: (parts) => ({
@@ -37,10 +37,10 @@ function sending(change: (message: Message) => Partial<Message>): Plant {
   };
 }
 
-/** A node that reads something else from its disk when it starts again. */
+/** Injects a bug that alters the storage loaded at a restart. */
 function restarting(change: (memory: MemoryStorage) => MemoryStorage): Plant {
   return {
-    wrap: (parts, life) => (life === 0 ? parts : { ...parts, memory: change(parts.memory) }),
+    wrap: (parts, incarnation) => (incarnation === 0 ? parts : { ...parts, memory: change(parts.memory) }),
   };
 }
 
@@ -54,7 +54,7 @@ function copyOf(memory: MemoryStorage, hardState: HardState, lastIndex: number):
   return copy;
 }
 
-/** A state machine of which one method is another one. */
+/** Injects a bug that overrides state machine methods. */
 function machine(change: (inner: StateMachine) => Partial<StateMachine>): Plant {
   return {
     wrap: (parts) => {
@@ -87,7 +87,7 @@ function acknowledgingBeforeSync(parts: NodeOptions): NodeOptions {
 }
 
 const FAULTS: readonly (readonly [name: string, invariant: RegExp, plant: Plant])[] = [
-  ["acknowledges before the sync", /durable-before-sent|commit-evidence/, { wrap: acknowledgingBeforeSync }],
+  ["acknowledges before the fsync", /durable-before-sent|commit-evidence/, { wrap: acknowledgingBeforeSync }],
   [
     "forgets its vote at a restart",
     /one-vote|election-safety|disk-contract/,
@@ -112,18 +112,18 @@ const FAULTS: readonly (readonly [name: string, invariant: RegExp, plant: Plant]
     ),
   ],
   [
-    "votes for everybody",
+    "grants every vote",
     /one-vote|durable-before-sent|election-safety/,
     sending(({ type }) => (type === MessageType.VoteResp ? { reject: false } : {})),
   ],
   [
-    "takes a rejected append for an accepted one",
+    "acknowledges an append that it rejected",
     /durable-before-sent|commit-evidence/,
     sending(({ type, reject }) => (type === MessageType.AppResp && reject ? { reject: false } : {})),
   ],
-  ["reads without asking anyone", /linearizability/, { read: () => Promise.resolve() }],
+  ["reads without a read barrier", /linearizability/, { read: () => Promise.resolve() }],
   [
-    "answers a read as leader without asking the others",
+    "serves leader reads without a quorum check",
     /linearizability/,
     { read: (node) => (node.role === Role.Leader ? Promise.resolve() : node.read({ timeoutMs: 1_500 })) },
   ],
@@ -135,17 +135,17 @@ const FAULTS: readonly (readonly [name: string, invariant: RegExp, plant: Plant]
   ["ignores a snapshot", /applied-in-order|liveness|linearizability/, machine(() => ({ restore: () => {} }))],
 ];
 
-describe("a node that", () => {
-  test.for(FAULTS)("%s is found out", async ([, invariant, plant]) => {
+describe("detects a node that", () => {
+  test.for(FAULTS)("%s", async ([, invariant, plant]) => {
     const { options, result } = await findFailure(plant);
-    const sound = await simulate({ seed: options.seed, profile: options.profile });
+    const healthy = await simulate({ seed: options.seed, profile: options.profile });
 
     expect(result.violation?.invariant).toMatch(invariant);
-    expect(sound.violation).toBeNull();
+    expect(healthy.violation).toBeNull();
   });
 });
 
-test("a failure is shrunk to a short plan that breaks the same rule when it is run again", async () => {
+test("shrinks a failure to a short plan that violates the same invariant", async () => {
   const { options, result } = await findFailure({ read: () => Promise.resolve() });
 
   const { keep } = await shrink(options, result, 300);

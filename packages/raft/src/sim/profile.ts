@@ -1,38 +1,41 @@
-// What kind of cluster a seed stands for: drawn once, before anything happens.
+// Derives a cluster's configuration from the seed.
 
 import type { RaftOptions } from "../options.ts";
 import type { RandomStream } from "./random-stream.ts";
 
 /**
- * Whose rules the cluster follows: all that raft has since learned (`modern`), or only what etcd 2.x
- * understands (`etcd2`). `lease`: modern, and reads go by the clock. `rolling`: members of both kinds come
- * and go, and each follows the one or the other by what it has heard of the rest.
+ * The protocol variant to simulate:
+ * - `modern`: all features.
+ * - `etcd2`: only what etcd 2.x supports.
+ * - `lease`: `modern` with lease-based reads.
+ * - `rolling`: members switch between kv and etcd 2.x, and select their mode from what they know of their
+ *   peers.
  */
 export type SimProfile = "modern" | "etcd2" | "lease" | "rolling";
 
-/** All profiles, in the order in which seeds take turns. */
+/** All profiles, in the order that consecutive seeds cycle through them. */
 export const SIM_PROFILES: readonly SimProfile[] = Object.freeze(["modern", "etcd2", "lease", "rolling"]);
 
-/** The shape of one simulated cluster. */
+/** The configuration of one simulated cluster. */
 export interface ClusterShape {
   readonly memberCount: number;
   readonly clientCount: number;
   readonly keyCount: number;
-  /** Whether messages travel as bytes. */
+  /** Whether messages are encoded and decoded in transit. */
   readonly isEncoded: boolean;
-  /** Whether messages of a link arrive in order when the weather is fair, as on a stream. */
+  /** Whether a healthy link delivers messages in order, like a stream. */
   readonly isOrdered: boolean;
-  /** Whether members are replaced by those that know only etcd 2.x, and back. */
+  /** Whether members switch between kv and etcd 2.x. */
   readonly isRolling: boolean;
-  /** Whether state machines are on disk too, so that members start again with what they had applied. */
+  /** Whether state machines are persistent and keep their applied state across restarts. */
   readonly isMachineDurable: boolean;
-  /** Whether members are told when the process of another one ends. */
-  readonly isEndNoticed: boolean;
-  /** How long state machines may take for one call; 0 for those that answer at once. */
+  /** Whether members are notified when a peer's process exits. */
+  readonly reportsPeerDown: boolean;
+  /** Maximum duration of a state machine call, or 0 for a synchronous state machine. */
   readonly machineMs: number;
-  /** Entries between two snapshots that members take by themselves; null if only the plan takes them. */
+  /** Entries between automatic snapshots, or null if only the plan triggers snapshots. */
   readonly snapshotEntries: number | null;
-  /** Who tells a leader what became of a snapshot: the transport's promise, a call for each, or nobody. */
+  /** How a leader learns a snapshot's result: from `sendSnapshot`, from `reportSnapshot`, or not at all. */
   readonly snapshotReports: "promise" | "call" | "none";
   readonly raft: Pick<
     RaftOptions,
@@ -40,6 +43,7 @@ export interface ClusterShape {
     | "checkQuorum"
     | "preVote"
     | "keepElectionTimer"
+    | "exemptLeaderFromLease"
     | "compat"
     | "readOnly"
     | "maxInflightMsgs"
@@ -49,15 +53,15 @@ export interface ClusterShape {
   >;
 }
 
-/** Length of a tick of a clock that is right. */
+/** Tick interval of an unskewed clock. */
 export const TICK_MS = 100;
-/** Ticks without a leader until a node campaigns. */
+/** The election timeout, in ticks. */
 export const ELECTION_TICKS = 10;
 
-/** Draws a cluster. Small limits are likelier than in real life: there the rare paths are. */
+/** Generates a cluster configuration. Favors small limits, which exercise rare code paths. */
 export function drawShape(random: RandomStream, profile: SimProfile): ClusterShape {
   const isSafeSet = profile === "lease" || profile === "rolling";
-  const isEndNoticed = random.chance(0.5);
+  const reportsPeerDown = random.chance(0.5);
   const isMachineDurable = random.chance(0.3);
   return {
     memberCount: random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5]),
@@ -66,13 +70,14 @@ export function drawShape(random: RandomStream, profile: SimProfile): ClusterSha
     isEncoded: random.chance(0.2),
     isOrdered: random.chance(0.6),
     isRolling: profile === "rolling",
-    isEndNoticed,
+    reportsPeerDown,
     isMachineDurable,
     raft: {
       electionTick: ELECTION_TICKS,
       checkQuorum: random.chance(0.6) || isSafeSet,
       preVote: random.chance(0.6) || profile === "rolling",
       keepElectionTimer: profile === "rolling",
+      exemptLeaderFromLease: profile === "rolling" || profile === "lease",
       compat: profile === "etcd2" || profile === "rolling" ? "etcd2" : "modern",
       readOnly: profile === "lease" ? "lease" : "safe",
       maxInflightMsgs: random.pick([1, 2, 8, 256]),

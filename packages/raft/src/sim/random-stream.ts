@@ -1,9 +1,9 @@
-// Chance that repeats: one stream of numbers per purpose, so that what one part of a simulation draws
-// does not shift what another part gets. The generator is sfc32.
+// Seeded random numbers (sfc32). Each purpose has its own stream, so that draws in one component do not shift
+// the values that another component gets.
 
 const WARM_UP_COUNT = 12;
 
-/** Pseudo-random numbers that follow from a seed and a purpose alone. */
+/** A pseudo-random stream determined by a seed and a purpose. */
 export class RandomStream {
   #a: number;
   #b: number;
@@ -17,22 +17,22 @@ export class RandomStream {
     for (let i = 0; i < WARM_UP_COUNT; i++) this.#next();
   }
 
-  /** A uniform integer in [0, n). */
+  /** Returns a uniform integer in [0, n). */
   below(n: number): number {
     return Math.floor((this.#next() / 2 ** 32) * n);
   }
 
-  /** A uniform integer in [from, through]. */
+  /** Returns a uniform integer in [from, through]. */
   between(from: number, through: number): number {
     return from + this.below(through - from + 1);
   }
 
-  /** True with this probability. */
+  /** Returns true with the given probability. */
   chance(probability: number): boolean {
     return this.#next() < probability * 2 ** 32;
   }
 
-  /** One of the items, which are not none. */
+  /** Returns a random element of a non-empty list. */
   pick<T>(items: readonly [T, ...T[]]): T {
     return items[this.below(items.length)] ?? items[0];
   }

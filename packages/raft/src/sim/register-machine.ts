@@ -1,5 +1,5 @@
-// The state machine of a simulation: registers that are written, compared and read through the log. It
-// tells what it applies, and remembers which members were removed.
+// The simulated state machine: registers with read, write and compare-and-swap. It reports applied entries to
+// a listener and tracks removed members.
 
 import { decodeConfChangeV2 } from "../codec/index.ts";
 import type { StateMachine } from "../node/index.ts";
@@ -14,12 +14,12 @@ import {
 } from "../types.ts";
 import { CommandKind, decodeCommand, type Command } from "./command.ts";
 
-/** The value of a register: 0 is never written and means that there is none. */
+/** A register's value. 0 means unset and is never written. */
 export type RegisterValue = number;
 
-/** What a machine tells about itself. */
+/** Observes a `RegisterMachine`. */
 export interface MachineListener {
-  /** An entry has been applied; `command` is null if it has none, `result` if it was applied before. */
+  /** Called for each applied entry. `command` is null for a no-op, and `result` is null for a duplicate. */
   applied(entry: Entry, command: Command | null, result: RegisterValue | boolean | null): void;
   restored(snapshot: Snapshot): void;
 }
@@ -30,25 +30,25 @@ interface State {
   readonly removed: NodeId[];
 }
 
-/** Registers by number. All members that have applied the same entries have the same `encode()`. */
+/** Numbered registers. Members that have applied the same entries return the same `encode()`. */
 export class RegisterMachine implements StateMachine {
   readonly #listener: MachineListener;
   #values = new Map<number, RegisterValue>();
   #doneIds = new Set<number>();
   #removed = new Set<NodeId>();
-  /** Whether a change of membership was refused: then the log alone does not tell who is a member. */
-  hasRefused = false;
+  /** Whether a configuration change was rejected. If so, the log alone does not determine the membership. */
+  hasRejected = false;
 
   constructor(listener: MachineListener) {
     this.#listener = listener;
   }
 
-  /** The value of a register; 0 if it was never written. */
+  /** Returns a register's value, or 0 if it is unset. */
   value(key: number): RegisterValue {
     return this.#values.get(key) ?? 0;
   }
 
-  /** Whether a member was removed; its id never comes back. */
+  /** Whether the member was removed. A removed ID cannot be added again. */
   isRemoved(id: NodeId): boolean {
     return this.#removed.has(id);
   }
@@ -66,7 +66,7 @@ export class RegisterMachine implements StateMachine {
   applyConfChange(change: ConfChange): ConfChange {
     if (change.type === ConfChangeType.RemoveNode) this.#removed.add(change.nodeId);
     else if (this.#removed.has(change.nodeId)) {
-      this.hasRefused = true;
+      this.hasRejected = true;
       return { ...change, nodeId: NONE };
     }
     return change;
@@ -77,7 +77,7 @@ export class RegisterMachine implements StateMachine {
     this.#listener.restored(snapshot);
   }
 
-  /** Takes the state of a snapshot that was there when the node started. */
+  /** Loads state at startup, without notifying the listener. */
   load({ data }: Pick<Snapshot, "data">): void {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- written by encode
     const state = JSON.parse(new TextDecoder().decode(data ?? new Uint8Array(0))) as State;
@@ -86,7 +86,7 @@ export class RegisterMachine implements StateMachine {
     this.#removed = new Set(state.removed);
   }
 
-  /** Everything, as the data of a snapshot. */
+  /** Encodes the whole state as snapshot data. */
   encode(): Uint8Array {
     const state: State = {
       values: [...this.#values],
@@ -96,14 +96,14 @@ export class RegisterMachine implements StateMachine {
     return new TextEncoder().encode(JSON.stringify(state));
   }
 
-  // Nobody asks the machine about changes of this form.
+  // `applyConfChange` is not called for ConfChangeV2, so record its removals here.
   #noteRemovals({ data }: Entry): void {
     for (const { type, nodeId } of decodeConfChangeV2(data ?? new Uint8Array(0)).changes) {
       if (type === ConfChangeType.RemoveNode) this.#removed.add(nodeId);
     }
   }
 
-  // A message that was repeated by the network may put a command into the log twice.
+  // Deduplicates commands, because a duplicated message can append one twice.
   #execute({ id, kind, key, value, expected }: Command): RegisterValue | boolean | null {
     if (this.#doneIds.has(id)) return null;
     this.#doneIds.add(id);

@@ -1,5 +1,5 @@
-// Members of etcd 2.x come and go, and the others follow: no rule is broken, and the cluster always finds
-// a leader; thousands of seeds run by `test:sim`.
+// Simulates members switching between kv and etcd 2.x. The cluster must stay safe and elect a leader.
+// `test:sim` runs thousands of seeds.
 
 import { expect, test } from "vitest";
 import type { NodeOptions } from "../node/index.ts";
@@ -7,12 +7,12 @@ import { Coverage } from "./coverage.ts";
 import { simulate } from "./simulation.ts";
 
 const SEED_COUNT = 120;
-/** Enough for every kind of change to happen; the gate runs all. */
-const SOUND_SEED_COUNT = process.env["KV_CASES"] === "all" ? SEED_COUNT : 30;
+/** Enough seeds to cover every kind of transition. CI runs them all. */
+const SAFETY_SEED_COUNT = process.env["KV_CASES"] === "all" ? SEED_COUNT : 30;
 
-test("profiles follow the programs that run, in both directions, without harm", async () => {
+test("members safely switch compatibility mode in both directions", async () => {
   const coverage = new Coverage();
-  for (let seed = 1; seed <= SOUND_SEED_COUNT; seed++) {
+  for (let seed = 1; seed <= SAFETY_SEED_COUNT; seed++) {
     const { violation, coverage: ofSeed } = await simulate({ seed, profile: "rolling" });
     coverage.add(ofSeed);
     expect({ seed, violation }).toStrictEqual({ seed, violation: null });
@@ -30,16 +30,19 @@ test("profiles follow the programs that run, in both directions, without harm", 
   expect(needed.filter((kind) => counts[kind] === 0)).toStrictEqual([]);
 });
 
-/** Begins with all rules, whoever is there, and follows only changes of the company. */
-const rash = (parts: NodeOptions): NodeOptions => ({ ...parts, raft: { ...parts.raft, compat: "modern" } });
-
-/** Answers whoever sends an append, as one that takes everybody for its like. */
-const talkative = (parts: NodeOptions): NodeOptions => ({
+/** Starts in modern mode regardless of the peers, and switches only on later changes. */
+const alwaysModern = (parts: NodeOptions): NodeOptions => ({
   ...parts,
-  raft: { ...parts.raft, mayAnswerFormerLeader: () => true },
+  raft: { ...parts.raft, compat: "modern" },
 });
 
-/** Whether one of the seeds breaks the rule. */
+/** Replies to every stale leader, as if all peers ran kv. */
+const alwaysReply = (parts: NodeOptions): NodeOptions => ({
+  ...parts,
+  raft: { ...parts.raft, mayReplyToStaleLeader: () => true },
+});
+
+/** Whether any seed violates the invariant. */
 async function breaks(invariant: string, wrap: (parts: NodeOptions) => NodeOptions): Promise<boolean> {
   for (let seed = 1; seed <= SEED_COUNT; seed++) {
     const { violation } = await simulate({ seed, profile: "rolling", wrap });
@@ -48,10 +51,10 @@ async function breaks(invariant: string, wrap: (parts: NodeOptions) => NodeOptio
   return false;
 }
 
-test("a member that answers every leader of a former term makes those of etcd 2.x lose writes", async () => {
-  expect(await breaks("write-into-void", talkative)).toBe(true);
+test("replying to every stale leader makes an etcd 2.x leader lose writes", async () => {
+  expect(await breaks("write-into-void", alwaysReply)).toBe(true);
 });
 
-test("a member that begins with all of the rules, unlike a sound one, can keep a cluster without leader", async () => {
-  expect(await breaks("liveness", rash)).toBe(true);
+test("starting in modern mode in a mixed cluster can prevent an election", async () => {
+  expect(await breaks("liveness", alwaysModern)).toBe(true);
 });

@@ -1,20 +1,20 @@
-// Where the search for an order stands: which operations are placed, and the value of the register after
-// them; and which states were seen. Known operations before `base` are all placed, so that a state is a
-// short text however long the history is. Hot path.
+// The state of the linearizability search: the placed operations, the resulting register value, and the
+// visited states. All completed operations before `base` are placed, which keeps a state's key short for any
+// history length. Hot path.
 
 const WORD_BITS = 32;
 
-/** Placed operations, known ones first, then those without an answer. */
+/** A bit set of placed operations. Completed ("known") operations come first, then unanswered ones. */
 export class SearchState {
   value: number | null = null;
-  /** How many known operations are placed. */
+  /** Number of completed operations that are placed. */
   placedCount = 0;
-  /** The first known operation that is not placed. */
+  /** Position of the first unplaced completed operation. */
   base = 0;
   readonly #knownCount: number;
   readonly #words: Uint32Array;
   readonly #seen = new Set<string>();
-  // No known operation from here on is placed.
+  // No completed operation at or after this position is placed.
   #end = 0;
 
   constructor(knownCount: number, count: number) {
@@ -26,7 +26,7 @@ export class SearchState {
     return (this.#words[position >>> 5]! & (1 << (position & 31))) !== 0;
   }
 
-  /** Places an operation, unless what comes of it was seen before. */
+  /** Places an operation. Returns false and changes nothing if the resulting state was already visited. */
   place(position: number, value: number | null): boolean {
     const before = { base: this.base, end: this.#end, value: this.value };
     this.#flip(position);
@@ -49,7 +49,7 @@ export class SearchState {
     return false;
   }
 
-  /** Takes an operation back. */
+  /** Undoes `place`. */
   remove(position: number, valueBefore: number | null): void {
     this.#flip(position);
     this.value = valueBefore;

@@ -1,20 +1,20 @@
-// From a failing plan to a short one: leaves out actions, half of them first and single ones at the end,
-// as long as the same rule is broken (delta debugging).
+// Minimizes a failing plan for as long as it violates the same invariant.
 
+import { minimize } from "./minimize.ts";
 import { simulate, type SimulationOptions, type SimulationResult } from "./simulation.ts";
 
 const DEFAULT_RUN_LIMIT = 1_500;
 
-/** The shortest plan that was found; its actions are to be given as `keep`. */
+/** The shortest failing plan found. Pass `keep` to `simulate` to reproduce it. */
 export interface Shrunk {
   readonly keep: readonly number[];
   readonly result: SimulationResult;
 }
 
 /**
- * Shrinks the plan of a failed simulation. `options` are those it was run with.
+ * Shrinks the plan of a failed simulation. `options` must be the options that it ran with.
  *
- * @param runLimit simulations that may be run for it.
+ * @param runLimit the maximum number of simulations to run.
  */
 export async function shrink(
   options: SimulationOptions,
@@ -24,24 +24,17 @@ export async function shrink(
   const invariant = failed.violation?.invariant ?? null;
   let best: Shrunk = { keep: numbersOf(failed), result: failed };
   if (invariant === null) return best;
-  let runs = 0;
-  let size = Math.ceil(best.keep.length / 2);
-  while (runs < runLimit && size > 0) {
-    let isShorter = false;
-    for (let start = 0; start < best.keep.length && runs < runLimit; runs++) {
-      const keep = best.keep.toSpliced(start, size);
-      const result = await simulate({ ...options, keep });
-      if (result.violation?.invariant === invariant) {
-        best = { keep, result };
-        isShorter = true;
-      } else start += size;
-    }
-    if (!isShorter || size > 1) size = size === 1 ? 0 : Math.ceil(size / 2);
-  }
+  const stillFails = async (keep: readonly number[]): Promise<boolean> => {
+    const result = await simulate({ ...options, keep });
+    if (result.violation?.invariant !== invariant) return false;
+    best = { keep, result };
+    return true;
+  };
+  await minimize(best.keep, stillFails, runLimit);
   return best;
 }
 
-// What had not been done yet when the rule was broken had no part in it.
+// Actions scheduled after the violation cannot have caused it.
 function numbersOf({ actions, violation }: SimulationResult): number[] {
   const endMs = violation?.timeMs ?? Number.POSITIVE_INFINITY;
   return actions.filter(({ atMs }) => atMs <= endMs).map(({ number }) => number);

@@ -1,13 +1,12 @@
-// Clients of the registers: each does one operation at a time, at a member of its choice, and notes what
-// it was told. Who sees no answer stops, and goes on as another client, because the operation may still
-// take effect.
+// Simulated clients. Each runs one operation at a time and records the result. A client that gets no response
+// continues under a new ID, because its operation may still take effect.
 
 import { RaftError } from "../errors.ts";
 import type { RaftNode } from "../node/index.ts";
 import { CommandKind, encodeCommand, type Command } from "./command.ts";
 import type { RegisterFunction, RegisterOperation } from "./history.ts";
 import type { OperationPath } from "./plan.ts";
-import type { Life } from "./sim-member.ts";
+import type { Incarnation } from "./sim-member.ts";
 import type { World } from "./world.ts";
 
 const TIMEOUT_MS = 1_500;
@@ -18,7 +17,7 @@ const KINDS: Readonly<Record<RegisterFunction, CommandKind>> = {
   read: CommandKind.Read,
 };
 
-/** What a client is to do. `id` is unique, above 0, and becomes the value of a write. */
+/** A client operation. `id` is unique and positive, and is also the value that a write stores. */
 export interface Request {
   readonly id: number;
   readonly client: number;
@@ -29,26 +28,26 @@ export interface Request {
 
 export interface ClientOptions {
   readonly world: World;
-  /** Confirms that the state of a node may be read. */
+  /** Resolves when it is safe to read the node's state machine. */
   readonly read: (node: RaftNode) => Promise<unknown>;
-  /** Whether nodes can confirm reads without a log entry. */
+  /** Whether nodes can serve linearizable reads without a log entry. */
   readonly canConfirmReads: boolean;
 }
 
 interface Pending {
   readonly request: Request;
-  readonly life: Life;
+  readonly incarnation: Incarnation;
   readonly call: number;
   readonly arg: RegisterOperation["arg"];
   readonly done: (isOk: boolean) => void;
 }
 
-/** All clients of one simulation. */
+/** All clients of a simulation. */
 export class SimClients {
   readonly history: RegisterOperation[] = [];
   readonly #options: ClientOptions;
   readonly #pending = new Map<number, Pending>();
-  // The last value that anyone saw, for compare-and-swaps that have a chance.
+  // The last value observed per key, so that some compare-and-swaps succeed.
   readonly #lastSeen = new Map<number, number>();
   #renamedCount = 0;
   readonly #names = new Map<number, number>();
@@ -61,14 +60,14 @@ export class SimClients {
     return this.#pending.size === 0;
   }
 
-  /** Starts an operation, unless that client still waits. `done` is told whether there was an answer. */
-  start(request: Request, life: Life, done: (isOk: boolean) => void = () => {}): void {
+  /** Starts an operation unless the client is busy. `done` receives whether the operation completed. */
+  start(request: Request, incarnation: Incarnation, done: (isOk: boolean) => void = () => {}): void {
     const { world, canConfirmReads } = this.#options;
     if (this.#pending.has(request.client)) return;
     const { id, key, f, via } = request;
     const expected = this.#lastSeen.get(key) ?? 0;
     const arg = f === "read" ? null : f === "write" ? id : ([expected === 0 ? null : expected, id] as const);
-    const pending: Pending = { request, life, arg, call: world.nextMoment(), done };
+    const pending: Pending = { request, incarnation, arg, call: world.nextMoment(), done };
     this.#pending.set(request.client, pending);
     const command: Command = { id, kind: KINDS[f], key, value: id, expected };
     const isReadThere = f === "read" && (via === "anyone" || via === "claimant");
@@ -77,19 +76,20 @@ export class SimClients {
     else this.#propose(pending, encodeCommand(command));
   }
 
-  /** A process has ended: its clients hear nothing any more. */
-  lost(life: Life): void {
-    for (const pending of this.#pending.values()) if (pending.life === life) this.#giveUp(pending);
+  /** Abandons the operations pending on a process that has exited. */
+  lost(incarnation: Incarnation): void {
+    for (const pending of this.#pending.values())
+      if (pending.incarnation === incarnation) this.#abandon(pending);
   }
 
-  /** Reads a register that nothing changes any more. */
+  /** Records a final read of a register. */
   observe(key: number, value: number): void {
     const { world } = this.#options;
     this.#note({ client: -1, key, f: "read", arg: null, call: world.nextMoment() }, value);
   }
 
   #propose(pending: Pending, data: Uint8Array): void {
-    pending.life.node.propose(data, { timeoutMs: TIMEOUT_MS }).then(
+    pending.incarnation.node.propose(data, { timeoutMs: TIMEOUT_MS }).then(
       ({ result }) => this.#finish(pending, result),
       (error: unknown) => this.#fail(pending, error),
     );
@@ -97,24 +97,24 @@ export class SimClients {
 
   #submit(pending: Pending, data: Uint8Array): void {
     const { world } = this.#options;
-    const { life, request } = pending;
-    const outcome = life.node.submit(data);
+    const { incarnation, request } = pending;
+    const outcome = incarnation.node.submit(data);
     if (outcome !== "ok") {
       world.coverage.count("operationRefused");
       this.#forget(pending);
       return;
     }
-    if (life.node.leader !== life.node.id) world.coverage.count("operationForwarded");
-    life.waiting.set(request.id, (result) => this.#finish(pending, result));
-    world.after(TIMEOUT_MS, () => this.#giveUp(pending));
+    if (incarnation.node.leader !== incarnation.node.id) world.coverage.count("operationForwarded");
+    incarnation.waiting.set(request.id, (result) => this.#finish(pending, result));
+    world.after(TIMEOUT_MS, () => this.#abandon(pending));
   }
 
   #read(pending: Pending): void {
-    const { life, request } = pending;
-    this.#options.read(life.node).then(
+    const { incarnation, request } = pending;
+    this.#options.read(incarnation.node).then(
       () => {
         this.#options.world.coverage.count("readConfirmed");
-        this.#finish(pending, life.machine.value(request.key));
+        this.#finish(pending, incarnation.machine.value(request.key));
       },
       (error: unknown) => this.#fail(pending, error),
     );
@@ -123,9 +123,9 @@ export class SimClients {
   #finish(pending: Pending, result: unknown): void {
     const { request, call, arg } = pending;
     if (this.#pending.get(request.client) !== pending) return;
-    // Applied before, through another entry: what the result was is not known.
+    // A duplicate entry has no result, so the outcome is unknown.
     if (typeof result !== "number" && typeof result !== "boolean") {
-      this.#giveUp(pending);
+      this.#abandon(pending);
       return;
     }
     const { coverage } = this.#options.world;
@@ -143,18 +143,18 @@ export class SimClients {
     if (this.#pending.get(pending.request.client) !== pending) return;
     const { world } = this.#options;
     if (error.code === "E_UNKNOWN") {
-      this.#giveUp(pending);
+      this.#abandon(pending);
       return;
     }
     if (error.code === "E_LOST") world.coverage.count("operationLost");
     else if (error.code === "E_UNAVAILABLE") world.coverage.count("readTimedOut");
     else world.coverage.count("operationRefused");
-    // It has not happened and never will: the history must be possible without it.
+    // The operation definitely failed, so the history must be linearizable without it.
     this.#forget(pending);
     pending.done(false);
   }
 
-  #giveUp(pending: Pending): void {
+  #abandon(pending: Pending): void {
     const { request, call, arg } = pending;
     if (this.#pending.get(request.client) !== pending) return;
     this.#options.world.coverage.count("operationUnknown");
@@ -165,9 +165,9 @@ export class SimClients {
     pending.done(false);
   }
 
-  #forget({ request, life }: Pending): void {
+  #forget({ request, incarnation }: Pending): void {
     this.#pending.delete(request.client);
-    life.waiting.delete(request.id);
+    incarnation.waiting.delete(request.id);
   }
 
   #note(operation: Omit<RegisterOperation, "return" | "out">, result: number | boolean): void {

@@ -1,16 +1,15 @@
-// The clock of one life of a node: it may run fast or slow, the process may stand still, and when the
-// process is killed nothing is called any more.
+// The clock of a simulated process. It can be skewed or paused, and runs no callbacks after a kill.
 
 import type { Clock } from "../node/index.ts";
 import type { RandomStream } from "./random-stream.ts";
 import type { World } from "./world.ts";
 
-/** Below this a timer would fire at the moment in which it was set, for ever. */
+/** Minimum timer delay. A shorter one could fire repeatedly without advancing time. */
 const SHORTEST_DELAY_MS = 0.001;
-/** A turn of the event loop takes up to this many microseconds. */
-const TURN_MAX_MICROS = 400;
+/** Maximum duration of an event-loop iteration. */
+const ITERATION_MAX_MICROS = 400;
 
-/** A `Clock` in virtual time, for one life of one node. */
+/** A `Clock` in virtual time for one incarnation of a node. */
 export class SimClock implements Clock {
   readonly #world: World;
   readonly #random: RandomStream;
@@ -18,14 +17,14 @@ export class SimClock implements Clock {
   #pausedUntilMs = 0;
   #isDead = false;
 
-  /** @param rate how fast it runs: 2 counts two seconds in one. */
+  /** @param rate the clock's speed, where 2 is twice as fast as virtual time. */
   constructor(world: World, random: RandomStream, rate: number) {
     this.#world = world;
     this.#random = random;
     this.#rate = rate;
   }
 
-  /** Whether the process has not been killed. */
+  /** Whether the process is still alive. */
   get isAlive(): boolean {
     return !this.#isDead;
   }
@@ -49,10 +48,10 @@ export class SimClock implements Clock {
   }
 
   defer(callback: () => void): void {
-    this.#world.after(this.#random.between(1, TURN_MAX_MICROS) / 1000, () => this.run(callback));
+    this.#world.after(this.#random.between(1, ITERATION_MAX_MICROS) / 1000, () => this.run(callback));
   }
 
-  /** Calls back in this process: at once, when it goes on after a pause, or never. */
+  /** Runs `callback` in this process: immediately, after a pause ends, or never if it was killed. */
   run(callback: () => void): void {
     if (this.#isDead) return;
     const waitMs = this.#pausedUntilMs - this.#world.nowMs;
@@ -64,17 +63,17 @@ export class SimClock implements Clock {
     callback();
   }
 
-  /** The process stands still from now on. */
+  /** Pauses the process. */
   pause(durationMs: number): void {
     this.#pausedUntilMs = this.#world.nowMs + durationMs;
   }
 
-  /** The process goes on. What was held comes when it was due to. */
+  /** Ends the pause. Callbacks that were already deferred still run at its original end. */
   resume(): void {
     this.#pausedUntilMs = 0;
   }
 
-  /** The process is gone. */
+  /** Kills the process. */
   kill(): void {
     this.#isDead = true;
   }

@@ -1,5 +1,4 @@
-// The members of a simulation and what can be done to them. Each deed of a plan is carried out here, or
-// does nothing if it makes no sense at its moment.
+// Executes a plan's actions on the simulated members. An action that does not apply at its time does nothing.
 
 import type { BootstrapPeer } from "../bootstrap.ts";
 import { encodeConfChangeV2, nodeIdFromBigInt } from "../codec/index.ts";
@@ -14,39 +13,39 @@ import {
   type ConfChangeV2,
   type NodeId,
 } from "../types.ts";
-import { GREETING_MS } from "./company.ts";
-import { rulesOfNewcomer, type WrongJoin } from "./newcomer.ts";
-import { PARTED_MS } from "./growth.ts";
-import type { Deed } from "./plan.ts";
+import { GREETING_MS } from "./peer-kinds.ts";
+import { relaxedChecks, type InvalidJoin } from "./scenarios/invalid-join.ts";
+import { PARTITION_MS } from "./scenarios/double-add.ts";
+import type { ActionSpec } from "./plan.ts";
 import type { SimClients } from "./sim-clients.ts";
-import { Siege } from "./siege.ts";
-import { SimMember, type Life, type MemberDeps } from "./sim-member.ts";
-import { FAIR } from "./sim-network.ts";
+import { LeasePartition } from "./scenarios/lease-partition.ts";
+import { SimMember, type Incarnation, type MemberDeps } from "./sim-member.ts";
+import { HEALTHY } from "./sim-network.ts";
 
-/** Neighbouring ids above 2^53: as numbers they would be the same. */
+/** IDs are consecutive and above 2^53, so converting them to numbers would make them collide. */
 const FIRST_ID = 0xff00_0000_0000_0001n;
 const CHANGE_TIMEOUT_MS = 2_000;
-/** Ids of members that join wrongly come from here on. */
-const WRONG_JOINS_FROM = 1_000;
-/** By then a cluster of its own has a leader. */
+/** ID offset for members that join incorrectly. */
+const INVALID_JOIN_ID_OFFSET = 1_000;
+/** Long enough for a single-member cluster to elect its leader. */
 const JOIN_AFTER_MS = 2_500;
-const GIVE_UP_AFTER_MS = 1_500;
+const REMOVE_AFTER_MS = 1_500;
 
-/** A member with a process. */
+/** A running member. */
 export interface LiveMember {
   readonly member: SimMember;
-  readonly life: Life;
+  readonly incarnation: Incarnation;
 }
 
-/** Members in the order in which they joined; those that left stay in the list. */
+/** All members in join order, including removed ones. */
 export class SimCluster {
   readonly members: SimMember[] = [];
   readonly #deps: MemberDeps;
   readonly #clients: SimClients;
-  /** Asked for, whatever has come of it. */
+  /** Members whose promotion was requested, whether or not it succeeded. */
   readonly #promoted = new Set<NodeId>();
-  #siege: Siege | null = null;
-  #wrongJoinCount = 0;
+  #leasePartition: LeasePartition | null = null;
+  #invalidJoinCount = 0;
   #joinedCount: number;
 
   constructor(deps: MemberDeps, clients: SimClients) {
@@ -59,159 +58,163 @@ export class SimCluster {
     for (const member of this.members) member.start();
   }
 
-  /** Members that have a process, in order. */
+  /** Returns the running members in join order. */
   live(): LiveMember[] {
-    return this.members.flatMap((member) => (member.life === null ? [] : [{ member, life: member.life }]));
+    return this.members.flatMap((member) =>
+      member.incarnation === null ? [] : [{ member, incarnation: member.incarnation }],
+    );
   }
 
-  /** Who leads in the highest term, as far as the nodes themselves know. */
+  /** Returns the member that considers itself leader in the highest term. */
   leader(): LiveMember | null {
     return this.#claimants().at(-1) ?? null;
   }
 
-  /** The network, the disks and the clocks are right again, and all members run. */
+  /** Repairs the network, disks and clocks, and restarts all members. */
   heal(): void {
     this.#deps.network.heal();
     for (const member of this.members) {
       member.disk.repair();
-      if (this.#siege !== null) member.life?.node.setCompat(this.#deps.shape.raft.compat ?? "modern");
-      member.life?.clock.resume();
+      if (this.#leasePartition !== null)
+        member.incarnation?.node.setCompat(this.#deps.shape.raft.compat ?? "modern");
+      member.incarnation?.clock.resume();
       if (member.clockRate !== 1) member.crash();
       member.clockRate = 1;
       member.start();
     }
   }
 
-  /** Processes tell each other what they are, from now on and for ever. */
+  /** Starts the periodic greetings in which processes announce their implementation. */
   greet(): void {
     const { world, network } = this.#deps;
     for (const from of this.members) {
       for (const to of this.members) {
-        // Its own greeting comes to itself as well: a member alone has to decide, too.
+        // A member also greets itself, so that a single-member cluster selects a mode too.
         if (!network.isCut(from.id, to.id)) to.greeted(from);
       }
     }
     world.after(GREETING_MS, () => this.greet());
   }
 
-  /** Carries out a deed. `number` is that of its action. */
-  do(deed: Deed, number: number): void {
+  /** Executes an action. `number` is its position in the plan. */
+  do(spec: ActionSpec, number: number): void {
     const { world, network } = this.#deps;
     const { coverage } = world;
-    switch (deed.kind) {
+    switch (spec.kind) {
       case "operation":
-        this.#operate(deed, number);
+        this.#operate(spec, number);
         return;
       case "crash":
-        this.#crash(this.#member(deed.member), deed.downMs);
+        this.#crash(this.#member(spec.member), spec.downMs);
         return;
       case "crashAll":
         coverage.count("crashOfAll");
-        for (const member of this.members) this.#crash(member, deed.downMs);
+        for (const member of this.members) this.#crash(member, spec.downMs);
         return;
       case "pause":
         coverage.count("pause");
-        this.#member(deed.member).life?.clock.pause(deed.durationMs);
+        this.#member(spec.member).incarnation?.clock.pause(spec.durationMs);
         return;
       case "skew": {
-        // A clock has one speed for a life, so the skew comes with a restart.
-        const member = this.#member(deed.member);
+        // A clock's rate is fixed per process, so changing it requires a restart.
+        const member = this.#member(spec.member);
         coverage.count("skewedClock");
-        member.clockRate = deed.rate;
+        member.clockRate = spec.rate;
         this.#crash(member, 10);
         return;
       }
       case "partition":
-        this.#partition((i) => ((deed.side >> (i % 5)) & 1) === 1, deed.durationMs);
+        this.#partition((i) => ((spec.side >> (i % 5)) & 1) === 1, spec.durationMs);
         return;
       case "isolateLeader": {
         const leader = this.leader()?.member;
-        this.#partition((i) => this.members[i] === leader, deed.durationMs);
+        this.#partition((i) => this.members[i] === leader, spec.durationMs);
         return;
       }
       case "cut": {
-        const from = this.#member(deed.from).id;
-        const to = this.#member(deed.to).id;
+        const from = this.#member(spec.from).id;
+        const to = this.#member(spec.to).id;
         coverage.count("oneWayCut");
         network.setCut(from, to, true);
-        world.after(deed.durationMs, () => network.setCut(from, to, false));
+        world.after(spec.durationMs, () => network.setCut(from, to, false));
         return;
       }
       case "flap":
-        this.#flap(this.#member(deed.member), deed.count, deed.everyMs);
+        this.#flap(this.#member(spec.member), spec.count, spec.everyMs);
         return;
       case "weather":
-        network.weather = deed.weather;
-        world.after(deed.durationMs, () => {
-          if (network.weather === deed.weather) network.weather = FAIR;
+        network.conditions = spec.weather;
+        world.after(spec.durationMs, () => {
+          if (network.conditions === spec.weather) network.conditions = HEALTHY;
         });
         return;
       case "diskStall":
-        this.#member(deed.member).disk.stall(deed.durationMs);
+        this.#member(spec.member).disk.stall(spec.durationMs);
         return;
       case "diskFailure":
-        this.#member(deed.member).disk.failNext();
+        this.#member(spec.member).disk.failNext();
         return;
       case "snapshot":
-        this.#snapshot(this.#member(deed.member), deed.keepEntries);
+        this.#snapshot(this.#member(spec.member), spec.keepEntries);
         return;
       case "campaign": {
-        const life = this.#member(deed.member).life;
-        life?.clock.run(() => life.node.campaign());
+        const incarnation = this.#member(spec.member).incarnation;
+        incarnation?.clock.run(() => incarnation.node.campaign());
         return;
       }
       case "transfer":
-        this.#transfer(this.#member(deed.member));
+        this.#transfer(this.#member(spec.member));
         return;
       case "addMember":
-        this.#add(deed.isLearner);
+        this.#add(spec.isLearner);
         return;
       case "promote":
-        this.#promoted.add(this.#member(deed.member).id);
-        this.#change(ConfChangeType.AddNode, this.#member(deed.member).id);
+        this.#promoted.add(this.#member(spec.member).id);
+        this.#change(ConfChangeType.AddNode, this.#member(spec.member).id);
         return;
       case "removeMember":
-        this.#remove(this.#member(deed.member).id);
+        this.#remove(this.#member(spec.member).id);
         return;
       case "addRemoved":
         this.#addRemoved();
         return;
       case "joinWrongly":
-        this.#joinWrongly(deed.how);
+        this.#joinInvalid(spec.how);
         return;
       case "loseLearnerDisk":
         this.#loseLearnerDisk();
         return;
       case "replaceMember":
-        this.#replace(this.#member(deed.member).id);
+        this.#replace(this.#member(spec.member).id);
         return;
       case "replaceProgram": {
-        const member = this.#member(deed.member);
-        if (member.program !== deed.program) coverage.count("programReplaced");
-        member.program = deed.program;
-        this.#crash(member, deed.downMs);
+        const member = this.#member(spec.member);
+        if (member.program !== spec.program) coverage.count("programReplaced");
+        member.program = spec.program;
+        this.#crash(member, spec.downMs);
         return;
       }
       case "fallBack":
-        this.#fallBack(this.#member(deed.member), deed.durationMs);
+        this.#fallBack(this.#member(spec.member), spec.durationMs);
         return;
       case "growWithoutOne":
-        this.#growWithoutOne(deed.gapMs);
+        this.#doubleAdd(spec.gapMs);
         return;
       case "besiege": {
         const leader = this.leader();
-        this.#siege = leader && new Siege(this.#deps, leader, this.members, deed.witnessCount);
-        this.#siege?.begin(deed.durationMs);
+        this.#leasePartition =
+          leader && new LeasePartition(this.#deps, leader, this.members, spec.witnessCount);
+        this.#leasePartition?.begin(spec.durationMs);
         return;
       }
       case "tempt":
-        this.#siege?.tempt(deed.how, (member) => this.#crash(member, 5));
+        this.#leasePartition?.trigger(spec.how, (member) => this.#crash(member, 5));
         return;
       case "cutOffBesieged":
-        this.#siege?.cutOff(deed.durationMs, deed.isOneWay);
+        this.#leasePartition?.cutOff(spec.durationMs, spec.isOneWay);
         return;
       case "campaignOutside":
-        this.#siege?.campaignOutside();
+        this.#leasePartition?.campaignOutside();
     }
   }
 
@@ -219,31 +222,31 @@ export class SimCluster {
     return this.members[number % this.members.length]!;
   }
 
-  #operate(deed: Extract<Deed, { kind: "operation" }>, number: number): void {
-    const life = this.#addressee(deed)?.life ?? null;
-    if (life === null) return;
-    life.clock.run(() => this.#clients.start({ ...deed, id: number + 1 }, life));
+  #operate(spec: Extract<ActionSpec, { kind: "operation" }>, number: number): void {
+    const incarnation = this.#recipient(spec)?.incarnation ?? null;
+    if (incarnation === null) return;
+    incarnation.clock.run(() => this.#clients.start({ ...spec, id: number + 1 }, incarnation));
   }
 
-  #addressee({ via, member }: Extract<Deed, { kind: "operation" }>): SimMember | null {
+  #recipient({ via, member }: Extract<ActionSpec, { kind: "operation" }>): SimMember | null {
     if (via === "leader") return this.leader()?.member ?? null;
     if (via === "claimant") return this.#claimants()[0]?.member ?? null;
     return this.#member(member);
   }
 
-  // All that believe to lead, the one of the highest term last.
+  // Returns all members that consider themselves leader, by ascending term.
   #claimants(): LiveMember[] {
-    const leaders = this.live().filter(({ life }) => life.node.role === Role.Leader);
-    return leaders.toSorted((a, b) => a.life.node.term - b.life.node.term);
+    const leaders = this.live().filter(({ incarnation }) => incarnation.node.role === Role.Leader);
+    return leaders.toSorted((a, b) => a.incarnation.node.term - b.incarnation.node.term);
   }
 
   #crash(member: SimMember, downMs: number): void {
     const { world } = this.#deps;
-    if (member.life === null) return;
+    if (member.incarnation === null) return;
     world.coverage.count("crash");
     member.crash();
     world.after(downMs, () => {
-      if (member.life === null) world.coverage.count("restart");
+      if (member.incarnation === null) world.coverage.count("restart");
       member.start();
     });
   }
@@ -269,19 +272,19 @@ export class SimCluster {
     for (let i = 0; i < count; i++) {
       world.after(i * everyMs, () => {
         const leader = this.leader()?.member;
-        if (leader !== undefined && leader !== member) member.reportProcessEnded(leader.id);
+        if (leader !== undefined && leader !== member) member.reportPeerDown(leader.id);
       });
     }
   }
 
-  #snapshot({ life }: SimMember, keepEntries: number): void {
-    if (life === null) return;
-    life.clock.run(() => {
-      const { node, machine } = life;
+  #snapshot({ incarnation }: SimMember, keepEntries: number): void {
+    if (incarnation === null) return;
+    incarnation.clock.run(() => {
+      const { node, machine } = incarnation;
       const request = { index: node.appliedIndex, confState: node.appliedConfState, data: machine.encode() };
       node
         .createSnapshot({ ...request, keepEntries })
-        .then(() => this.#deps.world.coverage.count("snapshotCreated"), expectRefusal);
+        .then(() => this.#deps.world.coverage.count("snapshotCreated"), ignoreRaftError);
     });
   }
 
@@ -290,11 +293,11 @@ export class SimCluster {
     if (leader === null || leader.member.id === id) return;
     const { coverage } = this.#deps.world;
     coverage.count("transferAsked");
-    const { clock, node } = leader.life;
+    const { clock, node } = leader.incarnation;
     clock.run(() => {
       node
         .transferLeader(id, { timeoutMs: CHANGE_TIMEOUT_MS })
-        .then(() => coverage.count("leaderTransferred"), expectRefusal);
+        .then(() => coverage.count("leaderTransferred"), ignoreRaftError);
     });
   }
 
@@ -306,100 +309,103 @@ export class SimCluster {
     this.#change(type, member.id, isLearner ? "learnerAdded" : "memberAdded");
   }
 
-  // What happens here is drawn in growth.ts.
-  #growWithoutOne(gapMs: number): void {
+  // See scenarios/double-add.ts.
+  #doubleAdd(gapMs: number): void {
     const { world } = this.#deps;
     const leader = this.leader();
-    const voters = leader?.life.node.appliedConfState.voters ?? [];
+    const voters = leader?.incarnation.node.appliedConfState.voters ?? [];
     const followers = this.members.filter(({ id }) => voters.includes(id) && id !== leader?.member.id);
-    const [laggard] = followers;
-    if (laggard === undefined) return;
+    const [lagging] = followers;
+    if (lagging === undefined) return;
     const awayMs = 3 * gapMs;
-    this.#partition((i) => this.members[i] === laggard, awayMs);
+    this.#partition((i) => this.members[i] === lagging, awayMs);
     world.after(1, () => this.#add(false));
     world.after(gapMs, () => this.#add(false));
     const majority = followers.slice(0, Math.floor(voters.length / 2) + 1);
     world.after(awayMs, () =>
-      laggard.disk.interruptBatch(() => {
+      lagging.disk.interruptBatch(() => {
         world.coverage.count("batchCutByCrash");
-        this.#partition((i) => majority.includes(this.members[i]!), PARTED_MS);
-        this.#crash(laggard, 5);
+        this.#partition((i) => majority.includes(this.members[i]!), PARTITION_MS);
+        this.#crash(lagging, 5);
       }),
     );
   }
 
-  // A cluster that shrinks to one or two members cannot lose any; that is not what is tested here.
+  // Keeps at least three voters, because a smaller cluster tolerates no failure.
   #remove(id: NodeId): void {
-    const voters = this.leader()?.life.node.appliedConfState.voters ?? [];
-    // Nor one that cannot work beside one that was removed.
-    const sound = voters.filter((voter) => this.members.some((member) => member.id === voter));
-    if (sound.length > 3) this.#change(ConfChangeType.RemoveNode, id, "memberRemoved");
+    const voters = this.leader()?.incarnation.node.appliedConfState.voters ?? [];
+    // Voters that joined incorrectly cannot work, so they do not count.
+    const healthy = voters.filter((voter) => this.members.some((member) => member.id === voter));
+    if (healthy.length > 3) this.#change(ConfChangeType.RemoveNode, id, "memberRemoved");
   }
 
   #addRemoved(): void {
-    const removed = this.members.find(({ id }) => this.leader()?.life.machine.isRemoved(id));
+    const removed = this.members.find(({ id }) => this.leader()?.incarnation.machine.isRemoved(id));
     if (removed !== undefined) this.#change(ConfChangeType.AddNode, removed.id);
   }
 
-  // Somebody starts a member in the wrong way and adds it, and removes it when it is seen to have failed.
-  #joinWrongly(how: WrongJoin): void {
+  // Simulates an operator who starts a member incorrectly, adds it, and later removes it.
+  #joinInvalid(how: InvalidJoin): void {
     const { world } = this.#deps;
-    const voters = this.leader()?.life.node.appliedConfState.voters ?? [];
-    // More than one voter that cannot work would take the majority away.
-    if (voters.length < 3 || this.#wrongJoinCount > 0) return;
+    const voters = this.leader()?.incarnation.node.appliedConfState.voters ?? [];
+    // A second broken voter could cause quorum loss.
+    if (voters.length < 3 || this.#invalidJoinCount > 0) return;
     world.coverage.count("wrongJoin");
-    const id = idAt(WRONG_JOINS_FROM + this.#wrongJoinCount++);
+    const id = idAt(INVALID_JOIN_ID_OFFSET + this.#invalidJoinCount++);
     const bootstrap = [...(how === "list" ? voters : []), id].map((one) => ({ id: one }));
     const member = this.#newcomer(id, bootstrap, how === "cluster");
     member.start();
     world.after(JOIN_AFTER_MS, () => this.#change(ConfChangeType.AddNode, id));
-    world.after(JOIN_AFTER_MS + GIVE_UP_AFTER_MS, () => this.#removeHopeless(member));
+    world.after(JOIN_AFTER_MS + REMOVE_AFTER_MS, () => this.#removeBroken(member));
   }
 
-  // Of a voter this may lose what is committed, whatever raft does.
+  // Only learners lose their disk. On a voter, no Raft implementation could prevent losing committed entries.
   #loseLearnerDisk(): void {
-    const { voters = [], learners = [] } = this.leader()?.life.node.appliedConfState ?? {};
+    const { voters = [], learners = [] } = this.leader()?.incarnation.node.appliedConfState ?? {};
     const position = this.members.findIndex(({ id }) => learners.includes(id));
     const old = this.members[position];
     if (old === undefined) return;
-    // It may become the second of two voters, and then nobody can remove it.
+    // The learner may be about to become the second voter. With one of two voters broken, there would be no
+    // quorum to remove it.
     if (voters.length < 2 && this.#promoted.has(old.id)) return;
     this.#deps.world.coverage.count("learnerDiskLost");
     old.crash();
     this.members.splice(position, 1);
     const member = this.#newcomer(old.id, null, false);
     member.start();
-    this.#deps.world.after(GIVE_UP_AFTER_MS, () => this.#removeHopeless(member));
+    this.#deps.world.after(REMOVE_AFTER_MS, () => this.#removeBroken(member));
   }
 
   #newcomer(id: NodeId, bootstrap: readonly BootstrapPeer[] | null, hasOwnEntries: boolean): SimMember {
     const { world } = this.#deps;
-    const onRefused = (member: SimMember): void => {
+    const onInvalidJoin = (member: SimMember): void => {
       world.coverage.count("wrongJoinRefused");
       member.crash();
     };
-    const invariants = rulesOfNewcomer(this.#deps.invariants, hasOwnEntries);
-    return new SimMember(id, { ...this.#deps, invariants, onRefused, onEnd: () => {} }, bootstrap);
+    const invariants = relaxedChecks(this.#deps.invariants, hasOwnEntries);
+    return new SimMember(id, { ...this.#deps, invariants, onInvalidJoin, onEnd: () => {} }, bootstrap);
   }
 
-  #removeHopeless(member: SimMember): void {
+  #removeBroken(member: SimMember): void {
     member.crash();
-    const { voters = [], learners = [] } = this.leader()?.life.node.appliedConfState ?? {};
+    const { voters = [], learners = [] } = this.leader()?.incarnation.node.appliedConfState ?? {};
     if ([...voters, ...learners].includes(member.id)) this.#change(ConfChangeType.RemoveNode, member.id);
-    this.#deps.world.after(GIVE_UP_AFTER_MS, () => this.#removeHopeless(member));
+    this.#deps.world.after(REMOVE_AFTER_MS, () => this.#removeBroken(member));
   }
 
-  #fallBack({ life }: SimMember, durationMs: number): void {
-    life?.clock.run(() => life.node.setCompat("etcd2"));
-    this.#deps.world.after(durationMs, () => life?.clock.run(() => life.node.setCompat("modern")));
+  #fallBack({ incarnation }: SimMember, durationMs: number): void {
+    incarnation?.clock.run(() => incarnation.node.setCompat("etcd2"));
+    this.#deps.world.after(durationMs, () =>
+      incarnation?.clock.run(() => incarnation.node.setCompat("modern")),
+    );
   }
 
-  // One member for another in one step, through a joint configuration. The driver has no method to
-  // propose it; a follower forwards such a proposal as this message.
+  // Replaces a member through joint consensus, by stepping the message that a follower would forward.
   #replace(id: NodeId): void {
     const leader = this.leader();
-    const voters = leader?.life.node.appliedConfState.voters ?? [];
-    // Of two members both are needed to leave, also the one that has already ended because it is replaced.
+    const voters = leader?.incarnation.node.appliedConfState.voters ?? [];
+    // Require at least three voters. With two, leaving the joint configuration needs both, and the replaced
+    // one may already have exited.
     const isPossible = voters.length > 2 && voters.includes(id) && id !== leader?.member.id;
     if (leader === null || !isPossible) return;
     const member = new SimMember(idAt(this.#joinedCount++), this.#deps, null);
@@ -416,7 +422,7 @@ export class SimCluster {
     const message = new Message(MessageType.Prop, leader.member.id, id);
     const data = encodeConfChangeV2(change);
     message.entries = [{ term: 0, index: 0, type: EntryType.ConfChangeV2, data }];
-    leader.life.node.step(message);
+    leader.incarnation.node.step(message);
   }
 
   #change(
@@ -427,14 +433,14 @@ export class SimCluster {
     const leader = this.leader();
     if (leader === null) return;
     const { coverage } = this.#deps.world;
-    const { clock, node } = leader.life;
+    const { clock, node } = leader.incarnation;
     clock.run(() => {
       node.changeMembership({ type, nodeId, context: null }, { timeoutMs: CHANGE_TIMEOUT_MS }).then(
         () => {
           if (counted !== null) coverage.count(counted);
         },
         (error: unknown) => {
-          expectRefusal(error);
+          ignoreRaftError(error);
           if (error instanceof RaftError && error.code === "E_CONF_CHANGE") coverage.count("changeRefused");
         },
       );
@@ -446,7 +452,7 @@ function idAt(position: number): NodeId {
   return nodeIdFromBigInt(FIRST_ID + BigInt(position));
 }
 
-/** Whatever is asked of a node may be refused or time out; an error of another kind is a bug. */
-function expectRefusal(error: unknown): void {
+/** Ignores a RaftError, since any request may be rejected or time out. Any other error is a bug. */
+function ignoreRaftError(error: unknown): void {
   if (!(error instanceof RaftError)) throw error;
 }

@@ -1,71 +1,71 @@
-// The disk of one member. What is written becomes durable when a sync has ended; a crash before that
-// loses any suffix of it, also the rest of a batch that was half written.
+// A member's simulated disk. Writes become durable when an fsync completes. An earlier crash loses an
+// arbitrary suffix of them, possibly in the middle of a batch.
 //
-//   save ─► written (lost or torn by a crash) ─► sync ─► image (survives)
+//   save ─► written (lost or torn by a crash) ─► fsync ─► image (durable)
 
 import type { SaveBatch, StableStorage } from "../node/index.ts";
 import { NONE, type HardState, type NodeId, type Snapshot } from "../types.ts";
 import { DiskImage, type DiskRecord } from "./disk-image.ts";
-import type { Rules } from "./newcomer.ts";
+import type { Checks } from "./scenarios/invalid-join.ts";
 import type { RandomStream } from "./random-stream.ts";
 import type { SimClock } from "./sim-clock.ts";
 import type { World } from "./world.ts";
 
-/** The message of the error that a failing write rejects with. */
+/** The error message of an injected write failure. */
 export const DISK_FAILURE = "the simulated disk has failed";
 
 const SYNC_MAX_MS = 4;
 const WRITE_MS = 0.05;
 const SNAPSHOT_MAX_MS = 40;
-/** How often a crash leaves everything that was written: the process died, not the machine. */
+/** Probability that a crash kills only the process, so that all writes survive. */
 const KEEP_ALL_PROBABILITY = 0.3;
 
-/** A disk that outlives its node, and forgets what was not synced. */
+/** A disk that outlives its node and may lose unsynced writes in a crash. */
 export class SimDisk {
   readonly image: DiskImage = new DiskImage();
   readonly #id: NodeId;
   readonly #world: World;
   readonly #random: RandomStream;
-  readonly #invariants: Rules;
+  readonly #invariants: Checks;
   #written: DiskRecord[] = [];
   #hardState: HardState = this.image.hardState;
   #lastIndex = 0;
   #openSaveCount = 0;
-  #ownSnapshotCount = 0;
+  #localSnapshotCount = 0;
   #stalledUntilMs = 0;
   #isFailing = false;
   #onBatch: (() => void) | null = null;
 
-  constructor(id: NodeId, world: World, random: RandomStream, invariants: Rules) {
+  constructor(id: NodeId, world: World, random: RandomStream, invariants: Checks) {
     this.#id = id;
     this.#world = world;
     this.#random = random;
     this.#invariants = invariants;
   }
 
-  /** Everything takes this much longer for a while. */
+  /** Delays all fsyncs until `durationMs` from now. */
   stall(durationMs: number): void {
     this.#stalledUntilMs = this.#world.nowMs + durationMs;
   }
 
-  /** The next write fails, and the node has to stop. */
+  /** Makes the next write fail, which is fatal for the node. */
   failNext(): void {
     this.#isFailing = true;
   }
 
-  /** Calls back in the middle of the next write of several entries. */
+  /** Calls `onBatch` during the next write of more than one entry. */
   interruptBatch(onBatch: () => void): void {
     this.#onBatch = onBatch;
   }
 
-  /** Nothing is wrong with it any more. */
+  /** Clears all injected faults. */
   repair(): void {
     this.#onBatch = null;
     this.#isFailing = false;
     this.#stalledUntilMs = 0;
   }
 
-  /** The storage of one life of the node; what `clock` does not call any more never happens. */
+  /** Returns the storage for one process. Its pending writes never complete once `clock` is killed. */
   open(clock: SimClock): StableStorage {
     return {
       save: (batch) => this.#save(batch, clock),
@@ -74,18 +74,18 @@ export class SimDisk {
     };
   }
 
-  /** The power goes, or only the process: some prefix of what was not synced is kept. */
+  /** Simulates a crash, keeping a random prefix of the unsynced writes. */
   crash(): void {
     const { coverage } = this.#world;
     const count = this.#written.length;
     const kept = this.#random.chance(KEEP_ALL_PROBABILITY) ? count : this.#random.below(count + 1);
     if (kept < count) coverage.count("unsyncedLost");
     if (kept > 0 && kept < count) coverage.count("tornWrite");
-    if (this.#ownSnapshotCount > 0) coverage.count("snapshotCutByCrash");
+    if (this.#localSnapshotCount > 0) coverage.count("snapshotCutByCrash");
     this.#flush(kept);
     this.#written = [];
     this.#openSaveCount = 0;
-    this.#ownSnapshotCount = 0;
+    this.#localSnapshotCount = 0;
     this.#hardState = this.image.hardState;
     this.#lastIndex = this.image.lastIndex;
     this.#invariants.reopened(this.#id, this.image);
@@ -111,18 +111,18 @@ export class SimDisk {
   }
 
   #saveSnapshot(snapshot: Snapshot, clock: SimClock): Promise<void> {
-    this.#ownSnapshotCount++;
+    this.#localSnapshotCount++;
     if (this.#openSaveCount > 0) {
       this.#world.violate("disk-contract", `${this.#id} begins a snapshot during a save`);
     }
     return this.#afterwards(this.#syncMs(SNAPSHOT_MAX_MS), clock, () => {
-      this.#ownSnapshotCount--;
+      this.#localSnapshotCount--;
       if (this.#openSaveCount === 0) this.#flush(this.#written.length);
       this.image.compact(snapshot);
     });
   }
 
-  // The disk goes on while the process stands still; only the process hears of it later.
+  // The disk keeps working while the process is paused. Only the completion callback is delayed.
   #afterwards(delayMs: number, clock: SimClock, finish: () => void): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#world.after(delayMs, () => {
@@ -152,8 +152,8 @@ export class SimDisk {
 
   #checkContract({ hardState, entries, snapshot }: SaveBatch): void {
     const violate = (text: string): void => this.#world.violate("disk-contract", `${this.#id}: ${text}`);
-    if (this.#openSaveCount > 0) violate("two saves at once");
-    if (snapshot !== null && this.#ownSnapshotCount > 0) violate("a received snapshot during an own one");
+    if (this.#openSaveCount > 0) violate("concurrent saves");
+    if (snapshot !== null && this.#localSnapshotCount > 0) violate("a received snapshot during a local one");
     if (snapshot !== null) this.#lastIndex = snapshot.meta.index;
     const first = entries[0];
     if (first !== undefined) {

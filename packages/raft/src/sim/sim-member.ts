@@ -1,7 +1,7 @@
-// One member through all its lives: its disk stays, everything else ends with the process. The node is
-// the production driver; what it stands on is simulated.
+// A simulated member across restarts. It runs the production driver on a simulated disk, network and clock.
+// Only the disk survives a restart.
 //
-//   start ─► life (node, machine, clock) ─► crash, failed disk, or removed ─► start …
+//   start ─► incarnation (node, machine, clock) ─► crash, disk failure or removal ─► start …
 
 import type { BootstrapPeer } from "../bootstrap.ts";
 import { isMember } from "../conf-change.ts";
@@ -16,8 +16,8 @@ import {
 import type { TraceEvent } from "../trace.ts";
 import { EMPTY_CONF_STATE, Role, type ConfState, type Entry, type NodeId } from "../types.ts";
 import type { Command } from "./command.ts";
-import { Company, type Program } from "./company.ts";
-import { isRefusal, type Rules } from "./newcomer.ts";
+import { PeerKinds, type Implementation } from "./peer-kinds.ts";
+import { isInvalidJoinError, type Checks } from "./scenarios/invalid-join.ts";
 import { TICK_MS, type ClusterShape } from "./profile.ts";
 import { RandomStream } from "./random-stream.ts";
 import { RegisterMachine } from "./register-machine.ts";
@@ -27,45 +27,45 @@ import { DISK_FAILURE, SimDisk } from "./sim-disk.ts";
 import type { Receiver, SimNetwork } from "./sim-network.ts";
 import type { World } from "./world.ts";
 
-/** Somebody starts a process again that has ended because of its disk. */
+/** Delay before a process restarts after a disk failure. */
 const RESTART_MS = 500;
 
-/** Without any word of a snapshot, the leader sends another after this time. */
+/** The leader resends a snapshot if it has no result after this time. */
 const SNAPSHOT_TIMEOUT_MS = 400;
-const OF_NO_LEADER: readonly MessageType[] = [MessageType.Vote, MessageType.VoteResp, MessageType.Prop];
+const NON_LEADER_TYPES: readonly MessageType[] = [MessageType.Vote, MessageType.VoteResp, MessageType.Prop];
 
-/** What members share. */
+/** Dependencies shared by all members. */
 export interface MemberDeps {
   readonly world: World;
   readonly network: SimNetwork;
-  readonly invariants: Rules;
+  readonly invariants: Checks;
   readonly seed: number;
   readonly shape: ClusterShape;
-  /** Replaces parts of a node before it starts. */
-  readonly wrap: (parts: NodeOptions, life: number) => NodeOptions;
-  /** Members of which anyone has applied the removal. */
+  /** Overrides a node's options before it starts. */
+  readonly wrap: (parts: NodeOptions, incarnation: number) => NodeOptions;
+  /** Members whose removal has been applied on any member. */
   readonly removed: Set<NodeId>;
-  /** Called when a node has noticed that it must not take part; null for members that may. */
-  readonly onRefused: ((member: SimMember) => void) | null;
-  /** Called when a process has ended. */
-  readonly onEnd: (life: Life) => void;
+  /** Called when a node detects its invalid join. Null for members that joined correctly. */
+  readonly onInvalidJoin: ((member: SimMember) => void) | null;
+  /** Called when a process exits. */
+  readonly onEnd: (incarnation: Incarnation) => void;
 }
 
-/** A process of a member, from its start to its end. */
-export interface Life {
+/** One process run of a member. */
+export interface Incarnation {
   readonly node: RaftNode;
   readonly machine: RegisterMachine;
   readonly clock: SimClock;
-  readonly company: Company;
-  /** Commands that were submitted in this process, by id: called with the result when they are applied. */
+  readonly peers: PeerKinds;
+  /** Result callbacks for the commands submitted in this process, by command ID. */
   readonly waiting: Map<number, (result: unknown) => void>;
 }
 
-/** What a state machine on disk has when its process ends. */
-interface OwnState {
+/** The state that a persistent state machine keeps across a restart. */
+interface PersistedState {
   readonly applied: number;
   readonly confState: ConfState;
-  readonly hasRefused: boolean;
+  readonly hasRejected: boolean;
   readonly data: Uint8Array;
 }
 
@@ -73,29 +73,29 @@ interface OwnState {
 export class SimMember implements Receiver {
   readonly id: NodeId;
   readonly disk: SimDisk;
-  life: Life | null = null;
-  /** How fast its clock runs in its next life. */
+  incarnation: Incarnation | null = null;
+  /** The clock rate to use from the next restart. */
   clockRate = 1;
-  /** What runs as this member from its next life on. */
-  program: Program = "kv";
+  /** The implementation to run from the next restart. */
+  program: Implementation = "kv";
   readonly #deps: MemberDeps;
   readonly #bootstrap: readonly BootstrapPeer[] | null;
   readonly #random: RandomStream;
-  /** Whether nothing may be sent that 2.3.8 does not have. */
+  /** Whether the member may send only messages that etcd 2.3.8 supports. */
   readonly #isForEtcd2Only: boolean;
-  /** Snapshots on their way in this life, by member: called when the network knows what became of one. */
+  /** Result callbacks for this process's snapshot transfers, by recipient. */
   readonly #deliveries = new Map<NodeId, (delivered: boolean) => void>();
-  #lifeCount = 0;
-  #ownState: OwnState | null = null;
+  #incarnationCount = 0;
+  #persistedState: PersistedState | null = null;
   #role: Role = Role.Follower;
   #term = 0;
   #commit = 0;
   #applied = 0;
   #confState: ConfState = EMPTY_CONF_STATE;
-  /** Whom this member took for the leader of a term, by the rules of etcd 2.x, although it was not. */
-  #misled: { readonly by: NodeId; readonly term: number } | null = null;
+  /** The peer that this member mistook for a term's leader under etcd 2.x rules. */
+  #falseLeader: { readonly by: NodeId; readonly term: number } | null = null;
 
-  /** @param bootstrap the members of the new cluster, if this is one of them. */
+  /** @param bootstrap the initial member list, or null for a member that joins later. */
   constructor(id: NodeId, deps: MemberDeps, bootstrap: readonly BootstrapPeer[] | null) {
     const { world, seed, invariants, network } = deps;
     this.id = id;
@@ -108,9 +108,9 @@ export class SimMember implements Receiver {
     network.add(id, this);
   }
 
-  /** Starts the process, from what the disk holds. */
+  /** Starts the process from the disk's contents. */
   start(): void {
-    if (this.life !== null) return;
+    if (this.incarnation !== null) return;
     const { world, shape, wrap } = this.#deps;
     const { image } = this.disk;
     const clock = new SimClock(world, this.#random, this.clockRate);
@@ -121,31 +121,32 @@ export class SimMember implements Receiver {
         world.coverage.count("snapshotRestored");
       },
     });
-    const own = this.#ownState;
+    const own = this.#persistedState;
     const { confState: configured, index: snapshotIndex } = image.snapshot.meta;
     if (own !== null && own.applied >= snapshotIndex) {
       machine.load(own);
-      machine.hasRefused = own.hasRefused;
+      machine.hasRejected = own.hasRejected;
       world.coverage.count("restartWithOwnState");
     }
-    if (this.#lifeCount > 0 && image.hardState.commit < image.lastIndex) {
+    if (this.#incarnationCount > 0 && image.hardState.commit < image.lastIndex) {
       world.coverage.count("commitBehindAtRestart");
     }
     this.#applied = own === null ? snapshotIndex : Math.max(own.applied, snapshotIndex);
     this.#commit = 0;
     this.#term = 0;
     this.#role = Role.Follower;
-    this.#misled = null;
+    this.#falseLeader = null;
     this.#confState = own === null || own.applied < snapshotIndex ? configured : own.confState;
     const parts: NodeOptions = {
       raft: {
         ...shape.raft,
         id: this.id,
         random: (n) => this.#random.below(n),
-        ...(shape.isRolling ? { mayAnswerFormerLeader: (id) => this.#mayAnswer(id) } : {}),
+        ...(shape.isRolling ? { mayReplyToStaleLeader: (id) => this.#mayReply(id) } : {}),
+        supportsTransfer: (id) => shape.isRolling && this.incarnation?.peers.isKv(id) === true,
         trace: (event) => this.#onTrace(event),
         ...(own === null ? {} : { applied: own.applied }),
-        ...(own?.hasRefused === true && own.applied >= snapshotIndex ? { confState: own.confState } : {}),
+        ...(own?.hasRejected === true && own.applied >= snapshotIndex ? { confState: own.confState } : {}),
       },
       memory: image.load(),
       stable: this.disk.open(clock),
@@ -159,95 +160,105 @@ export class SimMember implements Receiver {
       ...(this.#bootstrap !== null && image.isEmpty ? { bootstrap: this.#bootstrap } : {}),
     };
     try {
-      const node = runNode(this.#slowedDown(wrap(parts, this.#lifeCount), clock));
-      this.#lifeCount++;
-      this.life = { node, machine, clock, company: new Company(this.id, this.program), waiting: new Map() };
+      const node = runNode(this.#slowedDown(wrap(parts, this.#incarnationCount), clock));
+      this.#incarnationCount++;
+      this.incarnation = {
+        node,
+        machine,
+        clock,
+        peers: new PeerKinds(this.id, this.program),
+        waiting: new Map(),
+      };
       node.on("membership", (confState) => this.#onMembership(node, confState));
     } catch (error) {
       world.violate("restart", `${this.id} does not start: ${String(error)}`);
     }
   }
 
-  /** Ends the process without any warning. */
+  /** Kills the process. */
   crash(): void {
-    const { life } = this;
-    if (life === null) return;
-    life.clock.kill();
+    const { incarnation } = this;
+    if (incarnation === null) return;
+    incarnation.clock.kill();
     if (this.#deps.shape.isMachineDurable) {
-      const { node, machine } = life;
+      const { node, machine } = incarnation;
       const { appliedIndex: applied, appliedConfState: confState } = node;
-      this.#ownState = { applied, confState, hasRefused: machine.hasRefused, data: machine.encode() };
+      this.#persistedState = { applied, confState, hasRejected: machine.hasRejected, data: machine.encode() };
     }
-    this.life = null;
+    this.incarnation = null;
     this.disk.crash();
-    this.#deps.onEnd(life);
-    if (this.#deps.shape.isEndNoticed) this.#deps.network.processEnded(this.id);
+    this.#deps.onEnd(incarnation);
+    if (this.#deps.shape.reportsPeerDown) this.#deps.network.processExited(this.id);
   }
 
   connection(): object | null {
     if (!this.#deps.shape.isRolling) return this;
-    return this.life?.company.program === "kv" ? this.life : null;
+    return this.incarnation?.peers.program === "kv" ? this.incarnation : null;
   }
 
   process(): object | null {
-    return this.life;
+    return this.incarnation;
   }
 
-  /** Another member has told what it is. */
-  greeted({ id, life: other }: SimMember): void {
-    const { life } = this;
-    if (other === null || life === null) return;
-    life.clock.run(() => {
-      life.company.heard(id, other.company.program);
-      this.#followCompany(life);
+  /** Handles a peer's greeting. */
+  greeted({ id, incarnation: other }: SimMember): void {
+    const { incarnation } = this;
+    if (other === null || incarnation === null) return;
+    incarnation.clock.run(() => {
+      incarnation.peers.heard(id, other.peers.program);
+      this.#updateCompat(incarnation);
     });
   }
 
-  /** Whether a member that is up follows the rules that are right among the programs that really run. */
-  hasRightProfile(members: readonly SimMember[]): boolean {
-    const { life } = this;
-    if (life === null || !this.#deps.shape.isRolling) return true;
-    const real = new Company(this.id, life.company.program);
+  /** Whether the member's compatibility mode matches the implementations that are actually running. */
+  hasCorrectCompat(members: readonly SimMember[]): boolean {
+    const { incarnation } = this;
+    if (incarnation === null || !this.#deps.shape.isRolling) return true;
+    const real = new PeerKinds(this.id, incarnation.peers.program);
     for (const { id, program } of members) real.heard(id, program);
-    return life.company.compat === real.wanted(life.node.appliedConfState);
+    return incarnation.peers.compat === real.wanted(incarnation.node.appliedConfState);
   }
 
   deliver(message: Message, isFresh: boolean): boolean {
-    const { life } = this;
-    if (life === null) return false;
-    if (this.#deps.shape.isRolling && this.#isLostOn(life, message)) return true;
-    // As a transport does: who was removed is not listened to any more. While a joint configuration
-    // lasts, who is going to leave still votes.
-    const isGone = life.machine.isRemoved(message.from) && !isMember(this.#confState, message.from);
+    const { incarnation } = this;
+    if (incarnation === null) return false;
+    if (this.#deps.shape.isRolling && this.#isIgnoredBy(incarnation, message)) return true;
+    // Like the real transport, drop messages from removed members. An outgoing member still votes during a
+    // joint configuration.
+    const isGone = incarnation.machine.isRemoved(message.from) && !isMember(this.#confState, message.from);
     if (isGone || this.#isSwitchedOff(message.from)) return true;
-    if (life.company.program === "etcd2" && isFresh) this.#followHigherTerm(life, message);
-    life.node.step(message);
+    if (incarnation.peers.program === "etcd2" && isFresh) this.#followHigherTerm(incarnation, message);
+    incarnation.node.step(message);
     return true;
   }
 
   reportUnreachable(id: NodeId): void {
-    const { life } = this;
-    life?.clock.run(() => life.node.reportUnreachable(id));
+    const { incarnation } = this;
+    incarnation?.clock.run(() => incarnation.node.reportUnreachable(id));
   }
 
   reportSnapshot(id: NodeId, delivered: boolean): void {
-    const { life } = this;
+    const { incarnation } = this;
     const { snapshotReports } = this.#deps.shape;
-    if (life === null || snapshotReports === "none") return;
-    if (snapshotReports === "call") life.clock.run(() => life.node.reportSnapshot(id, delivered));
-    else life.clock.run(() => this.#deliveries.get(id)?.(delivered));
+    if (incarnation === null || snapshotReports === "none") return;
+    if (snapshotReports === "call")
+      incarnation.clock.run(() => incarnation.node.reportSnapshot(id, delivered));
+    else incarnation.clock.run(() => this.#deliveries.get(id)?.(delivered));
   }
 
-  reportProcessEnded(id: NodeId): void {
-    const { life } = this;
-    life?.clock.run(() => life.node.reportProcessEnded(id));
+  reportPeerDown(id: NodeId): void {
+    const { incarnation } = this;
+    incarnation?.clock.run(() => incarnation.node.reportPeerDown(id));
   }
 
-  /** A 2.3.8 member must never get what it does not know, and says nothing to messages of former terms. */
-  #isLostOn({ node, company }: Life, message: Message): boolean {
+  /**
+   * Whether an etcd 2.3.8 member would ignore the message as stale. Reports a violation if it cannot parse
+   * it.
+   */
+  #isIgnoredBy({ node, peers }: Incarnation, message: Message): boolean {
     const { world } = this.#deps;
-    if (company.program === "kv") {
-      if (message.type === MessageType.PreVote && company.compat === "etcd2") {
+    if (peers.program === "kv") {
+      if (message.type === MessageType.PreVote && peers.compat === "etcd2") {
         world.coverage.count("preVoteAtEtcd2Rules");
       }
       return false;
@@ -259,32 +270,33 @@ export class SimMember implements Receiver {
   }
 
   /**
-   * By the rules of etcd 2.x any message of a higher term but a request for votes comes from a leader. An answer to such a
-   * request is of a higher term only here: 2.x has its term on the disk before it asks, and does not lose it in a crash.
+   * Emulates etcd 2.x, which treats any higher-term message other than a vote request as coming from a
+   * leader. Vote responses are excluded too: etcd 2.x persists its term before campaigning, so it never
+   * receives one with a higher term.
    */
-  #followHigherTerm({ node }: Life, { type, from, term }: Message): void {
-    if (term <= node.term || OF_NO_LEADER.includes(type)) return;
-    if (!this.#deps.invariants.hasLedSince(from, term)) this.#misled = { by: from, term };
+  #followHigherTerm({ node }: Incarnation, { type, from, term }: Message): void {
+    if (term <= node.term || NON_LEADER_TYPES.includes(type)) return;
+    if (!this.#deps.invariants.hasLedSince(from, term)) this.#falseLeader = { by: from, term };
     node.step(new Message(MessageType.Heartbeat, this.id, from, term));
   }
 
-  // What connections announce is known as soon as they are open.
-  #mayAnswer(formerLeader: NodeId): boolean {
+  // A peer's capabilities are known as soon as its connection is open.
+  #mayReply(staleLeader: NodeId): boolean {
     const { world, network } = this.#deps;
-    const company = this.life?.company;
-    if (company?.program === "kv" && company.isKv(formerLeader) && network.isKv(formerLeader)) return true;
+    const peers = this.incarnation?.peers;
+    if (peers?.program === "kv" && peers.isKv(staleLeader) && network.isKv(staleLeader)) return true;
     world.coverage.count("formerLeaderUnanswered");
     return false;
   }
 
-  #followCompany({ company, node }: Life): void {
-    if (!this.#deps.shape.isRolling || !company.decide(node.appliedConfState)) return;
-    this.#deps.world.coverage.count(company.compat === "modern" ? "profileToModern" : "profileToEtcd2");
-    node.setCompat(company.compat);
+  #updateCompat({ peers, node }: Incarnation): void {
+    if (!this.#deps.shape.isRolling || !peers.decide(node.appliedConfState)) return;
+    this.#deps.world.coverage.count(peers.compat === "modern" ? "profileToModern" : "profileToEtcd2");
+    node.setCompat(peers.compat);
   }
 
-  // Without votes that ask first and leases, a removed member that goes on raises the term of one that
-  // has just been added, for ever: there the operator switches it off.
+  // Without pre-vote and leases, a removed member that keeps running disrupts a newly added member's term
+  // indefinitely. In that case, assume that the operator shuts it down.
   #isSwitchedOff(id: NodeId): boolean {
     const { removed, shape } = this.#deps;
     const { compat, preVote, checkQuorum } = shape.raft;
@@ -332,7 +344,7 @@ export class SimMember implements Receiver {
     if (!clock.isAlive) return;
     for (const message of messages) {
       invariants.sent(this.id, message);
-      this.#checkAddressee(message);
+      this.#checkRecipient(message);
       if (this.#isForEtcd2Only && (!isKnownToEtcd2(message.type) || message.context !== null)) {
         world.violate("unread-by-etcd2", `${this.id} sends a message of type ${message.type}`);
       }
@@ -340,11 +352,11 @@ export class SimMember implements Receiver {
     network.send(this.id, messages);
   }
 
-  #checkAddressee({ type, to }: Message): void {
-    if (type !== MessageType.Prop || this.#misled === null || to !== this.#misled.by) return;
+  #checkRecipient({ type, to }: Message): void {
+    if (type !== MessageType.Prop || this.#falseLeader === null || to !== this.#falseLeader.by) return;
     const { world, invariants } = this.#deps;
-    if (invariants.hasLedSince(to, this.#misled.term)) return;
-    world.violate("write-into-void", `${this.id} sends writes to ${to}, which does not lead`);
+    if (invariants.hasLedSince(to, this.#falseLeader.term)) return;
+    world.violate("write-into-void", `${this.id} sends writes to ${to}, which is not the leader`);
   }
 
   #onApplied(entry: Entry, command: Command | null, result: unknown): void {
@@ -355,24 +367,24 @@ export class SimMember implements Receiver {
     this.#applied = entry.index;
     invariants.applied(this.id, entry);
     if (command === null || result === null) return;
-    this.life?.waiting.get(command.id)?.(result);
+    this.incarnation?.waiting.get(command.id)?.(result);
   }
 
   #onMembership(node: RaftNode, confState: ConfState): void {
     const { world, invariants } = this.#deps;
     invariants.configured(this.id, node.appliedIndex, confState);
-    if (this.life !== null) this.#followCompany(this.life);
-    const isRemoved = this.life?.machine.isRemoved(this.id) ?? false;
-    // As a server does: it hears of its removal and ends.
+    if (this.incarnation !== null) this.#updateCompat(this.incarnation);
+    const isRemoved = this.incarnation?.machine.isRemoved(this.id) ?? false;
+    // Like the server, exit after applying this member's removal.
     if (isRemoved && !isMember(confState, this.id)) world.after(TICK_MS, () => this.crash());
   }
 
-  // A disk that fails is a fault of the plan; a node that fails by itself is what we are looking for.
+  // An injected disk failure is expected. Any other node failure is a violation.
   #onFatal(error: Error): void {
     const { world } = this.#deps;
-    const { onRefused } = this.#deps;
-    if (onRefused !== null && isRefusal(error)) {
-      world.after(0, () => onRefused(this));
+    const { onInvalidJoin } = this.#deps;
+    if (onInvalidJoin !== null && isInvalidJoinError(error)) {
+      world.after(0, () => onInvalidJoin(this));
       return;
     }
     const cause = error.cause instanceof Error ? error.cause.message : error.message;
@@ -395,7 +407,7 @@ export class SimMember implements Receiver {
         this.#term = event.term;
         return;
       case "commit":
-        if (event.commit < this.#commit) world.violate("commit", `${this.id} commits less than before`);
+        if (event.commit < this.#commit) world.violate("commit", `${this.id} decreases its commit index`);
         this.#commit = event.commit;
         invariants.committed(this.id, event.commit, this.#role, this.#term, this.#confState);
         return;
@@ -406,9 +418,9 @@ export class SimMember implements Receiver {
         this.#onConfiguration(event.confState);
         return;
       case "violation":
-        // One that was started as a cluster of its own has terms of its own.
-        if (this.#deps.onRefused !== null && !isMember(this.#confState, event.message.from)) return;
-        world.violate("election-safety", `${this.id} hears of another leader of its term`);
+        // A member that started as its own cluster has unrelated terms.
+        if (this.#deps.onInvalidJoin !== null && !isMember(this.#confState, event.message.from)) return;
+        world.violate("election-safety", `${this.id} sees a second leader in its term`);
         return;
       case "recv":
         if (event.message.type === MessageType.AppResp && event.message.reject) {
@@ -437,8 +449,8 @@ export class SimMember implements Receiver {
     if (role === Role.Follower && previous === Role.Leader) world.coverage.count("stepDown");
     if (role !== Role.Leader) return;
     world.coverage.count("electionWon");
-    // Its whole log counts, also what is not written yet.
-    invariants.leads(this.id, term, this.life?.node.status().lastIndex ?? 0);
+    // Include entries that are not on disk yet.
+    invariants.leads(this.id, term, this.incarnation?.node.status().lastIndex ?? 0);
   }
 
   #onConfiguration(confState: ConfState): void {
@@ -448,11 +460,11 @@ export class SimMember implements Receiver {
     if (wasJoint && !isJoint) this.#deps.world.coverage.count("jointLeft");
     const { voters, votersOutgoing, learners } = this.#confState;
     this.#confState = confState;
-    // What was in a wrong bootstrap list was not removed when the member gets the right one.
-    if (this.#deps.onRefused !== null) return;
+    // Replacing a wrong bootstrap list with the real configuration does not remove any member.
+    if (this.#deps.onInvalidJoin !== null) return;
     const { removed, world } = this.#deps;
     for (const id of [...voters, ...votersOutgoing, ...learners]) {
-      // Not at once: a leader that was removed has just told the others that this is agreed on.
+      // Wait one tick, so that a removed leader's final commit message still arrives.
       if (!isMember(confState, id) && !removed.has(id)) world.after(TICK_MS, () => removed.add(id));
     }
   }

@@ -1,6 +1,6 @@
-// The network between members: every message takes its own time, so that later ones overtake earlier
-// ones; it may be lost, repeated, or stopped where a link is cut in that direction. What happens to the
-// n-th message of a link depends on the seed, the link and n alone. Hot path.
+// The simulated network. Messages have independent delays and can be reordered, dropped, duplicated or
+// blocked by a one-way cut. The random draws for a link's nth message depend only on the seed, the link and
+// n. Hot path.
 
 import { decodeMessage, encodeMessage } from "../codec/index.ts";
 import { isKnownToEtcd2, MessageType, type Message } from "../message.ts";
@@ -11,51 +11,53 @@ import type { World } from "./world.ts";
 
 const DELAY_MIN_MICROS = 200;
 const DELAY_MAX_MICROS = 4_000;
-/** What a message that is much too late is late by. */
+/** Maximum extra delay of a late message. */
 const LATE_MAX_MS = 1_500;
 const SNAPSHOT_MAX_MS = 150;
-/** The sender hears of a snapshot that was not delivered after this time. */
+/** Delay before the sender learns that a snapshot was lost. */
 const SNAPSHOT_TIMEOUT_MS = 400;
 
-/** How bad the network is: probabilities per message. */
-export interface Weather {
+/** Per-message fault probabilities. */
+export interface NetworkConditions {
   readonly drop: number;
   readonly duplicate: number;
-  /** Late by up to 1.5 s: overtaken by everything, and possibly of another term when it arrives. */
+  /** Probability of an extra delay of up to 1.5 s, which may span a term change. */
   readonly late: number;
 }
 
-/** The network when nothing is wrong with it. */
-export const FAIR: Weather = Object.freeze({ drop: 0, duplicate: 0, late: 0 });
+/** A network without faults. */
+export const HEALTHY: NetworkConditions = Object.freeze({ drop: 0, duplicate: 0, late: 0 });
 
-/** Who gets messages. */
+/** A network endpoint. */
 export interface Receiver {
-  /** False if there is no process to receive it. `isFresh`: it was sent to this process, not to an earlier one. */
+  /**
+   * Returns false if no process is running. `isFresh` is false if the recipient has restarted since the send.
+   */
   deliver(message: Message, isFresh: boolean): boolean;
-  /** The process that runs now; null if there is none. */
+  /** Returns the running process, or null. */
   process(): object | null;
   /**
-   * What a message that etcd 2.x cannot read may travel on: the same object as long as the same process can
-   * be reached that has announced that it can; null if there is none.
+   * Identifies the connection for messages that etcd 2.x cannot parse. Returns the same object while the same
+   * kv process runs, and null if there is no such process.
    */
   connection(): object | null;
   reportUnreachable(id: NodeId): void;
   reportSnapshot(id: NodeId, delivered: boolean): void;
-  /** The connections to `id` were closed by the other side. */
-  reportProcessEnded(id: NodeId): void;
+  /** Reports that `id` closed its connections. */
+  reportPeerDown(id: NodeId): void;
 }
 
 interface Link {
   readonly random: RandomStream;
   isCut: boolean;
-  /** Of a message that the next one waits for. */
+  /** Arrival time of the last in-order message, which the next one must not overtake. */
   lastArrivalMs: number;
   latestArrivalMs: number;
 }
 
-/** Links between all members, one for each direction. */
+/** Directed links between all members. */
 export class SimNetwork {
-  weather: Weather = FAIR;
+  conditions: NetworkConditions = HEALTHY;
   readonly #world: World;
   readonly #seed: number;
   readonly #shape: Pick<ClusterShape, "isEncoded" | "isOrdered">;
@@ -72,7 +74,7 @@ export class SimNetwork {
     this.#receivers.set(id, receiver);
   }
 
-  /** Stops everything from one member to another, or lets it pass again. */
+  /** Blocks or unblocks messages in one direction. */
   setCut(from: NodeId, to: NodeId, isCut: boolean): void {
     this.#link(from, to).isCut = isCut;
   }
@@ -81,24 +83,24 @@ export class SimNetwork {
     return this.#link(from, to).isCut;
   }
 
-  /** Mends all links and the weather. */
+  /** Restores all links and clears the network faults. */
   heal(): void {
-    this.weather = FAIR;
+    this.conditions = HEALTHY;
     for (const link of this.#links.values()) link.isCut = false;
   }
 
-  /** Whether the process that runs as a member has announced that it reads all messages. */
+  /** Whether the member's running process has announced that it supports all message types. */
   isKv(id: NodeId): boolean {
     return (this.#receivers.get(id)?.connection() ?? null) !== null;
   }
 
-  /** The process of a member has ended: who can reach its machine sees that connections are closed. */
-  processEnded(id: NodeId): void {
+  /** Notifies the members that `id` can reach that its connections have closed. */
+  processExited(id: NodeId): void {
     for (const [other, receiver] of this.#receivers) {
       if (other === id) continue;
       const { random, isCut } = this.#link(id, other);
       const delayMs = random.between(DELAY_MIN_MICROS, DELAY_MAX_MICROS) / 1000;
-      if (!isCut) this.#world.after(delayMs, () => receiver.reportProcessEnded(id));
+      if (!isCut) this.#world.after(delayMs, () => receiver.reportPeerDown(id));
     }
   }
 
@@ -110,8 +112,8 @@ export class SimNetwork {
     const { coverage } = this.#world;
     const link = this.#link(from, message.to);
     const { random } = link;
-    const { drop, duplicate, late } = this.weather;
-    // Always the same number of draws, so that the weather does not shift what comes later.
+    const { drop, duplicate, late } = this.conditions;
+    // Always make the same number of draws, so that network conditions do not shift later values.
     const isDropped = random.chance(drop);
     const isRepeated = random.chance(duplicate);
     const isLate = random.chance(late);
@@ -128,7 +130,7 @@ export class SimNetwork {
     }
     const isSnapshot = message.type === MessageType.Snap;
     const arrivalMs = isSnapshot ? delayMs + (extraMs % SNAPSHOT_MAX_MS) : delayMs + (isLate ? extraMs : 0);
-    // What came before is waited for; snapshots and late messages have a connection of their own.
+    // Preserve order on the stream. Snapshots and late messages use separate connections.
     const earliestMs =
       this.#shape.isOrdered && !isSnapshot && !isLate ? link.lastArrivalMs - this.#world.nowMs : 0;
     this.#arrive(from, message, Math.max(arrivalMs, earliestMs), link, !isSnapshot && !isLate);
@@ -159,7 +161,7 @@ export class SimNetwork {
     });
   }
 
-  // A transport notices a dead connection, but not a lost message; the fate of a snapshot is always told.
+  // A transport notices a dead connection but not a dropped message. It always reports a snapshot's result.
   #failed(from: NodeId, message: Message, isNoticed: boolean): void {
     const sender = this.#receivers.get(from);
     if (message.type === MessageType.Snap) {

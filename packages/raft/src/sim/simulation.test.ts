@@ -1,4 +1,4 @@
-// A few seeds with every test run; thousands run by the package script `test:sim`.
+// Runs a small sample of seeds. The `test:sim` script runs thousands.
 
 import { expect, test } from "vitest";
 import { Coverage, type Covered } from "./coverage.ts";
@@ -7,7 +7,7 @@ import { simulate } from "./simulation.ts";
 
 const SEEDS = Array.from({ length: 100 }, (_, i) => 500_000 + i);
 
-/** Too rare for so few seeds; `test:sim` demands them too. */
+/** Events too rare for this sample. `test:sim` requires them too. */
 const RARE: readonly Covered[] = [
   "batchCutByCrash",
   "snapshotCutByCrash",
@@ -17,7 +17,7 @@ const RARE: readonly Covered[] = [
   "wrongJoinRefused",
 ];
 
-test("no seed breaks a rule, and every kind of fault happens", async () => {
+test("no seed violates an invariant, and every common fault occurs", async () => {
   const coverage = new Coverage();
   const broken: unknown[] = [];
   for (const seed of SEEDS) {
@@ -31,7 +31,7 @@ test("no seed breaks a rule, and every kind of fault happens", async () => {
   expect(coverage.missing().filter((kind) => !RARE.includes(kind))).toStrictEqual([]);
 });
 
-test.for(SIM_PROFILES)("a seed gives the same execution each time: %s", async (profile) => {
+test.for(SIM_PROFILES)("a seed always produces the same execution: %s", async (profile) => {
   const first = await simulate({ seed: 7, profile });
   const second = await simulate({ seed: 7, profile });
 
@@ -40,14 +40,14 @@ test.for(SIM_PROFILES)("a seed gives the same execution each time: %s", async (p
   expect(second.coverage.toRecord()).toStrictEqual(first.coverage.toRecord());
 });
 
-test("seeds differ", async () => {
+test("different seeds produce different histories", async () => {
   const first = await simulate({ seed: 7, profile: "modern" });
   const second = await simulate({ seed: 8, profile: "modern" });
 
   expect(second.history).not.toStrictEqual(first.history);
 });
 
-test("executions that run at the same time do not disturb each other", async () => {
+test("concurrent simulations do not affect each other", async () => {
   const alone = await simulate({ seed: 3, profile: "modern" });
 
   const [together] = await Promise.all([
@@ -59,15 +59,15 @@ test("executions that run at the same time do not disturb each other", async () 
   expect(together.stepCount).toBe(alone.stepCount);
 });
 
-test("a cluster of one that is added to another may have a leader in the same term", async () => {
-  // Its log is compacted by then, so it cannot tell that the other leader is a stranger.
+test("a single-member cluster that is added to another may have a leader in the same term", async () => {
+  // Its log is already compacted, so it cannot tell that the other leader was never a member.
   const { violation, actions } = await simulate({ seed: 5_026_663, profile: "rolling", keep: [70, 80, 131] });
 
   expect(actions[0]?.deed).toEqual({ kind: "joinWrongly", how: "cluster" });
   expect(violation).toBeNull();
 });
 
-test("a learner that is about to be the second voter keeps its disk", async () => {
+test("does not wipe the disk of a learner that is about to become the second voter", async () => {
   const { violation, actions } = await simulate({ seed: 8_197_436, profile: "modern", keep: [52, 91, 93] });
 
   expect(actions.map(({ deed }) => deed.kind)).toEqual(["addMember", "promote", "loseLearnerDisk"]);

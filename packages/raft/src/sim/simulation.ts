@@ -1,11 +1,10 @@
-// One simulated execution, from a seed alone: a cluster is drawn, then a plan of faults and operations;
-// after it everything is mended, and the cluster has to come to rest. The same seed and options give the
-// same execution, event by event.
+// Runs one simulation. The seed determines a cluster and a plan of faults and operations. After the plan, all
+// faults are healed and the cluster must converge. The same seed and options always produce the same events.
 //
-//   faults (9 s of virtual time) ─► heal ─► calm: one leader, equal states ─► history linearizable?
+//   faults (9 s of virtual time) ─► heal ─► converge: one leader, equal states ─► check linearizability
 
 import type { NodeOptions, RaftNode } from "../node/index.ts";
-import { isSettled } from "./at-rest.ts";
+import { isSettled } from "./convergence.ts";
 import type { Coverage } from "./coverage.ts";
 import type { RegisterOperation } from "./history.ts";
 import { Invariants } from "./invariants.ts";
@@ -15,45 +14,48 @@ import { drawShape, ELECTION_TICKS, TICK_MS, type SimProfile } from "./profile.t
 import { RandomStream } from "./random-stream.ts";
 import { SimClients } from "./sim-clients.ts";
 import { SimCluster } from "./sim-cluster.ts";
-import type { Life } from "./sim-member.ts";
+import type { Incarnation } from "./sim-member.ts";
 import { SimNetwork } from "./sim-network.ts";
 import { World, type Violation } from "./world.ts";
 
-/** A healed cluster must be at rest after this many election timeouts. */
-const CALM_ELECTIONS = 20;
-const CALM_MAX_MS = CALM_ELECTIONS * ELECTION_TICKS * TICK_MS;
-/** The client that looks if a healed cluster accepts writes. */
+/** A healed cluster must converge within this many election timeouts. */
+const CONVERGENCE_ELECTIONS = 20;
+const CONVERGENCE_MAX_MS = CONVERGENCE_ELECTIONS * ELECTION_TICKS * TICK_MS;
+/** The client that probes whether a healed cluster accepts writes. */
 const PROBE_CLIENT = 99;
 const FIRST_PROBE_ID = 1_000_000;
 
-/** What to simulate. */
+/** Options for `simulate`. */
 export interface SimulationOptions {
-  /** An integer from 0; everything follows from it. */
+  /** A non-negative integer that determines the execution. */
   readonly seed: number;
   readonly profile: SimProfile;
-  /** The numbers of the actions of the plan that are carried out. Default: all. */
+  /** The numbers of the plan's actions to execute. Default: all. */
   readonly keep?: readonly number[];
-  /** Replaces parts of a node before it starts, to see what becomes of it. `life` counts its starts from 0. */
-  readonly wrap?: (parts: NodeOptions, life: number) => NodeOptions;
-  /** How a client makes sure that the state of a node may be read. Default: `node.read`. */
+  /**
+   * Overrides a node's options before it starts, for example to inject a bug. `incarnation` counts its starts from
+   * 0.
+   */
+  readonly wrap?: (parts: NodeOptions, incarnation: number) => NodeOptions;
+  /** The read barrier that clients await before reading a node's state. Default: `node.read`. */
   readonly read?: (node: RaftNode) => Promise<unknown>;
 }
 
-/** How a simulation ended. */
+/** The result of a simulation. */
 export interface SimulationResult {
-  /** The rule that was broken first, or null. */
+  /** The first violation, or null. */
   readonly violation: Violation | null;
   readonly stepCount: number;
   readonly simulatedMs: number;
   readonly coverage: Coverage;
   readonly history: readonly RegisterOperation[];
-  /** What was done, in order of time. */
+  /** The plan's selected actions, in time order. */
   readonly actions: readonly Action[];
 }
 
 const READ_TIMEOUT_MS = 1_500;
 
-/** Runs one simulation to its end or to the first violation. */
+/** Runs a simulation until it completes or violates an invariant. */
 export async function simulate(options: SimulationOptions): Promise<SimulationResult> {
   const { seed, profile } = options;
   const shape = drawShape(new RandomStream(seed, "shape"), profile);
@@ -70,9 +72,9 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
     canConfirmReads: profile === "modern" || profile === "lease",
   });
   const wrap = options.wrap ?? ((parts) => parts);
-  const onEnd = (life: Life): void => clients.lost(life);
+  const onEnd = (incarnation: Incarnation): void => clients.lost(incarnation);
   const cluster = new SimCluster(
-    { world, network, invariants, seed, shape, wrap, onEnd, onRefused: null, removed: new Set() },
+    { world, network, invariants, seed, shape, wrap, onEnd, onInvalidJoin: null, removed: new Set() },
     clients,
   );
   for (const { atMs, deed, number } of actions) world.after(atMs, () => cluster.do(deed, number));
@@ -80,9 +82,9 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
   if (shape.isRolling) cluster.greet();
   await world.run(FAULTS_END_MS);
   cluster.heal();
-  await calmDown(world, cluster, clients);
+  await awaitConvergence(world, cluster, clients);
   for (let key = 0; key < shape.keyCount && world.violation === null; key++) {
-    clients.observe(key, cluster.leader()?.life.machine.value(key) ?? 0);
+    clients.observe(key, cluster.leader()?.incarnation.machine.value(key) ?? 0);
   }
   if (world.violation === null) checkHistory(world, clients.history);
   return {
@@ -95,9 +97,9 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
   };
 }
 
-// Liveness: without faults a leader is found, a write is accepted, and all members become equal.
-async function calmDown(world: World, cluster: SimCluster, clients: SimClients): Promise<void> {
-  const deadlineMs = world.nowMs + CALM_MAX_MS;
+// Checks liveness: without faults, the cluster elects a leader, accepts a write and converges.
+async function awaitConvergence(world: World, cluster: SimCluster, clients: SimClients): Promise<void> {
+  const deadlineMs = world.nowMs + CONVERGENCE_MAX_MS;
   let isWritable = false;
   for (let probes = 0; world.violation === null; probes++) {
     const leader = cluster.leader();
@@ -109,14 +111,17 @@ async function calmDown(world: World, cluster: SimCluster, clients: SimClients):
         f: "write",
         via: "leader",
       } as const;
-      clients.start(request, leader.life, (isOk) => {
+      clients.start(request, leader.incarnation, (isOk) => {
         isWritable = isOk;
       });
     }
     await world.run(world.nowMs + TICK_MS);
     if (isWritable && clients.isIdle && isSettled(cluster)) return;
     if (world.nowMs >= deadlineMs) {
-      world.violate("liveness", `not at rest ${CALM_ELECTIONS} election timeouts after all was mended`);
+      world.violate(
+        "liveness",
+        `not converged ${CONVERGENCE_ELECTIONS} election timeouts after all faults were healed`,
+      );
     }
   }
 }
@@ -124,6 +129,7 @@ async function calmDown(world: World, cluster: SimCluster, clients: SimClients):
 function checkHistory(world: World, history: readonly RegisterOperation[]): void {
   const verdict = checkLinearizable(history);
   if (verdict.kind === "linearizable") return;
-  const what = verdict.kind === "undecided" ? "the search was given up" : JSON.stringify(verdict.stuck);
+  const what =
+    verdict.kind === "undecided" ? "the search exceeded its step limit" : JSON.stringify(verdict.stuck);
   world.violate("linearizability", `register ${verdict.key}: ${what}`);
 }

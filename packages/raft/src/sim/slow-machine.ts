@@ -1,11 +1,11 @@
-// A state machine that takes its time, as one that keeps its state in a database does.
+// Simulates an asynchronous state machine, such as one backed by a database.
 
 import type { AsyncStateMachine, StateMachine } from "../node/index.ts";
 import type { ConfChange, Entry, Snapshot } from "../types.ts";
 import type { RandomStream } from "./random-stream.ts";
 import type { SimClock } from "./sim-clock.ts";
 
-/** Does what `machine` does, up to `maxDelayMs` later. */
+/** Wraps `machine` and delays each call by up to `maxDelayMs`. */
 export class SlowMachine implements AsyncStateMachine {
   readonly #machine: StateMachine;
   readonly #clock: SimClock;

@@ -1,14 +1,14 @@
-// Members whose election timeouts differ, as while an operator changes them one member after the other.
+// Simulates unequal election timeouts, as during a rolling configuration change.
 
 import { nodeIdToBigInt } from "../codec/index.ts";
 import type { NodeOptions } from "../node/index.ts";
 
-/** A `wrap` for simulations: members take these timeouts in turns, by their ids. */
+/** Returns a `wrap` function that assigns the timeouts to members round-robin by ID. */
 export function withTimeouts(
   electionTicks: readonly number[],
   { keepElectionTimer = true }: { readonly keepElectionTimer?: boolean } = {},
 ): (parts: NodeOptions) => NodeOptions {
-  // A lease must end before the hastiest member stands.
+  // A lease must expire before the shortest election timeout.
   const leaseTicks = Math.floor(Math.min(...electionTicks) / 2);
   return (parts) => {
     const electionTick = electionTicks[Number(nodeIdToBigInt(parts.raft.id) % BigInt(electionTicks.length))]!;

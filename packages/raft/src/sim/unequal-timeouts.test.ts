@@ -1,4 +1,4 @@
-// One member stands for election long before the others do.
+// Simulates one member with a much shorter election timeout than the others.
 
 import { expect, test } from "vitest";
 import { SIM_PROFILES } from "./profile.ts";
@@ -16,11 +16,11 @@ async function firstBroken(options: Omit<SimulationOptions, "seed">): Promise<st
   return null;
 }
 
-test.each(SIM_PROFILES)("%s: no rule is broken, and a leader is found", async (profile) => {
+test.each(SIM_PROFILES)("%s: stays safe and elects a leader", async (profile) => {
   expect(await firstBroken({ profile, wrap: withTimeouts(ELECTION_TICKS) })).toBeNull();
 });
 
-test("where each candidate sets back the wait of the others, a hasty one keeps a cluster without leader", async () => {
+test("without keepElectionTimer, a member with a short timeout can prevent an election", async () => {
   const wrap = withTimeouts(ELECTION_TICKS, { keepElectionTimer: false });
 
   expect(await firstBroken({ profile: "etcd2", wrap })).toMatch(/^liveness/);

@@ -1,25 +1,24 @@
-// Virtual time and what happens in it. Everything of a simulation runs from here, one event after the
-// other; in between the promises of the driver settle, in the order in which the engine settles them,
-// which is always the same. Hot path.
+// The simulation's scheduler. It runs events one at a time in virtual time, and lets the driver's promises
+// settle between them. Microtask order is deterministic. Hot path.
 
 import { Coverage } from "./coverage.ts";
 import { EventQueue } from "./event-queue.ts";
 
-/** Turns of the microtask queue after an event: more than the longest chain of promises in the driver. */
-const SETTLE_TURNS = 10;
-const TURN = Promise.resolve();
+/** Microtask rounds to run after an event. Must exceed the driver's longest promise chain. */
+const MICROTASK_ROUNDS = 10;
+const RESOLVED = Promise.resolve();
 
-/** What must never be, and was. */
+/** A violated invariant. */
 export interface Violation {
-  /** The name of the rule, the same for the same kind of failure. */
+  /** The invariant's name, which is stable for each kind of failure. */
   readonly invariant: string;
   readonly text: string;
   readonly timeMs: number;
-  /** How many events had happened. */
+  /** Number of events executed up to the violation. */
   readonly step: number;
 }
 
-/** The clock, the events to come and the first violation of one simulation. */
+/** Holds a simulation's virtual time, pending events and first violation. */
 export class World {
   readonly coverage: Coverage = new Coverage();
   nowMs = 0;
@@ -29,27 +28,27 @@ export class World {
   #momentCount = 0;
   #isSettled = true;
 
-  /** Calls `run` when `delayMs` have passed. */
+  /** Schedules `run` after `delayMs`. */
   after(delayMs: number, run: () => void): void {
     this.#queue.push(this.nowMs + delayMs, run);
   }
 
-  /** Says that the event which runs may have settled promises. */
+  /** Marks that the current event may have settled promises. */
   unsettle(): void {
     this.#isSettled = false;
   }
 
-  /** A number that is higher each time: orders calls and returns of clients. */
+  /** Returns an increasing sequence number, which orders client calls and returns. */
   nextMoment(): number {
     return ++this.#momentCount;
   }
 
-  /** Ends the simulation, unless it has ended before. */
+  /** Records the first violation, which stops the simulation. */
   violate(invariant: string, text: string): void {
     this.violation ??= { invariant, text, timeMs: this.nowMs, step: this.stepCount };
   }
 
-  /** Lets happen what is due until then. Ends early at a violation, or when `isDone` after an event. */
+  /** Runs events up to `untilMs`. Stops early on a violation or when `isDone` returns true. */
   async run(untilMs: number, isDone: () => boolean = () => false): Promise<void> {
     while (this.violation === null && this.#queue.nextTimeMs <= untilMs && !isDone()) {
       const event = this.#queue.pop();
@@ -59,7 +58,7 @@ export class World {
       event.run();
       if (this.#isSettled) continue;
       this.#isSettled = true;
-      for (let i = 0; i < SETTLE_TURNS; i++) await TURN;
+      for (let i = 0; i < MICROTASK_ROUNDS; i++) await RESOLVED;
     }
     if (this.violation === null && this.#queue.nextTimeMs > untilMs) this.nowMs = untilMs;
   }

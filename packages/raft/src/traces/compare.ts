@@ -1,39 +1,39 @@
-// Comparing what a node did with what was recorded: a canonical text for each side, so that absent,
-// zero and empty are one thing and sets have no order.
+// Compares a node's behavior with a recording. Both sides are canonicalized, so that absent, zero and empty
+// values are equal and sets are unordered.
 
 import type { TraceMessage } from "./trace-format.ts";
 
-/** Members whose lists are sets. */
+/** Fields whose lists are unordered sets. */
 const SETS: ReadonlySet<string> = new Set(["voters", "learners", "outgoing", "learnersNext"]);
 
-/** Members that number things within a recording and mean nothing elsewhere. */
+/** Fields that are only meaningful within a recording. */
 const NUMBERING: ReadonlySet<string> = new Set(["id"]);
 
-/** The first member that differs, with both sides; null if there is none. */
+/** Describes the first field that differs, or returns null. */
 export function firstDifference(
   expected: Readonly<Record<string, unknown>>,
   actual: Readonly<Record<string, unknown>>,
-  members: Iterable<string>,
+  fields: Iterable<string>,
 ): string | null {
-  for (const member of members) {
-    const wanted = canonical(expected[member]);
-    const got = canonical(actual[member]);
-    if (wanted !== got) return `${member}: recorded ${wanted}, got ${got}`;
+  for (const field of fields) {
+    const wanted = canonical(expected[field]);
+    const got = canonical(actual[field]);
+    if (wanted !== got) return `${field}: recorded ${wanted}, got ${got}`;
   }
   return null;
 }
 
-/** A text that is equal for values that mean the same. */
+/** Returns a string that is equal for equivalent values. */
 function canonical(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(canonical).join(",")}]`;
   if (typeof value !== "object" || value === null) return JSON.stringify(value ?? null);
-  const members = Object.entries(value)
-    .filter(([key, member]) => !NUMBERING.has(key) && !isZero(member))
-    .map(([key, member]) => `${key}:${SETS.has(key) ? canonicalSet(member) : canonical(member)}`);
-  return `{${members.toSorted().join(",")}}`;
+  const fields = Object.entries(value)
+    .filter(([key, field]) => !NUMBERING.has(key) && !isZero(field))
+    .map(([key, field]) => `${key}:${SETS.has(key) ? canonicalSet(field) : canonical(field)}`);
+  return `{${fields.toSorted().join(",")}}`;
 }
 
-/** Messages by recipient; their order counts for each recipient alone. */
+/** Groups messages by recipient, because order matters only per recipient. */
 export function byRecipient(messages: readonly TraceMessage[]): Record<string, TraceMessage[]> {
   const groups: Record<string, TraceMessage[]> = {};
   for (const message of messages) (groups[message.to] ??= []).push(message);

@@ -1,6 +1,6 @@
-// Settled replay, for recordings of a core that differs in when it does things: let our core drain at
-// each recorded Ready, and compare what has come of it: term, vote, commit, log, configuration, and
-// the messages that decide elections and acknowledge entries.
+// Settled replay, for recordings of an implementation with different timing. Drains the node at each recorded
+// Ready, then compares the term, vote, commit index, log, configuration, and the election and acknowledgement
+// messages.
 
 import { firstDifference } from "./compare.ts";
 import { MessageType, type Message } from "../message.ts";
@@ -16,7 +16,7 @@ import {
 import { TracedNode } from "./traced-node.ts";
 import type { NodeId } from "../types.ts";
 
-const STATE_MEMBERS = ["term", "vote", "commit", "lastIndex", "lastTerm", "state", "lead", "cs", "log"];
+const STATE_FIELDS = ["term", "vote", "commit", "lastIndex", "lastTerm", "state", "lead", "cs", "log"];
 
 const COMPARED_TYPES: ReadonlySet<MessageType> = new Set([
   MessageType.Prop,
@@ -27,7 +27,7 @@ const COMPARED_TYPES: ReadonlySet<MessageType> = new Set([
   MessageType.HeartbeatResp,
 ]);
 
-/** More Readys than any event can cause. */
+/** More Readys than any single event can produce. */
 const DRAIN_LIMIT = 10_000;
 
 interface Participant {
@@ -37,7 +37,7 @@ interface Participant {
   actual: TraceMessage[];
 }
 
-/** Replays until the first difference. */
+/** Replays a trace up to the first difference. */
 export function replaySettled(trace: Trace): ReplayResult {
   const participants = new Map<NodeId, Participant>();
   for (const { id, boot, st } of trace.header.nodes) {
@@ -60,7 +60,7 @@ export function replaySettled(trace: Trace): ReplayResult {
   return { matched, difference: null };
 }
 
-/** For each event whether it is the last of consecutive Readys of its node. */
+/** Marks each event that ends a run of consecutive Readys on its node. */
 function findLastReadys(events: readonly TraceEvent[]): boolean[] {
   const isLast = events.map(() => false);
   const nextKind = new Map<NodeId, string>();
@@ -72,7 +72,7 @@ function findLastReadys(events: readonly TraceEvent[]): boolean[] {
   return isLast;
 }
 
-/** Feeds one event to our node; returns what is wrong with what it says, or null. */
+/** Feeds one event to the node. Returns a description of any invalid output, or null. */
 function perform(
   participant: Participant,
   event: TraceEvent,
@@ -98,10 +98,10 @@ function perform(
 
 function drain(participant: Participant): string | null {
   for (let i = 0; participant.node.raw.hasReady(); i++) {
-    if (i === DRAIN_LIMIT) return "the node does not come to rest";
+    if (i === DRAIN_LIMIT) return "the node keeps producing Readys";
     const { ready } = participant.node.ready();
     for (const message of ready.messages) {
-      const fault = findAppendFault(participant.node, message);
+      const fault = validateAppend(participant.node, message);
       if (fault !== null) return fault;
       participant.actual.push(messageToTrace(message));
     }
@@ -109,11 +109,11 @@ function drain(participant: Participant): string | null {
   return null;
 }
 
-/** What is untrue in an append, seen from the log of its sender; null if nothing is. */
-function findAppendFault(node: TracedNode, message: Message): string | null {
+/** Checks an append message against its sender's log. Returns the mismatch, or null. */
+function validateAppend(node: TracedNode, message: Message): string | null {
   if (message.type !== MessageType.App) return null;
   const { firstIndex, lastIndex, commit, term } = node.raw.status();
-  // A message of a term that is over meanwhile may speak of a log that has changed since.
+  // The log may have changed since a message from an earlier term was created.
   if (message.term !== term) return null;
   if (message.commit > commit) return `an append carries commit ${message.commit}, the sender has ${commit}`;
   const last = message.index + message.entries.length;
@@ -126,14 +126,15 @@ function findAppendFault(node: TracedNode, message: Message): string | null {
     if (entry.index !== message.index + 1 + i) return "an append has gaps";
     if (entry.index < firstIndex) continue;
     const own = node.raw.entries(entry.index, entry.index + 1)[0];
-    if (own?.term !== entry.term || own.data !== entry.data) return `an append lies about ${entry.index}`;
+    if (own?.term !== entry.term || own.data !== entry.data)
+      return `an append differs from the log at ${entry.index}`;
   }
   return null;
 }
 
 function compareSettled(participant: Participant): string | null {
   const state: TraceState = participant.state;
-  const difference = firstDifference(state, participant.node.state(), STATE_MEMBERS);
+  const difference = firstDifference(state, participant.node.state(), STATE_FIELDS);
   if (difference !== null) return difference;
   const expected = { messages: multiset(participant.expected) };
   const actual = { messages: multiset(participant.actual) };
@@ -142,7 +143,7 @@ function compareSettled(participant: Participant): string | null {
   return firstDifference(expected, actual, ["messages"]);
 }
 
-/** The messages that are compared, in an order that does not depend on when they were sent. */
+/** Returns the compared messages in an order that is independent of when they were sent. */
 function multiset(messages: readonly TraceMessage[]): unknown[] {
   return messages
     .filter((message) => COMPARED_TYPES.has(message.type))
@@ -150,7 +151,7 @@ function multiset(messages: readonly TraceMessage[]): unknown[] {
     .toSorted();
 }
 
-/** The members that both kinds of core fill in alike. */
+/** Returns the fields that both implementations set the same way. */
 function comparable(message: TraceMessage): unknown[] {
   const { type, to, term = 0, index = 0, commit = 0, reject = false, entries = [] } = message;
   const from = type === MessageType.Prop ? "" : message.from;

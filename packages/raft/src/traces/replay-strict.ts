@@ -1,5 +1,5 @@
-// Strict replay: after every event the refusal, the whole output and the whole state must be those of
-// the recording. Required for every recording of a modern core.
+// Strict replay: after every event, the error, output and state must all match the recording. Used for all
+// recordings with the modern profile.
 
 import { byRecipient, firstDifference } from "./compare.ts";
 import type { ReplayResult } from "./replay.ts";
@@ -14,7 +14,7 @@ import {
 import { TracedNode, type Output } from "./traced-node.ts";
 import type { NodeId } from "../types.ts";
 
-const OUTPUT_MEMBERS = [
+const OUTPUT_FIELDS = [
   "soft",
   "hs",
   "entries",
@@ -30,11 +30,11 @@ const OUTPUT_MEMBERS = [
 
 interface Participant {
   readonly node: TracedNode;
-  /** The last recorded value of every member. */
+  /** The last recorded value of each state field. */
   readonly state: Record<string, unknown>;
 }
 
-/** Replays until the first difference. */
+/** Replays a trace up to the first difference. */
 export function replayStrict(trace: Trace): ReplayResult {
   const participants = new Map<NodeId, Participant>();
   for (const { id, boot, st } of trace.header.nodes) {
@@ -72,16 +72,16 @@ function replayEvent(
     output = node.apply();
   } else {
     const recorded = messages.get(event.m ?? -1);
-    const refused = node.input(event, recorded === undefined ? null : messageFromTrace(recorded));
-    if (refused !== (event.err ?? null)) {
-      return `recorded ${event.err ?? "no refusal"}, got ${refused ?? "no refusal"}`;
+    const error = node.input(event, recorded === undefined ? null : messageFromTrace(recorded));
+    if (error !== (event.err ?? null)) {
+      return `recorded ${event.err ?? "no error"}, got ${error ?? "no error"}`;
     }
   }
-  const difference = firstDifference(expectedOutput(event.rd ?? {}), comparable(output), OUTPUT_MEMBERS);
+  const difference = firstDifference(expectedOutput(event.rd ?? {}), comparable(output), OUTPUT_FIELDS);
   return difference ?? adopt(participants, event.n, event.st ?? {});
 }
 
-/** Takes over the recorded changes, forces the recorded election timeout, and compares the whole state. */
+/** Merges the recorded state changes, forces the recorded election timeout, and compares the whole state. */
 function adopt(
   participants: ReadonlyMap<NodeId, Participant>,
   id: NodeId,
@@ -101,7 +101,7 @@ function expectedOutput(recorded: TraceOutput): Output {
   return comparable({ ...recorded, cc });
 }
 
-/** Absent lists are empty, and messages are grouped. */
+/** Normalizes output by defaulting absent lists and grouping messages. */
 function comparable(output: Output): Output {
   const request = output["appendReq"];
   return {

@@ -1,26 +1,26 @@
-// Replaying recorded executions of real raft implementations: which comparison a recording gets, and
-// how much of it has to match.
+// Replays recorded executions of other raft implementations. Selects the comparison for each recording and
+// how much of it must match.
 
 import { replaySettled } from "./replay-settled.ts";
 import { replayStrict } from "./replay-strict.ts";
 import type { Trace } from "./trace-format.ts";
 
-/** How far a replay came. */
+/** The result of a replay. */
 export interface ReplayResult {
-  /** Events without a difference, counted from the first. */
+  /** Number of events that matched before the first difference. */
   readonly matched: number;
-  /** The first difference; null if there is none. */
+  /** The first difference, or null. */
   readonly difference: string | null;
 }
 
-/** What a replay shows about one recording. */
+/** Whether one recording passed. */
 export interface Verdict {
   readonly name: string;
   readonly isPassed: boolean;
   readonly text: string;
 }
 
-/** Classes of `etcd2` recordings that a modern core replays without any difference. */
+/** Classes of `etcd2` recordings that must match completely. */
 const SETTLED_CLASSES: ReadonlySet<string> = new Set([
   "calm",
   "single",
@@ -37,9 +37,9 @@ const SETTLED_CLASSES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * How many events of the other `etcd2` recordings a modern core replays at least; it then differs because it withholds
- * votes while a leader is in touch, remembers longer who was heard of, and does not campaign while a change of
- * membership is not applied. Others: all events.
+ * Minimum matching events for the `etcd2` recordings that are expected to diverge. Unlike etcd 2.x, this core
+ * withholds votes during a leader's lease, tracks peer activity for longer, and does not campaign with an
+ * unapplied configuration change. Unlisted recordings must match completely.
  */
 const MINIMUM_EVENT_COUNTS: ReadonlyMap<string, number> = new Map([
   ["v2-044-confchange", 106],
@@ -51,12 +51,12 @@ const MINIMUM_EVENT_COUNTS: ReadonlyMap<string, number> = new Map([
   ["v2-064-chaos", 2744],
 ]);
 
-/** Replays a recording with the comparison that its profile requires. */
+/** Replays a recording with the comparison for its profile. */
 export function replay(trace: Trace): ReplayResult {
   return trace.header.profile === "modern" ? replayStrict(trace) : replaySettled(trace);
 }
 
-/** Replays a recording and says whether enough of it matched. */
+/** Replays a recording and checks that enough of it matched. */
 export function judge(trace: Trace): Verdict {
   const { name, class: traceClass } = trace.header;
   const { matched, difference } = replay(trace);

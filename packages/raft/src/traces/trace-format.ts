@@ -1,7 +1,8 @@
-// The recorded executions `raft-trace/1` as JSON, and the way from there to our records. The format
-// is described in conformance/raft-traces/README.md.
+// Types and conversions for the `raft-trace/1` JSON format, which conformance/raft-traces/README.md
+// describes.
 
 import { Message, type MessageType } from "../message.ts";
+import type { RaftOptions } from "../options.ts";
 import {
   EMPTY_CONF_STATE,
   EntryType,
@@ -12,10 +13,10 @@ import {
   type Snapshot,
 } from "../types.ts";
 
-/** [term, index, type, data]: text for normal entries, hex for changes of membership. */
+/** A recorded entry. `data` is text for normal entries and hex for configuration changes. */
 export type TraceEntry = readonly [term: number, index: number, type: EntryType, data: string];
 
-/** A configuration; what is absent is empty. */
+/** A recorded configuration. Absent lists are empty. */
 export interface TraceConfState {
   readonly voters?: readonly NodeId[];
   readonly learners?: readonly NodeId[];
@@ -31,7 +32,7 @@ export interface TraceSnapshot {
   readonly data: string;
 }
 
-/** A message; what is absent is zero. */
+/** A recorded message. Absent fields are zero. */
 export interface TraceMessage {
   readonly id?: number;
   readonly type: MessageType;
@@ -48,21 +49,21 @@ export interface TraceMessage {
   readonly ctx?: string;
 }
 
-/** What storage holds when a node starts. */
+/** The contents of a node's storage at startup. */
 export interface TraceBoot {
   readonly hs: HardState;
   readonly snap?: TraceSnapshot;
   readonly entries?: readonly TraceEntry[];
 }
 
-/** Members of the state that changed; null means "not applicable". */
+/** The state fields that changed. Null means "not applicable". */
 export type TraceState = Readonly<Record<string, unknown>>;
 
-/** What a node put out. */
+/** A node's recorded output. */
 export interface TraceOutput {
   readonly committed?: readonly TraceEntry[];
   readonly msgs?: readonly TraceMessage[];
-  readonly [member: string]: unknown;
+  readonly [field: string]: unknown;
 }
 
 export interface TraceEvent {
@@ -83,20 +84,8 @@ export interface TraceEvent {
   readonly boot?: TraceBoot;
 }
 
-export interface TraceConfig {
-  readonly electionTick: number;
-  readonly heartbeatTick: number;
-  readonly maxSizePerMsg: number;
-  readonly maxInflightMsgs: number;
-  readonly maxUncommittedEntriesSize: number;
-  readonly maxCommittedSizePerReady: number;
-  readonly checkQuorum: boolean;
-  readonly preVote: boolean;
-  readonly readOnlyLeaseBased: boolean;
-  readonly asyncStorageWrites: boolean;
-  readonly stepDownOnRemoval: boolean;
-  readonly disableProposalForwarding: boolean;
-}
+/** The recorded options. They have the names of `RaftOptions`, except for `readOnlyLeaseBased`. */
+type TraceConfig = Partial<RaftOptions> & { readonly readOnlyLeaseBased: boolean };
 
 export interface TraceHeader {
   readonly format: string;
@@ -113,7 +102,7 @@ export interface Trace {
   readonly events: readonly TraceEvent[];
 }
 
-/** Parses JSON lines: the header and the events. */
+/** Parses a trace from JSON lines: a header followed by events. */
 export function parseTrace(text: string): Trace {
   const [first, ...rest] = text.trimEnd().split("\n");
   const header: TraceHeader = JSON.parse(first ?? "");
@@ -132,14 +121,8 @@ export function entryToTrace(entry: Entry): TraceEntry {
   return [entry.term, entry.index, entry.type, text];
 }
 
-function confStateFromTrace(config: TraceConfState): ConfState {
-  return {
-    voters: config.voters ?? EMPTY_CONF_STATE.voters,
-    learners: config.learners ?? EMPTY_CONF_STATE.learners,
-    votersOutgoing: config.outgoing ?? EMPTY_CONF_STATE.votersOutgoing,
-    learnersNext: config.learnersNext ?? EMPTY_CONF_STATE.learnersNext,
-    autoLeave: config.autoLeave ?? false,
-  };
+function confStateFromTrace({ outgoing = [], ...others }: TraceConfState): ConfState {
+  return { ...EMPTY_CONF_STATE, ...others, votersOutgoing: outgoing };
 }
 
 export function confStateToTrace(config: ConfState): TraceConfState {

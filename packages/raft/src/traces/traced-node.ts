@@ -1,5 +1,4 @@
-// One node of a replay: our RawNode with its storage, fed with recorded inputs, and what it does in
-// the words of the recording.
+// Feeds recorded inputs to a RawNode and converts its output and state to the trace format.
 
 import { decodeConfChange, decodeConfChangeV2 } from "../codec/index.ts";
 import { MemoryStorage } from "../memory-storage.ts";
@@ -28,7 +27,6 @@ import {
   snapshotToTrace,
   textToBytes,
   type TraceBoot,
-  type TraceConfig,
   type TraceEvent,
   type TraceHeader,
 } from "./trace-format.ts";
@@ -36,13 +34,13 @@ import {
 const NO_BYTES = new Uint8Array(0);
 const DEFAULT_SIZE_BYTES = 1024 * 1024;
 
-/** What came out of an event, in the members of the recording. */
+/** An event's output in the trace format. */
 export type Output = Record<string, unknown>;
 
-/** A node under replay. */
+/** A node that is being replayed. */
 export class TracedNode {
   readonly id: NodeId;
-  readonly #config: TraceConfig;
+  readonly #config: TraceHeader["config"];
   readonly #profile: TraceHeader["profile"];
   #storage: MemoryStorage = new MemoryStorage();
   #raw: RawNode;
@@ -60,12 +58,15 @@ export class TracedNode {
     return this.#raw;
   }
 
-  /** Throws the node and all its undelivered work away and starts again. */
+  /** Restarts the node from `boot` and discards its pending work. */
   restart(boot: TraceBoot): void {
     this.#raw = this.#start(boot);
   }
 
-  /** Performs an input other than `ready`, `append` and `apply`; returns the recorded words for a refusal. */
+  /**
+   * Executes an input other than `ready`, `append` or `apply`. Returns the trace format's error text, or
+   * null.
+   */
   input(event: TraceEvent, stepped: Message | null): string | null {
     const peer = event.peer ?? NONE;
     switch (event.ev) {
@@ -76,12 +77,12 @@ export class TracedNode {
         this.#raw.campaign();
         return null;
       case "prop":
-        return refusal(this.#raw.propose(textToBytes(event.data ?? "")));
+        return errorText(this.#raw.propose(textToBytes(event.data ?? "")));
       case "cc":
-        return refusal(this.#raw.proposeConfChange(changeOf(event)));
+        return errorText(this.#raw.proposeConfChange(changeOf(event)));
       case "msg":
         if (stepped === null) throw new Error(`event ${event.i} names no message`);
-        return refusal(this.#raw.step(stepped));
+        return errorText(this.#raw.step(stepped));
       case "unreach":
         this.#raw.reportUnreachable(peer);
         return null;
@@ -109,7 +110,7 @@ export class TracedNode {
     }
   }
 
-  /** Takes one Ready and does all of it, or in async mode queues its requests. */
+  /** Processes one Ready. With asynchronous storage writes, only queues its requests. */
   ready(): { ready: Ready; output: Output } {
     const ready = this.#raw.ready();
     const output = outputOf(ready);
@@ -124,7 +125,7 @@ export class TracedNode {
     return { ready, output };
   }
 
-  /** Performs the oldest append request. */
+  /** Executes the oldest append request. */
   append(): Output {
     const request = this.#appendRequests.shift();
     if (request === undefined) throw new Error("no append request is open");
@@ -134,7 +135,7 @@ export class TracedNode {
     return { msgs: messages.map(messageToTrace) };
   }
 
-  /** Performs the oldest apply request. */
+  /** Executes the oldest apply request. */
   apply(): Output {
     const request = this.#applyRequests.shift();
     if (request === undefined) throw new Error("no apply request is open");
@@ -143,7 +144,7 @@ export class TracedNode {
     return { committed: request.entries.map(entryToTrace), cc };
   }
 
-  /** The state in the members of the recording. */
+  /** Returns the node's state in the trace format. */
   state(): Record<string, unknown> {
     const status = this.#raw.status();
     const isLeader = status.role === Role.Leader;
@@ -184,23 +185,14 @@ export class TracedNode {
     const config = this.#config;
     const isModern = this.#profile === "modern";
     return new RawNode({
+      ...config,
       id: this.id,
       storage,
       random: () => 0,
-      electionTick: config.electionTick,
-      heartbeatTick: config.heartbeatTick,
-      maxSizePerMsg: config.maxSizePerMsg,
-      maxInflightMsgs: config.maxInflightMsgs,
-      maxUncommittedEntriesSize: config.maxUncommittedEntriesSize,
-      // 2.3.8 has no such limit and records 0.
-      maxCommittedSizePerReady: isModern ? config.maxCommittedSizePerReady : DEFAULT_SIZE_BYTES,
-      checkQuorum: config.checkQuorum,
-      preVote: config.preVote,
+      // etcd 2.3.8 has no such limit and records 0.
+      ...(isModern ? {} : { maxCommittedSizePerReady: DEFAULT_SIZE_BYTES }),
       readOnly: config.readOnlyLeaseBased ? "lease" : "safe",
       leaseTicks: Number.POSITIVE_INFINITY,
-      asyncStorageWrites: config.asyncStorageWrites,
-      stepDownOnRemoval: config.stepDownOnRemoval,
-      disableProposalForwarding: config.disableProposalForwarding,
       snapshotWithoutSelf: isModern ? "reject" : "accept",
       compat: this.#profile,
     });
@@ -236,7 +228,7 @@ function decodeChange(isV1: boolean, data: Uint8Array): ConfChange | ConfChangeV
   return isV1 ? decodeConfChange(data) : decodeConfChangeV2(data);
 }
 
-function refusal(result: ProposeResult | StepResult): string | null {
+function errorText(result: ProposeResult | StepResult): string | null {
   if (result.ok) return null;
   return result.code === "E_PEER_NOT_FOUND" ? "peer not found" : "proposal dropped";
 }

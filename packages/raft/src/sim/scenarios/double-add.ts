@@ -1,42 +1,45 @@
-// Growth while one of the first members is away: it hears of both new ones at once, and loses power while it writes that
-// down. Then a majority of the first members is parted from the leader and the new ones, which are one as well. Chance
-// alone hardly ever brings all of this together.
+// Scenario: two members join while an original member is partitioned. It receives both changes in one batch
+// and loses power during the write. A majority of the old configuration is then partitioned from the leader
+// and the new members, which form a majority of the new one. Random faults almost never produce this.
 //
-//   laggard is cut off ─► two members are added ─► laggard comes back, and crashes in the write ─► old │ leader, new
+//   isolate follower ─► add two members ─► follower returns, crashes mid-write ─► old │ leader, new
 
-import type { Deed } from "./plan.ts";
-import type { ClusterShape } from "./profile.ts";
-import type { RandomStream } from "./random-stream.ts";
+import type { ActionSpec } from "../plan.ts";
+import type { ClusterShape } from "../profile.ts";
+import type { RandomStream } from "../random-stream.ts";
 
-/** Two members join while one is away. `gapMs`: between the two additions. */
-export type GrowthDeed = { readonly kind: "growWithoutOne"; readonly gapMs: number };
+/** Adds two members, `gapMs` apart, while a follower is partitioned. */
+export type DoubleAddAction = { readonly kind: "growWithoutOne"; readonly gapMs: number };
 
-/** Long enough for both sides to elect somebody, if both can. */
-export const PARTED_MS = 3_000;
-/** What a growth lasts at most. */
-export const GROWTH_MS = 4_500;
+/** Duration of the final partition, long enough for both sides to elect a leader if they can. */
+export const PARTITION_MS = 3_000;
+/** Maximum duration of the scenario. */
+export const DOUBLE_ADD_MS = 4_500;
 
-/** Clients of its own, so that none waits for the answer to something else. */
+/** The scenario uses dedicated clients, which are never blocked by other operations. */
 const FIRST_CLIENT = 70;
 const OPERATION_COUNT = 24;
 const OPERATION_EVERY_MS = 120;
-/** By then the members are parted. Nobody writes before: who lacks entries would not be elected. */
+/**
+ * Operations start after the partition. Earlier writes would leave the old members too far behind to be
+ * elected.
+ */
 const FIRST_OPERATION_MS = 1_300;
 
-/** Draws a growth that begins at `fromMs`. */
-export function drawGrowth(
+/** Generates the scenario's actions, starting at `fromMs`. */
+export function drawDoubleAdd(
   random: RandomStream,
   shape: ClusterShape,
   fromMs: number,
-): { atMs: number; deed: Deed }[] {
-  const deeds: { atMs: number; deed: Deed }[] = [
-    { atMs: fromMs, deed: { kind: "growWithoutOne", gapMs: random.between(60, 250) } },
+): { atMs: number; spec: ActionSpec }[] {
+  const actions: { atMs: number; spec: ActionSpec }[] = [
+    { atMs: fromMs, spec: { kind: "growWithoutOne", gapMs: random.between(60, 250) } },
   ];
   const key = random.below(shape.keyCount);
   for (let i = 0; i < OPERATION_COUNT; i++) {
-    deeds.push({
+    actions.push({
       atMs: fromMs + FIRST_OPERATION_MS + i * OPERATION_EVERY_MS,
-      deed: {
+      spec: {
         kind: "operation",
         client: FIRST_CLIENT + i,
         key,
@@ -46,5 +49,5 @@ export function drawGrowth(
       },
     });
   }
-  return deeds;
+  return actions;
 }

@@ -1,15 +1,17 @@
-// Members that must not take part: started with a bootstrap list, or as a cluster of their own, before they
-// are added; or with an empty disk under a used id. They have to notice, and fail. What they do until then
-// is not held to the rules. Others may count on them only when they have got the cluster's own log.
+// Scenario: a member joins incorrectly. It was started with a bootstrap list or as its own cluster, or has an
+// empty disk under a used ID. It must detect that and fail, and is exempt from the invariants until then. It
+// counts toward a quorum only once it has the cluster's log.
 
-import { Role } from "../types.ts";
-import type { Invariants } from "./invariants.ts";
+import { Role } from "../../types.ts";
+import type { Invariants } from "../invariants.ts";
 
-/** How a member joins wrongly: with the list of everybody, or with a cluster of its own. */
-export type WrongJoin = "list" | "cluster";
+/**
+ * The mistake: bootstrapping with the full member list (`list`), or as a single-member cluster (`cluster`).
+ */
+export type InvalidJoin = "list" | "cluster";
 
-/** What is checked of a member; the part of `Invariants` that members and disks use. */
-export type Rules = Pick<
+/** The part of `Invariants` that members and disks call. */
+export type Checks = Pick<
   Invariants,
   | "watch"
   | "watchNewcomer"
@@ -24,26 +26,27 @@ export type Rules = Pick<
 >;
 
 /**
- * The rules for a member that is not expected to keep any. `hasOwnEntries`: some that it has agreed on alone may pass for those
- * of the cluster, so what it has counts only behind a snapshot. A bootstrap list is no such thing.
+ * Returns relaxed checks for a member that joined incorrectly. `hasOwnEntries` means that it committed
+ * entries alone, which could be mistaken for the cluster's, so its log counts only after it has restored a
+ * snapshot. Entries from a bootstrap list are not ambiguous in that way.
  */
-export function rulesOfNewcomer(rules: Rules, hasOwnEntries: boolean): Rules {
+export function relaxedChecks(checks: Checks, hasOwnEntries: boolean): Checks {
   let isOfCluster: (() => boolean) | null = null;
   return {
-    ...NO_RULES,
+    ...NO_CHECKS,
     watch: ({ id, image }) => {
       const isNow = (): boolean => !hasOwnEntries || image.snapshot.meta.index > 0;
       isOfCluster = isNow;
-      rules.watchNewcomer(id, (index, term) => image.has(index, term) && isNow());
+      checks.watchNewcomer(id, (index, term) => image.has(index, term) && isNow());
     },
-    // With the log of the cluster it may be elected like any other, and the others follow what it commits.
+    // Once it has the cluster's log it can be elected, so its commits must be recorded.
     committed: (id, commit, role, ...rest) => {
-      if (role === Role.Leader && isOfCluster?.() === true) rules.committed(id, commit, role, ...rest);
+      if (role === Role.Leader && isOfCluster?.() === true) checks.committed(id, commit, role, ...rest);
     },
   };
 }
 
-const NO_RULES: Rules = {
+const NO_CHECKS: Checks = {
   watch: () => {},
   watchNewcomer: () => {},
   reopened: () => {},
@@ -56,11 +59,11 @@ const NO_RULES: Rules = {
   hasLedSince: () => true,
 };
 
-/** What such a member may fail of. */
-const REFUSALS =
+/** The errors with which such a member is expected to fail. */
+const INVALID_JOIN_ERRORS =
   /conflicts with a committed entry|was never a member of the cluster|was started with empty storage/;
 
-/** Whether a node has noticed that it must not take part. */
-export function isRefusal(error: Error): boolean {
-  return REFUSALS.test(error.message);
+/** Whether the node failed because it detected an invalid join. */
+export function isInvalidJoinError(error: Error): boolean {
+  return INVALID_JOIN_ERRORS.test(error.message);
 }

@@ -1,92 +1,95 @@
-// The narrow place of reads by lease: a leader that some still hear is cut off from the rest, and those
-// it relies on are tempted to elect another. A lease that lasts longer than their promise shows at once,
-// because clients write to the new leader and read from the old one. Chance alone finds this once in
-// thousands of seeds.
+// Scenario: a leader keeps its lease through a few witnesses while partitioned from the other members. The
+// witnesses are then pushed to elect a new leader. Clients write to the new leader and read from the old one,
+// which exposes a lease that outlives the witnesses' promise not to vote. Random faults produce this only
+// once in thousands of seeds.
 //
-//   outsiders ══ cut ══ leader ── witnesses, who answer its heartbeats
-//   then: witnesses are tempted, the leader is cut off from them too, outsiders stand for election
+//   outsiders ══ cut ══ leader ── witnesses, which acknowledge its heartbeats
+//   then: trigger the witnesses, cut them off from the leader, and let the outsiders campaign
 
-import type { RandomStream } from "./random-stream.ts";
-import type { LiveMember } from "./sim-cluster.ts";
-import type { SimMember } from "./sim-member.ts";
-import type { SimNetwork } from "./sim-network.ts";
-import type { World } from "./world.ts";
-import { ELECTION_TICKS, TICK_MS, type ClusterShape } from "./profile.ts";
-import type { Deed } from "./plan.ts";
+import type { RandomStream } from "../random-stream.ts";
+import type { LiveMember } from "../sim-cluster.ts";
+import type { SimMember } from "../sim-member.ts";
+import type { SimNetwork } from "../sim-network.ts";
+import type { World } from "../world.ts";
+import { ELECTION_TICKS, TICK_MS, type ClusterShape } from "../profile.ts";
+import type { ActionSpec } from "../plan.ts";
 
-/** What is done to the witnesses: all that could make them forget what they owe. */
-export type Temptation = "crash" | "campaign" | "fallBack" | "transfer" | "none";
+/** An event that could make a witness forget its promise not to vote. */
+export type ElectionTrigger = "crash" | "campaign" | "fallBack" | "transfer" | "none";
 
-/** The parts of a siege, as deeds of a plan. */
-export type SiegeDeed =
+/** The steps of the scenario, as plan actions. */
+export type LeasePartitionAction =
   | { readonly kind: "besiege"; readonly witnessCount: number; readonly durationMs: number }
-  | { readonly kind: "tempt"; readonly how: Temptation }
+  | { readonly kind: "tempt"; readonly how: ElectionTrigger }
   | { readonly kind: "cutOffBesieged"; readonly isOneWay: boolean; readonly durationMs: number }
   | { readonly kind: "campaignOutside" };
 
-const TEMPTATIONS = ["crash", "campaign", "fallBack", "transfer", "none"] as const;
-/** Clients of its own, so that none waits for the answer to something else. */
+const TRIGGERS = ["crash", "campaign", "fallBack", "transfer", "none"] as const;
+/** The scenario uses dedicated clients, which are never blocked by other operations. */
 const FIRST_WRITER = 20;
 const WRITER_COUNT = 3;
 const FIRST_READER = 30;
 const READER_COUNT = 4;
 const ROUND_COUNT = 16;
 const ROUND_MS = 30;
-/** After this time an election may have been won. */
+/** The earliest time after the campaign at which a new leader may exist. */
 const FIRST_ROUND_MS = 12;
 
-/** After this time those who have not heard the leader may elect another one. */
+/** Members that have not heard from the leader for this long may elect a new one. */
 const ELECTION_MS = ELECTION_TICKS * TICK_MS;
 
-/** From its beginning on nobody writes: outsiders that lack entries would not be elected. */
-export const SIEGE_MS = 2_500;
+/**
+ * Other actions are suppressed for this long, because writes would leave the outsiders too far behind to be
+ * elected.
+ */
+export const LEASE_PARTITION_MS = 2_500;
 
-/** Draws a siege with its temptation, and the clients that would notice. */
-export function drawSiege(
+/** Generates the scenario's actions, including the client operations that would observe a stale read. */
+export function drawLeasePartition(
   random: RandomStream,
   shape: ClusterShape,
   fromMs: number,
-): { atMs: number; deed: Deed }[] {
-  const how = random.pick(TEMPTATIONS);
+): { atMs: number; spec: ActionSpec }[] {
+  const how = random.pick(TRIGGERS);
   const laterMs = random.between(1_200, 2_200);
-  // An order to take over has to go through.
+  // A transfer needs the leader's `TimeoutNow` to reach the witness.
   const isOneWay = how === "transfer" || random.chance(0.3);
   const untilCampaignMs = random.between(8, 250);
   const witnessCount = random.pick([1, 2]);
-  // With too few witnesses for a quorum the leader steps down, soon after the others may elect another one.
+  // If the witnesses are too few for a quorum, the leader steps down soon after an election becomes possible.
   const isQuorum = 2 * (witnessCount + 1) > shape.memberCount;
-  const temptMs = fromMs + (isQuorum ? laterMs : ELECTION_MS);
-  // A fall back has to be older than the last true promise.
-  const temptAtMs = how === "fallBack" ? fromMs : temptMs;
-  const campaignMs = temptMs + untilCampaignMs;
-  const deeds: { atMs: number; deed: Deed }[] = [
-    { atMs: fromMs, deed: { kind: "besiege", witnessCount, durationMs: 4_500 } },
-    { atMs: temptAtMs, deed: { kind: "tempt", how } },
-    { atMs: temptMs, deed: { kind: "cutOffBesieged", isOneWay, durationMs: 2_000 } },
-    { atMs: campaignMs, deed: { kind: "campaignOutside" } },
+  const cutOffMs = fromMs + (isQuorum ? laterMs : ELECTION_MS);
+  // The switch to etcd2 mode must precede the last valid promise.
+  const triggerMs = how === "fallBack" ? fromMs : cutOffMs;
+  const campaignMs = cutOffMs + untilCampaignMs;
+  const actions: { atMs: number; spec: ActionSpec }[] = [
+    { atMs: fromMs, spec: { kind: "besiege", witnessCount, durationMs: 4_500 } },
+    { atMs: triggerMs, spec: { kind: "tempt", how } },
+    { atMs: cutOffMs, spec: { kind: "cutOffBesieged", isOneWay, durationMs: 2_000 } },
+    { atMs: campaignMs, spec: { kind: "campaignOutside" } },
   ];
   const key = random.below(shape.keyCount);
   for (let i = 0; i < ROUND_COUNT; i++) {
     const roundMs = campaignMs + FIRST_ROUND_MS + i * ROUND_MS;
-    deeds.push(
-      { atMs: roundMs, deed: operation(FIRST_WRITER + (i % WRITER_COUNT), key, "write") },
-      { atMs: roundMs + ROUND_MS / 3, deed: operation(FIRST_READER + (i % READER_COUNT), key, "read") },
+    actions.push(
+      { atMs: roundMs, spec: operation(FIRST_WRITER + (i % WRITER_COUNT), key, "write") },
+      { atMs: roundMs + ROUND_MS / 3, spec: operation(FIRST_READER + (i % READER_COUNT), key, "read") },
       {
         atMs: roundMs + (2 * ROUND_MS) / 3,
-        deed: operation(FIRST_READER + ((i + 1) % READER_COUNT), key, "read"),
+        spec: operation(FIRST_READER + ((i + 1) % READER_COUNT), key, "read"),
       },
     );
   }
-  return deeds;
+  return actions;
 }
 
-// Writes go to whoever leads in the highest term, reads to whoever still believes to lead in the lowest.
-function operation(client: number, key: number, f: "read" | "write"): Deed {
+// Sends writes to the leader with the highest term, and reads to the one with the lowest.
+function operation(client: number, key: number, f: "read" | "write"): ActionSpec {
   return { kind: "operation", client, key, f, via: f === "read" ? "claimant" : "leader", member: 0 };
 }
 
-/** A leader under siege. */
-export class Siege {
+/** Runs the scenario against one leader. */
+export class LeasePartition {
   readonly #world: World;
   readonly #network: SimNetwork;
   readonly #leader: LiveMember;
@@ -99,7 +102,7 @@ export class Siege {
     members: readonly SimMember[],
     witnessCount: number,
   ) {
-    const { voters } = leader.life.node.appliedConfState;
+    const { voters } = leader.incarnation.node.appliedConfState;
     const others = members.filter(({ id }) => voters.includes(id) && id !== leader.member.id);
     this.#world = parts.world;
     this.#network = parts.network;
@@ -113,15 +116,16 @@ export class Siege {
     this.#cut(this.#outsiders, durationMs, false);
   }
 
-  tempt(how: Temptation, crash: (member: SimMember) => void): void {
-    const { life: leading } = this.#leader;
+  trigger(how: ElectionTrigger, crash: (member: SimMember) => void): void {
+    const { incarnation: leading } = this.#leader;
     for (const witness of this.#witnesses) {
-      const { life } = witness;
+      const { incarnation } = witness;
       if (how === "crash") crash(witness);
-      else if (how === "campaign") life?.clock.run(() => life.node.campaign());
-      else if (how === "fallBack") life?.clock.run(() => life.node.setCompat("etcd2"));
+      else if (how === "campaign") incarnation?.clock.run(() => incarnation.node.campaign());
+      else if (how === "fallBack") incarnation?.clock.run(() => incarnation.node.setCompat("etcd2"));
       else if (how === "transfer")
-        leading.clock.run(() => void leading.node.transferLeader(witness.id).catch(() => {})); // may fail: it is cut off
+        // may fail because the leader is partitioned
+        leading.clock.run(() => void leading.node.transferLeader(witness.id).catch(() => {}));
     }
   }
 
@@ -130,7 +134,7 @@ export class Siege {
   }
 
   campaignOutside(): void {
-    for (const { life } of this.#outsiders) life?.clock.run(() => life.node.campaign());
+    for (const { incarnation } of this.#outsiders) incarnation?.clock.run(() => incarnation.node.campaign());
   }
 
   #cut(others: readonly SimMember[], durationMs: number, isOneWay: boolean): void {
