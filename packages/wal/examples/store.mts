@@ -1,18 +1,18 @@
-// A replicated key-value store: a process for each member, HTTP between them and for clients.
+// A replicated key-value store. Each member is a process, and both peers and clients use HTTP.
 //
 //   node store.mts ID ADDRESS DIRECTORY [ID=ADDRESS …]
 //
 //   node store.mts 1 http://127.0.0.1:7001 data/1 1=http://127.0.0.1:7001 2=http://127.0.0.1:7002 3=http://127.0.0.1:7003
 //
-// and the same with 2 and 3 in front. The list is for the first start of a new cluster; a member that is started again
-// finds everything in its directory, and one that joins learns it from the others. Ids are hexadecimal numbers.
-// When all machines have got other addresses, a new list says where they are.
+// Start members 2 and 3 likewise. IDs are hexadecimal. The member list is needed only to bootstrap a cluster,
+// or if all addresses have changed. A restarted member reads it from disk, and a joining member gets it from
+// its peers.
 //
-//   curl -L -X PUT -d red http://127.0.0.1:7001/keys/color                     write
-//   curl http://127.0.0.1:7002/keys/color                                      read, never an old value; /keys/ for all
-//   curl -L -X PUT -d http://127.0.0.1:7004 http://127.0.0.1:7001/members/4    add member 4, which runs without a list
-//   curl -L -X PUT -d http://127.0.0.1:7012 http://127.0.0.1:7001/members/2    member 2 has another address from now on
-//   curl -L -X DELETE http://127.0.0.1:7001/members/1                          remove member 1, which then ends
+//   curl -L -X PUT -d red http://127.0.0.1:7001/keys/color                     write a key
+//   curl http://127.0.0.1:7002/keys/color                                      linearizable read; /keys/ lists all
+//   curl -L -X PUT -d http://127.0.0.1:7004 http://127.0.0.1:7001/members/4    add member 4 (started without a list)
+//   curl -L -X PUT -d http://127.0.0.1:7012 http://127.0.0.1:7001/members/2    change the address of member 2
+//   curl -L -X DELETE http://127.0.0.1:7001/members/1                          remove member 1, which then exits
 //   curl http://127.0.0.1:7001/status
 
 import { createServer } from "node:http";
@@ -25,23 +25,23 @@ import { runNode, systemClock } from "@kv/raft/node";
 import type { StateMachine } from "@kv/raft/node";
 import { openStorage } from "@kv/wal";
 
-/** Any number that other clusters do not have: a member does not open the directory of another one. */
+/** Must be unique per cluster. A member will not open a directory with a different cluster ID. */
 const CLUSTER_ID = parseNodeId("5707e");
 const TICK_MS = 50;
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const textOf = (data: Uint8Array | null): string => new TextDecoder().decode(data ?? new Uint8Array());
 
-/** A change of one key; null deletes it. */
+/** Sets one key, or deletes it if `value` is null. */
 interface Command {
   readonly key: string;
   readonly value: string | null;
 }
 
-/** What the log is for. The same entries make the same maps on every member. */
+/** The replicated state machine. Applying the same entries produces the same maps on every member. */
 class KeyValues implements StateMachine {
   values = new Map<string, string>();
-  /** Where the members are: their addresses are the context of the changes that add them. */
+  /** Member addresses, taken from the context of membership changes. */
   members = new Map<NodeId, string>();
   removed = new Set<NodeId>();
 
@@ -64,7 +64,7 @@ class KeyValues implements StateMachine {
       return change;
     }
     const address = textOf(context) || (this.members.get(nodeId) ?? "");
-    // Refused: nobody could reach it, or members that are behind would still send it away.
+    // Reject an invalid address, and a removed ID that lagging members would still turn away.
     if (!URL.canParse(address) || this.removed.has(nodeId)) return { ...change, nodeId: NONE };
     this.members.set(nodeId, address);
     return change;
@@ -98,16 +98,16 @@ const firstMembers = list.map((pair) => {
 
 const machine = new KeyValues();
 const listed = new Map(firstMembers.map((member) => [member.id, textOf(member.context)]));
-/** Where a member has written from, or was reached: one that joins knows nothing else. */
+/** The address at which each member was last seen. A joining member has no other source of addresses. */
 const seen = new Map<NodeId, string>();
 
-/** Where a member may be, the likeliest first: machines get other addresses, and any of these may be an old one. */
+/** Returns a member's candidate addresses, most likely first. Any of them may be stale. */
 function addressesOf(member: NodeId): readonly string[] {
   const all = [seen.get(member), listed.get(member), machine.members.get(member)];
   return [...new Set(all.filter((one) => one !== undefined))];
 }
 
-/** Each message behind its length. */
+/** Encodes messages with a length prefix each. */
 function pack(messages: readonly Message[]): Uint8Array<ArrayBuffer> {
   const parts = messages.flatMap((message) => {
     const encoded = encodeMessage(message);
@@ -126,7 +126,7 @@ function* unpack(body: Buffer): Generator<Message> {
   }
 }
 
-/** Resolves when the other member has taken the messages. */
+/** Sends messages to a peer and resolves once it has accepted them. */
 async function post(to: NodeId, messages: readonly Message[], timeoutMs: number): Promise<void> {
   const body = pack(messages);
   for (const base of addressesOf(to)) {
@@ -136,20 +136,20 @@ async function post(to: NodeId, messages: readonly Message[], timeoutMs: number)
       body,
       signal: AbortSignal.timeout(timeoutMs),
     }).catch(() => null);
-    if (response?.status === 410) await end("removed while it was away");
-    if (response?.status !== 204) continue; // nobody, or somebody else
+    if (response?.status === 410) await end("removed while offline");
+    if (response?.status !== 204) continue; // unreachable, or a different member
     seen.set(to, base);
     return;
   }
-  throw new Error(`${to} does not answer`);
+  throw new Error(`${to} does not respond`);
 }
 
-/** For each member to which a request is on its way: the messages that go with the next one. */
+/** For each peer with a request in flight, the messages queued for the next request. */
 const waiting = new Map<NodeId, Message[]>();
 
 /**
- * One request at a time to each member. With one for each message a busy machine opens ever more connections, the requests time
- * out, raft sends their entries again, and nothing gets done any more.
+ * Sends a message, with at most one request in flight per peer. With one request per message, a busy machine
+ * would pile up connections, requests would time out, and raft's retransmissions would add more load.
  */
 async function send(message: Message): Promise<void> {
   const { to } = message;
@@ -173,34 +173,34 @@ const node = runNode({
     },
     sendSnapshot: (message) => post(message.to, [message], 60_000),
   },
-  // So few entries only to see it happen; without the number it is 10,000.
+  // A low threshold, for demonstration. The default is 10,000.
   snapshots: { take: () => machine.encode(), onError: console.error, everyEntries: 100 },
   clock: systemClock,
   tickMs: TICK_MS,
   ...(isNew && firstMembers.length > 0 ? { bootstrap: firstMembers } : {}),
   onFatal: (error) => {
     console.error(error);
-    process.exit(1); // to be started again: what the disk has counts
+    process.exit(1); // a restart recovers from disk
   },
 });
-// Not at once: if it led, it has just told the others that they agree on this.
+// Delay the exit, so that a removed leader can still send the new commit index to its followers.
 node.on("removed", () => setTimeout(() => void end("removed from the cluster"), 1_000));
 
 async function end(reason: string): Promise<void> {
   await node.stop();
-  console.log(`member ${id} ends: ${reason}`);
+  console.log(`member ${id} exiting: ${reason}`);
   process.exit();
 }
 process.once("SIGTERM", () => void end("SIGTERM"));
 
-/** Does what the request asks for; the answer is its status and its text. */
-async function answer(request: IncomingMessage): Promise<[number, string]> {
+/** Handles a request and returns the response status and body. */
+async function respond(request: IncomingMessage): Promise<[number, string]> {
   const body = await buffer(request);
   const [, what = "", ...rest] = new URL(request.url ?? "", "http://any").pathname.split("/");
   const name = decodeURIComponent(rest.join("/"));
   switch (`${request.method} ${what}`) {
     case "POST raft": {
-      if (name !== `${CLUSTER_ID}/${id}`) return [421, "somebody else has this address now\n"];
+      if (name !== `${CLUSTER_ID}/${id}`) return [421, "wrong member or cluster\n"];
       for (const message of unpack(body)) {
         if (machine.removed.has(message.from)) return [410, "removed\n"];
         seen.set(message.from, String(request.headers["x-address"]));
@@ -209,7 +209,7 @@ async function answer(request: IncomingMessage): Promise<[number, string]> {
       return [204, ""];
     }
     case "GET keys": {
-      await node.read(); // from here on the state has every write that was answered before
+      await node.read(); // the state now includes every acknowledged write
       if (name === "") return [200, `${JSON.stringify(Object.fromEntries(machine.values))}\n`];
       const value = machine.values.get(name);
       return value === undefined ? [404, "no such key\n"] : [200, value];
@@ -223,11 +223,12 @@ async function answer(request: IncomingMessage): Promise<[number, string]> {
     case "PUT members": {
       const nodeId = parseNodeId(name);
       const { voters: before, learners } = node.appliedConfState;
-      // One that is being added may wait for its first message at an address that was mistyped.
+      // Update the address first, in case an earlier attempt added the member with a mistyped one.
       if ([...before, ...learners].includes(nodeId)) {
         await node.changeMembership({ type: ConfChangeType.UpdateNode, nodeId, context: body });
       }
-      const { voters } = await node.addMember(nodeId, { context: body }); // at once for a voter
+      // returns immediately for an existing voter
+      const { voters } = await node.addMember(nodeId, { context: body });
       return [200, `${voters.join(" ")}\n`];
     }
     case "DELETE members": {
@@ -244,29 +245,29 @@ async function answer(request: IncomingMessage): Promise<[number, string]> {
       return [200, `${JSON.stringify({ id, leader, appliedIndex, voters, learners })}\n`];
     }
     default:
-      return [404, "no such thing\n"];
+      return [404, "not found\n"];
   }
 }
 
-/** Only the leader writes: the others say where it is. */
-function refuse(error: unknown, request: IncomingMessage, response: ServerResponse): void {
+/** Sends an error response. Followers redirect writes to the leader. */
+function reject(error: unknown, request: IncomingMessage, response: ServerResponse): void {
   const code = error instanceof RaftError ? error.code : "";
   const [leader] = addressesOf(node.leader);
   if (code === "E_PROPOSAL_DROPPED" && node.leader !== id && leader !== undefined) {
     response.writeHead(307, { location: `${leader}${request.url}` }).end();
     return;
   }
-  // 504: it may still happen. 503: it has not, try again. Everything else is the request's own fault.
+  // 504: the outcome is unknown. 503: not applied, safe to retry. 400: bad request.
   const status = code === "E_UNKNOWN" ? 504 : code === "" || code === "E_CODEC" ? 400 : 503;
   response.writeHead(status).end(`${String(error)}\n`);
 }
 
 const server = createServer((request, response) => {
-  answer(request).then(
+  respond(request).then(
     ([status, text]) => response.writeHead(status).end(text),
-    (error: unknown) => refuse(error, request, response),
+    (error: unknown) => reject(error, request, response),
   );
 });
 const { hostname, port } = new URL(address);
-const host = hostname.replace(/^\[|\]$/g, ""); // an address of IPv6 has brackets in a URL alone
+const host = hostname.replace(/^\[|\]$/g, ""); // strip the brackets of an IPv6 address
 server.listen(Number(port), host, () => console.log(`member ${id} at ${address}`));

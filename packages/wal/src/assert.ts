@@ -1,18 +1,18 @@
-// What must be true because of our own code and its callers. Input from the disk is validated instead.
+// Assertions for internal invariants and caller preconditions. Data read from disk is validated instead.
 
 import { WalError } from "./errors.ts";
 
 /**
- * Throws unless `condition` holds; `message` is the invariant as a sentence.
+ * Throws unless `condition` is true. `message` states the invariant.
  *
  * @throws {WalError} `E_ASSERT`
  */
 export function assert(condition: boolean, message: string): asserts condition {
-  if (!condition) throw new WalError("E_ASSERT", `this must hold: ${message}`);
+  if (!condition) throw new WalError("E_ASSERT", `assertion failed: ${message}`);
 }
 
 /**
- * Text, or an array of wider numbers, would be written as other bytes.
+ * Rejects strings and wider typed arrays, which would be written as different bytes.
  *
  * @throws {WalError} `E_ASSERT`
  */

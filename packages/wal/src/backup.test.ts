@@ -16,7 +16,7 @@ import { Wal } from "./wal.ts";
 
 const FIRST = "0000000000000000-0000000000000000.wal";
 
-/** Bytes 1, 2, 3 and so on. */
+/** Returns options whose random source yields 1, 2, 3 and so on. */
 function options(): Parameters<typeof backUp>[1] {
   let next = 0;
   return { fileSystem: nodeFileSystem, random: (bytes) => bytes.map(() => ++next) };
@@ -49,41 +49,37 @@ test.each([
   "v238-basic",
   "v238-torn-body",
   "v3423-mixed-v3",
-])(
-  "the copy of %s has its snapshot and the log behind it, under other ids",
-  { timeout: 60_000 },
-  async (fixture) => {
-    using unpacked = unpackFixture(fixture);
-    using directory = temporaryDirectory();
-    const source = pathsOf(unpacked.dataDir);
-    const target = pathsOf(directory.path);
-    const before = filesIn(unpacked.dataDir);
+])("backs up the snapshot and WAL of %s under new IDs", { timeout: 60_000 }, async (fixture) => {
+  using unpacked = unpackFixture(fixture);
+  using directory = temporaryDirectory();
+  const source = pathsOf(unpacked.dataDir);
+  const target = pathsOf(directory.path);
+  const before = filesIn(unpacked.dataDir);
 
-    const made = await backUp({ source, target }, options());
+  const made = await backUp({ source, target }, options());
 
-    expect(filesIn(unpacked.dataDir)).toEqual(before);
-    const original = await new Snapshotter(source.snap, options()).load({ readOnly: true });
-    const copied = await new Snapshotter(target.snap, options()).load({ readOnly: true });
-    expect(copied).toEqual(original);
-    const at = original?.meta ?? { index: 0, term: 0 };
-    const { hardState, entries } = await readLog(source.wal, { at, fileSystem: nodeFileSystem });
-    const copiedLog = await readLog(target.wal, { at, fileSystem: nodeFileSystem });
-    expect(copiedLog).toEqual({ metadata: made.metadata, hardState, entries, hasSnapshotRecord: true });
-    expect(made).toEqual({
-      metadata: { nodeId: parseNodeId("102030405060709"), clusterId: parseNodeId("90a0b0c0d0e0f11") },
-      snapshotIndex: at.index,
-      entryCount: entries.length,
-      commit: hardState.commit,
-      lastIndex: at.index + entries.length,
-    });
-    expect(fs.readdirSync(target.wal)).toEqual([FIRST]);
-    expect(fs.statSync(path.join(target.wal, FIRST)).mode & 0o777).toBe(0o600);
-    expect(fs.statSync(target.wal).mode & 0o777).toBe(0o700);
-    expect(fs.statSync(target.snap).mode & 0o777).toBe(0o700);
-  },
-);
+  expect(filesIn(unpacked.dataDir)).toEqual(before);
+  const original = await new Snapshotter(source.snap, options()).load({ readOnly: true });
+  const copied = await new Snapshotter(target.snap, options()).load({ readOnly: true });
+  expect(copied).toEqual(original);
+  const at = original?.meta ?? { index: 0, term: 0 };
+  const { hardState, entries } = await readLog(source.wal, { at, fileSystem: nodeFileSystem });
+  const copiedLog = await readLog(target.wal, { at, fileSystem: nodeFileSystem });
+  expect(copiedLog).toEqual({ metadata: made.metadata, hardState, entries, hasSnapshotRecord: true });
+  expect(made).toEqual({
+    metadata: { nodeId: parseNodeId("102030405060709"), clusterId: parseNodeId("90a0b0c0d0e0f11") },
+    snapshotIndex: at.index,
+    entryCount: entries.length,
+    commit: hardState.commit,
+    lastIndex: at.index + entries.length,
+  });
+  expect(fs.readdirSync(target.wal)).toEqual([FIRST]);
+  expect(fs.statSync(path.join(target.wal, FIRST)).mode & 0o777).toBe(0o600);
+  expect(fs.statSync(target.wal).mode & 0o777).toBe(0o700);
+  expect(fs.statSync(target.snap).mode & 0o777).toBe(0o700);
+});
 
-test("the records stand in the order of etcdctl's backups", async () => {
+test("writes records in the same order as etcdctl backup", async () => {
   using unpacked = unpackFixture("v238-snapshots");
   using directory = temporaryDirectory();
   using recorded = unpackFixture("v238-backup");
@@ -94,7 +90,7 @@ test("the records stand in the order of etcdctl's backups", async () => {
   expect(types).toEqual(recordTypes(path.join(recorded.dataDir, "member/wal", FIRST)));
 });
 
-test("a log that is being written to is copied up to some entry that was saved", async () => {
+test("copies a consistent prefix of a WAL that is being written", async () => {
   using directory = temporaryDirectory();
   const source = pathsOf(path.join(directory.path, "source"));
   const target = pathsOf(path.join(directory.path, "target"));
@@ -120,7 +116,7 @@ test("a log that is being written to is copied up to some entry that was saved",
   expect(entries.map((entry) => entry.data?.[0])).toEqual(entries.map((_, i) => (i + 1) % 256));
 });
 
-test("nothing is written over, and nothing is written when there is nothing to copy", async () => {
+test("does not overwrite a backup, and writes nothing if the source is missing", async () => {
   using unpacked = unpackFixture("v238-basic");
   using directory = temporaryDirectory();
   const source = pathsOf(unpacked.dataDir);

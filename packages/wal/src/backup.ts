@@ -1,9 +1,8 @@
-// A copy of a member's state from its files, beside the running server if need be: the newest good snapshot
-// and the log behind it, under new ids, because the copy must never be taken for the member it was made of.
-// It is started with force-new-cluster.
+// Backs up a member's newest valid snapshot and the WAL after it, even while the member runs. The backup gets
+// new member and cluster IDs so that it cannot be mistaken for its source. Restore it with force-new-cluster.
 //
-//   member/snap/%016x-%016x.snap     the snapshot, when there is one
-//   member/wal/0-0.wal               crc, metadata, snapshot {0,0}, entries, state, snapshot of the file above
+//   member/snap/%016x-%016x.snap     the snapshot, if any
+//   member/wal/0-0.wal               crc, metadata, snapshot {0,0}, entries, state, snapshot record
 
 import { nodeIdFromHalves } from "@kv/raft/codec";
 import type { NodeId, Snapshot } from "@kv/raft";
@@ -12,54 +11,54 @@ import { Encoder } from "./encoder.ts";
 import { WalError } from "./errors.ts";
 import type { FileSystem } from "./file-system.ts";
 import { listSegments, readLog } from "./log-reader.ts";
-import { encodeMetadata } from "./record.ts";
-import type { WalMetadata } from "./record.ts";
+import { BEGINNING, encodeMetadata } from "./record.ts";
+import type { SnapshotPosition, WalMetadata } from "./record.ts";
 import type { LogContent } from "./replay.ts";
 import { segmentAt } from "./segment.ts";
 import { SegmentFile } from "./segment-file.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 
-/** Where to read and where to write. */
-export interface BackupPlaces {
+/** The source and target directories of a backup. */
+export interface BackupPaths {
   readonly source: Pick<DataDirPaths, "wal" | "snap">;
-  /** Must not hold a log or a snapshot. */
+  /** Must not contain a WAL or a snapshot. */
   readonly target: Pick<DataDirPaths, "wal" | "snap">;
 }
 
-/** What a backup needs of the machine. */
+/** Options for {@link backUp}. */
 export interface BackupOptions {
   readonly fileSystem: FileSystem;
-  /** Fills the bytes with random ones; for the new ids. */
+  /** Fills the array with random bytes. Used to generate the new IDs. */
   readonly random: (bytes: Uint8Array<ArrayBuffer>) => Uint8Array;
   /** Called before each step. */
   readonly onStep?: (step: "read" | "write snapshot" | "write log") => void;
 }
 
-/** What a backup holds. */
+/** Describes a finished backup. */
 export interface BackupSummary {
-  /** The ids in the copy. */
+  /** The new member and cluster IDs. */
   readonly metadata: WalMetadata;
-  /** Index of the snapshot, 0 without one. */
+  /** The snapshot's index, or 0 if there is no snapshot. */
   readonly snapshotIndex: number;
   readonly entryCount: number;
-  /** Entries behind it were not known to be agreed on when the copy was made; etcd drops them at a restore. */
+  /** The commit index at the time of the backup. etcd drops later entries on restore. */
   readonly commit: number;
   readonly lastIndex: number;
 }
 
-/** A server that purges or writes while its files are read makes a read fail, but hardly twice. */
+/** A read can fail if it races with a running server's write or purge, but rarely twice in a row. */
 const READ_ATTEMPTS_MAX = 3;
-const BEGINNING = { index: 0, term: 0 };
 
 /**
- * Makes a backup; when this resolves it is durable. Nothing is changed at the source, and nothing is written
- * before all of it was read and checked.
+ * Writes a durable backup. The source is never modified, and is fully read and validated before anything is
+ * written.
  *
- * @throws {WalError} `E_EXISTS` when the target is not clean; as `readLog` when the source cannot be read; `E_FAILED`.
+ * @throws {WalError} `E_EXISTS` if the target contains data, `E_FAILED` if a write fails, or any error of
+ *   `readLog`.
  */
-export async function backUp(places: BackupPlaces, options: BackupOptions): Promise<BackupSummary> {
+export async function backUp(places: BackupPaths, options: BackupOptions): Promise<BackupSummary> {
   const { fileSystem } = options;
-  await refuseUnclean(places.target, fileSystem);
+  await checkTargetEmpty(places.target, fileSystem);
   options.onStep?.("read");
   const { snapshot, log } = await readSource(places.source, fileSystem);
   const metadata = { nodeId: newId(options.random), clusterId: newId(options.random) };
@@ -70,7 +69,7 @@ export async function backUp(places: BackupPlaces, options: BackupOptions): Prom
     await snapshotter.save(snapshot.meta, snapshot.data ?? new Uint8Array());
   }
   options.onStep?.("write log");
-  await writeLog(places.target.wal, { metadata, log, snapshot }, fileSystem);
+  await writeLog(places.target.wal, { ...log, metadata }, snapshot?.meta ?? BEGINNING, fileSystem);
   const snapshotIndex = snapshot?.meta.index ?? 0;
   return {
     metadata,
@@ -81,7 +80,7 @@ export async function backUp(places: BackupPlaces, options: BackupOptions): Prom
   };
 }
 
-async function refuseUnclean(target: BackupPlaces["target"], fileSystem: FileSystem): Promise<void> {
+async function checkTargetEmpty(target: BackupPaths["target"], fileSystem: FileSystem): Promise<void> {
   const segments = await listSegments(target.wal, fileSystem);
   const snapshot = await new Snapshotter(target.snap, { fileSystem }).load({ readOnly: true });
   if (segments.length > 0 || snapshot !== null) {
@@ -90,7 +89,7 @@ async function refuseUnclean(target: BackupPlaces["target"], fileSystem: FileSys
 }
 
 async function readSource(
-  source: BackupPlaces["source"],
+  source: BackupPaths["source"],
   fileSystem: FileSystem,
 ): Promise<{ readonly snapshot: Snapshot | null; readonly log: LogContent }> {
   const snapshotter = new Snapshotter(source.snap, { fileSystem });
@@ -105,7 +104,7 @@ async function readSource(
   }
 }
 
-async function makeDirectories(target: BackupPlaces["target"], fileSystem: FileSystem): Promise<void> {
+async function makeDirectories(target: BackupPaths["target"], fileSystem: FileSystem): Promise<void> {
   try {
     await fileSystem.makeDirectory(target.snap);
     await fileSystem.makeDirectory(target.wal);
@@ -116,21 +115,17 @@ async function makeDirectories(target: BackupPlaces["target"], fileSystem: FileS
 
 async function writeLog(
   directory: string,
-  content: {
-    readonly metadata: WalMetadata;
-    readonly log: LogContent;
-    readonly snapshot: Snapshot | null;
-  },
+  log: LogContent,
+  at: SnapshotPosition,
   fileSystem: FileSystem,
 ): Promise<void> {
-  const { log, snapshot } = content;
   const encoder = new Encoder(0);
   encoder.putCrc();
-  encoder.putMetadata(encodeMetadata(content.metadata));
+  encoder.putMetadata(encodeMetadata(log.metadata));
   encoder.putSnapshotPosition(BEGINNING);
   for (const entry of log.entries) encoder.putEntry(entry);
   if (log.hardState.term > 0) encoder.putState(log.hardState);
-  encoder.putSnapshotPosition(snapshot?.meta ?? BEGINNING);
+  encoder.putSnapshotPosition(at);
   try {
     const file = await SegmentFile.create(directory, segmentAt(0, 0), encoder.take(), fileSystem);
     await file.close();
@@ -141,6 +136,6 @@ async function writeLog(
 
 function newId(random: BackupOptions["random"]): NodeId {
   const bytes = new DataView(random(new Uint8Array(8)).buffer);
-  // 0 means nobody.
+  // Set the low bit, because ID 0 means "no node".
   return nodeIdFromHalves(bytes.getUint32(0), (bytes.getUint32(4) | 1) >>> 0);
 }

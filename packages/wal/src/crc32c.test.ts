@@ -5,7 +5,7 @@ import { combineCrc32c, crc32c, crc32cOfRange, nativeCrc32c, tableCrc32c } from 
 
 const bytesOf = (maxLength: number): Arbitrary<Uint8Array> => uint8Array({ maxLength });
 
-/** The definition, one bit at a time. */
+/** A bitwise reference implementation. */
 function bitwiseCrc32c(bytes: Uint8Array, previous: number): number {
   let crc = ~previous;
   for (const byte of bytes) {
@@ -21,11 +21,11 @@ describe("crc32c", () => {
     ["123456789", 0xe3069283],
     ["a", 0xc1d04330],
     ["\0".repeat(32), 0x8a9136aa],
-  ])("of %j is the published value", (text, expected) => {
+  ])("matches the published value for %j", (text, expected) => {
     expect(crc32c(Buffer.from(text), 0)).toBe(expected);
   });
 
-  test("the table agrees with the definition for any bytes, range and previous value", () => {
+  test("matches the reference for any bytes, range and initial value", () => {
     checkProperty(
       property(bytesOf(200), nat(20), nat(20), nat(0xffff_ffff), (bytes, before, after, previous) => {
         const whole = Buffer.concat([Buffer.alloc(before, 1), bytes, Buffer.alloc(after, 2)]);
@@ -36,8 +36,8 @@ describe("crc32c", () => {
     );
   });
 
-  // Where the optional package is missing, both sides are the table and the law is the chaining alone.
-  test("the native implementation agrees with the table for large inputs, also chained", () => {
+  // Without the optional package, this compares the table with itself.
+  test("matches the table when using the native implementation", () => {
     checkProperty(
       property(bytesOf(5_000), nat(0xffff_ffff), (bytes, previous) => {
         const native = nativeCrc32c ?? crc32c;
@@ -47,7 +47,7 @@ describe("crc32c", () => {
     );
   });
 
-  test("of a concatenation is the combination of the parts", () => {
+  test("combines the CRCs of two parts", () => {
     checkProperty(
       property(bytesOf(300), bytesOf(300), (a, b) => {
         const combined = combineCrc32c(crc32c(a, 0), crc32c(b, 0), b.length);
@@ -61,7 +61,7 @@ describe("crc32c", () => {
     let chained = 0x1234_5678;
     for (let i = 0; i < 3; i++) chained = crc32c(chunk, chained);
     expect(combineCrc32c(0x1234_5678, crc32c(new Uint8Array(3072), 0), 3072)).toBe(chained);
-    // The polynomial is x+1 times one of degree 31, so zeros repeat after 2^31 - 1 bits (and bytes).
+    // The polynomial is x+1 times a factor of degree 31, so appending zeros has a period of 2^31 - 1.
     expect(combineCrc32c(7, 0, 3 * (2 ** 31 - 1) + 5)).toBe(combineCrc32c(7, 0, 5));
   });
 });

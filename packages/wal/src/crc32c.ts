@@ -1,32 +1,28 @@
-// CRC-32C (Castagnoli), the checksum of log records and snapshot files. A table that takes eight
-// bytes per step serves small inputs, an optional native add-on the large ones. Hot path.
-// The check value of "123456789" is e3069283.
+// CRC-32C (Castagnoli) for WAL records and snapshot files. Small inputs use a slicing-by-8 table, and large
+// ones an optional native add-on. Hot path. The check value for "123456789" is e3069283.
 
 import { createRequire } from "node:module";
 
 const POLYNOMIAL_REFLECTED = 0x82f63b78;
 
-/** From here on the native call wins over the table (256 bytes: 370 ns against 479 ns). */
+/** The size at which the native call becomes faster than the table (370 ns against 479 ns for 256 bytes). */
 const NATIVE_THRESHOLD_BYTES = 192;
 
 type NativeCrc32c = (bytes: Uint8Array, previous: number) => number;
 
-/** Eight tables of 256: table k is the effect of a byte that is followed by k zero bytes. */
+/** Eight tables of 256 entries. Table k holds the CRC of a byte followed by k zero bytes. */
 const TABLES = buildTables();
 
-/** The native implementation, or null where the optional package is not installed. */
+/** The native implementation, or null if the optional package is not installed. */
 export const nativeCrc32c: NativeCrc32c | null = loadNative();
 
-/**
- * The CRC-32C of `bytes` appended to something whose CRC is `previous` (0: nothing before).
- * The result is unsigned.
- */
+/** Updates the CRC `previous` (initially 0) with `bytes`. The result is unsigned. */
 export function crc32c(bytes: Uint8Array, previous: number): number {
   if (nativeCrc32c !== null && bytes.length >= NATIVE_THRESHOLD_BYTES) return nativeCrc32c(bytes, previous);
   return tableCrc32c(bytes, 0, bytes.length, previous);
 }
 
-/** `crc32c` of `bytes[start, end)`, without a view for small ranges. */
+/** Computes `crc32c` over `bytes[start, end)`. Small ranges avoid allocating a view. */
 export function crc32cOfRange(bytes: Uint8Array, start: number, end: number, previous: number): number {
   if (nativeCrc32c !== null && end - start >= NATIVE_THRESHOLD_BYTES) {
     return nativeCrc32c(bytes.subarray(start, end), previous);
@@ -34,12 +30,12 @@ export function crc32cOfRange(bytes: Uint8Array, start: number, end: number, pre
   return tableCrc32c(bytes, start, end, previous);
 }
 
-/** The pure implementation, for any size; `crc32c` chooses between the two. */
+/** The JavaScript implementation. It accepts inputs of any size. */
 export function tableCrc32c(bytes: Uint8Array, start: number, end: number, previous: number): number {
   const tables = TABLES;
   let crc = ~previous;
   let i = start;
-  // Indexes are bounded: every one is a byte below 256 plus the start of its table.
+  // Every table index is in bounds: it is a byte value plus the offset of its table.
   for (const last = end - 7; i < last; i += 8) {
     const low = crc ^ (bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24));
     crc =
@@ -57,10 +53,11 @@ export function tableCrc32c(bytes: Uint8Array, start: number, end: number, previ
 }
 
 /**
- * The CRC of A followed by B, from the CRC of each alone and the length of B in bytes.
+ * Returns the CRC of A followed by B, given the CRC of each and the length of B in bytes.
  *
- * Lets a header be checksummed after the data it precedes: appending n zero bytes to A is a linear
- * map over GF(2), here raised to the n-th power by squaring (32×32 bit matrices, microseconds).
+ * This allows a header to be checksummed after the data that follows it. Appending a zero byte is a linear
+ * map over GF(2), which is raised to the n-th power by repeated squaring of a 32×32 bit matrix. That takes
+ * microseconds.
  */
 export function combineCrc32c(crcA: number, crcB: number, lengthB: number): number {
   let remaining = lengthB;
@@ -74,7 +71,9 @@ export function combineCrc32c(crcA: number, crcB: number, lengthB: number): numb
   return (crc ^ crcB) >>> 0;
 }
 
-/** Column b is what one zero byte makes of a register in which only bit b is set. */
+/**
+ * Builds the matrix that appends one zero byte. Column b is the result for a register with only bit b set.
+ */
 function zeroByteMatrix(): Uint32Array {
   const matrix = new Uint32Array(32);
   for (let bit = 0; bit < 32; bit++) {
@@ -116,13 +115,13 @@ function loadNative(): NativeCrc32c | null {
     if (typeof loaded !== "object" || loaded === null || !("crc32c" in loaded)) return null;
     return isCrc32c(loaded.crc32c) ? loaded.crc32c : null;
   } catch {
-    // An optional accelerator: not installed, no binary for this platform, or a single executable
-    // without node_modules. The table computes the same.
+    // The add-on is not installed, has no binary for this platform, or this is a single executable without
+    // node_modules. Fall back to the table.
     return null;
   }
 }
 
-/** Whether it is a function that continues a CRC-32C, by trying. */
+/** Checks with a test vector that `candidate` computes an incremental CRC-32C. */
 function isCrc32c(candidate: unknown): candidate is NativeCrc32c {
   if (typeof candidate !== "function") return false;
   const bytes = Buffer.from("123456789");

@@ -2,7 +2,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { detectDataDir, migrateDataDir, pathsOf, refuseLostLog } from "./data-dir.ts";
+import { detectDataDir, migrateDataDir, pathsOf, checkWalPresent } from "./data-dir.ts";
 import { unpackFixture } from "./disk-fixtures.test.support.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import { Wal } from "./wal.ts";
@@ -15,7 +15,7 @@ beforeEach(() => {
 
 afterEach(() => fs.rmSync(dataDir, { recursive: true }));
 
-/** Creates files, with their directories; a name that ends with / is an empty directory. */
+/** Creates empty files and their parents. A name that ends in / creates a directory. */
 function lay(...names: readonly string[]): void {
   for (const name of names) {
     const file = path.join(dataDir, name);
@@ -40,28 +40,28 @@ describe("a data directory", () => {
   });
 
   test.each([[["member/", "proxy/"]], [["snapshot/", "conf", "log"]]])(
-    "with %j is refused",
+    "with %j is rejected",
     async (holds) => {
       lay(...holds);
       await expect(detectDataDir(dataDir, nodeFileSystem)).rejects.toMatchObject({ code: "E_LAYOUT" });
     },
   );
 
-  test("is not what is inside of one: nothing of it is moved", async () => {
+  test("is rejected if the path is its member subdirectory", async () => {
     lay("member/wal/0.wal", "member/snap/");
     const inside = path.join(dataDir, "member");
     await expect(detectDataDir(inside, nodeFileSystem)).rejects.toMatchObject({
       code: "E_LAYOUT",
-      message: expect.stringContaining(`name the one above it, ${dataDir}`),
+      message: expect.stringContaining(`use its parent, ${dataDir}`),
     });
   });
 
-  test("may have any name, also that of its own part", async () => {
+  test("may itself be named member", async () => {
     lay("member/member/wal/0.wal", "member/member/snap/");
     expect(await detectDataDir(path.join(dataDir, "member"), nodeFileSystem)).toBe("member");
   });
 
-  test.each(["wal", "wal/a"])("is that of a member whose log was put into %s by --wal-dir", async (place) => {
+  test.each(["wal", "wal/a"])("is not mistaken for the 2.0.0 layout if --wal-dir is %s", async (place) => {
     lay(`${place}/0.wal`, "member/snap/");
     const walDir = path.join(dataDir, place);
     expect(await detectDataDir(dataDir, nodeFileSystem, { walDir })).toBe("member");
@@ -71,7 +71,7 @@ describe("a data directory", () => {
     expect(await detectDataDir(path.join(dataDir, "none"), nodeFileSystem)).toBe("empty");
   });
 
-  test("of a real proxy is one", async () => {
+  test("recorded from an etcd proxy is detected as a proxy", async () => {
     using unpacked = unpackFixture("v238-proxy-dir");
 
     expect(await detectDataDir(unpacked.dataDir, nodeFileSystem)).toBe("proxy");
@@ -79,8 +79,8 @@ describe("a data directory", () => {
   });
 });
 
-describe("migrating", () => {
-  test("a directory of real 2.0.0 makes it one of a member", async () => {
+describe("migrateDataDir", () => {
+  test("migrates a directory recorded from etcd 2.0.0", async () => {
     using unpacked = unpackFixture("v200-snapshots");
     expect(await detectDataDir(unpacked.dataDir, nodeFileSystem)).toBe("member-2.0.0");
 
@@ -94,7 +94,7 @@ describe("migrating", () => {
   });
 
   test.each(["member", "snap", "wal"])(
-    "that was interrupted before %s was there can be repeated",
+    "can be repeated after an interruption before creating %s",
     async (step) => {
       lay("wal/0.wal", "snap/1.snap");
       const interrupted = {
@@ -119,30 +119,30 @@ describe("migrating", () => {
   );
 });
 
-describe("a log that is gone", () => {
+describe("checkWalPresent", () => {
   test.each([
     [["member/snap/2-5.snap"]],
     [["member/snap/2-5.snap", "member/wal/"]],
     [["member/snap/2-5.snap", "member/wal/1.wal.broken"]],
-  ])("is refused when there are snapshots: %j", async (holds) => {
+  ])("rejects snapshots without a WAL: %j", async (holds) => {
     lay(...holds);
-    await expect(refuseLostLog(pathsOf(dataDir), nodeFileSystem)).rejects.toMatchObject({
+    await expect(checkWalPresent(pathsOf(dataDir), nodeFileSystem)).rejects.toMatchObject({
       code: "E_LOG_LOST",
     });
   });
 
   test.each([[["member/snap/"]], [["member/snap/db"]], [["member/snap/2-5.snap", "member/wal/1.wal"]], [[]]])(
-    "is not missed otherwise: %j",
+    "accepts %j",
     async (holds) => {
       lay(...holds);
-      await refuseLostLog(pathsOf(dataDir), nodeFileSystem);
+      await checkWalPresent(pathsOf(dataDir), nodeFileSystem);
     },
   );
 
-  test("is looked for where --wal-dir says", async () => {
+  test("honors --wal-dir", async () => {
     lay("member/snap/2-5.snap", "elsewhere/1.wal");
-    await refuseLostLog(pathsOf(dataDir, { walDir: path.join(dataDir, "elsewhere") }), nodeFileSystem);
-    await expect(refuseLostLog(pathsOf(dataDir, { walDir: "" }), nodeFileSystem)).rejects.toMatchObject({
+    await checkWalPresent(pathsOf(dataDir, { walDir: path.join(dataDir, "elsewhere") }), nodeFileSystem);
+    await expect(checkWalPresent(pathsOf(dataDir, { walDir: "" }), nodeFileSystem)).rejects.toMatchObject({
       code: "E_LOG_LOST",
     });
   });

@@ -1,32 +1,33 @@
-// What a data directory holds, whose it is, and where things are in it.
+// Detects and migrates the layout of a data directory.
 //
-//   member/wal  member/snap      a member (2.0.2 and later)
-//   wal  snap                    a member of 2.0.0 or 2.0.1: to be moved into member/
+//   member/wal  member/snap      a member (etcd 2.0.2 and later)
+//   wal  snap                    a member of etcd 2.0.0 or 2.0.1, to be moved into member/
 //   proxy/cluster                a proxy
 
 import * as path from "node:path";
 import { WalError } from "./errors.ts";
-import type { FileSystem } from "./file-system.ts";
-import { isMissing } from "./system-error.ts";
+import { listOrEmpty, type FileSystem } from "./file-system.ts";
 
-/** `member-2.0.0` must be migrated before it is used; `empty` also stands for a missing directory. */
+/**
+ * The layout of a data directory. `member-2.0.0` must be migrated before use. A missing directory is `empty`.
+ */
 export type DataDirKind = "empty" | "member" | "member-2.0.0" | "proxy";
 
-/** The places in the data directory of a member and a proxy. */
+/** The paths inside a member's or proxy's data directory. */
 export interface DataDirPaths {
   readonly member: string;
   readonly wal: string;
   readonly snap: string;
-  /** There when 3.x, or 2.3 with its v3 demo, has used the directory. */
+  /** Exists if etcd 3, or etcd 2.3 with its v3 demo, has used the directory. */
   readonly v3Database: string;
   readonly proxy: string;
   readonly proxyCluster: string;
 }
 
-/** Names at the top of a directory of 0.4, which no 2.x understands. */
+/** The top-level names in an etcd 0.4 data directory, which is not supported. */
 const LAYOUT_0_4 = ["snapshot", "conf", "log"] as const;
 
-/** The places for a data directory; `walDir`, when it is given (not empty), holds the segments itself. */
+/** Returns the paths for `dataDir`. If `walDir` is not empty, the segments are stored directly in it. */
 export function pathsOf(dataDir: string, options: { readonly walDir?: string } = {}): DataDirPaths {
   const member = path.join(dataDir, "member");
   const snap = path.join(member, "snap");
@@ -43,28 +44,28 @@ export function pathsOf(dataDir: string, options: { readonly walDir?: string } =
 }
 
 /**
- * Tells what a data directory is, without changing it. Names that mean nothing here are ignored. `walDir` as for
- * `pathsOf`: a log that was put where 2.0.0 has its own is none of 2.0.0.
+ * Detects the layout of a data directory without modifying it. Unknown files are ignored. Pass the same
+ * `walDir` as to `pathsOf`, so that a WAL configured at `<dataDir>/wal` is not mistaken for the 2.0.0 layout.
  *
- * @throws {WalError} `E_LAYOUT` for a member and a proxy in one, for the layout of 0.4, and for what is inside of a data
- *   directory; `E_IO`.
+ * @throws {WalError} `E_LAYOUT` if both `member` and `proxy` exist, for the 0.4 layout, or if `dataDir` is
+ *   the `member` subdirectory of a data directory; `E_IO`.
  */
 export async function detectDataDir(
   dataDir: string,
   fileSystem: FileSystem,
   { walDir = "" }: { readonly walDir?: string } = {},
 ): Promise<DataDirKind> {
-  const names = await listOrEmpty(dataDir, fileSystem);
+  const names = await listOrEmpty(fileSystem, dataDir, "data");
   const has = (name: string): boolean => names.includes(name);
   if (has("member") && has("proxy")) {
     throw new WalError("E_LAYOUT", "invalid datadir. Both member and proxy directories exist.");
   }
   const oldLog = path.join(dataDir, "wal");
   const isPutThere = walDir !== "" && !path.relative(oldLog, walDir).startsWith("..");
-  const hasOldLog = has("wal") && !isPutThere && (await listOrEmpty(oldLog, fileSystem)).length > 0;
+  const hasOldLog = has("wal") && !isPutThere && (await listOrEmpty(fileSystem, oldLog, "data")).length > 0;
   if (has("member")) {
-    // A migration that was interrupted: the log has not been moved yet.
-    const isMoved = (await listOrEmpty(pathsOf(dataDir).member, fileSystem)).includes("wal");
+    // If the WAL has not been moved yet, a migration was interrupted.
+    const isMoved = (await listOrEmpty(fileSystem, pathsOf(dataDir).member, "data")).includes("wal");
     return hasOldLog && !isMoved ? "member-2.0.0" : "member";
   }
   if (has("proxy")) return "proxy";
@@ -74,26 +75,24 @@ export async function detectDataDir(
       "the data directory was written by etcd 0.4 and must be upgraded by 2.x first",
     );
   }
-  // It looks like a directory of 2.0.0. Moved as one, its data would be gone from where the right name finds them.
+  // A `member` subdirectory looks like the 2.0.0 layout. Migrating it would hide the data from a later start
+  // with the correct path.
   if (has("snap") && path.basename(path.resolve(dataDir)) === "member") {
     const above = path.dirname(path.resolve(dataDir));
-    throw new WalError(
-      "E_LAYOUT",
-      `${dataDir} is a part of a data directory: name the one above it, ${above}`,
-    );
+    throw new WalError("E_LAYOUT", `${dataDir} is inside a data directory; use its parent, ${above}`);
   }
   return hasOldLog && has("snap") ? "member-2.0.0" : "empty";
 }
 
 /**
- * Moves the directories of 2.0.0 to where later versions have them: the log last, so that an interrupted
- * move can be repeated. Does nothing when there is nothing to move.
+ * Moves the etcd 2.0.0 directories into `member/`, if there are any. The WAL moves last so that an
+ * interrupted migration can be repeated.
  *
  * @throws {WalError} `E_IO`
  */
 export async function migrateDataDir(dataDir: string, fileSystem: FileSystem): Promise<void> {
   const { member } = pathsOf(dataDir);
-  const names = await listOrEmpty(dataDir, fileSystem);
+  const names = await listOrEmpty(fileSystem, dataDir, "data");
   try {
     await fileSystem.makeDirectory(member);
     for (const name of ["snap", "wal"]) {
@@ -107,30 +106,21 @@ export async function migrateDataDir(dataDir: string, fileSystem: FileSystem): P
 }
 
 /**
- * Refuses to go on when snapshots are there but the log is gone: a member that started empty then
- * would forget its votes and its promises. To be called before a log is created.
+ * Throws if there are snapshots but no WAL. Call it before creating a WAL: a member that restarted empty
+ * would forget its votes and acknowledged entries.
  *
  * @throws {WalError} `E_LOG_LOST`, `E_IO`
  */
-export async function refuseLostLog(
+export async function checkWalPresent(
   paths: Pick<DataDirPaths, "wal" | "snap">,
   fileSystem: FileSystem,
 ): Promise<void> {
-  const log = await listOrEmpty(paths.wal, fileSystem);
+  const log = await listOrEmpty(fileSystem, paths.wal, "data");
   if (log.some((name) => name.endsWith(".wal"))) return;
-  const snapshot = (await listOrEmpty(paths.snap, fileSystem)).find((name) => name.endsWith(".snap"));
+  const snapshot = (await listOrEmpty(fileSystem, paths.snap, "data")).find((name) => name.endsWith(".snap"));
   if (snapshot === undefined) return;
   throw new WalError(
     "E_LOG_LOST",
-    `there is a snapshot (${snapshot}) but no log: the log directory was lost or emptied`,
+    `there is a snapshot (${snapshot}) but no log: the WAL directory was lost or emptied`,
   );
-}
-
-async function listOrEmpty(directory: string, fileSystem: FileSystem): Promise<string[]> {
-  try {
-    return await fileSystem.list(directory);
-  } catch (cause) {
-    if (isMissing(cause)) return [];
-    throw new WalError("E_IO", "the data directory cannot be listed", { cause });
-  }
 }

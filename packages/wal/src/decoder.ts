@@ -1,6 +1,6 @@
-// Frames of one segment back to records, with the running crc. It reads what etcd 2.0 to 2.3
-// write (frames close together) and what 3.x writes (padded to eight bytes, zeros behind the
-// last one), and is strict about every bit the crc does not cover. Hot path on restart.
+// Decodes the frames of one segment and verifies the rolling CRC. It reads both the unpadded frames of etcd
+// 2.0 to 2.3 and the frames of etcd 3, which are padded to 8 bytes and followed by zeros. Every bit that the
+// CRC does not cover is validated strictly. Hot path on restart.
 
 import { crc32cOfRange } from "./crc32c.ts";
 import { LENGTH_FIELD_BYTES } from "./encoder.ts";
@@ -12,12 +12,12 @@ const DATA_TAG = 0x1a;
 const CRC_MAX = 0xffff_ffff;
 
 /**
- * Why there is no further frame: the bytes `end`, only `zeros` are left, or the next frame is `bad`
- * (cut off, malformed, or its crc does not match; `reason` says which).
+ * The reason decoding stopped: the input ended (`end`), only zeros remain (`zeros`), or the next frame is
+ * truncated, is malformed or fails its CRC (`bad`; see `reason`).
  */
 export type DecoderStop = "end" | "zeros" | "bad";
 
-/** Where the parts of a record are. `dataEnd` equals `dataStart` when there is no data. */
+/** A decoded record header. `dataEnd` equals `dataStart` if the record has no data. */
 export interface RecordHead {
   readonly type: RecordType;
   readonly crc: number;
@@ -25,45 +25,47 @@ export interface RecordHead {
   readonly dataEnd: number;
 }
 
-/** A length field that a writer can have written, taken apart. */
+/** A decoded, valid length field. */
 export interface FrameLength {
   readonly recordBytes: number;
   readonly paddingBytes: number;
 }
 
-/** Walks over the frames of a segment. After `next` said true, the fields describe the current record. */
+/**
+ * Iterates over the frames of a segment. After `next` returns true, the fields describe the current record.
+ */
 export class Decoder {
   readonly bytes: Uint8Array;
-  /** Start of the current frame; after the last one, the end of what is good. */
+  /** The offset of the current frame or, once decoding has stopped, the end of the last valid frame. */
   offset = 0;
   type: RecordType = RecordType.Crc;
   dataStart = 0;
   dataEnd = 0;
-  /** The running crc up to and including the current record. */
+  /** The rolling CRC up to and including the current record. */
   crc: number;
-  /** Whether a padded frame was seen: the segment was written by 3.x. */
+  /** Whether a padded frame was seen, which means that etcd 3 wrote the segment. */
   hasPadding = false;
   stop: DecoderStop = "end";
-  /** What is wrong with the frame at `offset` when `stop` is `bad`; `isCrc` when it is the checksum. */
+  /** Describes the invalid frame at `offset` if `stop` is `bad`. */
   reason = "";
   isCrcMismatch = false;
 
   readonly #acceptsAnyCrc: boolean;
   #next = 0;
 
-  /** @param crc the running crc at the end of the segment before, or null for the first segment that is read. */
+  /** @param crc The rolling CRC at the end of the previous segment, or null if that segment was not read. */
   constructor(bytes: Uint8Array, crc: number | null) {
     this.bytes = bytes;
     this.crc = crc ?? 0;
     this.#acceptsAnyCrc = crc === null;
   }
 
-  /** A copy of the data of the current record, so that what is kept of it does not pin the segment. */
+  /** Returns a copy of the current record's data, which can be retained without pinning the segment. */
   data(): Uint8Array {
-    return new Uint8Array(this.bytes.subarray(this.dataStart, this.dataEnd)); // `slice` of a Buffer is no copy
+    return new Uint8Array(this.bytes.subarray(this.dataStart, this.dataEnd)); // Buffer.slice would not copy
   }
 
-  /** Moves to the next record; false when there is none, and `stop` says why. */
+  /** Advances to the next record. Returns false and sets `stop` if there is none. */
   next(): boolean {
     const start = this.#next;
     this.offset = start;
@@ -74,7 +76,7 @@ export class Decoder {
     const length = frameLengthAt(this.bytes, start);
     if (length === null || length.recordBytes === 0) {
       if (isZero(this.bytes, start, this.bytes.length)) return this.#stopAt("zeros", "");
-      return this.#stopAt("bad", "the length field is none that a writer writes");
+      return this.#stopAt("bad", "invalid length field");
     }
     const recordStart = start + LENGTH_FIELD_BYTES;
     const recordEnd = recordStart + length.recordBytes;
@@ -112,8 +114,8 @@ export class Decoder {
 }
 
 /**
- * The length field at `offset`, or null when no writer writes such a one. Eight bytes must be there.
- * 2.x: the length of the record. 3.x: in the top byte also 0x80 and the number of padding bytes.
+ * Decodes the 8-byte length field at `offset`, which must be in bounds, or returns null if it is invalid.
+ * etcd 3 sets the top byte to 0x80 plus the number of padding bytes.
  */
 export function frameLengthAt(bytes: Uint8Array, offset: number): FrameLength | null {
   const low = bytes[offset]! + bytes[offset + 1]! * 0x100 + bytes[offset + 2]! * 0x1_0000;
@@ -126,8 +128,8 @@ export function frameLengthAt(bytes: Uint8Array, offset: number): FrameLength | 
 }
 
 /**
- * The head of the record at `start`, or null when there is none. Its data may end beyond the bytes;
- * nothing at or beyond `limit` is looked at. A crc record has no data, the others always have.
+ * Decodes the record header at `start`, or returns null if it is invalid. Reads nothing at or after `limit`,
+ * although `dataEnd` may exceed it. Every record type except CRC must have data.
  */
 export function recordHeadAt(bytes: Uint8Array, start: number, limit: number): RecordHead | null {
   if (limit - start < 4 || bytes[start] !== TYPE_TAG || bytes[start + 2] !== CRC_TAG) return null;
@@ -141,12 +143,12 @@ export function recordHeadAt(bytes: Uint8Array, start: number, limit: number): R
   return { type, crc: crc.value, dataStart: length.end, dataEnd: length.end + length.value };
 }
 
-/** The running crc after a record, from the one before it. */
+/** Returns the rolling CRC after a record, given its value before the record. */
 export function crcAfter(bytes: Uint8Array, head: RecordHead, before: number): number {
   return crc32cOfRange(bytes, head.dataStart, head.dataEnd, before);
 }
 
-/** Whether `bytes[start, end)` holds zeros only. */
+/** Reports whether `bytes[start, end)` contains only zeros. */
 export function isZero(bytes: Uint8Array, start: number, end: number): boolean {
   for (let i = start; i < end; i++) {
     if (bytes[i] !== 0) return false;
@@ -167,7 +169,7 @@ function recordTypeOf(value: number): RecordType | null {
   }
 }
 
-/** A varint of at most five bytes: nothing in the head of a record is longer. */
+/** Decodes a varint of at most five bytes, the longest that occurs in a record header. */
 function varintAt(bytes: Uint8Array, start: number, limit: number): { value: number; end: number } | null {
   let value = 0;
   let scale = 1;

@@ -1,5 +1,4 @@
-// The recorded data directories of real etcd servers, unpacked for one test. KV_FIXTURES names the
-// folder of the recordings when they are not where the repository has them.
+// Unpacks data directories recorded from etcd. KV_FIXTURES overrides the location of the recordings.
 
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -16,7 +15,10 @@ export interface DumpedSegment {
   readonly records: readonly DumpedRecord[];
 }
 
-/** A record, or in the last place why reading stopped early: then only `offset` and `end` mean something. */
+/**
+ * A dumped record. The last one may instead give the reason that reading stopped, with only `offset` and
+ * `end` set.
+ */
 export interface DumpedRecord {
   readonly end?: "torn-body" | "zero-length";
   readonly offset: number;
@@ -28,9 +30,9 @@ export interface DumpedRecord {
   readonly value?: Readonly<Record<string, unknown>>;
 }
 
-/** A member's directories in a recording and what its log holds. */
+/** The paths of one member in a recording. */
 export interface RecordedMember {
-  /** Fixture, and member when there are several. */
+  /** The fixture name, followed by the member name if the fixture has several. */
   readonly name: string;
   readonly fixture: string;
   /** Relative to the unpacked data directory. */
@@ -39,12 +41,12 @@ export interface RecordedMember {
   readonly dump: string;
 }
 
-/** All recordings that hold a log, by the dumps that describe them. */
+/** Every recorded member that has a WAL dump. */
 export const RECORDED_MEMBERS: readonly RecordedMember[] = fs
   .readdirSync(path.join(FIXTURES, "disk"))
   .flatMap((fixture) => membersOf(fixture));
 
-/** Unpacks a recording into a new directory and returns it and how to remove it. */
+/** Unpacks a recording into a temporary directory, which is removed on dispose. */
 export function unpackFixture(fixture: string): { readonly dataDir: string } & Disposable {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-wal-"));
   execFileSync("tar", ["xzf", path.join(FIXTURES, "disk", fixture, "data.tar.gz"), "-C", directory]);

@@ -1,44 +1,44 @@
-// Records to frames, with the running crc, into one buffer that is reused for every batch.
-// Nothing is padded: real etcd 2.x refuses a log with padded frames. Hot path.
+// Encodes records into frames and maintains the rolling CRC. One buffer is reused for every batch. Frames are
+// not padded, because etcd 2.x rejects padding. Hot path.
 //
-//   length of the record, 8 bytes little-endian | record: type, crc, data
+//   record length (8 bytes, little-endian) | record: type, crc, data
 
 import { EntryType } from "@kv/raft";
 import { delimitedSize, uint64Size, writeEntry, writeHardState, Writer } from "@kv/raft/codec";
 import type { Entry, HardState } from "@kv/raft";
-import { encodeCleanMark } from "./clean-mark.ts";
+import { encodeCleanMark } from "./clean-shutdown.ts";
 import { crc32c } from "./crc32c.ts";
 import { encodeSnapshotPosition, RecordType } from "./record.ts";
 import type { SnapshotPosition } from "./record.ts";
 
-/** The buffer for a batch of ordinary size. */
+/** The initial buffer size, which fits a typical batch. */
 const BATCH_SIZE_BYTES = 64 * 1024;
-/** A buffer that has grown beyond this is not kept. */
+/** A buffer that grows beyond this size is discarded after use. */
 const KEPT_SIZE_BYTES = 4 * 1024 * 1024;
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Bytes of the length field in front of a record. */
+/** The size of the length field that precedes each record. */
 export const LENGTH_FIELD_BYTES = 8;
 
-/** Collects the frames of one batch. `take` lends them; the next `put…` overwrites them. */
+/** Buffers the frames of one batch. `take` returns a view that the next `put…` call overwrites. */
 export class Encoder {
   #frames = new Writer(BATCH_SIZE_BYTES);
   #data = new Writer(BATCH_SIZE_BYTES);
   readonly #lengthField = new Uint8Array(LENGTH_FIELD_BYTES);
   #crc: number;
 
-  /** @param crc the running crc so far: 0 for a new log. */
+  /** @param crc The current rolling CRC; 0 for a new WAL. */
   constructor(crc: number) {
     this.#crc = crc;
   }
 
-  /** The running crc after everything put so far. */
+  /** The rolling CRC of all records encoded so far. */
   get crc(): number {
     return this.#crc;
   }
 
-  /** Opens a segment: the crc reached at the end of the one before. */
+  /** Encodes the first record of a segment, which carries the CRC over from the previous segment. */
   putCrc(): void {
     this.#putLength(3 + uint64Size(this.#crc));
     this.#frames.uint64(1, RecordType.Crc);
@@ -51,7 +51,8 @@ export class Encoder {
 
   putEntry(entry: Entry): void {
     this.#data.reset();
-    // Without data the entry that leaves a joint configuration has the bytes of a hard state of term 2.
+    // Always write the data field. Without it, the entry that leaves a joint configuration encodes to the
+    // same bytes as a hard state of term 2.
     const isBare = entry.data === null && entry.type === EntryType.ConfChangeV2;
     writeEntry(this.#data, isBare ? { ...entry, data: NO_BYTES } : entry);
     this.putRecord(RecordType.Entry, this.#data.view());
@@ -63,7 +64,7 @@ export class Encoder {
     this.putRecord(RecordType.State, this.#data.view());
   }
 
-  /** Marks the end of a log that is closed in good order. */
+  /** Encodes the clean-shutdown marker. */
   putCleanMark(state: HardState): void {
     this.putRecord(RecordType.State, encodeCleanMark(state));
   }
@@ -72,7 +73,7 @@ export class Encoder {
     this.putRecord(RecordType.Snapshot, encodeSnapshotPosition(at));
   }
 
-  /** The frames put since the last call, valid until the next `put…`. */
+  /** Returns the frames encoded since the last call. The view is valid until the next `put…` call. */
   take(): Uint8Array {
     const bytes = this.#frames.view();
     this.#frames.reset();
@@ -83,7 +84,7 @@ export class Encoder {
     return bytes;
   }
 
-  /** Any record with data, as it is. */
+  /** Encodes a record of any type with the given data. */
   putRecord(type: RecordType, data: Uint8Array): void {
     const crc = crc32c(data, this.#crc);
     this.#crc = crc;

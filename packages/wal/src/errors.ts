@@ -1,27 +1,27 @@
-// One error class with a stable code and, where a record is at fault, its place on the disk.
+// The package's error class and its stable codes.
 
 import { isError, systemErrorIn } from "./system-error.ts";
 
 /**
- * What went wrong; public API.
+ * The stable code of a {@link WalError}.
  *
- * - `E_CRC` a record's bytes do not match the running crc
- * - `E_DAMAGED` a frame or record cannot be what a writer wrote, and is not the end of a torn write
- * - `E_TORN` a segment that is not the last one ends inside a frame
- * - `E_GAP` entries or segments are missing in the middle, or committed entries would be replaced
- * - `E_METADATA` the metadata record is missing or differs between segments
- * - `E_SNAPSHOT_MISMATCH` the log holds a snapshot record of this index with another term
- * - `E_NO_SNAPSHOT` the log holds no snapshot record for the position it was opened at
- * - `E_NO_SEGMENT` no segment starts at or before that position
- * - `E_COMMIT` the hard state's commit lies outside of the log
- * - `E_EXISTS` a log is to be created where one is
- * - `E_LOG_LOST` there are snapshots but the log is gone
- * - `E_LAYOUT` the data directory has a layout this version must not touch
- * - `E_LOCKED` another process uses the directory
- * - `E_FAILED` an earlier write, sync or rename failed: this log must not be used any more
- * - `E_CLOSED` the log was closed
- * - `E_IO` reading, listing, locking or removing a file failed
- * - `E_ASSERT` an invariant of this package or a precondition of a call does not hold
+ * - `E_CRC`: a record does not match the rolling CRC
+ * - `E_DAMAGED`: a frame or record is malformed and is not a torn write
+ * - `E_TORN`: a segment other than the last ends inside a frame
+ * - `E_GAP`: entries or segments are missing, or committed entries are overwritten
+ * - `E_METADATA`: the metadata record is missing or differs between segments
+ * - `E_SNAPSHOT_MISMATCH`: the WAL has a snapshot record with the same index but a different term
+ * - `E_NO_SNAPSHOT`: the WAL has no record of the snapshot it was opened at
+ * - `E_NO_SEGMENT`: no segment starts at or before that snapshot
+ * - `E_COMMIT`: the commit index is out of range
+ * - `E_EXISTS`: a WAL already exists
+ * - `E_LOG_LOST`: there are snapshots but no WAL
+ * - `E_LAYOUT`: the data directory has an unsupported layout
+ * - `E_LOCKED`: another process is using the directory
+ * - `E_FAILED`: a write, fsync or rename failed, and the WAL must not be used again
+ * - `E_CLOSED`: the WAL is closed
+ * - `E_IO`: reading, listing, locking or removing a file failed
+ * - `E_ASSERT`: an invariant or a precondition was violated
  */
 export type WalErrorCode =
   | "E_CRC"
@@ -42,24 +42,24 @@ export type WalErrorCode =
   | "E_IO"
   | "E_ASSERT";
 
-/** The place of a frame: segment file name and the byte offset of its length field. */
+/** The position of a frame: the segment's file name and the byte offset of the frame's length field. */
 export interface FramePosition {
   readonly segment: string;
   readonly offset: number;
 }
 
 /**
- * An error of this package. Switch on `code`, never on the message.
+ * The error thrown by this package. Match on `code`, not on the message.
  *
- * Where the operating system is the reason, `systemCode` names it (`ENOSPC`, `EACCES`, …): the log is not damaged
- * then. The system's own error is in the chain of `cause`, with the path.
+ * If a system call failed, `systemCode` is set (`ENOSPC`, `EACCES`, …) and the error does not indicate
+ * corruption. The original error, with its path, is in the `cause` chain.
  */
 export class WalError extends Error {
   override readonly name: string = "WalError";
   readonly code: WalErrorCode;
-  /** The frame at fault, or null when the error is not about one. */
+  /** The position of the invalid frame, or null if the error does not concern a frame. */
   readonly at: FramePosition | null;
-  /** The system's reason, or null when it is not to blame. */
+  /** The code of the underlying system error, or null if there is none. */
   readonly systemCode: string | null;
 
   constructor(
@@ -75,4 +75,9 @@ export class WalError extends Error {
     this.at = at;
     this.systemCode = systemErrorIn(cause)?.code ?? null;
   }
+}
+
+/** Returns the message of a thrown value. */
+export function reasonOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }

@@ -1,4 +1,4 @@
-// What happens when the disk fails, fills up, or forgets what was not synced.
+// Tests the WAL under I/O errors, a full disk and power loss.
 
 import type { Entry } from "@kv/raft";
 import {
@@ -25,7 +25,7 @@ import {
 import { SimulatedDisk, systemError } from "./simulated-disk.test.support.ts";
 import type { DiskOperation } from "./simulated-disk.test.support.ts";
 
-/** Makes one kind of operation fail from now on. */
+/** Makes every later operation of one kind fail. */
 function breakDisk(disk: SimulatedDisk, broken: DiskOperation, code = "EIO"): void {
   disk.beforeOperation = (operation, file) => {
     if (operation === broken) throw systemError(code, file);
@@ -41,13 +41,13 @@ async function failureOf(promise: Promise<unknown>): Promise<WalError> {
   return outcome!;
 }
 
-describe("a log whose disk fails", () => {
+describe("on a failing disk, the WAL", () => {
   test.each([
     { broken: "write", code: "EIO" },
     { broken: "write", code: "ENOSPC" },
     { broken: "datasync", code: "EIO" },
   ] as const)(
-    "on $broken with $code is failed for good, even when the disk recovers",
+    "fails permanently after $code on $broken, even if the disk recovers",
     async ({ broken, code }) => {
       const disk = new SimulatedDisk();
       const wal = await createLog(disk);
@@ -65,13 +65,13 @@ describe("a log whose disk fails", () => {
       expect(await failureOf(wal.release(1))).toBe(failure);
       expect(await failureOf(wal.purge({ maxSegments: 1 }))).toBe(failure);
       await wal.close();
-      // A sync that failed is not asked for again: the kernel would say yes and mean nothing by it.
+      // A failed fsync must not be retried, because the kernel would falsely report success.
       expect(disk.datasyncCount).toBe(datasyncCount);
       expect(disk.writes.length).toBe(writeCount);
     },
   );
 
-  test("a write that was cut short is a failure, and what it left is a torn tail", async () => {
+  test("fails on a short write and repairs the torn tail on reopen", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], true);
@@ -87,7 +87,7 @@ describe("a log whose disk fails", () => {
     expect(disk.files.has(`${WAL_DIR}/${FIRST_SEGMENT_NAME}.broken`)).toBe(true);
   });
 
-  test("a start that has no room for the copy of a torn segment leaves no half of it", async () => {
+  test("leaves no partial .broken file if the disk is full", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], true);
@@ -103,7 +103,7 @@ describe("a log whose disk fails", () => {
     expect((await reopen(disk)).entries).toEqual(entriesOf(1, 3));
   });
 
-  test("what waits behind a failing save fails with it", async () => {
+  test("fails operations queued after a failed save", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     breakDisk(disk, "datasync");
@@ -115,14 +115,14 @@ describe("a log whose disk fails", () => {
   });
 
   test.each(["datasync", "open", "write", "rename", "syncDirectory"] as const)(
-    "on %s while a segment is begun keeps what was saved",
+    "keeps saved entries if %s fails during a segment cut",
     async (broken) => {
       const disk = new SimulatedDisk();
       const wal = await createLog(disk, { segmentSizeBytes: 400 });
       await wal.save(stateOf(1), entriesOf(1, 2), true);
       let operations = 0;
       disk.beforeOperation = (operation, file) => {
-        // The save itself writes and syncs once; the cut comes after it.
+        // Let the save's own write and fsync succeed, and fail the cut that follows.
         if (operation === broken && (operations++ > 0 || (broken !== "write" && broken !== "datasync"))) {
           throw systemError("EIO", file);
         }
@@ -136,7 +136,7 @@ describe("a log whose disk fails", () => {
     },
   );
 
-  test("while a torn tail is repaired leaves the segment as it was", async () => {
+  test("leaves the segment unchanged if a repair fails", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), true);
@@ -153,7 +153,7 @@ describe("a log whose disk fails", () => {
     expect((await reopen(disk)).entries).toEqual(entriesOf(1, 2));
   });
 
-  test("on reading says so and changes nothing", async () => {
+  test("reports a read error as E_IO", async () => {
     const disk = new SimulatedDisk();
     await (await createLog(disk)).close();
     breakDisk(disk, "read");
@@ -161,7 +161,7 @@ describe("a log whose disk fails", () => {
     expect((await failureOf(reopen(disk))).code).toBe("E_IO");
   });
 
-  test("on removing an old segment stays usable", async () => {
+  test("stays usable if a purge fails", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk, { segmentSizeBytes: 100 });
     await wal.save(stateOf(5), entriesOf(1, 5), true);
@@ -177,8 +177,8 @@ describe("a log whose disk fails", () => {
   });
 });
 
-describe("a loss of power", () => {
-  test("never takes a synced save away, whatever it leaves of the others", async () => {
+describe("power loss", () => {
+  test("never loses a synced save", async () => {
     const batch = record({
       sizes: array(integer({ min: 1, max: 600 }), { minLength: 1, maxLength: 4 }),
       sync: boolean(),
@@ -202,7 +202,7 @@ describe("a loss of power", () => {
           const entries = sizes.map((sizeBytes, i) => entryOf(from + i, term + 1, sizeBytes));
           if (sync) commit = from - 1;
           await wal.save(stateOf(commit, term + 1), entries, sync);
-          // Each prefix of a save is a state a crash may leave.
+          // A crash may leave any prefix of a save.
           for (let i = 1; i <= entries.length; i++)
             states.push([...log.slice(0, from - 1), ...entries.slice(0, i)]);
           log = states.at(-1)!;

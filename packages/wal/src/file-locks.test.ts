@@ -1,4 +1,4 @@
-// Which locks can be had depends on the programs of the machine.
+// Tests file locking with different sets of helper programs installed.
 
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -14,7 +14,7 @@ const PATH = process.env["PATH"] ?? "";
 let directory = "";
 let file = "";
 
-/** A machine that has only these programs. */
+/** Restricts PATH to the given programs. */
 function installOnly(...programs: string[]): void {
   const bin = path.join(directory, "bin");
   fs.mkdirSync(bin);
@@ -43,11 +43,11 @@ afterEach(() => {
   fs.rmSync(directory, { recursive: true });
 });
 
-describe.runIf(process.platform === "linux")("a lock on an open file", () => {
+describe.runIf(process.platform === "linux")("lockOpenFiles", () => {
   test.each([
     { programs: ["perl"], kind: "held" },
     { programs: ["sh", "flock"], kind: "partly" },
-  ])("with $programs lasts as long as the file is open, and is seen by another opening", async (has) => {
+  ])("with $programs, excludes other descriptors until the file is closed", async (has) => {
     installOnly(...has.programs);
     const [one, other] = [fs.openSync(file, "r+"), fs.openSync(file, "r+")];
 
@@ -60,9 +60,9 @@ describe.runIf(process.platform === "linux")("a lock on an open file", () => {
     fs.closeSync(other);
   });
 
-  test("that the system refuses is no other server", async () => {
+  test("does not report a system error as a lock conflict", async () => {
     installOnly("sh", "flock");
-    // A descriptor that only names a file cannot be locked.
+    // An O_PATH descriptor cannot be locked.
     const O_PATH = 0o10000000;
     const fd = fs.openSync(file, O_PATH);
 
@@ -74,19 +74,19 @@ describe.runIf(process.platform === "linux")("a lock on an open file", () => {
   });
 
   test.each([{ programs: [] }, { programs: ["sh"] }])(
-    "cannot be had with $programs alone: the log opens, and says so",
+    "with only $programs, opens the WAL unlocked and warns",
     async ({ programs }) => {
       installOnly(...programs);
-      const warnings: string[] = [];
-      const logger = { warn: (message: string): void => void warnings.push(message) };
+      const warnings: unknown[] = [];
+      const logger = {
+        warn: (_: string, fields?: Readonly<Record<string, unknown>>): void =>
+          void warnings.push(fields?.["code"]),
+      };
 
       const options = { fileSystem: nodeFileSystem, logger, metadata: METADATA };
       await (await Wal.create(path.join(directory, "wal"), options)).close();
 
-      expect(warnings).toEqual([
-        "a server in another container is not kept out of this directory: never start two on one",
-        "never start etcd beside this server",
-      ]);
+      expect(warnings).toEqual(["dir-lock-unavailable", "wal-lock-unavailable"]);
       expect(fs.readdirSync(path.join(directory, "wal"))).toHaveLength(1);
     },
   );

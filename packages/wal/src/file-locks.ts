@@ -1,39 +1,43 @@
-// Locks on open files, as other programs take them. Node has none; a child process takes them on
-// descriptors that it inherits. They belong to the open file, so they stay when the child has ended, and go
-// with the last process that has the file open, however that dies.
+// Takes advisory locks on open files. Node.js has no API for this, so a child process locks descriptors that
+// it inherits. The locks belong to the open file description: they outlive the child, and the kernel releases
+// them when the last descriptor closes, even after a crash.
 //
-// There are two kinds, and neither sees the other: etcd 2.x takes the one of flock(2), 3.x the one of fcntl(2).
-// perl, which Debian and its relatives always have, takes both in one go; flock of util-linux or busybox
-// takes the first.
+// etcd 2.x uses flock(2) and etcd 3 uses fcntl(2), and the two do not conflict with each other. perl, which
+// Debian-based systems always have, takes both. The fallback, flock(1) from util-linux or busybox, takes only
+// the first.
 
 import { spawn } from "node:child_process";
 import { hasCode } from "./system-error.ts";
 
-/** How an attempt ended: `busy` when another process has one of the files, `partly` when only etcd 2.x is kept out. */
+/**
+ * The result of locking. `busy` means another process holds a lock. `partly` means only etcd 2.x is excluded.
+ */
 export type LockOutcome =
   | { readonly kind: "held" }
   | { readonly kind: "busy" }
   | { readonly kind: "partly" | "none"; readonly reason: string };
 
-/** How a child process ended; `said` is what it wrote to standard error. */
-interface Ending {
+/** The exit status and stderr output of a child process. */
+interface ChildExit {
   readonly status: number | null;
-  readonly said: string;
+  readonly stderr: string;
 }
 
-/** A lock is taken or refused at once; longer than this only a file server keeps silent. */
+/** The lock calls do not block, so only an unresponsive file server can reach this timeout. */
 const TIMEOUT_MS = 10_000;
 const BUSY_STATUS = 1;
 const PARTLY_STATUS = 2;
 const SHARED_STATUS = 4;
 
-/** flock(2), "CIFS details": nobody else may read or write a locked file, and "else" is every other descriptor. */
-export const KEEPS_ALL_OUT =
-  "on this file system, as on SMB, a lock would keep this server out, too. Nor is a server on another machine kept out";
+/**
+ * On SMB, locks are mandatory and block I/O through every other descriptor. See "CIFS details" in flock(2).
+ */
+export const MANDATORY_LOCKS =
+  "locks are mandatory on this file system, as on SMB, so other machines cannot be excluded";
 
-// 6: exclusive, without waiting. 8: not any more. 37: the fcntl lock of an open file, for writing, from 0 to the end. 11 and
-// 13: somebody has it. A directory cannot be locked the second way. Where the first is in the way of the second, both are one
-// lock of a server.
+// Constants: 6 is LOCK_EX|LOCK_NB, 8 is LOCK_UN, 37 is F_OFD_SETLK (a write lock on the whole file), 11 is
+// EAGAIN and 13 is EACCES. Directories cannot be locked with fcntl. If our own flock blocks our fcntl lock, a
+// file server implements both as one lock.
 const PERL = `
   sub end { print STDERR $_[1]; exit $_[0] }
   my $partly = "";
@@ -51,27 +55,27 @@ const PERL = `
   }
   end(2, $partly) if $partly;`;
 
-// A conflict ends with status 1 and without a word; so does nothing else.
+// Only a lock conflict exits with status 1 and no output.
 const SHELL = `for fd; do flock -xn "$fd" || exit; done`;
 
-/** Locks open files against all other processes. Never waits for a lock. */
+/** Locks open files exclusively, without blocking. */
 export async function lockOpenFiles(fds: readonly number[]): Promise<LockOutcome> {
-  // The child finds the files from 3 on, whatever their numbers are here.
+  // The child inherits the files as descriptors 3, 4 and so on.
   const numbers = fds.map((_, i) => String(i + 3));
   const perl = await run("perl", ["-e", PERL, ...numbers], fds);
   if (perl?.status === 0) return { kind: "held" };
   if (perl?.status === BUSY_STATUS) return { kind: "busy" };
-  if (perl?.status === SHARED_STATUS) return { kind: "none", reason: KEEPS_ALL_OUT };
-  if (perl?.status === PARTLY_STATUS) return { kind: "partly", reason: perl.said };
+  if (perl?.status === SHARED_STATUS) return { kind: "none", reason: MANDATORY_LOCKS };
+  if (perl?.status === PARTLY_STATUS) return { kind: "partly", reason: perl.stderr };
 
   const shell = await run("sh", ["-c", SHELL, "sh", ...numbers], fds);
-  if (shell?.status === 0) return { kind: "partly", reason: "perl is not there" };
-  if (shell?.status === BUSY_STATUS && shell.said === "") return { kind: "busy" };
-  return { kind: "none", reason: shell?.said || perl?.said || "neither flock nor perl is there" };
+  if (shell?.status === 0) return { kind: "partly", reason: "perl is not installed" };
+  if (shell?.status === BUSY_STATUS && shell.stderr === "") return { kind: "busy" };
+  return { kind: "none", reason: shell?.stderr || perl?.stderr || "neither flock nor perl is installed" };
 }
 
-/** Null when there is no such program. */
-function run(program: string, args: readonly string[], fds: readonly number[]): Promise<Ending | null> {
+/** Runs `program` with `fds` inherited. Resolves to null if it is missing or not executable. */
+function run(program: string, args: readonly string[], fds: readonly number[]): Promise<ChildExit | null> {
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, {
       stdio: ["ignore", "ignore", "pipe", ...fds],
@@ -79,12 +83,12 @@ function run(program: string, args: readonly string[], fds: readonly number[]): 
       killSignal: "SIGKILL",
       env: { ...process.env, LC_ALL: "C" },
     });
-    let said = "";
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => (said += text));
+    let stderr = "";
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => (stderr += text));
     child.on("error", (error) => {
       if (hasCode(error, "ENOENT") || hasCode(error, "EACCES")) resolve(null);
       else reject(error);
     });
-    child.on("close", (status) => resolve({ status, said: said.trim() }));
+    child.on("close", (status) => resolve({ status, stderr: stderr.trim() }));
   });
 }

@@ -13,7 +13,7 @@ async function inTemporaryDirectory(run: (directory: string) => Promise<void>): 
   }
 }
 
-test("a directory is made with its parents, for the owner alone, and making it again is fine", async () => {
+test("makeDirectory creates parents, uses mode 0700 and is idempotent", async () => {
   await inTemporaryDirectory(async (directory) => {
     const path = join(directory, "a", "b", "c");
 
@@ -25,7 +25,7 @@ test("a directory is made with its parents, for the owner alone, and making it a
   });
 });
 
-test("directories that are made at the same time share the parents that are missing", async () => {
+test("makeDirectory tolerates concurrent creation of shared parents", async () => {
   await inTemporaryDirectory(async (directory) => {
     for (let round = 0; round < 5; round++) {
       const paths = Array.from({ length: 40 }, (_, i) => join(directory, `${round}`, "data", `${i}`));
@@ -35,7 +35,7 @@ test("directories that are made at the same time share the parents that are miss
   });
 });
 
-test("a directory cannot take the place of a file, nor be made below one", async () => {
+test("makeDirectory fails if the path or a parent is a file", async () => {
   await inTemporaryDirectory(async (directory) => {
     const file = join(directory, "file");
     await writeFile(file, "");
@@ -48,7 +48,7 @@ test("a directory cannot take the place of a file, nor be made below one", async
 });
 
 test.runIf(process.platform === "linux")(
-  "where the parent is there and the directory still cannot be made, it fails at once",
+  "makeDirectory does not loop on ENOENT if the parent exists",
   async () => {
     await expect(nodeFileSystem.makeDirectory("/proc/kv-cannot-be-here")).rejects.toMatchObject({
       code: "ENOENT",
@@ -60,7 +60,7 @@ test.runIf(process.platform === "linux")(
 );
 
 test.runIf(process.platform === "linux")(
-  "a file system that cannot sync directories, as those of the kernel and SMB, is no reason to fail",
+  "syncDirectory tolerates file systems that cannot fsync a directory",
   async () => {
     await expect(nodeFileSystem.syncDirectory("/proc")).resolves.toBeUndefined();
     await expect(nodeFileSystem.syncDirectory("/proc/is-not-there")).rejects.toMatchObject({

@@ -1,71 +1,83 @@
-// The few file operations this package uses, as an interface: node:fs in production, a disk that
-// fails or forgets in tests. Every operation rejects (or throws) with the system's error; nothing
-// here retries. Hot path: `writeSync`, `datasyncSync`.
+// The file system interface of this package, and its node:fs implementation. Tests substitute a disk that
+// injects faults. Operations fail with the system error and are never retried. Hot path: `writeSync`,
+// `datasyncSync`.
 
 import * as fs from "node:fs";
 import * as fsPromises from "node:fs/promises";
-import { dirname, resolve as resolvePath } from "node:path";
+import { basename, dirname, resolve as resolvePath } from "node:path";
+import { WalError } from "./errors.ts";
 import { hasCode, isMissing } from "./system-error.ts";
 
-/** Mode bits of directories that are created: only the owner may look. */
+/** The mode of new directories: accessible only to the owner. */
 const DIRECTORY_MODE = 0o700;
-/** Mode bits of log segments. */
+/** The mode of WAL segments. */
 export const SEGMENT_MODE = 0o600;
-/** Mode bits of snapshot files, before the umask. */
+/** The mode of snapshot files, before the umask is applied. */
 export const SNAPSHOT_MODE = 0o666;
 
-/** An open file. Positions and lengths are in bytes; every access names its position. */
+/** An open file. All I/O is positional, and positions and lengths are in bytes. */
 export interface FileHandle {
-  /** The system's number of the open file; without it the file cannot be locked. */
+  /** The file descriptor. A file without one cannot be locked. */
   readonly fd?: number;
-  /** Fills `target` from `position` on as far as the file goes; resolves with the number of bytes read. */
+  /** Reads from `position` until `target` is full or the file ends. Resolves to the number of bytes read. */
   read(target: Uint8Array, position: number): Promise<number>;
-  /** Writes `length` bytes from the start of `source`; returns how many were written. */
+  /** Writes the first `length` bytes of `source`. Returns the number of bytes written. */
   writeSync(source: Uint8Array, length: number, position: number): number;
-  /** The same through the thread pool. `source` must not change until it resolves. */
+  /** Like `writeSync`, but runs in the thread pool. Do not modify `source` until it resolves. */
   write(source: Uint8Array, length: number, position: number): Promise<number>;
-  /** Cuts the file off behind `sizeBytes`, or fills it up to there with zeros. */
+  /** Truncates or zero-extends the file to `sizeBytes`. */
   truncate(sizeBytes: number): Promise<void>;
-  /** Makes the content and the size durable. */
+  /** Makes the file's content and size durable (fdatasync). */
   datasync(): Promise<void>;
-  /** The same in this thread, which waits for the disk. */
+  /** Like `datasync`, but blocks the calling thread. */
   datasyncSync(): void;
-  /** Gives the file back; the last call. */
+  /** Closes the file. The handle must not be used afterwards. */
   close(): Promise<void>;
 }
 
-/** What `status` tells. `deviceId` and `inode` identify a directory on this machine. */
+/** The result of `status`. `deviceId` and `inode` together identify a file on this machine. */
 export interface FileStatus {
   readonly isDirectory: boolean;
   readonly sizeBytes: number;
   readonly deviceId: bigint;
   readonly inode: bigint;
-  /** Names of a file. Without this its content is never shortened, only removed. */
+  /** The number of hard links. If it is absent, the file is deleted in one step instead of incrementally. */
   readonly linkCount?: number;
 }
 
-/** `read`: must exist. `write`: must exist, for reading and writing. `create`: created or emptied, for writing. */
+/**
+ * `read` opens an existing file read-only, and `write` read-write. `create` creates or truncates a file for
+ * writing.
+ */
 export type OpenMode = "read" | "write" | "create";
 
-/** A file system. Paths are absolute or relative to the working directory. */
+/** The file operations that this package needs. Relative paths resolve against the working directory. */
 export interface FileSystem {
-  /** Names in a directory, unordered. Rejects when it is missing. */
+  /** Lists a directory in no particular order. Rejects if it does not exist. */
   list(directory: string): Promise<string[]>;
-  /** Null when there is nothing under that path. */
+  /** Returns a file's status, or null if the path does not exist. */
   status(path: string): Promise<FileStatus | null>;
-  /** Creates the directory and its parents, durably; fine when it exists. */
+  /** Durably creates a directory and its parents. Succeeds if it already exists. */
   makeDirectory(directory: string): Promise<void>;
-  /** `permissions` are used when the file is created. */
+  /** Opens a file. `permissions` applies only if the file is created. */
   open(path: string, mode: OpenMode, permissions: number): Promise<FileHandle>;
-  /** Replaces what is at `to`, in one step. Not durable before `syncDirectory`. */
+  /** Atomically renames a file, replacing `to`. The change is not durable until `syncDirectory`. */
   rename(from: string, to: string): Promise<void>;
-  /** Removes a file. Not durable before `syncDirectory`. */
+  /** Removes a file. The change is not durable until `syncDirectory`. */
   remove(path: string): Promise<void>;
-  /** Makes names created, renamed or removed in a directory durable. */
+  /** Fsyncs a directory, which makes creations, renames and removals in it durable. */
   syncDirectory(directory: string): Promise<void>;
+  /**
+   * Locks a directory exclusively, and rejects if it is locked. Default: the operating system's locks, which
+   * require the directory to exist on this machine.
+   */
+  lockDirectory?(directory: string): Promise<{
+    /** Releases the lock. */
+    release(): Promise<void>;
+  }>;
 }
 
-/** The real one. */
+/** The {@link FileSystem} backed by node:fs. */
 export const nodeFileSystem: FileSystem = {
   list: (directory) => fsPromises.readdir(directory),
 
@@ -83,13 +95,8 @@ export const nodeFileSystem: FileSystem = {
 
   makeDirectory: (directory) => makeDirectory(resolvePath(directory)),
 
-  open: (path, mode, permissions) =>
-    new Promise((resolve, reject) => {
-      fs.open(path, OPEN_FLAGS[mode], permissions, (error, fd) => {
-        if (error) reject(error);
-        else resolve(new NodeFileHandle(fd));
-      });
-    }),
+  open: async (path, mode, permissions) =>
+    new NodeFileHandle(await fromCallback((done) => fs.open(path, OPEN_FLAGS[mode], permissions, done))),
 
   rename: (from, to) => fsPromises.rename(from, to),
 
@@ -99,13 +106,13 @@ export const nodeFileSystem: FileSystem = {
 };
 
 /**
- * What file systems answer that have no such operation: SMB and the shared folders of virtual machines and of Docker's
- * desktop. They keep names in their own way, and refusing to write there would help nobody.
+ * Errors from file systems that cannot fsync a directory, such as SMB and the shared folders of virtual
+ * machines and Docker Desktop. They are ignored so that these file systems remain usable.
  */
 const CANNOT_SYNC_DIRECTORIES = ["EINVAL", "EBADF", "ENOTSUP"];
 
 async function syncDirectory(directory: string): Promise<void> {
-  // Windows cannot open a directory for syncing; renames are durable there by other means.
+  // Windows cannot open a directory for fsync. It makes renames durable by other means.
   if (process.platform === "win32") return;
   const handle = await fsPromises.open(directory, "r");
   try {
@@ -117,7 +124,7 @@ async function syncDirectory(directory: string): Promise<void> {
   }
 }
 
-/** One read of the system returns less than 2 GiB. */
+/** A single read call must be smaller than 2 GiB. */
 const READ_MAX_BYTES = 1024 * 1024 * 1024;
 
 const OPEN_FLAGS = { read: "r", write: "r+", create: "w" } as const;
@@ -140,13 +147,8 @@ class NodeFileHandle implements FileHandle {
   }
 
   #readOnce(target: Uint8Array, offset: number, position: number): Promise<number> {
-    return new Promise((resolve, reject) => {
-      const length = Math.min(target.length - offset, READ_MAX_BYTES);
-      fs.read(this.fd, target, offset, length, position, (error, count) => {
-        if (error) reject(error);
-        else resolve(count);
-      });
-    });
+    const length = Math.min(target.length - offset, READ_MAX_BYTES);
+    return fromCallback((done) => fs.read(this.fd, target, offset, length, position, done));
   }
 
   writeSync(source: Uint8Array, length: number, position: number): number {
@@ -154,30 +156,15 @@ class NodeFileHandle implements FileHandle {
   }
 
   write(source: Uint8Array, length: number, position: number): Promise<number> {
-    return new Promise((resolve, reject) => {
-      fs.write(this.fd, source, 0, length, position, (error, count) => {
-        if (error) reject(error);
-        else resolve(count);
-      });
-    });
+    return fromCallback((done) => fs.write(this.fd, source, 0, length, position, done));
   }
 
   truncate(sizeBytes: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.ftruncate(this.fd, sizeBytes, (error) => {
-        if (error) reject(error);
-        else resolve();
-      });
-    });
+    return fromCallback((done) => fs.ftruncate(this.fd, sizeBytes, done));
   }
 
   datasync(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.fdatasync(this.fd, (error) => {
-        if (error) reject(error);
-        else resolve();
-      });
-    });
+    return fromCallback((done) => fs.fdatasync(this.fd, done));
   }
 
   datasyncSync(): void {
@@ -185,13 +172,12 @@ class NodeFileHandle implements FileHandle {
   }
 
   close(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.close(this.fd, (error) => {
-        if (error) reject(error);
-        else resolve();
-      });
-    });
+    return fromCallback((done) => fs.close(this.fd, done));
   }
+}
+
+function fromCallback<T = void>(start: (done: (error: Error | null, value: T) => void) => void): Promise<T> {
+  return new Promise((resolve, reject) => start((error, value) => (error ? reject(error) : resolve(value))));
 }
 
 function nullWhenMissing(error: unknown): null {
@@ -199,42 +185,80 @@ function nullWhenMissing(error: unknown): null {
   throw error;
 }
 
-// Not `recursive`: where a file system answers ENOENT although the parent is there (/proc does), Node
-// asks again for ever. Every parent is made once, and the name of each new directory made durable.
+// Creates each missing parent once and fsyncs each new directory entry. Node's `recursive` option loops
+// forever if mkdir returns ENOENT although the parent exists, as it does in /proc.
 async function makeDirectory(directory: string, hasParent: boolean = false): Promise<void> {
   try {
     await fsPromises.mkdir(directory, { mode: DIRECTORY_MODE });
   } catch (error) {
     if (isMissing(error) && !hasParent) {
-      // Another process may have made the parent by now, as members that start together for the first time do.
+      // Another process may have created the parent by now, for example a member that is starting
+      // concurrently.
       if ((await nodeFileSystem.status(dirname(directory))) === null) await makeDirectory(dirname(directory));
       return makeDirectory(directory, true);
     }
     const status = await nodeFileSystem.status(directory);
-    if (status === null && hasCode(error, "EEXIST")) throw leadsNowhere(directory);
+    if (status === null && hasCode(error, "EEXIST")) throw danglingLinkError(directory);
     if (status?.isDirectory !== true) throw error;
     return;
   }
   await nodeFileSystem.syncDirectory(dirname(directory));
 }
 
-/** Windows syncs only what is open for writing; elsewhere a file may be there that this process may only read. */
+/**
+ * Windows can fsync only files that are open for writing. Elsewhere, the file may be read-only for this
+ * process.
+ */
 const SYNC_MODE: OpenMode = process.platform === "win32" ? "write" : "read";
 
-/** Makes a file durable that somebody else has written. Costs nothing where it is. */
-export async function syncFile(fileSystem: FileSystem, path: string): Promise<void> {
-  const file = await fileSystem.open(path, SYNC_MODE, SEGMENT_MODE);
+/** Fsyncs a file that another process wrote. This is cheap if the file is already durable. */
+export function syncFile(fileSystem: FileSystem, path: string): Promise<void> {
+  return withFile(fileSystem, path, SYNC_MODE, (file) => file.datasync());
+}
+
+/** Opens an existing file, passes it to `use` and closes it. */
+export async function withFile<T>(
+  fileSystem: FileSystem,
+  path: string,
+  mode: OpenMode,
+  use: (file: FileHandle) => Promise<T>,
+): Promise<T> {
+  const file = await fileSystem.open(path, mode, SEGMENT_MODE);
   try {
-    await file.datasync();
+    return await use(file);
   } finally {
     await file.close();
   }
 }
 
+/** Lists a directory, which counts as empty if it is missing. `kind` names it in the `E_IO` error. */
+export async function listOrEmpty(
+  fileSystem: FileSystem,
+  directory: string,
+  kind: string,
+): Promise<string[]> {
+  try {
+    return await fileSystem.list(directory);
+  } catch (cause) {
+    if (isMissing(cause)) return [];
+    throw new WalError("E_IO", `the ${kind} directory cannot be listed`, { cause });
+  }
+}
+
+/** Removes a file unless it is already gone. Any other failure is `E_IO`. */
+export async function removeIfPresent(fileSystem: Pick<FileSystem, "remove">, path: string): Promise<void> {
+  try {
+    await fileSystem.remove(path);
+  } catch (cause) {
+    if (!isMissing(cause)) throw new WalError("E_IO", `${basename(path)} cannot be removed`, { cause });
+  }
+}
+
 /**
- * Writes all bytes. A disk that is full or failing takes a part of them; asked for the rest, the system says why.
+ * Writes all of `bytes`. A full or failing disk may cause a short write; writing the remainder surfaces the
+ * error.
  *
- * @throws the system's error.
+ * @throws The system error.
  */
 export async function writeAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {
@@ -245,7 +269,7 @@ export async function writeAll(file: FileHandle, bytes: Uint8Array, position: nu
   }
 }
 
-/** The same in this thread. */
+/** Like `writeAll`, but blocks the calling thread. */
 export function writeAllSync(file: FileHandle, bytes: Uint8Array, position: number): void {
   for (let done = 0; done < bytes.length;) {
     const rest = done === 0 ? bytes : bytes.subarray(done);
@@ -259,8 +283,8 @@ function shortWrite(written: number, length: number): Error {
   return new Error(`only ${written} of ${length} bytes were written`);
 }
 
-/** A name that is there, with nothing behind it. */
-function leadsNowhere(path: string): Error {
-  const message = `ENOENT: ${path} is a symbolic link to something that is not there`;
+/** Returns the error for a dangling symbolic link. */
+function danglingLinkError(path: string): Error {
+  const message = `ENOENT: ${path} is a symbolic link to a missing target`;
   return Object.assign(new Error(message), { code: "ENOENT", path });
 }

@@ -3,15 +3,15 @@ import { createLog, entriesOf, entryOf, reopen, stateOf } from "./log.test.suppo
 import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 import type { Wal } from "./wal.ts";
 
-/** Enough lone saves for a quick disk to be trusted. */
+/** Enough unbatched saves to enable inline fsync on a fast disk. */
 const MANY = 80;
 
 interface Log {
   readonly disk: SimulatedDisk;
   readonly wal: Wal;
-  /** Which calls have synced, in order. */
+  /** The fsync calls made, in order. */
   readonly syncs: string[];
-  /** What a sync takes from now on. */
+  /** The simulated duration of each fsync. */
   syncMs: number;
 }
 
@@ -28,25 +28,25 @@ async function openLog(): Promise<Log> {
   return log;
 }
 
-async function saveLone(log: Log, count: number): Promise<void> {
+async function saveUnbatched(log: Log, count: number): Promise<void> {
   for (let n = 0; n < count; n++) {
-    await log.wal.save(null, [entryOf(log.wal.lastIndex + 1)], true, { isLone: true });
-    await log.wal.save(stateOf(log.wal.lastIndex), [], false); // the commit that follows, as raft writes it
+    await log.wal.save(null, [entryOf(log.wal.lastIndex + 1)], true, { mayBlock: true });
+    await log.wal.save(stateOf(log.wal.lastIndex), [], false); // raft then writes the commit index
   }
 }
 
-describe("a log", () => {
-  test("waits for the syncs of a lone writer itself, once the disk has been quick for long", async () => {
+describe("inline fsync", () => {
+  test("starts after many fast, unbatched saves", async () => {
     const log = await openLog();
 
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
 
     expect(log.syncs[0]).toBe("datasync");
     expect(log.syncs.slice(0, 36)).not.toContain("datasyncSync");
     expect(log.syncs.at(-1)).toBe("datasyncSync");
   });
 
-  test("does not wait when nobody says that a save is lone", async () => {
+  test("is not used without mayBlock", async () => {
     const log = await openLog();
 
     for (let n = 1; n <= MANY; n++) await log.wal.save(null, [entryOf(n)], true);
@@ -54,44 +54,44 @@ describe("a log", () => {
     expect(log.syncs).not.toContain("datasyncSync");
   });
 
-  test("stops waiting after one slow sync, until the disk has been quick for long again", async () => {
+  test("stops after one slow fsync and resumes once the disk is fast again", async () => {
     const log = await openLog();
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
     log.syncMs = 20;
-    await saveLone(log, 1);
+    await saveUnbatched(log, 1);
     log.syncMs = 0.2;
     log.syncs.length = 0;
 
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
 
     expect(log.syncs.slice(0, 6)).not.toContain("datasyncSync");
     expect(log.syncs.at(-1)).toBe("datasyncSync");
   });
 
-  test("never waits for a disk that is slow", async () => {
+  test("is never used on a slow disk", async () => {
     const log = await openLog();
     log.syncMs = 3;
 
-    await saveLone(log, 3 * MANY);
+    await saveUnbatched(log, 3 * MANY);
 
     expect(log.syncs).not.toContain("datasyncSync");
   });
 
-  test("does not wait for the first saves after a crowd", async () => {
+  test("is not used for the first saves after a batch", async () => {
     const log = await openLog();
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
     await log.wal.save(null, entriesOf(MANY + 1, MANY + 2), true);
     log.syncs.length = 0;
 
-    await saveLone(log, 9);
+    await saveUnbatched(log, 9);
 
     expect(log.syncs).toEqual([...Array.from({ length: 8 }, () => "datasync"), "datasyncSync"]);
   });
 
-  test("that waited holds what it saved, also after a loss of power", async () => {
+  test("makes saves survive a power loss", async () => {
     const log = await openLog();
     await log.wal.save(stateOf(0), [], true);
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
 
     const { entries } = await reopen(
       log.disk.crash({ keptShare: 0, isSizeKept: false, areNamesKept: false }),
@@ -100,15 +100,15 @@ describe("a log", () => {
     expect(entries).toEqual(entriesOf(1, MANY));
   });
 
-  test("is failed for good by a sync that it waited for", async () => {
+  test("fails the WAL permanently on an error", async () => {
     const log = await openLog();
-    await saveLone(log, MANY);
+    await saveUnbatched(log, MANY);
     log.disk.beforeOperation = (operation) => {
       if (operation === "datasyncSync") throw new Error("EIO");
     };
 
     const failure: unknown = await log.wal
-      .save(null, [entryOf(MANY + 1)], true, { isLone: true })
+      .save(null, [entryOf(MANY + 1)], true, { mayBlock: true })
       .catch((error: unknown) => error);
 
     expect(failure).toMatchObject({ code: "E_FAILED" });

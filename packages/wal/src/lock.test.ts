@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
+import * as net from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -21,7 +22,7 @@ afterEach(() => {
   fs.rmSync(directory, { recursive: true });
 });
 
-/** A process that takes the lock and then does nothing until it is killed. */
+/** Spawns a process that holds the lock until it is killed. */
 async function holderIn(lockCall: string): Promise<ChildProcess> {
   const lockModule = JSON.stringify(path.join(import.meta.dirname, "lock.ts"));
   const fileSystemModule = JSON.stringify(path.join(import.meta.dirname, "file-system.ts"));
@@ -39,8 +40,13 @@ async function holderIn(lockCall: string): Promise<ChildProcess> {
   return child;
 }
 
-describe.runIf(process.platform === "linux")("the lock of a directory", () => {
-  test("is had beside that of the member, for a log that lies in the data directory itself", async () => {
+function unpaddedName(): string {
+  const { dev, ino } = fs.statSync(directory, { bigint: true });
+  return `kv-directory-${dev.toString(16)}-${ino.toString(16)}`;
+}
+
+describe.runIf(process.platform === "linux")("lockDirectory", () => {
+  test("can lock a data directory whose member subdirectory is locked", async () => {
     fs.mkdirSync(path.join(directory, "member"));
     const member = await lockDirectory(path.join(directory, "member"), nodeFileSystem);
 
@@ -51,7 +57,7 @@ describe.runIf(process.platform === "linux")("the lock of a directory", () => {
     await member.release();
   });
 
-  test("is refused at once while another process holds it, and free when that is killed with -9", async () => {
+  test("fails while another process holds the lock, and succeeds after SIGKILL", async () => {
     const holder = await holderIn(`lockDirectory(${JSON.stringify(directory)}, nodeFileSystem)`);
 
     await expect(lockDirectory(directory, nodeFileSystem)).rejects.toMatchObject({
@@ -65,7 +71,7 @@ describe.runIf(process.platform === "linux")("the lock of a directory", () => {
     await lock.release();
   });
 
-  test("that nobody releases ends no process when the garbage is collected", async () => {
+  test("does not crash the process if an unreleased lock is garbage-collected", async () => {
     const holder = await holderIn(`lockDirectory(${JSON.stringify(directory)}, nodeFileSystem);
       const { setImmediate: turn } = await import("node:timers/promises");
       for (let i = 0; i < 5; i++, await turn()) globalThis.gc();
@@ -76,7 +82,7 @@ describe.runIf(process.platform === "linux")("the lock of a directory", () => {
     expect(await once(holder, "exit")).toEqual([null, "SIGTERM"]);
   });
 
-  test("belongs to the directory, not to its name", async () => {
+  test("locks the directory under any path", async () => {
     const lock = await lockDirectory(directory, nodeFileSystem);
     const other = path.join(directory, "link");
     fs.symlinkSync(directory, other);
@@ -88,7 +94,7 @@ describe.runIf(process.platform === "linux")("the lock of a directory", () => {
     await (await lockDirectory(other, nodeFileSystem)).release();
   });
 
-  test("is refused while a file in it is under an flock, as real etcd takes it", async () => {
+  test("fails while a file in the directory has an flock, as under etcd", async () => {
     const segment = path.join(directory, "0.wal");
     fs.writeFileSync(segment, "");
     const etcd = spawn("flock", [segment, "sh", "-c", "echo locked; exec cat"], {
@@ -104,27 +110,55 @@ describe.runIf(process.platform === "linux")("the lock of a directory", () => {
     await (await lockDirectory(directory, nodeFileSystem)).release();
   });
 
-  test("has a name that every release of Node.js takes, and gives to the kernel as it is", async () => {
+  test("uses a socket name that all Node.js versions pass to the kernel unchanged", async () => {
     const lock = await lockDirectory(directory, nodeFileSystem);
     const inode = fs.statSync(directory, { bigint: true }).ino.toString(16);
     const names = fs.readFileSync("/proc/net/unix", "latin1").match(/@kv-directory-.*/g) ?? [];
     await lock.release();
 
-    // A shorter one gets zeros from some releases, and others refuse zeros. The kernel shows them as @.
-    const own = names.filter((name) => name.split(/[-@]+/)[4] === inode);
+    // Some versions pad a shorter name with zeros, and others reject zeros. The kernel prints them as @.
+    const own = names.filter((name) => name.split(/[-@]+/)[4] === inode && name.endsWith("-"));
     expect(own.map((name) => name.length)).toStrictEqual([108]);
     expect(own[0]?.lastIndexOf("@")).toBe(0);
   });
 
-  test("of a directory that is not there cannot be taken", async () => {
+  test("excludes a release that binds the unpadded name, in both start orders", async () => {
+    const previousRelease = net.createServer().listen(`\0${unpaddedName()}`);
+    await once(previousRelease, "listening");
+    await expect(lockDirectory(directory, nodeFileSystem)).rejects.toMatchObject({ code: "E_LOCKED" });
+    await once(previousRelease.close(), "close");
+
+    const lock = await lockDirectory(directory, nodeFileSystem);
+    const listening = once(previousRelease.listen(`\0${unpaddedName()}`), "listening");
+    await expect(listening).rejects.toMatchObject({ code: "EADDRINUSE" });
+    await lock.release();
+  });
+
+  test.each([0, 108])(
+    "detects the unpadded name if another Node.js zero-filled it to %i bytes",
+    async (size) => {
+      const program = `use Socket; $| = 1; socket(my $s, AF_UNIX, SOCK_STREAM, 0) or die $!;
+      my $name = "\\0$ARGV[0]"; $name .= "\\0" while length $name < $ARGV[1];
+      bind($s, pack("S", AF_UNIX) . $name) or die $!; listen($s, 1); print "locked"; <STDIN>`;
+      const holder = spawn("perl", ["-e", program, unpaddedName(), String(size)], {
+        stdio: ["pipe", "pipe", "inherit"],
+      });
+      children.push(holder);
+      await once(holder.stdout, "data");
+
+      await expect(lockDirectory(directory, nodeFileSystem)).rejects.toMatchObject({ code: "E_LOCKED" });
+    },
+  );
+
+  test("fails for a missing directory", async () => {
     await expect(lockDirectory(path.join(directory, "none"), nodeFileSystem)).rejects.toMatchObject({
       code: "E_IO",
     });
   });
 });
 
-describe("the lock file of other systems", () => {
-  test("is refused while its owner lives, and taken over when it was killed", async () => {
+describe("lockWithFile", () => {
+  test("fails while the owner is alive and takes over after it is killed", async () => {
     const file = path.join(directory, ".kv.lock");
     const holder = await holderIn(`lockWithFile(${JSON.stringify(file)})`);
 
@@ -139,7 +173,7 @@ describe("the lock file of other systems", () => {
     expect(fs.existsSync(file)).toBe(false);
   });
 
-  test("that names nobody is respected", async () => {
+  test("respects a lock file without a PID", async () => {
     const file = path.join(directory, ".kv.lock");
     fs.writeFileSync(file, "");
 

@@ -1,13 +1,13 @@
-// One server per directory.
+// Ensures that only one process uses a directory.
 //
-// Linux: a listening socket in the abstract namespace, named after device and inode of the directory, and
-// flock on the directory. Each is taken in one step, and the kernel drops it with the process, however that
-// dies. The socket needs no other program but is not seen from another network namespace, such as another
-// container's; flock is, but Node has none and a child process must take it. Where /proc/locks lists a file of
-// the directory, a real etcd uses it, and it is refused too.
+// On Linux, the lock is an abstract Unix socket named after the directory's device and inode, plus flock on
+// the directory. Both are atomic, and the kernel releases both when the process exits or crashes. The socket
+// needs no external program but is invisible to other network namespaces, such as other containers. flock is
+// visible there but needs a child process. The directory also counts as locked if /proc/locks lists one of
+// its files, which means etcd is using it.
 //
-// Elsewhere: a file with the pid of the owner, taken over when no such process lives. Two processes
-// that find the same dead owner in the same instant are told apart by an exclusive create.
+// Other platforms use a PID file, which is taken over if its owner is dead. An exclusive create decides
+// between two processes that find the same dead owner.
 
 import { closeSync, openSync } from "node:fs";
 import * as fs from "node:fs/promises";
@@ -19,21 +19,20 @@ import type { FileSystem } from "./file-system.ts";
 import type { WalLogger, WalOptions } from "./options.ts";
 import { hasCode } from "./system-error.ts";
 
-/** The name of the lock file, where one is used. It is not part of a log. */
+/** The name of the PID file on platforms other than Linux. It is not part of the WAL. */
 const LOCK_FILE = ".kv.lock";
 
-/** Holds a directory until it is released or the process ends. */
+/** An exclusive lock on a directory, held until it is released or the process exits. */
 export interface DirectoryLock {
-  /** May be called twice. */
+  /** Releases the lock. It is safe to call this twice. */
   release(): Promise<void>;
 }
 
 /**
- * Takes the directory, or refuses at once: it never waits.
+ * Locks a directory without blocking. Warns through `logger` if processes in other network namespaces cannot
+ * be excluded.
  *
- * `logger` is told when servers in other network namespaces cannot be kept out.
- *
- * @throws {WalError} `E_LOCKED` when another process (or this one) holds it, `E_IO` when that cannot be told.
+ * @throws {WalError} `E_LOCKED` if any process, including this one, holds the lock; `E_IO` if locking fails.
  */
 export async function lockDirectory(
   directory: string,
@@ -44,11 +43,13 @@ export async function lockDirectory(
     throw new WalError("E_IO", "the directory cannot be locked", { cause });
   });
   if (status === null) throw new WalError("E_IO", "the directory to lock does not exist");
+  if (fileSystem.lockDirectory !== undefined) return fileSystem.lockDirectory(directory);
   if (process.platform !== "linux") return lockWithFile(path.resolve(directory, LOCK_FILE));
-  const name = `\0kv-directory-${status.deviceId.toString(16)}-${status.inode.toString(16)}`;
-  const socket = await lockWithSocket(name.padEnd(SOCKET_NAME_BYTES, "-"));
+  const socket = await lockWithSockets(
+    `kv-directory-${status.deviceId.toString(16)}-${status.inode.toString(16)}`,
+  );
   try {
-    await refuseLockedFiles(directory, fileSystem);
+    await checkNoLockedFiles(directory, fileSystem);
     let fd = options.isParentLocked === true ? null : await lockAcrossNamespaces(directory, options.logger);
     return {
       async release() {
@@ -66,10 +67,10 @@ export async function lockDirectory(
 }
 
 /**
- * Takes the lock that other containers see; it lasts as long as the directory is open, which the returned number stands for.
+ * Takes the flock, which other containers can see. The lock lasts until the returned descriptor is closed.
  *
- * No `FileHandle`: when nobody releases the lock, as behind a node that has failed, Node would collect that, and end the
- * whole process for it.
+ * This uses a raw descriptor because a failed node may never release the lock, and Node.js crashes the
+ * process if it garbage-collects an open `FileHandle`.
  */
 async function lockAcrossNamespaces(directory: string, logger?: WalLogger): Promise<number> {
   const fd = openSync(directory, "r");
@@ -77,9 +78,11 @@ async function lockAcrossNamespaces(directory: string, logger?: WalLogger): Prom
     const outcome = await lockOpenFiles([fd]);
     if (outcome.kind === "busy") throw locked();
     if (outcome.kind === "none") {
-      const message =
-        "a server in another container is not kept out of this directory: never start two on one";
-      logger?.warn(message, { directory, reason: outcome.reason });
+      logger?.warn("cannot lock the directory against other containers", {
+        code: "dir-lock-unavailable",
+        directory,
+        reason: outcome.reason,
+      });
     }
     return fd;
   } catch (error) {
@@ -89,71 +92,80 @@ async function lockAcrossNamespaces(directory: string, logger?: WalLogger): Prom
 }
 
 /**
- * All of `sun_path`. libuv 1.46, that of Node 20, fills a shorter name up with zeros, and newer ones do not: for the kernel those
- * are two names. From 1.47 to 1.50, as in Node 22.16 and 24.1, it refuses names with zeros in them. Bun takes none of this length.
+ * The full length of `sun_path`. libuv 1.46 (Node.js 20) pads shorter names with zeros and later versions do
+ * not, so the kernel would see two different names. libuv 1.47 to 1.50 (Node.js 22.16 and 24.1) rejects names
+ * that contain zeros. Bun rejects names of the full length.
  */
 const SOCKET_NAME_BYTES = "bun" in process.versions ? 0 : 108;
 
-/** The lock of Linux: whoever listens under the name has it. Nobody is served. */
-async function lockWithSocket(name: string): Promise<DirectoryLock> {
-  const server = net.createServer((socket) => socket.destroy());
-  server.unref();
-  await new Promise<void>((resolve, reject) => {
-    server.once("error", (cause: NodeJS.ErrnoException) => {
-      reject(
-        cause.code === "EADDRINUSE" ? locked() : new WalError("E_IO", "the lock cannot be taken", { cause }),
-      );
-    });
-    // `exclusive`: a cluster worker must not share the socket, which would share the lock.
-    server.listen({ path: name, exclusive: true }, resolve);
-  });
-  let isHeld = true;
-  return {
-    async release() {
-      if (!isHeld) return;
-      isHeld = false;
-      await new Promise<void>((resolve) => server.close(() => resolve()));
-    },
+/**
+ * Binds the padded and the unpadded socket name, because release a016240 knows only the unpadded one.
+ *
+ * Node.js versions disagree on how they pass the unpadded name to the kernel (see `SOCKET_NAME_BYTES`), and
+ * each can bind only its own form. The other form is looked up in /proc/net/unix.
+ */
+async function lockWithSockets(name: string): Promise<DirectoryLock> {
+  const unpadded = `\0${name}`;
+  const names = new Set([unpadded.padEnd(SOCKET_NAME_BYTES, "-"), unpadded]);
+  // The kernel prints zero bytes as "@".
+  if (new RegExp(` @${name}@*$`, "m").test(await readProcFile("/proc/net/unix"))) throw locked();
+  const servers: net.Server[] = [];
+  const release = async (): Promise<void> => {
+    for (const server of servers.splice(0)) await new Promise((resolve) => server.close(resolve));
   };
+  try {
+    for (const one of names) servers.push(await listen(one));
+  } catch (cause) {
+    await release();
+    throw hasCode(cause, "EADDRINUSE")
+      ? locked()
+      : new WalError("E_IO", "the lock cannot be taken", { cause });
+  }
+  return { release };
 }
 
-/** The lock of other systems: a file that names its owner, removed on release and ignored when the owner is dead. */
+/** Listens on an abstract socket. Incoming connections are closed immediately. */
+function listen(name: string): Promise<net.Server> {
+  const server = net.createServer((socket) => socket.destroy()).unref();
+  return new Promise((resolve, reject) => {
+    server.once("error", reject);
+    // Without `exclusive`, cluster workers would share the socket and therefore the lock.
+    server.listen({ path: name, exclusive: true }, () => resolve(server));
+  });
+}
+
+/** Locks by creating a PID file. The file is removed on release, and replaced if its owner is dead. */
 export async function lockWithFile(file: string): Promise<DirectoryLock> {
-  try {
-    await createLockFile(file);
-  } catch (error) {
-    if (!hasCode(error, "EEXIST"))
-      throw new WalError("E_IO", "the lock file cannot be written", { cause: error });
+  if (!(await createLockFile(file))) {
     const owner = Number.parseInt(await fs.readFile(file, "utf8"), 10);
     if (Number.isNaN(owner) || isAlive(owner)) throw lockedBy(file, owner);
     await fs.rm(file, { force: true });
-    await createLockFile(file).catch((cause: unknown) => {
-      throw hasCode(cause, "EEXIST")
-        ? locked()
-        : new WalError("E_IO", "the lock file cannot be written", { cause });
-    });
+    if (!(await createLockFile(file))) throw locked();
   }
-  return {
-    async release() {
-      await fs.rm(file, { force: true });
-    },
-  };
+  return { release: () => fs.rm(file, { force: true }) };
 }
 
-/** A loss of power leaves the file, and its number may be that of any other program then. */
+/** The error names the file because a power loss leaves it behind, and its PID may then be reused. */
 function lockedBy(file: string, owner: number): WalError {
   const who = Number.isNaN(owner) ? "nobody" : `process ${owner}`;
   return new WalError(
     "E_LOCKED",
-    `file already locked: ${file} names ${who}; if that is no server, remove the file`,
+    `file already locked: ${file} names ${who}; if no server is running, remove the file`,
   );
 }
 
-async function createLockFile(file: string): Promise<void> {
-  await fs.writeFile(file, `${process.pid}\n`, { flag: "wx", mode: 0o600 });
+/** Returns false if the file already exists. */
+async function createLockFile(file: string): Promise<boolean> {
+  try {
+    await fs.writeFile(file, `${process.pid}\n`, { flag: "wx", mode: 0o600 });
+    return true;
+  } catch (cause) {
+    if (hasCode(cause, "EEXIST")) return false;
+    throw new WalError("E_IO", "the lock file cannot be written", { cause });
+  }
 }
 
-/** Signal 0 tests for existence; EPERM means it lives but belongs to someone else. */
+/** Signal 0 tests whether a process exists. EPERM means that it exists but belongs to another user. */
 function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
@@ -163,22 +175,22 @@ function isAlive(pid: number): boolean {
   }
 }
 
-/** A real etcd holds an exclusive lock on each segment that it uses. */
-async function refuseLockedFiles(directory: string, fileSystem: FileSystem): Promise<void> {
+/** Throws if a file in the directory is locked. etcd holds an exclusive lock on each segment that it uses. */
+async function checkNoLockedFiles(directory: string, fileSystem: FileSystem): Promise<void> {
   const lockedFiles = await lockedInodes();
   if (lockedFiles.size === 0) return;
   for (const name of await fileSystem.list(directory)) {
-    if (name === "member") continue; // a log may lie in the data directory itself, beside what its own server holds
+    // If the WAL is directly in the data directory, `member` is locked by this process.
+    if (name === "member") continue;
     const status = await fileSystem.status(path.join(directory, name));
     if (status !== null && lockedFiles.has(procIdentity(status.deviceId, status.inode))) throw locked();
   }
 }
 
-/** Lines look like `1: FLOCK  ADVISORY  WRITE 4711 08:02:131 0 EOF` or `2: OFDLCK ADVISORY  WRITE -1 …`. */
+/** Parses /proc/locks, whose lines look like `1: FLOCK ADVISORY WRITE 4711 08:02:131 0 EOF`. */
 async function lockedInodes(): Promise<Set<string>> {
   const identities = new Set<string>();
-  // Without /proc, as in some sandboxes, this extra check says nothing; the own lock does not depend on it.
-  const text = await fs.readFile("/proc/locks", "utf8").catch(() => "");
+  const text = await readProcFile("/proc/locks");
   for (const line of text.split("\n")) {
     const fields = line.trim().split(/\s+/);
     const [kind, identity] = [fields[1], fields[5]];
@@ -187,7 +199,12 @@ async function lockedInodes(): Promise<Set<string>> {
   return identities;
 }
 
-/** Device and inode as /proc/locks prints them: major and minor in hex, the inode in decimal. */
+/** Returns "" if /proc is unavailable, as in some sandboxes. Only supplementary checks depend on it. */
+function readProcFile(file: string): Promise<string> {
+  return fs.readFile(file, "latin1").catch(() => "");
+}
+
+/** Formats a device and inode as /proc/locks does: major and minor in hex, the inode in decimal. */
 function procIdentity(deviceId: bigint, inode: bigint): string {
   const major = ((deviceId >> 8n) & 0xfffn) | ((deviceId >> 32n) & ~0xfffn);
   const minor = (deviceId & 0xffn) | ((deviceId >> 12n) & ~0xffn);

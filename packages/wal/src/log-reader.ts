@@ -1,12 +1,11 @@
-// Reads the segments of a log one after the other, without changing anything: the first half of
-// opening a log for writing, and all of reading one for inspection or backup.
+// Reads WAL segments in order without modifying them. Used for opening, inspecting and backing up a WAL.
 
 import * as path from "node:path";
-import { isCleanMark } from "./clean-mark.ts";
+import { setImmediate } from "node:timers/promises";
+import { isCleanMark } from "./clean-shutdown.ts";
 import { Decoder } from "./decoder.ts";
 import { WalError } from "./errors.ts";
-import { eventLoopTurn } from "./event-loop-turn.ts";
-import { SEGMENT_MODE } from "./file-system.ts";
+import { listOrEmpty, withFile } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
 import { RecordType } from "./record.ts";
 import type { SnapshotPosition } from "./record.ts";
@@ -15,39 +14,41 @@ import { Replay } from "./replay.ts";
 import type { LogContent } from "./replay.ts";
 import { segmentsFrom, segmentsOf } from "./segment.ts";
 import type { Segment } from "./segment.ts";
-import { isMissing } from "./system-error.ts";
 
-/** Replayed at once: 5 to 10 ms. */
+/** The number of bytes replayed before yielding to the event loop, which takes 5 to 10 ms. */
 const SLICE_BYTES = 1024 * 1024;
 
-/** Where a record begins, and the running crc before it. */
-export interface RecordPlace {
+/** A record's offset and the rolling CRC before it. */
+export interface RecordPosition {
   readonly offset: number;
   readonly crc: number;
 }
 
-/** The end of the last segment: where and with which running crc the next record continues. */
+/** Describes the end of a segment, where the next record would be appended. */
 export interface LogTail {
   readonly segment: Segment;
-  /** The whole file, up to its size when it was read. */
+  /** The file's content at the time it was read. */
   readonly bytes: Uint8Array;
-  /** The end of the last good frame. */
+  /** The end of the last valid frame. */
   readonly endOffset: number;
   readonly crc: number;
-  /** `zeros`: preallocated by 3.x; `torn`: the rest of an unfinished write. Neither holds a record. */
+  /**
+   * What follows the last valid frame: nothing (`clean`), etcd 3's preallocation (`zeros`) or a torn write
+   * (`torn`).
+   */
   readonly kind: "clean" | "zeros" | "torn";
-  /** Whether 3.x wrote into this segment: nothing unpadded should be appended to it. */
+  /** Whether etcd 3 wrote to this segment. If so, unpadded frames should not be appended to it. */
   readonly hasPadding: boolean;
-  /** Whether the segment has its opening records. */
+  /** Whether the segment has its header records (CRC and metadata). */
   readonly isOpened: boolean;
-  /** Where the mark of a clean stop begins, and the crc before it; null without one. All before it is on the disk. */
-  readonly cleanStop: RecordPlace | null;
+  /** The position of the clean-shutdown marker, or null if there is none. Everything before it is durable. */
+  readonly cleanStop: RecordPosition | null;
 }
 
 /**
- * Reads all segments. An unfinished write at the end of the last one is accepted and described by the tail.
+ * Replays all segments. A torn write at the end of the last one is tolerated and reported in `tail`.
  *
- * @throws {WalError} for anything else that is not as a writer left it, with segment and offset.
+ * @throws {WalError} For any other corruption, with the segment and offset.
  */
 export async function readSegments(
   directory: string,
@@ -61,21 +62,25 @@ export async function readSegments(
     const bytes = await readFile(fileSystem, path.join(directory, segment.name));
     const tail = await replaySegment(segment, bytes, crc, replay);
     if (i === segments.length - 1) return { replay, tail };
-    if (tail.kind === "torn" || !tail.isOpened) {
-      const message = "the segment is not whole, and it is not the last one";
-      throw new WalError("E_TORN", message, { at: { segment: segment.name, offset: tail.endOffset } });
-    }
+    checkSegmentComplete(tail);
     crc = tail.crc;
   }
   throw new WalError("E_NO_SEGMENT", "wal: file not found: no segment to read");
 }
 
+/** Throws `E_TORN` if a segment ends early, which only the last one may. */
+export function checkSegmentComplete({ kind, isOpened, segment, endOffset }: LogTail): void {
+  if (kind !== "torn" && isOpened) return;
+  const at = { segment: segment.name, offset: endOffset };
+  throw new WalError("E_TORN", "a segment other than the last is truncated", { at });
+}
+
 /**
- * Reads a log without locking, repairing or otherwise touching it, beside a running server if need be.
+ * Reads a WAL without locking or repairing it, so it is safe to call while a server runs.
  *
- * A torn end and a missing snapshot record are accepted; `hasSnapshotRecord` tells the latter.
+ * Tolerates a torn tail and a missing snapshot record. Check `hasSnapshotRecord` for the latter.
  *
- * @throws {WalError} as `Wal.open` and `Wal.readAll`, but never `E_LOCKED` or `E_NO_SNAPSHOT`.
+ * @throws {WalError} The errors of `Wal.open` and `Wal.readAll`, except `E_LOCKED` and `E_NO_SNAPSHOT`.
  */
 export async function readLog(
   directory: string,
@@ -86,44 +91,35 @@ export async function readLog(
   const needed = segmentsFrom(segments, at.index);
   let { replay } = await readSegments(directory, needed, at, fileSystem);
   if (replay.metadataBytes === null && segments.length > needed.length) {
-    // The last segment has lost its records. The snapshot is still whole, and the segment before says whose it is.
+    // The last segment has lost its records. The snapshot is still valid, so take the metadata from the
+    // previous segment.
     ({ replay } = await readSegments(directory, segments.slice(-needed.length - 1), at, fileSystem));
   }
   return { ...replay.finish(), hasSnapshotRecord: replay.hasSnapshotRecord };
 }
 
-/** The segments in a log directory, oldest first; none when it is missing. */
+/** Lists the segments in a WAL directory, oldest first. A missing directory has none. */
 export async function listSegments(directory: string, fileSystem: FileSystem): Promise<Segment[]> {
-  try {
-    return segmentsOf(await fileSystem.list(directory));
-  } catch (cause) {
-    if (isMissing(cause)) return [];
-    throw new WalError("E_IO", "the log directory cannot be listed", { cause });
-  }
+  return segmentsOf(await listOrEmpty(fileSystem, directory, "WAL"));
 }
 
-/** Reads a whole file into memory of its own. */
+/** Reads a whole file into an unpooled buffer. */
 export async function readFile(fileSystem: FileSystem, filePath: string): Promise<Uint8Array> {
   try {
     const status = await fileSystem.status(filePath);
     if (status === null) throw new Error(`${path.basename(filePath)} is missing`);
-    const file = await fileSystem.open(filePath, "read", SEGMENT_MODE);
-    try {
-      const bytes = Buffer.allocUnsafeSlow(status.sizeBytes);
-      return bytes.subarray(0, await file.read(bytes, 0));
-    } finally {
-      await file.close();
-    }
+    const bytes = Buffer.allocUnsafeSlow(status.sizeBytes);
+    return bytes.subarray(0, await withFile(fileSystem, filePath, "read", (file) => file.read(bytes, 0)));
   } catch (cause) {
     throw new WalError("E_IO", `${path.basename(filePath)} cannot be read`, { cause });
   }
 }
 
 /**
- * Hands all records of a segment to `replay`. `crc` is the running one at the end of the segment before, null for
- * the first that is read.
+ * Passes every record of a segment to `replay`. `crc` is the rolling CRC at the end of the previous segment,
+ * or null if that segment was not read.
  *
- * @throws {WalError} as {@link readSegments}
+ * @throws {WalError} See {@link readSegments}.
  */
 export async function replaySegment(
   segment: Segment,
@@ -133,13 +129,13 @@ export async function replaySegment(
 ): Promise<LogTail> {
   const decoder = new Decoder(bytes, crc);
   replay.beginSegment();
-  let mark: RecordPlace | null = null;
+  let mark: RecordPosition | null = null;
   let crcBefore = decoder.crc;
   let sliceEnd = SLICE_BYTES;
   while (decoder.next()) {
     if (decoder.offset >= sliceEnd) {
       sliceEnd = decoder.offset + SLICE_BYTES;
-      await eventLoopTurn();
+      await setImmediate();
     }
     replay.take(decoder, segment.name);
     const isMark =
@@ -162,7 +158,7 @@ export async function replaySegment(
 
 function tailKind(decoder: Decoder, segment: Segment): LogTail["kind"] {
   if (decoder.stop === "end") return "clean";
-  // Only 3.x preallocates visible zeros. Behind unpadded frames they are a write that did not arrive.
+  // Only etcd 3 preallocates. Zeros after unpadded frames are a torn write.
   if (decoder.stop === "zeros") return decoder.hasPadding ? "zeros" : "torn";
   const verdict = examineTail(decoder.bytes, {
     offset: decoder.offset,

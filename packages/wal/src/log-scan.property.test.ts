@@ -1,18 +1,20 @@
-// Whatever is done to a log: who looks into it is told what a server would say, and can cut it there.
+// Checks for random corruption that scanLog agrees with Wal.open and that truncateLog repairs the WAL.
 
 import { assert as checkProperty, asyncProperty, constantFrom, nat, record } from "fast-check";
 import { expect, test } from "vitest";
-import { cutLog } from "./cut.ts";
+import { truncateLog } from "./truncate.ts";
 import { WalError } from "./errors.ts";
 import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "./log.test.support.ts";
 import { scanLog } from "./log-scan.ts";
 import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 
-// Opens a log some thousand times; seconds on an idle machine.
+// The test opens a WAL a few thousand times, which takes seconds on an idle machine.
 const EXHAUSTIVE = { timeout: 120_000 };
 const BEGINNING = { index: 0, term: 0 };
 
-/** Some segments with a snapshot of entry 9; each save replaces the last entry of the one before. */
+/**
+ * Builds several segments with a snapshot at index 9. Each save overwrites the previous save's last entry.
+ */
 async function wholeLog(): Promise<ReadonlyMap<string, Buffer>> {
   const disk = new SimulatedDisk();
   const wal = await createLog(disk, { segmentSizeBytes: 400 });
@@ -38,7 +40,7 @@ const harms = {
 } as const;
 
 test(
-  "a look says what a start says, and a cut where it says so gives a log that opens",
+  "scanLog reports the same error as opening, and truncating there yields a valid WAL",
   EXHAUSTIVE,
   async () => {
     const whole = await wholeLog();
@@ -64,28 +66,28 @@ test(
       const disk = makeDisk();
 
       const found = await scanLog(WAL_DIR, { at, fileSystem: disk });
-      const refusal = await reopen(makeDisk(), at).then(
+      const failure = await reopen(makeDisk(), at).then(
         () => null,
         (error: unknown) => error,
       );
 
       if (found.error === null && found.hasSnapshotRecord) {
-        expect(refusal).toBeNull();
+        expect(failure).toBeNull();
         return;
       }
-      expect(refusal).toBeInstanceOf(WalError);
+      expect(failure).toBeInstanceOf(WalError);
       if (found.error === null) {
-        expect(refusal).toMatchObject({ code: "E_NO_SNAPSHOT" });
+        expect(failure).toMatchObject({ code: "E_NO_SNAPSHOT" });
         return;
       }
-      const { code, at: damage } = found.error;
-      expect(refusal).toMatchObject({ code, at: damage });
-      if (damage === null) return;
-      const cut = await cutLog(WAL_DIR, { at: damage, snapshot: at, fileSystem: disk }).catch(
+      const { code, at: corruption } = found.error;
+      expect(failure).toMatchObject({ code, at: corruption });
+      if (corruption === null) return;
+      const cut = await truncateLog(WAL_DIR, { at: corruption, snapshot: at, fileSystem: disk }).catch(
         (error) => error,
       );
       if (cut instanceof WalError) {
-        expect(cut.message).toContain("nothing of the log would be left");
+        expect(cut.message).toContain("truncation would remove the whole WAL");
         return;
       }
       cutCount++;

@@ -9,26 +9,26 @@ import { RECORDED_MEMBERS, readDump, unpackFixture } from "./disk-fixtures.test.
 import type { FramePosition } from "./errors.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import { readLog } from "./log-reader.ts";
-import { readRemains, scanLog } from "./log-scan.ts";
+import { readAfterCorruption, scanLog } from "./log-scan.ts";
 import type { LogScan } from "./log-scan.ts";
-import { readSnapshots } from "./snap/examine.ts";
+import { readSnapshots } from "./snap/inspect.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 import { Wal } from "./wal.ts";
 
 const BEGINNING = { index: 0, term: 0 };
 const FIRST = "0000000000000000-0000000000000000.wal";
-// Three of the recordings hold segments of 64 MB, which a busy machine takes its time to unpack.
+// Three recordings have 64 MB segments, which are slow to unpack on a busy machine.
 const LARGE_LOG = { timeout: 60_000 };
 
-interface Told {
+interface ScanResult {
   readonly scan: LogScan;
   readonly settled: Entry[];
   readonly listed: { readonly index: number; readonly at: FramePosition }[];
 }
 
-async function scan(directory: string, at = BEGINNING): Promise<Told> {
+async function scan(directory: string, at = BEGINNING): Promise<ScanResult> {
   const settled: Entry[] = [];
-  const listed: Told["listed"] = [];
+  const listed: ScanResult["listed"] = [];
   const visitor = {
     onEntry: (entry: Entry, place: FramePosition) => void listed.push({ index: entry.index, at: place }),
     onSettled: (entries: readonly Entry[]) => void settled.push(...entries),
@@ -36,50 +36,46 @@ async function scan(directory: string, at = BEGINNING): Promise<Told> {
   return { scan: await scanLog(directory, { at, fileSystem: nodeFileSystem, visitor }), settled, listed };
 }
 
-/** Comparing megabytes one by one takes the test runner minutes. */
+/** Summarizes entries, because a deep comparison of megabytes of data takes minutes. */
 function shapesOf(entries: readonly Entry[]): unknown[] {
   return entries.map(({ index, term, type, data }) => [index, term, type, data?.length]);
 }
 
 describe.each(RECORDED_MEMBERS)("$name", (member) => {
-  test(
-    "each entry of the dump is told with its place, and the rest is what a server reads",
-    LARGE_LOG,
-    async () => {
-      using unpacked = unpackFixture(member.fixture);
-      const wal = path.join(unpacked.dataDir, member.wal);
-      const snapshot = await new Snapshotter(path.join(unpacked.dataDir, member.snap), {
-        fileSystem: nodeFileSystem,
-      }).load({ readOnly: true });
-      const at = snapshot?.meta ?? BEGINNING;
+  test("reports every dumped entry with its position and agrees with readLog", LARGE_LOG, async () => {
+    using unpacked = unpackFixture(member.fixture);
+    const wal = path.join(unpacked.dataDir, member.wal);
+    const snapshot = await new Snapshotter(path.join(unpacked.dataDir, member.snap), {
+      fileSystem: nodeFileSystem,
+    }).load({ readOnly: true });
+    const at = snapshot?.meta ?? BEGINNING;
 
-      const { scan: found, settled, listed } = await scan(wal, at);
+    const { scan: found, settled, listed } = await scan(wal, at);
 
-      const dumped = readDump(member).flatMap(({ file, records }) => {
-        const end = records.findIndex(({ crcOK }) => crcOK === false);
-        const good = end < 0 ? records : records.slice(0, end);
-        return good
-          .filter(({ type }) => type === "entry")
-          .map(({ offset, value }) => ({ index: value?.["Index"], at: { segment: file, offset } }));
-      });
-      expect(listed).toEqual(dumped);
-      if (member.fixture === "v238-crc-flip") {
-        expect(found.error).toMatchObject({ code: "E_CRC", at: { segment: FIRST, offset: 3147 } });
-        return;
-      }
-      expect(found).toMatchObject({ error: null, oldError: null, lostEnd: null, hasSnapshotRecord: true });
-      const whole = await readLog(wal, { at, fileSystem: nodeFileSystem });
-      expect(shapesOf([...settled, ...found.open])).toEqual(shapesOf(whole.entries));
-      expect(found.metadata).toEqual(whole.metadata);
-      expect(found.hasPadding).toBe(member.fixture.startsWith("v3423"));
-      expect(found.torn?.isZero ?? null).toBe(
-        { "v238-torn-body": false, "v238-zero-tail": true }[member.fixture] ?? null,
-      );
-    },
-  );
+    const dumped = readDump(member).flatMap(({ file, records }) => {
+      const end = records.findIndex(({ crcOK }) => crcOK === false);
+      const good = end < 0 ? records : records.slice(0, end);
+      return good
+        .filter(({ type }) => type === "entry")
+        .map(({ offset, value }) => ({ index: value?.["Index"], at: { segment: file, offset } }));
+    });
+    expect(listed).toEqual(dumped);
+    if (member.fixture === "v238-crc-flip") {
+      expect(found.error).toMatchObject({ code: "E_CRC", at: { segment: FIRST, offset: 3147 } });
+      return;
+    }
+    expect(found).toMatchObject({ error: null, oldError: null, lostEnd: null, hasSnapshotRecord: true });
+    const whole = await readLog(wal, { at, fileSystem: nodeFileSystem });
+    expect(shapesOf([...settled, ...found.open])).toEqual(shapesOf(whole.entries));
+    expect(found.metadata).toEqual(whole.metadata);
+    expect(found.hasPadding).toBe(member.fixture.startsWith("v3423"));
+    expect(found.torn?.isZero ?? null).toBe(
+      { "v238-torn-body": false, "v238-zero-tail": true }[member.fixture] ?? null,
+    );
+  });
 });
 
-test("most of a long log is given away while it is read", async () => {
+test("settles most entries of a long WAL during the scan", async () => {
   using unpacked = unpackFixture("v238-snapshots");
 
   const { scan: found, settled } = await scan(path.join(unpacked.dataDir, "member/wal"));
@@ -88,7 +84,7 @@ test("most of a long log is given away while it is read", async () => {
   expect(found.open.length).toBeLessThan(10);
 });
 
-test("only what may not be replaced any more is given away", async () => {
+test("settles only entries that can no longer be overwritten", async () => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-scan-"));
   try {
     const [nodeId, clusterId] = [parseNodeId("a"), parseNodeId("c")];
@@ -116,7 +112,7 @@ test("only what may not be replaced any more is given away", async () => {
   }
 });
 
-test("behind damage the other entries are found, in later segments too", async () => {
+test("finds the entries after a corrupt record, including in later segments", async () => {
   using unpacked = unpackFixture("v2013-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const { listed } = await scan(wal);
@@ -125,14 +121,15 @@ test("behind damage the other entries are found, in later segments too", async (
 
   const { scan: found } = await scan(wal);
   const remains: number[] = [];
-  for await (const { entry } of readRemains(wal, found.error!.at!, nodeFileSystem)) remains.push(entry.index);
+  for await (const { entry } of readAfterCorruption(wal, found.error!.at!, nodeFileSystem))
+    remains.push(entry.index);
 
   expect(found.error).toMatchObject({ code: "E_CRC", at: victim.at });
   expect(found.lastIndex).toBe(149);
   expect(remains).toEqual(Array.from({ length: 145 }, (_, i) => 150 + i));
 });
 
-test("damage in a segment that no server reads any more is told apart", async () => {
+test("reports corruption in an obsolete segment separately", async () => {
   using unpacked = unpackFixture("v2013-purged-wal");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const [oldest = ""] = fs.readdirSync(wal).toSorted();
@@ -144,7 +141,7 @@ test("damage in a segment that no server reads any more is told apart", async ()
   expect(found.oldError?.at?.segment).toBe(oldest);
 });
 
-test("a segment that is missing in the middle is an error, not an end", async () => {
+test("reports a missing middle segment as E_GAP", async () => {
   using unpacked = unpackFixture("v2013-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
   fs.rmSync(path.join(wal, "0000000000000001-0000000000000066.wal"));
@@ -154,7 +151,7 @@ test("a segment that is missing in the middle is an error, not an end", async ()
   expect(found.error).toMatchObject({ code: "E_GAP", at: null });
 });
 
-test("a log without its beginning cannot be opened, and what is in it is told", async () => {
+test("reports the entries of a WAL whose first segment is missing", async () => {
   using unpacked = unpackFixture("v2013-purged-wal");
 
   const { scan: found, settled, listed } = await scan(path.join(unpacked.dataDir, "member/wal"));
@@ -165,7 +162,7 @@ test("a log without its beginning cannot be opened, and what is in it is told", 
   expect([listed[0]?.index, listed.at(-1)?.index]).toEqual([367, 658]);
 });
 
-test("snapshot files come newest first, and a broken one says why", async () => {
+test("readSnapshots yields the newest first and explains corrupt files", async () => {
   using unpacked = unpackFixture("v238-corrupt-snap");
   const snap = path.join(unpacked.dataDir, "member/snap");
   const before = fs.readdirSync(snap);

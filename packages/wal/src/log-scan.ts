@@ -1,5 +1,5 @@
-// A log as somebody sees it who looks into it: everything in all of its segments, up to damage and behind it. One
-// segment at a time is in memory, and nothing is locked or changed, so a server may go on using the log.
+// Scans every segment of a WAL for inspection tools, including the data after a corrupt record. The scan
+// holds one segment in memory at a time and neither locks nor modifies files, so a server may keep running.
 
 import * as path from "node:path";
 import type { Entry, HardState } from "@kv/raft";
@@ -10,7 +10,7 @@ import { LENGTH_FIELD_BYTES } from "./encoder.ts";
 import { WalError } from "./errors.ts";
 import type { FramePosition } from "./errors.ts";
 import type { FileSystem } from "./file-system.ts";
-import { listSegments, readFile, replaySegment } from "./log-reader.ts";
+import { checkSegmentComplete, listSegments, readFile, replaySegment } from "./log-reader.ts";
 import type { LogTail } from "./log-reader.ts";
 import { decodeEntryRecord, decodeMetadata, RecordType } from "./record.ts";
 import type { SnapshotPosition, WalMetadata } from "./record.ts";
@@ -19,67 +19,70 @@ import { Replay } from "./replay.ts";
 import { segmentsFrom } from "./segment.ts";
 import type { Segment } from "./segment.ts";
 
-/** Whom {@link scanLog} tells what it reads. */
+/** Callbacks that receive entries from {@link scanLog}. */
 export interface LogVisitor {
-  /** An entry where it stands, also one that a later one replaces or a snapshot covers. Its data is lent. */
+  /**
+   * Called for every entry record, even if it is overwritten later or covered by a snapshot. Copy the data to
+   * keep it.
+   */
   onEntry?(entry: Entry, at: FramePosition): void;
-  /** Entries behind the snapshot that nothing may replace any more, in order and without a gap. */
+  /** Called with consecutive entries after the snapshot, once they can no longer be overwritten. */
   onSettled?(entries: readonly Entry[]): void;
 }
 
-/** One file of a log. */
+/** Describes one segment file. */
 export interface ScannedSegment {
   readonly name: string;
   readonly sizeBytes: number;
-  /** Of the entries in it; 0 when there are none. */
+  /** The index of the segment's first entry, or 0 if it has no entries. */
   readonly firstIndex: number;
   readonly lastIndex: number;
 }
 
-/** What a log holds, as far as it could be read. */
+/** The result of {@link scanLog}. It describes the WAL up to the first corrupt record. */
 export interface LogScan {
-  /** Oldest first, up to the damaged one. */
+  /** The segments, oldest first, up to and including a corrupt one. */
   readonly segments: readonly ScannedSegment[];
-  /** Null when not even the first records can be read. */
+  /** Null if the header records cannot be read. */
   readonly metadata: WalMetadata | null;
   readonly hardState: HardState;
-  /** Of the last good entry, or of the snapshot when none is behind it. */
+  /** The index of the last valid entry, or of the snapshot if no entry follows it. */
   readonly lastIndex: number;
-  /** The entries that `onSettled` was not told of, because others may still replace them. */
+  /** The entries that were not passed to `onSettled` because they may still be overwritten. */
   readonly open: readonly Entry[];
-  /** Whether a server can open the log at the snapshot. */
+  /** Whether the WAL has the snapshot's record, which a server needs to open it. */
   readonly hasSnapshotRecord: boolean;
-  /** Whether etcd 3 wrote to its last segment. */
+  /** Whether etcd 3 wrote to the last segment. */
   readonly hasPadding: boolean;
-  /** Whether the last stop was a clean one of this package. */
+  /** Whether the WAL ends with this package's clean-shutdown marker. */
   readonly isClosed: boolean;
-  /** Where an unfinished write begins, which the next start cuts off; etcd 2 refuses one that is all zeros. */
+  /** The start of a torn write, which the next start truncates. etcd 2 rejects one that is all zeros. */
   readonly torn: (FramePosition & { readonly isZero: boolean }) | null;
   /**
-   * The last segment, when its first records are missing: whatever was in it is lost. A server starts without. A crash leaves
-   * no such file, but for one of etcd 2.0.0 to 2.0.9 while it began a segment.
+   * The name of the last segment if its header records are missing. Its content is lost, and a server starts
+   * without it. A crash alone cannot cause this, except while etcd 2.0.0 to 2.0.9 creates a segment.
    */
   readonly lostEnd: string | null;
-  /** Why a server refuses the log. */
+  /** The error that would prevent a server from opening the WAL. */
   readonly error: WalError | null;
-  /** What is wrong with segments that a server does not read any more. */
+  /** An error in old segments that a server no longer reads. */
   readonly oldError: WalError | null;
 }
 
-/** An entry behind damage. */
+/** An entry found after a corrupt record. */
 export interface RemainingEntry {
   readonly entry: Entry;
   readonly at: FramePosition;
 }
 
-/** Every entry is covered by it. */
+/** A snapshot position that covers every entry. */
 const END: SnapshotPosition = { index: Number.MAX_SAFE_INTEGER, term: 0 };
 
 /**
- * Reads all segments of a log. What `Wal.open` and `readAll` refuse is found here with the same rules, and told
- * instead of thrown.
+ * Scans all segments of a WAL. Applies the same checks as `Wal.open` and `readAll`, but returns corruption
+ * errors instead of throwing them.
  *
- * @throws {WalError} `E_IO` when the files cannot be read.
+ * @throws {WalError} `E_IO` if the files cannot be read.
  */
 export async function scanLog(
   directory: string,
@@ -95,10 +98,7 @@ export async function scanLog(
       const crc: number | null = tail?.crc ?? (segment.sequence === 0 ? 0 : null);
       try {
         tail = await replaySegment(segment, bytes, crc, record);
-        if ((tail.kind === "torn" || !tail.isOpened) && (record.isOld || i < part.length - 1)) {
-          const place = { segment: segment.name, offset: tail.endOffset };
-          throw new WalError("E_TORN", "the segment is not whole, and it is not the last one", { at: place });
-        }
+        if (record.isOld || i < part.length - 1) checkSegmentComplete(tail);
       } finally {
         const { firstIndex, lastIndex } = record;
         scanned.push({ name: segment.name, sizeBytes: bytes.length, firstIndex, lastIndex });
@@ -112,14 +112,14 @@ export async function scanLog(
   try {
     needed = segmentsFrom(segments, at.index);
   } catch (error) {
-    missing = asDamage(error);
-    // Without its beginning a log cannot be replayed; what is in it is told all the same.
+    missing = asCorruption(error);
+    // The WAL cannot be replayed without its first segment, but its content is still reported.
     if (missing.code === "E_NO_SEGMENT") needed = [];
   }
   const old = segments.slice(0, segments.length - needed.length);
   const covered = new Replay(END);
   const isOld = missing === null;
-  const oldError = await readAll(old, new Recorder(covered, visitor, isOld)).then(() => null, asDamage);
+  const oldError = await readAll(old, new Recorder(covered, visitor, isOld)).then(() => null, asCorruption);
 
   const replay = new Replay(at);
   const recorder = new Recorder(replay, visitor, false);
@@ -129,7 +129,7 @@ export async function scanLog(
     tail = await readAll(needed, recorder);
     if (missing === null) replay.finish();
   } catch (damage) {
-    error ??= asDamage(damage);
+    error ??= asCorruption(damage);
   }
   const metadataBytes = replay.metadataBytes ?? covered.metadataBytes;
   return {
@@ -149,12 +149,13 @@ export async function scanLog(
 }
 
 /**
- * The entries that can be told by their shape from a place on, in this segment and all behind it: what a cut there
- * would lose. That of the damaged record itself comes too, if it still looks like one. Their data is lent.
+ * Yields every entry that is recognizable by its framing, from `from` to the end of the WAL. These are the
+ * entries that truncating at `from` would lose. The corrupt record is included if it still parses. Copy the
+ * data to keep it.
  *
  * @throws {WalError} `E_IO`
  */
-export async function* readRemains(
+export async function* readAfterCorruption(
   directory: string,
   from: FramePosition,
   fileSystem: FileSystem,
@@ -165,7 +166,8 @@ export async function* readRemains(
     const bytes = await readFile(fileSystem, path.join(directory, name));
     for (let at = findFrame(bytes, i === 0 ? from.offset : 0); at >= 0;) {
       const recordStart = at + LENGTH_FIELD_BYTES;
-      const { recordBytes, paddingBytes } = frameLengthAt(bytes, at)!; // findFrame has looked at both
+      // findFrame has validated the length field and the header.
+      const { recordBytes, paddingBytes } = frameLengthAt(bytes, at)!;
       const head = recordHeadAt(bytes, recordStart, recordStart + recordBytes)!;
       const entry = head.type === RecordType.Entry ? entryIn(bytes, head.dataStart, head.dataEnd) : null;
       if (entry !== null) yield { entry, at: { segment: name, offset: at } };
@@ -178,7 +180,7 @@ function tornEnd({ segment, endOffset, bytes }: LogTail): NonNullable<LogScan["t
   return { segment: segment.name, offset: endOffset, isZero: isZero(bytes, endOffset, bytes.length) };
 }
 
-/** Null when what looked like an entry is none. */
+/** Decodes an entry, or returns null if it is malformed. */
 function entryIn(bytes: Uint8Array, start: number, end: number): Entry | null {
   try {
     return decodeEntryRecord(bytes.subarray(start, end));
@@ -187,18 +189,18 @@ function entryIn(bytes: Uint8Array, start: number, end: number): Entry | null {
   }
 }
 
-/** Damage is a result here; a disk that cannot be read is not. */
-function asDamage(error: unknown): WalError {
+/** Returns corruption errors and rethrows all others, including I/O errors. */
+function asCorruption(error: unknown): WalError {
   if (error instanceof WalError && error.code !== "E_IO") return error;
   throw error;
 }
 
-/** Stands between the records and their replay, and tells the visitor. */
+/** Forwards records to a `Replay` and reports entries to the visitor. */
 class Recorder {
   firstIndex = 0;
   lastIndex = 0;
   hasPadding = false;
-  /** Whether a server would not read these segments any more. */
+  /** Whether these segments are too old for a server to read. */
   readonly isOld: boolean;
   readonly #replay: Replay;
   readonly #visitor: LogVisitor;
@@ -228,7 +230,7 @@ class Recorder {
     }
     if (decoder.type !== RecordType.Entry) return;
     const entry = decodeEntryRecord(decoder.bytes.subarray(decoder.dataStart, decoder.dataEnd));
-    if (entry === null) return; // the replay has refused it
+    if (entry === null) return; // the replay has already rejected it
     if (this.firstIndex === 0) this.firstIndex = entry.index;
     this.lastIndex = entry.index;
     this.#visitor.onEntry?.(entry, { segment, offset: decoder.offset });

@@ -1,4 +1,4 @@
-// Small logs on a simulated disk, for tests.
+// Helpers that build small WALs on a simulated disk.
 
 import { EntryType } from "@kv/raft";
 import type { Entry, HardState, NodeId } from "@kv/raft";
@@ -14,7 +14,7 @@ export const METADATA = {
   clusterId: "5e9009d684e07c95" as NodeId,
 } as const;
 
-/** An entry whose data tells its index and term; `sizeBytes` of it. */
+/** Returns an entry with `sizeBytes` of data derived from its index and term. */
 export function entryOf(index: number, term = 1, sizeBytes = 20): Entry {
   return { type: EntryType.Normal, term, index, data: new Uint8Array(sizeBytes).fill(index * 7 + term) };
 }
@@ -27,7 +27,7 @@ export function stateOf(commit: number, term = 1): HardState {
   return { term, vote: "1" as NodeId, commit };
 }
 
-/** Options on a disk of its own, where there is nothing to lock. */
+/** Returns options for a simulated disk, which needs no locks. */
 export function optionsOn(disk: SimulatedDisk, more: Partial<WalOptions> = {}): WalOptions {
   return { fileSystem: disk, lockless: true, ...more };
 }
@@ -36,7 +36,7 @@ export function createLog(disk: SimulatedDisk, more: Partial<WalOptions> = {}): 
   return Wal.create(WAL_DIR, { ...optionsOn(disk, more), metadata: METADATA });
 }
 
-/** Opens and reads a log; it stays open. */
+/** Opens and reads a WAL, and leaves it open. */
 export async function reopen(
   disk: SimulatedDisk,
   at: { index: number; term: number } = BEGINNING,

@@ -1,19 +1,19 @@
-// Operations on one log, one after the other, until the first that fails: from then on every one is
-// refused with that failure, because what is on the disk is unknown.
+// Serializes the operations on a WAL. After one fails, the state on disk is unknown, so all later operations
+// are rejected with the same error.
 
 import { WalError } from "./errors.ts";
 
-/** Runs operations in order; an idle queue starts one at once, within the call. */
+/** Runs operations in order. If the queue is idle, an operation starts synchronously. */
 export class OperationQueue {
-  #refusal: WalError | null = null;
-  /** Resolves when the last operation begun has ended; null when none is in flight. */
+  #failure: WalError | null = null;
+  /** Resolves when the last queued operation settles. Null if the queue is idle. */
   #inFlight: Promise<void> | null = null;
 
   /**
-   * Runs `operation` when those before it have ended.
+   * Runs `operation` after all earlier operations have settled.
    *
-   * @throws {WalError} `E_FAILED` with the system's error as cause, now and in all later calls; `E_CLOSED` after
-   *   `close`. A violated precondition (`E_ASSERT`) passes through and leaves no mark.
+   * @throws {WalError} `E_FAILED`, with the system error as its cause, for this and every later call;
+   *   `E_CLOSED` after `close`. `E_ASSERT` propagates without failing the queue.
    */
   run(operation: () => Promise<void>): Promise<void> {
     const previous = this.#inFlight;
@@ -25,29 +25,32 @@ export class OperationQueue {
     return running;
   }
 
-  /** Refuses what has not begun, waits for what has; true when nothing has ever failed. */
+  /**
+   * Rejects operations that have not started and waits for the running one. Resolves to true if none ever
+   * failed.
+   */
   async close(): Promise<boolean> {
-    this.#refusal ??= new WalError("E_CLOSED", "the log is closed");
+    this.#failure ??= new WalError("E_CLOSED", "the log is closed");
     await this.#inFlight;
-    return this.#refusal.code === "E_CLOSED";
+    return this.#failure.code === "E_CLOSED";
   }
 
-  /** For what need not wait for its turn. */
-  refuseAfterFailure(): void {
-    if (this.#refusal !== null) throw this.#refusal;
+  /** Throws if the queue has failed or is closed. Used by operations that bypass the queue. */
+  throwIfUnusable(): void {
+    if (this.#failure !== null) throw this.#failure;
   }
 
   async #guard(operation: () => Promise<void>): Promise<void> {
-    this.refuseAfterFailure();
+    this.throwIfUnusable();
     try {
       await operation();
     } catch (cause) {
       if (cause instanceof WalError && cause.code === "E_ASSERT") throw cause;
-      this.#refusal = new WalError("E_FAILED", "the log can no longer be written", { cause });
-      throw this.#refusal;
+      this.#failure = new WalError("E_FAILED", "the log can no longer be written", { cause });
+      throw this.#failure;
     }
   }
 }
 
-/** The caller of `run` gets the outcome; the queue only wants to know that it is over. */
+/** Discards a result that the caller of `run` already receives. */
 function ignore(): void {}

@@ -1,36 +1,44 @@
-// What a caller of this package may choose, and who is told what happens.
+// Options for opening and writing a WAL.
 
 import type { FileSystem } from "./file-system.ts";
 
-/** A segment that has reached this size is followed by a new one; etcd 2.x uses the same. */
+/** The default size at which the WAL starts a new segment. It matches etcd 2.x. */
 export const SEGMENT_SIZE_BYTES = 64_000_000;
 
-/** What is reported besides errors, such as a repair. Any logger of the project fits. */
+/** Receives warnings. Every logger in this project satisfies the interface. */
 export interface WalLogger {
-  /** Told what an operator should know: a torn tail was cut off, a broken file put aside, a lock cannot be had. */
+  /**
+   * Reports a non-fatal problem, such as a torn tail, a corrupt snapshot or an unavailable lock.
+   * `fields.code` identifies it.
+   */
   warn(message: string, fields?: Readonly<Record<string, unknown>>): void;
 }
 
-/** How a log uses the machine. */
+/** Options for `Wal.create` and `Wal.open`. */
 export interface WalOptions {
   readonly fileSystem: FileSystem;
-  /** True when the caller sees to it that no one else uses the directory; then no lock is taken. */
+  /** Disables locking. The caller must guarantee exclusive access to the directory. Default: false. */
   readonly lockless?: boolean;
-  /** True when the caller has locked the directory above: then no child process locks this one against other containers. */
+  /**
+   * Skips the directory flock and its child process, because the caller has locked the parent. Default:
+   * false.
+   */
   readonly isParentLocked?: boolean;
   readonly segmentSizeBytes?: number;
-  /** Called with the duration of each fdatasync of the log; for metrics. */
+  /** Called with the duration of each WAL fdatasync, for metrics. */
   readonly onFsync?: (durationMs: number) => void;
-  /** Monotonic milliseconds; the machine's unless a test brings its own. */
+  /** A monotonic clock in milliseconds. Default: `performance.now`. */
   readonly now?: () => number;
   readonly logger?: WalLogger;
 }
 
-/** What a caller of `save` knows about it. */
+/** Options for `Wal.save`. */
 export interface SaveOptions {
   /**
-   * One entry, for which the caller has nothing else to do: if the disk has been quick, its sync is waited
-   * for in this thread, without the detour through the thread pool. Default false.
+   * Allows the fsync to block the event loop if the disk has been fast, which avoids the thread pool's latency. Set
+   * it if the caller has no other work. Default: false.
    */
+  readonly mayBlock?: boolean;
+  /** @deprecated Use `mayBlock`. If both are set, the fsync blocks only if both are true. */
   readonly isLone?: boolean;
 }

@@ -1,17 +1,14 @@
-// Removes the oldest files of a kind, beyond a number that is to be kept. Who may be removed is
-// decided by the caller.
+// Enforces a retention limit on segments and snapshots. The caller decides which files are removable.
 
 import * as path from "node:path";
-import { WalError } from "./errors.ts";
-import type { FileSystem } from "./file-system.ts";
-import { isMissing } from "./system-error.ts";
+import { removeIfPresent, type FileSystem } from "./file-system.ts";
 
 /**
- * Removes files from the start of `oldestFirst` until at most `maxCount` are left, and stops before
- * the first that is not `removable`. 0 keeps all, as the flags of etcd mean it; so does -1, which others take for that.
+ * Removes files from the start of `oldestFirst` until at most `maxCount` remain, stopping at the first that
+ * is not `removable`. A `maxCount` of 0 (as in etcd's flags) or less keeps all files.
  *
- * @returns the names removed.
- * @throws {WalError} `E_IO`; files removed before stay removed.
+ * @returns The names of the removed files.
+ * @throws {WalError} `E_IO`. Some files may already have been removed.
  */
 export async function purgeOldest(
   directory: string,
@@ -24,12 +21,8 @@ export async function purgeOldest(
   if (maxCount <= 0) return removed;
   for (const name of oldestFirst.slice(0, Math.max(0, oldestFirst.length - maxCount))) {
     if (!removable(name)) break;
-    try {
-      await fileSystem.remove(path.join(directory, name));
-    } catch (cause) {
-      // Somebody was quicker, and what comes behind it would stay for ever.
-      if (!isMissing(cause)) throw new WalError("E_IO", `${name} cannot be removed`, { cause });
-    }
+    // Ignore a file that is already gone. Otherwise it would block all later purges.
+    await removeIfPresent(fileSystem, path.join(directory, name));
     removed.push(name);
   }
   return removed;

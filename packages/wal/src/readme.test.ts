@@ -1,5 +1,5 @@
-// The README's examples are copies of the lines between the markers below, and they run here. The consumer
-// project (scripts/test-consumer.mjs) runs them with their imports.
+// Runs the README's examples, which are copies of the code between the markers below.
+// scripts/e2e/test-consumer.mjs also runs them with their imports.
 
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -21,7 +21,7 @@ beforeEach(() => {
 
 afterEach(() => fs.rmSync(dir, { recursive: true }));
 
-test("the disk of a node counts", async () => {
+test("the openStorage example applies a proposal", async () => {
   // example
   const id = parseNodeId("a");
   const { stable, memory, isNew } = await openStorage(dir, { nodeId: id, clusterId: parseNodeId("c") });
@@ -30,27 +30,27 @@ test("the disk of a node counts", async () => {
   const node = runNode({
     stable,
     memory,
-    ...(isNew ? { bootstrap: [{ id }] } : {}), // the first members, told once
+    ...(isNew ? { bootstrap: [{ id }] } : {}), // bootstrap only on the first start
     machine: {
       apply: (entries) =>
         entries.map(({ type, data }) => (sum += type === EntryType.Normal ? (data?.[0] ?? 0) : 0)),
       applyConfChange: (change) => change,
       restore: ({ data }) => void (sum = data?.[0] ?? 0),
     },
-    transport: { send: () => {} }, // nobody else is there
+    transport: { send: () => {} }, // a single member has no peers
     raft: { id, random: (n) => Math.floor(Math.random() * n) },
     clock: systemClock,
     tickMs: 10,
   });
-  const { result } = await node.propose(Uint8Array.of(5)); // on the disk when this resolves
-  await node.stop(); // closes the disk, too
+  const { result } = await node.propose(Uint8Array.of(5)); // durable once this resolves
+  await node.stop(); // also closes the storage
   console.log(result);
   // end
 
   expect(printed).toEqual([5]);
 });
 
-test("the log and the snapshots by themselves", async () => {
+test("the Wal and Snapshotter example recovers its state", async () => {
   // example
   const [nodeId, clusterId] = [parseNodeId("a"), parseNodeId("c")];
   const confState = { ...EMPTY_CONF_STATE, voters: [nodeId] };
@@ -58,16 +58,16 @@ test("the log and the snapshots by themselves", async () => {
   const wal = await Wal.create(`${dir}/wal`, { ...options, metadata: { nodeId, clusterId } });
 
   const entry = { type: EntryType.Normal, term: 1, index: 1, data: Buffer.from("x") };
-  await wal.save({ term: 1, vote: nodeId, commit: 1 }, [entry], true); // on the disk when this resolves
+  await wal.save({ term: 1, vote: nodeId, commit: 1 }, [entry], true); // durable once this resolves
 
   const snapshots = new Snapshotter(`${dir}/snap`, options);
-  await wal.saveSnapshotRecord({ index: 1, term: 1 }); // the record first, then the file
+  await wal.saveSnapshotRecord({ index: 1, term: 1 }); // write the record before the file
   await snapshots.save({ index: 1, term: 1, confState }, Buffer.from("{}"));
-  await wal.release(1); // from here on older segments may go
+  await wal.release(1); // older segments may now be purged
   await wal.purge({ maxSegments: 5 });
   await wal.close();
 
-  // After a restart: the newest good snapshot, and everything behind it; all there is, where none was taken yet.
+  // After a restart, load the newest valid snapshot, if any, and replay the WAL after it.
   const at = (await snapshots.load())?.meta ?? { index: 0, term: 0 };
   await using log = await Wal.open(`${dir}/wal`, { ...options, at });
   const { hardState, entries } = await log.readAll();
@@ -77,7 +77,7 @@ test("the log and the snapshots by themselves", async () => {
   expect(printed).toEqual([1, { term: 1, vote: parseNodeId("a"), commit: 1 }, []]);
 });
 
-test("the README shows them as they are here", () => {
+test("the README contains these examples verbatim", () => {
   const source = fs.readFileSync(import.meta.filename, "utf8");
   const examples = [...source.matchAll(/ \/\/ example\n([^]*?)\n {2}\/\/ end/g)];
   const readme = fs.readFileSync(path.join(import.meta.dirname, "../README.md"), "utf8");

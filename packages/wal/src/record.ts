@@ -1,31 +1,33 @@
-// The five kinds of records of a log and the values inside. Frames and checksums are decoder.ts and
-// encoder.ts. The running crc covers only a record's data, so what it does not cover is checked
-// here by shape: a flipped bit in the type must not turn one kind into another.
+// The five WAL record types and their payloads. See encoder.ts and decoder.ts for framing. The CRC covers
+// only a record's data, so each payload's shape is validated to catch a bit flip in the record type.
 
 import { decodeHardState, readEntry, Reader, Writer } from "@kv/raft/codec";
 import { EntryType, NONE } from "@kv/raft";
 import type { Entry, HardState, NodeId } from "@kv/raft";
 
-/** Kinds of records, with the numbers they have on the disk. */
+/** The record types and their on-disk values. */
 export const RecordType = { Metadata: 1, Entry: 2, State: 3, Crc: 4, Snapshot: 5 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
-/** Who wrote a log. Equal in all segments; fixed when the log is created. */
+/** Identifies the owner of a WAL. It is set at creation and repeated in every segment. */
 export interface WalMetadata {
   readonly nodeId: NodeId;
   readonly clusterId: NodeId;
 }
 
-/** A place in the log that a snapshot covers; {0, 0} is the beginning. */
+/** The index and term of the last entry that a snapshot covers. {0, 0} is the start of the log. */
 export interface SnapshotPosition {
   readonly index: number;
   readonly term: number;
 }
 
+/** The position before the first entry. */
+export const BEGINNING: SnapshotPosition = { index: 0, term: 0 };
+
 const VARINT_TAGS = [0x08, 0x10, 0x18] as const;
 const ENTRY_DATA_TAG = 0x22;
 
-/** The data of a metadata record. */
+/** Encodes the data of a metadata record. */
 export function encodeMetadata(metadata: WalMetadata): Uint8Array {
   const writer = new Writer();
   writer.nodeId(1, metadata.nodeId);
@@ -33,7 +35,7 @@ export function encodeMetadata(metadata: WalMetadata): Uint8Array {
   return writer.take();
 }
 
-/** Null when `data` is not the data of a metadata record. */
+/** Decodes the data of a metadata record, or returns null if it has the wrong shape. */
 export function decodeMetadata(data: Uint8Array): WalMetadata | null {
   if (endOfVarintFields(data, 2) !== data.length) return null;
   const reader = new Reader(data);
@@ -46,7 +48,7 @@ export function decodeMetadata(data: Uint8Array): WalMetadata | null {
   return { nodeId, clusterId };
 }
 
-/** The data of a snapshot record. */
+/** Encodes the data of a snapshot record. */
 export function encodeSnapshotPosition(at: SnapshotPosition): Uint8Array {
   const writer = new Writer();
   writer.uint64(1, at.index);
@@ -55,10 +57,10 @@ export function encodeSnapshotPosition(at: SnapshotPosition): Uint8Array {
 }
 
 /**
- * The position in the data of a snapshot record. From 3.5 on etcd also writes the members into it, which are in the
- * snapshot file as well.
+ * Decodes the data of a snapshot record. Skips the membership that etcd 3.5 and later add, which the snapshot
+ * file also has.
  *
- * @throws {Error} when it is malformed.
+ * @throws {Error} If the data is malformed.
  */
 export function decodeSnapshotPosition(data: Uint8Array): SnapshotPosition {
   const reader = new Reader(data);
@@ -73,15 +75,15 @@ export function decodeSnapshotPosition(data: Uint8Array): SnapshotPosition {
 }
 
 /**
- * The entry in the data of an entry record, `bytes[start, end)`, which it keeps a view of; null when there is no whole
- * one in it.
+ * Decodes the entry in `bytes[start, end)`, or returns null if it is invalid. The entry's data is a view of
+ * `bytes`.
  */
 export function decodeEntryRecord(
   bytes: Uint8Array,
   start: number = 0,
   end: number = bytes.length,
 ): Entry | null {
-  // From 3.7 on etcd leaves out the type of a normal entry.
+  // etcd 3.7 and later omit the type of a normal entry.
   const dataField = endOfVarintFields(bytes, 3, {
     skipped: bytes[start] === VARINT_TAGS[1] ? 1 : 0,
     start,
@@ -89,24 +91,29 @@ export function decodeEntryRecord(
   });
   if (dataField < 0 || (dataField < end && bytes[dataField] !== ENTRY_DATA_TAG)) return null;
   const entry = readEntry(new Reader(bytes, start, end));
-  return isWhole(entry) ? entry : null;
+  return isValidEntry(entry) ? entry : null;
 }
 
-/** Whether a log may hold this entry. Without data are a new leader's first one, and that which leaves a joint configuration. */
-export function isWhole({ type, term, index, data }: Entry): boolean {
+/**
+ * Reports whether an entry is valid in a WAL. A new leader's first entry and the entry that leaves a joint
+ * configuration have no data.
+ */
+export function isValidEntry({ type, term, index, data }: Entry): boolean {
   if (!(term >= 1 && index >= 1)) return false;
   if (type === EntryType.ConfChange) return data !== null;
   return type === EntryType.Normal || type === EntryType.ConfChangeV2;
 }
 
-/** The hard state in the data of a state record; null when there is none in it. An empty one is never written. */
+/**
+ * Decodes the data of a state record, or returns null if it is invalid. An empty hard state is never written.
+ */
 export function decodeStateRecord(data: Uint8Array): HardState | null {
   if (endOfVarintFields(data, 3) !== data.length) return null;
   const state = decodeHardState(data);
   return state.term === 0 ? null : state;
 }
 
-/** Where the varint fields 1 to `count`, each there once and in order, end; -1 when one is missing behind the first `skipped`. */
+/** Returns the end of varint fields `skipped + 1` to `count`, or -1 unless each occurs once and in order. */
 function endOfVarintFields(
   bytes: Uint8Array,
   count: number,

@@ -1,4 +1,4 @@
-// The laws of a log that is cut off or damaged: a cut reopens to a prefix, a flipped bit never passes.
+// Checks that a truncated WAL reopens to a prefix and that a flipped bit is always detected.
 
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -22,11 +22,11 @@ import {
 import { RecordType } from "./record.ts";
 import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 
-// Tests that open a log thousands of times; a second on an idle machine.
+// These tests open a WAL thousands of times, which takes a second on an idle machine.
 const EXHAUSTIVE = { timeout: 60_000 };
 const FIRST_SEGMENT = `${WAL_DIR}/${FIRST_SEGMENT_NAME}`;
 
-/** A log and, after each save, its size and its last index. */
+/** Builds a WAL and records its size and last index after each save. */
 async function logOf(
   batches: readonly (readonly Entry[])[],
 ): Promise<{ bytes: Buffer; ends: { size: number; last: number }[] }> {
@@ -53,7 +53,7 @@ function flipBit(bytes: Uint8Array, bit: number): Buffer {
   return flipped;
 }
 
-/** Batches of entries without gaps, some without data, some across sectors. */
+/** Batches of consecutive entries. Some entries have no data, and some span sectors. */
 const batchesArbitrary: Arbitrary<Entry[][]> = arrayOf(arrayOf(nat(900), { minLength: 1, maxLength: 4 }), {
   minLength: 1,
   maxLength: 8,
@@ -67,8 +67,8 @@ const batchesArbitrary: Arbitrary<Entry[][]> = arrayOf(arrayOf(nat(900), { minLe
   );
 });
 
-describe("a log that is cut off", () => {
-  test("at any byte reopens to a prefix with every save that was whole before the cut", async () => {
+describe("a torn WAL", () => {
+  test("reopens to a prefix that has every complete save", async () => {
     await checkProperty(
       asyncProperty(batchesArbitrary, nat(), async (batches, seed) => {
         const { bytes, ends } = await logOf(batches);
@@ -82,7 +82,7 @@ describe("a log that is cut off", () => {
         expect(entries.length).toBeGreaterThanOrEqual(acknowledged);
         expect(entries).toEqual(batches.flat().slice(0, entries.length));
         expect(hardState.commit).toBeGreaterThanOrEqual(acknowledged);
-        // Whatever was cut off is kept, and what comes next is not lost.
+        // The original is kept as .broken, and later saves are durable.
         const kept = disk.files.get(`${FIRST_SEGMENT}.broken`);
         const isRepaired = disk.content(FIRST_SEGMENT).length < cut;
         expect(kept?.bytes.length ?? -1).toBe(isRepaired ? cut : -1);
@@ -94,7 +94,7 @@ describe("a log that is cut off", () => {
     );
   });
 
-  test("with the rest of the write as zeros reopens to a prefix as well", async () => {
+  test("reopens to a prefix if the unwritten sectors read as zeros", async () => {
     await checkProperty(
       asyncProperty(batchesArbitrary, nat(), async (batches, seed) => {
         const { bytes, ends } = await logOf(batches);
@@ -103,7 +103,7 @@ describe("a log that is cut off", () => {
         const sector = Math.ceil(cut / 512) * 512;
         const torn = Buffer.from(bytes);
         if (sector < torn.length) torn.fill(0, sector);
-        // A lone last byte cannot be told from data (repair.ts).
+        // A single zero byte is indistinguishable from data (see repair.ts).
         pre(torn.length - sector !== 1);
 
         const { entries } = await reopen(diskWith(torn));
@@ -115,39 +115,35 @@ describe("a log that is cut off", () => {
     );
   });
 
-  test(
-    "of 2.0.0 at any byte reopens to a prefix, or is refused unchanged where a commit index is ahead of its entries",
-    EXHAUSTIVE,
-    async () => {
-      using unpacked = unpackFixture("v200-basic");
-      const bytes = fs.readFileSync(path.join(unpacked.dataDir, "wal", FIRST_SEGMENT_NAME));
-      const whole = (await reopen(diskWith(bytes))).entries;
-      const decoder = new Decoder(bytes, 0);
-      while (decoder.next() && decoder.type !== RecordType.Snapshot);
-      decoder.next();
-      let reopened = 0;
-      for (let cut = decoder.offset; cut < bytes.length; cut++) {
-        const disk = diskWith(bytes.subarray(0, cut));
+  test("from etcd 2.0.0 reopens to a prefix, or fails unchanged with E_COMMIT", EXHAUSTIVE, async () => {
+    using unpacked = unpackFixture("v200-basic");
+    const bytes = fs.readFileSync(path.join(unpacked.dataDir, "wal", FIRST_SEGMENT_NAME));
+    const whole = (await reopen(diskWith(bytes))).entries;
+    const decoder = new Decoder(bytes, 0);
+    while (decoder.next() && decoder.type !== RecordType.Snapshot);
+    decoder.next();
+    let reopened = 0;
+    for (let cut = decoder.offset; cut < bytes.length; cut++) {
+      const disk = diskWith(bytes.subarray(0, cut));
 
-        const outcome = await reopen(disk).catch((error: unknown) => error);
+      const outcome = await reopen(disk).catch((error: unknown) => error);
 
-        if (outcome instanceof WalError) {
-          // 2.0 writes the state first; it and 2.3.8 refuse such a log too.
-          expect(outcome.code).toBe("E_COMMIT");
-          expect(segmentNames(disk)).toEqual([FIRST_SEGMENT_NAME]);
-          continue;
-        }
-        reopened++;
-        const { entries } = await reopen(disk);
-        expect(entries).toEqual(whole.slice(0, entries.length));
+      if (outcome instanceof WalError) {
+        // etcd 2.0 writes the hard state first. etcd 2.0 and 2.3.8 reject such a WAL too.
+        expect(outcome.code).toBe("E_COMMIT");
+        expect(segmentNames(disk)).toEqual([FIRST_SEGMENT_NAME]);
+        continue;
       }
-      expect(reopened).toBeGreaterThan(1000);
-    },
-  );
+      reopened++;
+      const { entries } = await reopen(disk);
+      expect(entries).toEqual(whole.slice(0, entries.length));
+    }
+    expect(reopened).toBeGreaterThan(1000);
+  });
 });
 
 describe("a flipped bit", () => {
-  test("anywhere is refused with its segment and offset, and nothing is changed", EXHAUSTIVE, async () => {
+  test("is reported with its segment and offset, and no file changes", EXHAUSTIVE, async () => {
     const batches = [
       entriesOf(1, 2),
       [{ ...entryOf(3), data: null }],
@@ -162,16 +158,16 @@ describe("a flipped bit", () => {
 
       if (!(outcome instanceof WalError)) throw new Error(`bit ${bit} was not noticed`);
       expect(outcome.at?.segment, outcome.message).toBe(FIRST_SEGMENT_NAME);
-      // The frame that was hit, never one behind it.
+      // The error must not point past the corrupt frame.
       expect(outcome.at!.offset).toBeLessThanOrEqual(bit >>> 3);
       expect(segmentNames(disk)).toEqual([FIRST_SEGMENT_NAME]);
     }
   });
 
-  test("in a length field in the middle does not drop what follows, as it does in 2.3.8", async () => {
+  test("in a length field does not silently drop later records, unlike in etcd 2.3.8", async () => {
     using unpacked = unpackFixture("v238-basic");
     const bytes = fs.readFileSync(path.join(unpacked.dataDir, "member/wal", FIRST_SEGMENT_NAME));
-    const frame = 280; // entry 3, by the dump
+    const frame = 280; // the offset of entry 3 in the dump
     for (let bit = 0; bit < 64; bit++) {
       const position = { segment: FIRST_SEGMENT_NAME, offset: frame };
       await expect(reopen(diskWith(flipBit(bytes, frame * 8 + bit)))).rejects.toMatchObject({
@@ -181,10 +177,10 @@ describe("a flipped bit", () => {
     }
   });
 
-  test("in a log of 3.4.23 is refused, or lies in the zeros behind it", EXHAUSTIVE, async () => {
+  test("in an etcd 3.4.23 WAL is detected unless it is in the preallocated space", EXHAUSTIVE, async () => {
     using unpacked = unpackFixture("v3423-mixed-v3");
     const preallocated = fs.readFileSync(path.join(unpacked.dataDir, "member/wal", FIRST_SEGMENT_NAME));
-    const end = 2920; // by the dump
+    const end = 2920; // from the dump
     const bytes = preallocated.subarray(0, end + 1024);
     const whole = (await reopen(diskWith(bytes))).entries;
     for (let bit = 0; bit < bytes.length * 8; bit += 37) {
@@ -196,8 +192,8 @@ describe("a flipped bit", () => {
   });
 });
 
-describe("damage that is larger", () => {
-  test("a page of zeros in the middle is refused, because valid frames follow", async () => {
+describe("larger corruption", () => {
+  test("rejects zeroed sectors that are followed by valid frames", async () => {
     const { bytes } = await logOf([entriesOf(1, 40, 1, 200)]);
     const holed = Buffer.from(bytes).fill(0, 1024, 2048);
 
@@ -207,12 +203,12 @@ describe("damage that is larger", () => {
     });
   });
 
-  test("a frame whose length and record were both hit is refused, because valid frames follow", async () => {
+  test("rejects a frame with a corrupt length and body that is followed by valid frames", async () => {
     const { bytes } = await logOf([entriesOf(1, 10, 1, 50)]);
     const second = bytes.indexOf(Buffer.from([0x08, 2, 0x10]), 160) - 8;
     const hit = Buffer.from(bytes);
-    hit[second + 2] = 0x7f; // the frame now seems to run far beyond the end
-    hit[second + 30]! ^= 1; // and its crc does not say otherwise
+    hit[second + 2] = 0x7f; // the frame now appears to extend past the end
+    hit[second + 30]! ^= 1; // and its CRC no longer matches
 
     await expect(reopen(diskWith(hit))).rejects.toMatchObject({
       code: "E_DAMAGED",
@@ -220,7 +216,7 @@ describe("damage that is larger", () => {
     });
   });
 
-  test("garbage at the end that no writer begins with is refused", async () => {
+  test("rejects trailing garbage", async () => {
     const { bytes } = await logOf([entriesOf(1, 4)]);
     const garbage = Buffer.alloc(64, 0xa5);
 
@@ -230,7 +226,7 @@ describe("damage that is larger", () => {
     });
   });
 
-  test("any bytes are refused or read, but never crash the reader", async () => {
+  test("throws only WalError for arbitrary bytes", async () => {
     await checkProperty(
       asyncProperty(uint8Array({ maxLength: 200 }), async (bytes) => {
         const outcome = await reopen(diskWith(bytes)).catch((error: unknown) => error);

@@ -1,43 +1,42 @@
-// The end of a log that was being written when the machine or the process died, told apart from a
-// log that was damaged afterwards. Only the first may be cut off: behind damage there are records
-// that were promised to others.
+// Distinguishes a torn write, left by a crash, from corruption. Only a torn write may be truncated, because
+// acknowledged records can follow a corrupt one.
 //
-// Real etcd takes every frame that is longer than the rest of the file for torn, so that one flipped
-// bit in a length field silently drops all that follows. Here the record's own fields, which say the
-// length a second time, and whatever valid frames follow decide.
+// etcd treats every frame that extends past the end of the file as torn, so one flipped bit in a length field
+// silently drops all later records. This code also checks the length inside the record and searches for valid
+// frames after it.
 
-import * as path from "node:path";
 import { crcAfter, frameLengthAt, isZero, recordHeadAt } from "./decoder.ts";
 import { LENGTH_FIELD_BYTES } from "./encoder.ts";
 import { writeAll } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
-import { BROKEN_SUFFIX } from "./segment.ts";
-import { createAnew } from "./segment-file.ts";
+import { recreateFile } from "./segment-file.ts";
 
-/** A disk writes sectors whole or not at all; one that was not written reads as zeros. */
+/** A disk writes each sector atomically. An unwritten sector reads as zeros. */
 const SECTOR_BYTES = 512;
 /**
- * A single zero in a sector of its own is ordinary data: requests end with one. So when only the last
- * byte of a frame did not arrive, the log is refused; that is one unfinished write in 512.
+ * The shortest run of zeros that counts as an unwritten sector. A single zero is ordinary data, because
+ * requests end with one. As a result, the WAL is rejected if exactly the last byte of a frame was lost, which
+ * affects 1 in 512 torn writes.
  */
 const ZERO_TAIL_MIN_BYTES = 2;
-/** The shortest frame: a length field and a crc record. */
+/** The shortest frame is a length field followed by a CRC record. */
 const SHORTEST_FRAME_BYTES = LENGTH_FIELD_BYTES + 4;
-/** The longest head of a record: three tags, the type, a crc and a length of five bytes each. */
+/** The longest record header: three tags, the type, and five bytes each for the CRC and the length. */
 const HEAD_MAX_BYTES = 14;
-/** The tags of type and crc stand at fixed places, which makes searching for a frame cheap. */
+/** The type and CRC tags are at fixed offsets, which makes searching for a frame cheap. */
 const RECORD_FIRST_BYTE = 0x08;
 const RECORD_THIRD_BYTE = 0x10;
 
-/** What the first frame that cannot be read is: the rest of an unfinished write, or damage, and why. */
-export type TailVerdict = { readonly kind: "torn" } | { readonly kind: "damaged"; readonly reason: string };
+/** Classifies the first invalid frame as a torn write or as corruption. */
+export type TailVerdict = { readonly kind: "torn" } | { readonly kind: "corrupt"; readonly reason: string };
 
 const TORN: TailVerdict = { kind: "torn" };
 
 /**
- * Judges the bytes from `offset` on, where no frame could be read.
+ * Classifies the invalid frame at `offset`.
  *
- * `crc` is the running crc up to there; `isPreallocated` says that zeros follow the last frame in any case.
+ * `crc` is the rolling CRC before the frame. `isPreallocated` means that zeros are expected after the last
+ * frame.
  */
 export function examineTail(
   bytes: Uint8Array,
@@ -58,27 +57,28 @@ export function examineTail(
     head.dataEnd <= bytes.length &&
     crcAfter(bytes, head, crc) === head.crc
   ) {
-    return damaged("the record is whole and its crc right, but the length field says otherwise");
+    return corrupt("the record is valid but its length field is wrong");
   }
-  // Length field and record agree that more bytes were to come: nothing can follow.
+  // The length field and the record agree that the frame extends past the end of the file, so nothing follows
+  // it.
   if (isLengthConfirmed && runsPastEnd) return TORN;
 
   const follower = findFrame(bytes, offset + 1);
-  if (follower >= 0) return damaged(`a valid frame follows at offset ${follower}`);
-  // Zeros behind a frame whose end is known say nothing about it where 3.x has preallocated them.
+  if (follower >= 0) return corrupt(`a valid frame follows at offset ${follower}`);
+  // In a preallocated segment, zeros after the end of the frame are no evidence of a torn write.
   const isEndKnown = options.isPreallocated && length !== null && length.recordBytes > 0 && !runsPastEnd;
   const end = isEndKnown ? recordStart + length.recordBytes : bytes.length;
   if (isZero(bytes, recordStart, end) || hasUnwrittenSector(bytes, offset, end)) return TORN;
   const isCutOff = recordStart > bytes.length || (runsPastEnd && bytes.length - recordStart < HEAD_MAX_BYTES);
   if (head === null && isCutOff) return TORN;
-  return damaged("it is not the beginning of a frame that was being written");
+  return corrupt("the data is not a partial frame");
 }
 
-function damaged(reason: string): TailVerdict {
-  return { kind: "damaged", reason };
+function corrupt(reason: string): TailVerdict {
+  return { kind: "corrupt", reason };
 }
 
-/** The first offset from `from` on where a whole frame begins, by its shape and its two lengths; -1 if none. */
+/** Returns the first offset at or after `from` with a well-formed frame whose two lengths agree, or -1. */
 export function findFrame(bytes: Uint8Array, from: number): number {
   for (let offset = from; offset + SHORTEST_FRAME_BYTES <= bytes.length; offset++) {
     const recordStart = offset + LENGTH_FIELD_BYTES;
@@ -93,7 +93,7 @@ export function findFrame(bytes: Uint8Array, from: number): number {
   return -1;
 }
 
-/** Whether one of the sectors that `bytes[offset, end)` lies in reads as zeros, as far as it lies in it. */
+/** Reports whether the part of any sector that overlaps `bytes[offset, end)` is all zeros. */
 function hasUnwrittenSector(bytes: Uint8Array, offset: number, end: number): boolean {
   let start = offset;
   while (start < end) {
@@ -104,23 +104,18 @@ function hasUnwrittenSector(bytes: Uint8Array, offset: number, end: number): boo
   return false;
 }
 
-/** Keeps a copy of a segment as it was found, as `<name>.broken`; durable when this resolves. */
-export async function keepBroken(
-  fileSystem: FileSystem,
-  segmentPath: string,
-  bytes: Uint8Array,
-): Promise<void> {
-  const copyPath = segmentPath + BROKEN_SUFFIX;
-  const copy = await createAnew(fileSystem, copyPath);
+/** Saves a segment's original content as a new file and fsyncs it. The caller fsyncs the directory. */
+export async function saveCopy(fileSystem: FileSystem, copyPath: string, bytes: Uint8Array): Promise<void> {
+  const copy = await recreateFile(fileSystem, copyPath);
   try {
     await writeAll(copy, bytes, 0);
     await copy.datasync();
   } catch (error) {
-    // Half a copy on a full disk takes the room that somebody has just made. Why it failed matters more.
+    // Remove the partial copy, which wastes space on a full disk. Report the original error even if that
+    // fails.
     await fileSystem.remove(copyPath).catch(() => undefined);
     throw error;
   } finally {
     await copy.close();
   }
-  await fileSystem.syncDirectory(path.dirname(segmentPath));
 }

@@ -1,4 +1,4 @@
-// Logs that no raft writes, put together record by record: each rule of a writer is checked on reading.
+// Builds WALs record by record to check that replay enforces each of the writer's invariants.
 
 import { EntryType } from "@kv/raft";
 import type { Entry, NodeId } from "@kv/raft";
@@ -18,7 +18,7 @@ import {
 import { encodeMetadata, RecordType } from "./record.ts";
 import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 
-/** A disk with one segment: the usual opening, then what `put` adds. */
+/** Returns a disk with one segment: the header records, followed by the records that `put` adds. */
 function diskWith(put: (encoder: Encoder) => void, opening = true): SimulatedDisk {
   const encoder = new Encoder(0);
   if (opening) {
@@ -33,7 +33,7 @@ function diskWith(put: (encoder: Encoder) => void, opening = true): SimulatedDis
 }
 
 test.each<[string, string, (encoder: Encoder) => void]>([
-  ["a term that goes back", "E_DAMAGED", (e) => [stateOf(0, 3), stateOf(0, 2)].forEach((s) => e.putState(s))],
+  ["a decreasing term", "E_DAMAGED", (e) => [stateOf(0, 3), stateOf(0, 2)].forEach((s) => e.putState(s))],
   [
     "a hard state without a term",
     "E_DAMAGED",
@@ -41,7 +41,7 @@ test.each<[string, string, (encoder: Encoder) => void]>([
   ],
   ["an entry without a term", "E_DAMAGED", (e) => e.putEntry(entryOf(1, 0))],
   [
-    "entries whose terms go back",
+    "decreasing entry terms",
     "E_DAMAGED",
     (e) => [entryOf(1, 2), entryOf(2, 1)].forEach((s) => e.putEntry(s)),
   ],
@@ -66,11 +66,11 @@ test.each<[string, string, (encoder: Encoder) => void]>([
       e.putEntry(entryOf(1, 2));
     },
   ],
-])("%s is refused with %s", async (_, code, put) => {
+])("rejects %s with %s", async (_, code, put) => {
   await expect(reopen(diskWith(put))).rejects.toMatchObject({ code });
 });
 
-test("2.0 writes the state before the entries that it commits, also when they replace others", async () => {
+test("accepts a hard state before the entries it commits, as etcd 2.0 writes it", async () => {
   const disk = diskWith((encoder) => {
     encoder.putState(stateOf(0));
     encoder.putEntry(entryOf(1));
@@ -85,11 +85,11 @@ test("2.0 writes the state before the entries that it commits, also when they re
   expect(hardState).toEqual(stateOf(2, 2));
 });
 
-test("the members in a snapshot record, which 3.5 and later write, are passed over", async () => {
+test("skips the membership in snapshot records from etcd 3.5 and later", async () => {
   const disk = diskWith((encoder) => {
     for (const index of [1, 2, 3]) encoder.putEntry(entryOf(index));
     encoder.putState(stateOf(3));
-    // index 2, term 1, and the members: voters 10 and 11, no automatic end of a joint configuration
+    // Index 2, term 1, and a ConfState with voters 10 and 11 and auto_leave false.
     const members = [0x1a, 6, 0x08, 10, 0x08, 11, 0x28, 0];
     encoder.putRecord(RecordType.Snapshot, Uint8Array.of(0x08, 2, 0x10, 1, ...members));
   });
@@ -97,7 +97,7 @@ test("the members in a snapshot record, which 3.5 and later write, are passed ov
   expect((await reopen(disk, { index: 2, term: 1 })).entries).toEqual([entryOf(3)]);
 });
 
-test("an entry without a type, as 3.7 writes it, is a normal one", async () => {
+test("reads an entry without a type, as etcd 3.7 writes it, as a normal entry", async () => {
   const disk = diskWith((encoder) => {
     encoder.putRecord(RecordType.Entry, Uint8Array.of(0x10, 1, 0x18, 1, 0x22, 1, 65));
     encoder.putRecord(RecordType.Entry, Uint8Array.of(0x10, 1, 0x18, 2));
@@ -110,7 +110,7 @@ test("an entry without a type, as 3.7 writes it, is a normal one", async () => {
   ]);
 });
 
-test("segments of two logs are refused", async () => {
+test("rejects segments with different metadata", async () => {
   const disk = diskWith((encoder) => encoder.putEntry(entryOf(1)));
   const first = new Encoder(0);
   first.putMetadata(encodeMetadata(METADATA));
@@ -125,13 +125,13 @@ test("segments of two logs are refused", async () => {
   await expect(reopen(disk)).rejects.toMatchObject({ code: "E_METADATA", at: { segment: name, offset: 16 } });
 });
 
-test("a log without metadata is refused", async () => {
+test("rejects a WAL without metadata", async () => {
   const disk = diskWith((encoder) => encoder.putCrc(), false);
 
   await expect(reopen(disk)).rejects.toMatchObject({ code: "E_NO_SNAPSHOT" });
 });
 
-test("read at any snapshot, a log gives what stood behind it in the end, however often leaders had replaced it", async () => {
+test("returns the final entries after any snapshot, however often they were overwritten", async () => {
   const save = record({
     replaced: nat(5),
     count: integer({ min: 1, max: 4 }),
@@ -159,7 +159,7 @@ test("read at any snapshot, a log gives what stood behind it in the end, however
       }
       let at = BEGINNING as { index: number; term: number };
       if (isReceived) {
-        // Of a leader that has compacted the entries, with the first one behind it.
+        // Simulate a snapshot from the leader, followed by one entry.
         at = { index: commit + 1 + (place % 3), term };
         log = [...Array<Entry>(at.index).fill(entryOf(1)), entryOf(at.index + 1, term + 1)];
         await wal.saveSnapshotRecord(at);
@@ -188,18 +188,18 @@ function deposed(count: number, put: (encoder: Encoder) => void): SimulatedDisk 
   });
 }
 
-// As when the file of the newest snapshot is damaged, and the log is read for the one before.
-describe("entries that a deposed leader wrote, and behind them the record of a received snapshot", () => {
+// This happens if the newest snapshot file is corrupt and replay starts from the previous one.
+describe("a deposed leader's entries followed by a received snapshot record", () => {
   const RECEIVED = { index: 3, term: 2 };
 
   const orders: Record<string, (encoder: Encoder) => unknown> = {
     "then the state": (e) => [e.putSnapshotPosition(RECEIVED), e.putState(stateOf(3, 2))],
     "then an entry": (e) => [e.putSnapshotPosition(RECEIVED), e.putEntry(entryOf(4, 2))],
-    "behind the state": (e) => [e.putState(stateOf(3, 2)), e.putSnapshotPosition(RECEIVED)],
+    "after the state": (e) => [e.putState(stateOf(3, 2)), e.putSnapshotPosition(RECEIVED)],
   };
   const cases = Object.keys(orders).flatMap((order) => [2, 3, 6].map((count) => [count, order] as const));
 
-  test.each(cases)("%d of them, %s: they are not taken for committed ones", async (count, order) => {
+  test.each(cases)("are not treated as committed (%d entries, %s)", async (count, order) => {
     const disk = deposed(count, orders[order]!);
 
     await expect(reopen(disk)).rejects.toMatchObject({
@@ -208,13 +208,13 @@ describe("entries that a deposed leader wrote, and behind them the record of a r
     });
   });
 
-  test("stay, if a crash came before the snapshot was used", async () => {
+  test("are kept if the member crashed before installing the snapshot", async () => {
     const disk = deposed(6, (encoder) => encoder.putSnapshotPosition(RECEIVED));
 
     expect((await reopen(disk)).entries).toHaveLength(6);
   });
 
-  test("stay, if the member has committed them all after such a crash, to go on alone", async () => {
+  test("are kept if a forced new cluster commits them after such a crash", async () => {
     const disk = deposed(6, (encoder) => {
       encoder.putSnapshotPosition(RECEIVED);
       encoder.putState(stateOf(6, 2));
@@ -230,7 +230,7 @@ describe("entries that a deposed leader wrote, and behind them the record of a r
   );
 
   test.each(forcedStarts)(
-    "%d of them: a forced start keeps %d and adds %d, and the log opens again",
+    "reopen after a forced new cluster (%d entries, %d kept, %d added)",
     async (count, kept, added) => {
       const disk = deposed(count, (encoder) => encoder.putSnapshotPosition(RECEIVED));
       const removals = Array.from({ length: added }, (_, i) => entryOf(kept + 1 + i, 2));
@@ -247,7 +247,7 @@ describe("entries that a deposed leader wrote, and behind them the record of a r
     },
   );
 
-  test("are not taken for committed ones when the snapshot comes once more after such a crash", async () => {
+  test("are not treated as committed if the snapshot is received again after such a crash", async () => {
     const disk = deposed(6, (encoder) => encoder.putSnapshotPosition(RECEIVED));
     const { wal } = await reopen(disk);
     await wal.saveSnapshotRecord(RECEIVED);
@@ -259,8 +259,8 @@ describe("entries that a deposed leader wrote, and behind them the record of a r
 
   test.each([
     ["a leader replaces them", [entryOf(2, 2), entryOf(3, 2), entryOf(4, 2)]],
-    ["the member goes on alone with them", [entryOf(7, 2)]],
-  ])("are no obstacle after such a crash, when %s", async (_, entries) => {
+    ["a forced new cluster commits them", [entryOf(7, 2)]],
+  ])("do not prevent opening after such a crash if %s", async (_, entries) => {
     const last = entries.at(-1)!.index;
     const disk = deposed(6, (encoder) => {
       encoder.putSnapshotPosition(RECEIVED);

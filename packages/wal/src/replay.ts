@@ -1,11 +1,11 @@
-// Records in the order of the log to what raft starts from: entries (a later write of an index wins
-// and drops what was behind it), the last hard state, the metadata. Every rule that a writer keeps
-// is checked again here.
+// Replays WAL records into raft's initial state: entries, the last hard state and the metadata. An entry that
+// repeats an index replaces the earlier entry and all entries after it. The writer's invariants are verified
+// again here.
 
 import { EMPTY_HARD_STATE, EntryType } from "@kv/raft";
 import type { Entry, HardState } from "@kv/raft";
 import type { Decoder } from "./decoder.ts";
-import { WalError } from "./errors.ts";
+import { reasonOf, WalError } from "./errors.ts";
 import {
   decodeEntryRecord,
   decodeMetadata,
@@ -16,8 +16,8 @@ import {
 import type { SnapshotPosition, WalMetadata } from "./record.ts";
 
 /**
- * What a log holds behind a snapshot. `entries` is consecutive and starts at the snapshot's index + 1; their data are views
- * of the segments.
+ * The content of a WAL after a snapshot. `entries` is consecutive and starts at the snapshot's index + 1.
+ * Entry data is a view of the segment buffers.
  */
 export interface LogContent {
   readonly metadata: WalMetadata;
@@ -25,29 +25,32 @@ export interface LogContent {
   readonly entries: Entry[];
 }
 
-/** Takes the records of all segments of a log, then says what they amount to. */
+/** Accumulates and validates the records of all segments. */
 export class Replay {
   readonly entries: Entry[] = [];
-  /** The last one read, as it was written; null before the first. */
+  /** The last hard state read, unadjusted, or null if there was none. */
   hardState: HardState | null = null;
-  /** The bytes of the metadata record, equal in all segments; null before the first. */
+  /** The data of the metadata record, which must be equal in all segments. Null until it is read. */
   metadataBytes: Uint8Array | null = null;
-  /** Whether the record of the snapshot the log is read for was seen. */
+  /** Whether the record of the starting snapshot has been seen. */
   hasSnapshotRecord = false;
 
   readonly #at: SnapshotPosition;
-  /** What stands before `entries`: the snapshot, or the last entry that was taken away. */
+  /** The position before `entries`: the snapshot, or the last entry removed by `takeSettled`. */
   #before: SnapshotPosition;
   #metadata: WalMetadata | null = null;
-  /** Records of the current segment so far. */
+  /** The number of records read from the current segment. */
   #position = 0;
-  /** What was committed before the last state record: entries up to here are never replaced. */
+  /** The commit index before the latest state record. Entries up to this index are never overwritten. */
   #committedBefore = 0;
-  /** Index of the last entry that was passed over. */
+  /** The index of the last entry that was skipped as overwritten. */
   #passedIndex = 0;
-  /** Where the log has ended so far, also before the snapshot. */
+  /** The last index written so far, even if it precedes the snapshot. */
   #writtenIndex = 0;
-  /** A later snapshot that the entries do not lead to: it was received. A crash may have come before it was used. */
+  /**
+   * A later snapshot that does not match the entries, so it came from a leader. The member may have crashed
+   * before applying it.
+   */
   #received: SnapshotPosition | null = null;
 
   constructor(at: SnapshotPosition) {
@@ -55,12 +58,15 @@ export class Replay {
     this.#before = at;
   }
 
-  /** Index of the last entry, or of the snapshot when there is none behind it. */
+  /** The index of the last entry, or of the snapshot if no entry follows it. */
   get lastIndex(): number {
     return this.#before.index + this.entries.length;
   }
 
-  /** Takes the entries away that nothing behind them may replace, so that a long log need not fit into memory. */
+  /**
+   * Removes and returns the entries that can no longer be overwritten, so that a long WAL need not fit in
+   * memory.
+   */
   takeSettled(): Entry[] {
     const count = Math.min(this.#committedBefore - this.#before.index, this.entries.length);
     const settled = count > 0 ? this.entries.splice(0, count) : [];
@@ -68,7 +74,10 @@ export class Replay {
     return settled;
   }
 
-  /** The entries that a received snapshot was about to replace when a crash came, from its index on. */
+  /**
+   * The entries, from a received snapshot's index on, that survived because a crash preceded its
+   * installation.
+   */
   get spared(): readonly Entry[] {
     const received = this.#received;
     if (received === null || received.index <= (this.hardState?.commit ?? 0)) return [];
@@ -80,15 +89,15 @@ export class Replay {
     this.#position = 0;
   }
 
-  /** Whether the current segment has its opening records, so that others may be appended. */
+  /** Whether the current segment has its header records (CRC and metadata). */
   get isSegmentOpened(): boolean {
     return this.#position >= 2;
   }
 
   /**
-   * Takes the current record of the decoder.
+   * Consumes the decoder's current record. `segment` is used in errors.
    *
-   * @throws {WalError} for a record that no writer writes here; `segment` is for the message.
+   * @throws {WalError} If the record is invalid at this position.
    */
   take(decoder: Decoder, segment: string): void {
     const at = { segment, offset: decoder.offset };
@@ -108,14 +117,14 @@ export class Replay {
       } else this.#takeData(type, decoder.data());
     } catch (cause) {
       const code = cause instanceof WalError ? cause.code : "E_DAMAGED";
-      throw new WalError(code, cause instanceof Error ? cause.message : String(cause), { at, cause });
+      throw new WalError(code, reasonOf(cause), { at, cause });
     }
   }
 
   /**
-   * What the log amounts to.
+   * Returns the replayed content.
    *
-   * @throws {WalError} `E_METADATA` without metadata, `E_COMMIT` when committed entries are missing.
+   * @throws {WalError} `E_METADATA` if there is no metadata, `E_COMMIT` if committed entries are missing.
    */
   finish(): LogContent {
     if (this.#metadata === null) throw new WalError("E_METADATA", "the log has no metadata record");
@@ -152,17 +161,18 @@ export class Replay {
   }
 
   #takeEntry(entry: Entry): void {
-    // No checksum covers the type of a record, and a hard state of term 2 reads as such an entry, at its commit index.
+    // The CRC does not cover the record type, and a hard state of term 2 decodes as such an entry at its
+    // commit index.
     if (entry.data === null && entry.type === EntryType.ConfChangeV2 && entry.index <= this.#writtenIndex) {
       throw new WalError("E_DAMAGED", "the record is not an entry");
     }
     this.#writtenIndex = entry.index;
     const received = this.#received;
     if (received !== null && entry.index === received.index + 1 && entry.term >= received.term)
-      throw notWithout(received);
+      throw missingSnapshotError(received);
     this.#received = null;
     if (entry.index <= this.#at.index) {
-      // It has replaced what stood behind it.
+      // The snapshot covers this entry, but the entry still overwrites all later ones.
       if (this.#before === this.#at) this.entries.length = 0;
       this.#passedIndex = 0;
       return;
@@ -191,8 +201,9 @@ export class Replay {
   }
 
   /**
-   * Whether an entry stood behind another one than that of the snapshot, and went with it when a new leader replaced
-   * both. Terms never fall within a log, which tells; what was put behind such an entry went too, whatever its term.
+   * Reports whether an entry belongs to a suffix that a new leader overwrote at or before the snapshot's
+   * index. Terms never decrease within a log, so an entry with a lower term than the snapshot's is stale. So
+   * are the entries appended to it, whatever their terms.
    */
   #wasReplaced({ index, term }: Entry): boolean {
     if (this.#before !== this.#at || this.#committedBefore > this.#at.index) return false;
@@ -206,8 +217,9 @@ export class Replay {
     }
     const received = this.#received;
     if (received !== null && state.commit >= received.index) {
-      // Who goes on alone with all that it has commits its last entry instead.
-      if (state.commit === received.index || state.commit > this.lastIndex) throw notWithout(received);
+      // A forced new cluster commits its own last entry instead, which is allowed.
+      if (state.commit === received.index || state.commit > this.lastIndex)
+        throw missingSnapshotError(received);
     }
     this.#committedBefore = previous?.commit ?? 0;
     this.hardState = state;
@@ -226,12 +238,12 @@ export class Replay {
 
   #takeLaterSnapshot(position: SnapshotPosition): void {
     if (this.entries[position.index - this.#before.index - 1]?.term === position.term) return;
-    // Some releases of etcd 3 write the state first.
-    if ((this.hardState?.commit ?? 0) >= position.index) throw notWithout(position);
+    // Some etcd 3 releases write the hard state before the snapshot record.
+    if ((this.hardState?.commit ?? 0) >= position.index) throw missingSnapshotError(position);
     this.#received = position;
   }
 
-  /** The last hard state for a log of which the end is given up: nothing is committed that is not there. */
+  /** Returns the hard state for a truncated WAL, with the commit index capped at the last entry. */
   shortenedHardState(): HardState {
     const state = this.#reachedHardState();
     return state.commit <= this.lastIndex ? state : { ...state, commit: this.lastIndex };
@@ -240,8 +252,8 @@ export class Replay {
   #reachedHardState(): HardState {
     const { index, term } = this.#at;
     let state = this.hardState ?? EMPTY_HARD_STATE;
-    // A crash between a received snapshot and the state behind it: the snapshot itself says that
-    // its term has been reached (no vote was cast in it) and that its index is committed.
+    // The member may have crashed between saving a received snapshot and the next hard state. The snapshot
+    // implies that its term was reached, with no vote cast, and that its index is committed.
     if (state.term < term) state = { ...EMPTY_HARD_STATE, term, commit: state.commit };
     if (state.commit < index) state = { ...state, commit: index };
     return state;
@@ -258,9 +270,12 @@ export class Replay {
   }
 }
 
-/** What stands in the log before a received snapshot may be what a deposed leader wrote, and nobody agreed on. */
-function notWithout({ index }: SnapshotPosition): WalError {
-  return new WalError("E_GAP", `the log goes on from a received snapshot of entry ${index}, and needs it`);
+/**
+ * Returns the error for a missing received snapshot. Entries before it may be a deposed leader's uncommitted
+ * ones.
+ */
+function missingSnapshotError({ index }: SnapshotPosition): WalError {
+  return new WalError("E_GAP", `the WAL requires a received snapshot of entry ${index}`);
 }
 
 function expectDecoded<T>(value: T | null, what: string): T {

@@ -1,4 +1,5 @@
-// What a start may believe of what it reads: after a failed write Linux still shows what is not on the disk.
+// Tests durability across restarts. After a failed write, Linux still serves cached pages that are not on
+// disk.
 
 import { describe, expect, test } from "vitest";
 import {
@@ -16,7 +17,7 @@ import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 const FIRST_SEGMENT = `${WAL_DIR}/${FIRST_SEGMENT_NAME}`;
 const LOST_POWER = { keptShare: 0, isSizeKept: false, areNamesKept: false } as const;
 
-/** A disk with a log that was closed in good order. */
+/** Returns a disk with a cleanly closed WAL. */
 async function stoppedCleanly(): Promise<SimulatedDisk> {
   const disk = new SimulatedDisk();
   const wal = await createLog(disk);
@@ -25,8 +26,8 @@ async function stoppedCleanly(): Promise<SimulatedDisk> {
   return disk;
 }
 
-describe("after a sync that failed", () => {
-  test("what the next start has read is on the disk before anything is promised", async () => {
+describe("after a failed fsync", () => {
+  test("the next start makes everything it read durable", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), true);
@@ -43,7 +44,7 @@ describe("after a sync that failed", () => {
     expect((await reopen(disk.crash(LOST_POWER))).entries).toEqual(entriesOf(1, 4));
   });
 
-  test("the hard state is safe as well: a vote is not cast twice", async () => {
+  test("the next start makes the hard state durable, so no vote is cast twice", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(0, 1), [], true);
@@ -57,12 +58,12 @@ describe("after a sync that failed", () => {
   });
 
   test.each(["datasync", "syncDirectory"] as const)(
-    "(%s) while a segment is begun, all segments are safe after the next start",
+    "(%s) during a segment cut, the next start makes all segments durable",
     async (broken) => {
       const disk = new SimulatedDisk();
       const wal = await createLog(disk, { segmentSizeBytes: 400 });
       await wal.save(stateOf(1), [entryOf(1)], true);
-      // The save syncs once, and so does the end of its segment; the third is the new segment's.
+      // The save and the end of the old segment each fsync once. The third fsync is the new segment's.
       disk.failOnce(broken, broken === "datasync" ? 3 : 1);
       await expect(wal.save(stateOf(5), entriesOf(2, 5, 1, 100), true)).rejects.toMatchObject({
         code: "E_FAILED",
@@ -76,7 +77,7 @@ describe("after a sync that failed", () => {
     },
   );
 
-  test("of a start, the start after it writes anew again", async () => {
+  test("during startup, the next start rewrites the segment again", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], false);
@@ -90,11 +91,11 @@ describe("after a sync that failed", () => {
     expect(segmentNames(disk)).toEqual([FIRST_SEGMENT_NAME]);
   });
 
-  test("an empty last segment of 2.0.0 puts the one before in doubt", async () => {
+  test("an empty last segment from etcd 2.0.0 causes the previous one to be rewritten", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], false);
-    // 2.0.0 has made the next segment, then syncs this one and fails.
+    // etcd 2.0.0 creates the next segment and then fails to fsync this one.
     disk.overwrite(`${WAL_DIR}/0000000000000001-0000000000000002.wal`, new Uint8Array());
     disk.failOnce("datasync");
     await expect(wal.save(null, [], true)).resolves.toBeUndefined();
@@ -106,8 +107,8 @@ describe("after a sync that failed", () => {
   });
 });
 
-describe("after a clean stop", () => {
-  test("nothing is written anew", async () => {
+describe("after a clean shutdown", () => {
+  test("no segment is rewritten", async () => {
     const disk = await stoppedCleanly();
     const file = disk.files.get(FIRST_SEGMENT);
     disk.writes.length = 0;
@@ -120,7 +121,7 @@ describe("after a clean stop", () => {
     expect(disk.writes).toEqual([]);
   });
 
-  test("the mark is gone, durably, before the first write; a crash right then is none", async () => {
+  test("opening durably removes the marker, so a later crash counts as unclean", async () => {
     const disk = await stoppedCleanly();
     const marked = disk.content(FIRST_SEGMENT);
 
@@ -133,7 +134,7 @@ describe("after a clean stop", () => {
     expect(after.files.get(FIRST_SEGMENT)).not.toBe(file);
   });
 
-  test("a log is as long as ever, however often it is closed", async () => {
+  test("repeated opening and closing does not grow the WAL", async () => {
     const disk = await stoppedCleanly();
     const once = disk.content(FIRST_SEGMENT);
     for (let i = 0; i < 3; i++) await (await reopen(disk)).wal.close();
@@ -141,7 +142,7 @@ describe("after a clean stop", () => {
     expect(disk.content(FIRST_SEGMENT)).toEqual(once);
   });
 
-  test("a copy that was made of links stays as it is", async () => {
+  test("appending does not modify a hard-linked copy", async () => {
     const disk = await stoppedCleanly();
     disk.files.set("/copy/segment.wal", disk.files.get(FIRST_SEGMENT)!);
     const copied = disk.content("/copy/segment.wal");
@@ -153,7 +154,7 @@ describe("after a clean stop", () => {
     expect((await reopen(disk.crash(LOST_POWER))).entries).toEqual(entriesOf(1, 3));
   });
 
-  test("that could not be made durable, nothing is lost", async () => {
+  test("whose final fsync failed, no entries are lost", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), false);
@@ -166,7 +167,7 @@ describe("after a clean stop", () => {
     expect((await reopen(disk.crash(LOST_POWER))).entries).toEqual(entriesOf(1, 3));
   });
 
-  test("a log that failed is not marked", async () => {
+  test("of a failed WAL, there is no marker", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], true);
@@ -181,7 +182,7 @@ describe("after a clean stop", () => {
   });
 });
 
-test("a copy that is started before all of it is on the disk loses nothing that it acknowledges", async () => {
+test("makes a freshly copied WAL durable before acknowledging writes", async () => {
   const disk = new SimulatedDisk();
   const wal = await createLog(disk, { segmentSizeBytes: 200 });
   for (let i = 1; i <= 9; i++) await wal.save(stateOf(i), [entryOf(i)], true);

@@ -1,4 +1,4 @@
-// What a log or a snapshot has taken, it gives back after a restart. Anything else is refused at the call.
+// Checks that any input to a WAL or snapshot is either rejected immediately or read back after a restart.
 
 import { EMPTY_CONF_STATE, EntryType } from "@kv/raft";
 import type { Entry } from "@kv/raft";
@@ -20,7 +20,7 @@ import { encodeMetadata, RecordType } from "./record.ts";
 import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 
-/** What programs without types may hand over. */
+/** Invalid data that an untyped caller might pass. */
 const NO_BYTES: readonly unknown[] = ["text", [1], Uint32Array.of(1_000), new DataView(new ArrayBuffer(1))];
 
 const anyFields = fc.record({
@@ -38,7 +38,7 @@ const anySave = fc.record({
 
 const plain = ({ data, ...rest }: Entry): object => ({ ...rest, data: [...(data ?? [])] });
 
-test("whatever entries are saved are read again", async () => {
+test("reads back every entry that save accepted", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(anySave, { maxLength: 8 }), async (saves) => {
       const disk = new SimulatedDisk();
@@ -63,7 +63,7 @@ test("whatever entries are saved are read again", async () => {
   );
 });
 
-/** A log of one entry, and behind it a record that claims to be another. */
+/** Builds a WAL with one entry, followed by an entry record that contains `data`. */
 function logWith(data: Uint8Array): SimulatedDisk {
   const encoder = new Encoder(0);
   encoder.putCrc();
@@ -77,10 +77,10 @@ function logWith(data: Uint8Array): SimulatedDisk {
   return disk;
 }
 
-describe("the entry by which raft leaves a joint configuration, which has no data,", () => {
+describe("the empty entry that leaves a joint configuration", () => {
   const leave = { type: EntryType.ConfChangeV2, term: 2, index: 2, data: null };
 
-  test("is read again, also in the place of another one", async () => {
+  test("round-trips, even if it overwrites another entry", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1), entryOf(2)], true);
@@ -91,11 +91,11 @@ describe("the entry by which raft leaves a joint configuration, which has no dat
     expect((await reopen(disk)).entries.map(plain)).toEqual([entryOf(1), leave].map(plain));
   });
 
-  test("is read as earlier versions wrote it", async () => {
+  test("is read in the encoding of earlier versions", async () => {
     expect((await reopen(logWith(encodeEntry(leave)))).entries).toEqual([entryOf(1), leave]);
   });
 
-  test("is not seen in a hard state whose type of record is damaged", async () => {
+  test("is not confused with a hard state whose record type is corrupt", async () => {
     const disk = logWith(encodeHardState(stateOf(1, 2)));
 
     await expect(reopen(disk)).rejects.toMatchObject({ code: "E_DAMAGED" });
@@ -105,7 +105,7 @@ describe("the entry by which raft leaves a joint configuration, which has no dat
 test.each([
   ["entries", null, 2],
   ["a snapshot", { index: 2, term: 1 }, 3],
-])("an earlier term follows where %s of a leader have replaced a later one", async (_, at, index) => {
+])("accepts a lower term after a leader has overwritten the log with %s", async (_, at, index) => {
   const disk = new SimulatedDisk();
   const wal = await createLog(disk);
   await wal.save(stateOf(0, 3), [entryOf(1), entryOf(2, 2)], true);
@@ -121,15 +121,15 @@ test.each([
   ]);
 });
 
-test.each(NO_BYTES.map((piece) => [piece]))("%o is no piece of a snapshot", async (piece) => {
+test.each(NO_BYTES.map((chunk) => [chunk]))("rejects %o as a snapshot chunk", async (chunk) => {
   const disk = new SimulatedDisk();
-  async function* pieces(): AsyncGenerator<Uint8Array> {
-    yield await Promise.resolve(piece as Uint8Array);
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield await Promise.resolve(chunk as Uint8Array);
   }
 
   const saved = new Snapshotter("/snap", { fileSystem: disk }).save(
     { index: 1, term: 1, confState: EMPTY_CONF_STATE },
-    pieces(),
+    chunks(),
   );
 
   await expect(saved).rejects.toMatchObject({ code: "E_FAILED", cause: { code: "E_ASSERT" } });

@@ -1,5 +1,5 @@
-// The segment that is being written: it grows by appending and ends with its last frame, because
-// real etcd 2.x refuses visible zeros behind it. Hot path: `append`.
+// The segment being appended to. It is not preallocated, because etcd 2.x rejects zeros after the last frame.
+// Hot path: `append`.
 
 import * as path from "node:path";
 import { SEGMENT_MODE, writeAll, writeAllSync } from "./file-system.ts";
@@ -8,10 +8,14 @@ import { UNFINISHED_SUFFIX } from "./segment.ts";
 import type { Segment } from "./segment.ts";
 import { isMissing } from "./system-error.ts";
 
-/** Up to here a write is done at once (2 to 5 µs into the page cache); above, the loop must not wait for the copy. */
-const WRITE_AT_ONCE_MAX_BYTES = 256 * 1024;
+/**
+ * Writes up to this size are synchronous (2 to 5 µs into the page cache). Larger ones use the thread pool.
+ */
+const SYNC_WRITE_MAX_BYTES = 256 * 1024;
 
-/** An open segment at its end. Errors are the system's; whoever gets one must not use the file any more. */
+/**
+ * A segment that is open for appending. Methods throw system errors, after which the file must not be used.
+ */
 export class SegmentFile {
   readonly segment: Segment;
   readonly #file: FileHandle;
@@ -23,7 +27,7 @@ export class SegmentFile {
     this.#sizeBytes = sizeBytes;
   }
 
-  /** Opens a segment that ends at `sizeBytes`; what is behind that (zeros of 3.x) is cut off. */
+  /** Opens a segment and truncates it to `sizeBytes`, which drops any zeros that etcd 3 preallocated. */
   static async open(
     directory: string,
     segment: Segment,
@@ -41,10 +45,9 @@ export class SegmentFile {
   }
 
   /**
-   * Makes a segment with its first records appear under its name at once and durably: written under another
-   * name, synced, renamed. One that is there is replaced.
+   * Atomically and durably creates or replaces a segment: writes a temporary file, fsyncs it and renames it.
    *
-   * @param blank an empty file in the directory to be used for it; a new one otherwise.
+   * @param blank An existing empty file in the directory to use as the temporary file.
    */
   static async create(
     directory: string,
@@ -57,7 +60,7 @@ export class SegmentFile {
     const unfinished = blank ?? finished + UNFINISHED_SUFFIX;
     const file =
       blank === null
-        ? await createAnew(fileSystem, unfinished)
+        ? await recreateFile(fileSystem, unfinished)
         : await fileSystem.open(blank, "write", SEGMENT_MODE);
     try {
       const segmentFile = new SegmentFile(segment, file, 0);
@@ -68,7 +71,8 @@ export class SegmentFile {
       return segmentFile;
     } catch (error) {
       await file.close();
-      // On a full disk it would take the space that is missing. The failure itself has a better reason to tell.
+      // Remove the partial file, which wastes space on a full disk. Report the original error even if that
+      // fails.
       await fileSystem.remove(unfinished).catch(() => undefined);
       throw error;
     }
@@ -79,11 +83,11 @@ export class SegmentFile {
   }
 
   /**
-   * Writes behind the end, in one call to the system. Null when that is done on return, else a promise;
-   * until it resolves, `bytes` must not change.
+   * Appends `bytes` with one system call. Returns null if the write completed synchronously. Otherwise it
+   * returns a promise, and `bytes` must not change until that resolves.
    */
   append(bytes: Uint8Array): Promise<void> | null {
-    if (bytes.length > WRITE_AT_ONCE_MAX_BYTES) return this.#appendInPool(bytes);
+    if (bytes.length > SYNC_WRITE_MAX_BYTES) return this.#appendInPool(bytes);
     writeAllSync(this.#file, bytes, this.#sizeBytes);
     this.#sizeBytes += bytes.length;
     return null;
@@ -108,10 +112,10 @@ export class SegmentFile {
 }
 
 /**
- * An empty file of the own user, whatever was there. What a crash or another user has left is not written
- * to: it may be a link, or belong to somebody whose files must not be written, but it may be removed.
+ * Creates an empty file, first removing any existing one. A leftover file is not reused, because it may be a
+ * link or belong to another user.
  */
-export async function createAnew(
+export async function recreateFile(
   fileSystem: FileSystem,
   file: string,
   mode: number = SEGMENT_MODE,

@@ -1,4 +1,4 @@
-// Real processes: a log in use is locked against real etcd in its two ways, and against servers in other containers.
+// Uses real processes to check that an open WAL excludes etcd 2, etcd 3 and servers in other containers.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -27,7 +27,7 @@ afterEach(() => {
 
 const FCNTL = `open(my $f, "+<", $ARGV[0]); my $l = pack("s s x4 q q i x4", 1, 0, 0, 0, 0); exit(fcntl($f, 37, $l) ? 0 : 1)`;
 
-/** Which of the files another process could lock, as 2.x or as 3.x does it. */
+/** Returns the files that another process can lock with flock (etcd 2) or fcntl (etcd 3). */
 function lockable(names: readonly string[]): string[] {
   return names.filter((name) => {
     const file = path.join(directory, name);
@@ -41,36 +41,33 @@ function segments(): string[] {
 }
 
 describe.runIf(process.platform === "linux")("segments", () => {
-  test(
-    "are locked while they are needed, also those that are begun, renewed or kept by a purge",
-    { timeout: 60_000 },
-    async () => {
-      const options = { fileSystem: nodeFileSystem, segmentSizeBytes: 300 };
-      const wal = await Wal.create(directory, { ...options, metadata: METADATA });
-      // More segments than are locked in advance.
-      for (let index = 1; index <= 7; index++) await wal.save(stateOf(index), [entryOf(index, 1, 300)], true);
-      expect(segments().length).toBe(8);
-      expect(lockable(segments())).toEqual([]);
+  test("stay locked across cuts, rewrites and purges", { timeout: 60_000 }, async () => {
+    const options = { fileSystem: nodeFileSystem, segmentSizeBytes: 300 };
+    const wal = await Wal.create(directory, { ...options, metadata: METADATA });
+    // Create more segments than one batch of blank files covers.
+    for (let index = 1; index <= 7; index++) await wal.save(stateOf(index), [entryOf(index, 1, 300)], true);
+    expect(segments().length).toBe(8);
+    expect(lockable(segments())).toEqual([]);
 
-      await wal.saveSnapshotRecord({ index: 7, term: 1 });
-      await wal.release(7);
-      await wal.purge({ maxSegments: 2 });
-      expect(lockable(segments())).toEqual([]);
-      await wal.close();
-      expect(lockable(segments())).toEqual(segments());
-      expect(fs.readdirSync(directory)).toEqual(segments());
+    await wal.saveSnapshotRecord({ index: 7, term: 1 });
+    await wal.release(7);
+    await wal.purge({ maxSegments: 2 });
+    expect(lockable(segments())).toEqual([]);
+    await wal.close();
+    expect(lockable(segments())).toEqual(segments());
+    expect(fs.readdirSync(directory)).toEqual(segments());
 
-      // Without the mark of a clean stop the last segment becomes a new file, which is locked as well.
-      const last = path.join(directory, segments().at(-1)!);
-      fs.appendFileSync(last, "torn");
-      const again = await Wal.open(directory, { ...options, at: { index: 7, term: 1 } });
-      await again.readAll();
-      expect(lockable(segments().slice(-2))).toEqual([]);
-      await again.close();
-    },
-  );
+    // Without the clean-shutdown marker, the last segment is rewritten to a new file, which must also be
+    // locked.
+    const last = path.join(directory, segments().at(-1)!);
+    fs.appendFileSync(last, "torn");
+    const again = await Wal.open(directory, { ...options, at: { index: 7, term: 1 } });
+    await again.readAll();
+    expect(lockable(segments().slice(-2))).toEqual([]);
+    await again.close();
+  });
 
-  test("are begun although somebody has removed the empty files for them", async () => {
+  test("are still created if the blank files were deleted", async () => {
     const options = { fileSystem: nodeFileSystem, segmentSizeBytes: 300 };
     const wal = await Wal.create(directory, { ...options, metadata: METADATA });
     const blanks = fs.readdirSync(directory).filter((name) => name.endsWith(".tmp"));
@@ -85,7 +82,7 @@ describe.runIf(process.platform === "linux")("segments", () => {
     await again.close();
   });
 
-  test("are not begun in a copy that was put in the place of the log", async () => {
+  test("are not created if the WAL was replaced by a copy", async () => {
     const options = { fileSystem: nodeFileSystem, segmentSizeBytes: 300 };
     const wal = await Wal.create(directory, { ...options, metadata: METADATA });
     const [first = ""] = segments();
@@ -102,7 +99,7 @@ describe.runIf(process.platform === "linux")("segments", () => {
     expect(fs.readdirSync(directory)).toEqual([first]);
   });
 
-  test("stay locked when the next ones cannot be", async () => {
+  test("stay locked if new blank files cannot be locked", async () => {
     const warn = vi.fn();
     const options = { fileSystem: nodeFileSystem, segmentSizeBytes: 300, logger: { warn } };
     const wal = await Wal.create(directory, { ...options, metadata: METADATA });
@@ -117,7 +114,7 @@ describe.runIf(process.platform === "linux")("segments", () => {
     await wal.close();
   });
 
-  test("that somebody else has locked are refused, and nothing is changed", async () => {
+  test("locked by another process fail the open without changing files", async () => {
     await (await Wal.create(directory, { fileSystem: nodeFileSystem, metadata: METADATA })).close();
     const before = fs.readdirSync(directory);
     const holder = spawn("flock", [path.join(directory, before[0]!), "sh", "-c", "echo locked; exec cat"]);
@@ -131,7 +128,7 @@ describe.runIf(process.platform === "linux")("segments", () => {
   });
 });
 
-/** As flock(2) describes SMB: what is open for its lock cannot be read or written by way of another descriptor. */
+/** Simulates SMB's mandatory locks, which block I/O through every other descriptor (see flock(2)). */
 function withLocksForAll(): FileSystem {
   const inUse = new Map<bigint, FileHandle>();
   return {
@@ -160,7 +157,7 @@ function withLocksForAll(): FileSystem {
   };
 }
 
-test("a log on a file system whose locks keep out everybody is used without them", async () => {
+test("runs without locks on a file system with mandatory locking", async () => {
   const warnings: unknown[] = [];
   const logger = { warn: (_: string, fields: unknown) => void warnings.push(fields) };
   const options = { fileSystem: withLocksForAll(), segmentSizeBytes: 300, logger };
@@ -173,11 +170,15 @@ test("a log on a file system whose locks keep out everybody is used without them
   await again.close();
 
   if (process.platform !== "linux") return;
-  const warning = { reason: expect.stringContaining("as on SMB") };
+  const warning = {
+    code: "wal-lock-unavailable",
+    unprotectedFrom: "etcd 2 and 3",
+    reason: expect.stringContaining("as on SMB"),
+  };
   expect(warnings).toEqual([warning, warning]);
 });
 
-/** A program for a process of its own, with what it needs of this package. */
+/** Returns the source of a child process that runs `work` with this package imported. */
 function program(work: string): string {
   return `
     import { Wal } from ${JSON.stringify(path.join(import.meta.dirname, "wal.ts"))};
@@ -187,7 +188,7 @@ function program(work: string): string {
     ${work}`;
 }
 
-/** How to start a program in a network namespace of its own; null where the machine does not let us. */
+/** The unshare flags that create a network namespace, or undefined if this machine does not allow it. */
 const OWN_NETWORK = [["-n"], ["-rn"]].find((flags) => spawnSync("unshare", [...flags, "true"]).status === 0);
 if (OWN_NETWORK === undefined) {
   process.stderr.write(
@@ -197,7 +198,7 @@ if (OWN_NETWORK === undefined) {
 
 describe.runIf(OWN_NETWORK !== undefined)("two servers in two network namespaces", () => {
   test(
-    "never use one directory at a time, and the second gets all when the first is killed",
+    "exclude each other, and the second reads all data after the first is killed",
     { timeout: 60_000 },
     async () => {
       const node = ["--input-type=module", "--eval"];

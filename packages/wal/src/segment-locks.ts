@@ -1,52 +1,46 @@
-// Keeps real etcd away from a log that is in use. It locks each segment that it needs, from the one of its
-// snapshot to the last. So each of ours is locked in its way, a new one from before it has its name: it is
-// made of an empty file that was locked in advance.
+// Locks WAL segments the way etcd does, so that etcd cannot open a WAL that is in use. etcd locks every
+// segment from its snapshot's to the last. New segments are made from blank files that were locked in
+// advance, so a segment is never visible unlocked.
 //
-// Locks are taken by a child process, and starting one stops this process for as long as copying its page
-// tables takes, 10 ms and more where the heap is large. Some files are locked at once for that reason:
-// one child process in 256 MB of log.
+// Locking needs a child process, and forking stalls this process for 10 ms or more with a large heap. Blank
+// files are therefore locked in batches, which costs one fork per 256 MB of WAL.
 
 import * as path from "node:path";
-import { WalError } from "./errors.ts";
-import { KEEPS_ALL_OUT, lockOpenFiles } from "./file-locks.ts";
+import { reasonOf, WalError } from "./errors.ts";
+import { MANDATORY_LOCKS, lockOpenFiles } from "./file-locks.ts";
 import { SEGMENT_MODE } from "./file-system.ts";
-import type { FileHandle, FileSystem } from "./file-system.ts";
-import type { WalLogger } from "./options.ts";
+import type { FileHandle } from "./file-system.ts";
+import type { WalOptions } from "./options.ts";
 import { UNFINISHED_SUFFIX } from "./segment.ts";
 import type { Segment } from "./segment.ts";
-import { createAnew } from "./segment-file.ts";
+import { recreateFile } from "./segment-file.ts";
 import { hasCode } from "./system-error.ts";
 
 const BLANK_COUNT = 4;
-/** A start removes what a crash has left of them; 3.x has such files too. */
+/** Matches blank files. Those left by a crash or by etcd 3 are removed at startup. */
 const BLANK_NAME = /^\d+\.tmp$/;
 
-/** A segment, open for the sake of its lock only. */
+/** A segment that is kept open only to hold its lock. */
 interface HeldSegment {
   readonly sequence: number;
   readonly handle: FileHandle;
 }
 
-/** An empty file that can become a segment. */
+/** An empty, locked file that can become a segment. */
 interface BlankFile {
   readonly path: string;
   readonly handle: FileHandle;
 }
 
-/** What the locks of a log need to know. */
-export interface SegmentLocksOptions {
-  readonly fileSystem: FileSystem;
-  readonly logger?: WalLogger;
-  readonly lockless?: boolean;
-}
+type SegmentLocksOptions = Pick<WalOptions, "fileSystem" | "logger" | "lockless">;
 
-/** The locked files of a log that is open for writing. */
+/** Holds the file locks of a WAL that is open for writing. */
 export class SegmentLocks {
   readonly #directory: string;
   readonly #options: SegmentLocksOptions;
-  /** Of the segments. When one was replaced, its old file comes before the new one. */
+  /** The locked segments. If a segment was replaced, its old file precedes the new one. */
   #held: HeldSegment[] = [];
-  /** Empty files to become segments; none where nothing can be locked. */
+  /** The blank files. Empty if locking is unavailable. */
   #blanks: BlankFile[] = [];
   #blankNumber = 0;
   #refilling: Promise<void> = Promise.resolve();
@@ -57,9 +51,9 @@ export class SegmentLocks {
   }
 
   /**
-   * Locks `segments`: all that a server would read.
+   * Locks `segments`, which should be all the segments that a server would read.
    *
-   * @throws {WalError} `E_LOCKED` when somebody else has one of them, `E_IO`.
+   * @throws {WalError} `E_LOCKED` if another process has locked one of them, `E_IO`.
    */
   static async take(
     directory: string,
@@ -84,7 +78,7 @@ export class SegmentLocks {
     }
   }
 
-  /** An empty file that is locked and may get the name of `segment`; null where there is none. */
+  /** Returns a locked blank file to be renamed to `segment`, or null if there is none. */
   async blankFor(segment: Segment): Promise<string | null> {
     await this.#refilling;
     const blank = this.#blanks.pop();
@@ -94,7 +88,7 @@ export class SegmentLocks {
     return blank.path;
   }
 
-  /** Gives up the segments before a sequence number, and files that were replaced. */
+  /** Unlocks the segments before `beforeSequence`, and files that have been replaced. */
   async release(beforeSequence: number): Promise<void> {
     const newest = new Map(this.#held.map((held) => [held.sequence, held]));
     const before = this.#held;
@@ -106,7 +100,7 @@ export class SegmentLocks {
     }
   }
 
-  /** Gives up everything. */
+  /** Releases all locks and removes the blank files. */
   async close(): Promise<void> {
     await this.#refilling;
     await this.release(Infinity);
@@ -118,45 +112,51 @@ export class SegmentLocks {
       await this.#makeBlanks([]);
     } catch (error) {
       await this.#removeBlanks();
-      const reason = error instanceof Error ? error.message : String(error);
-      this.#options.logger?.warn("the next segments of the log will not be locked", { reason });
+      const reason = reasonOf(error);
+      this.#options.logger?.warn("cannot lock new WAL segments", { code: "wal-lock-unavailable", reason });
     }
   }
 
-  /** Makes new blank files and locks them, together with `others`. */
+  /** Creates a batch of blank files and locks them together with `others`. */
   async #makeBlanks(others: readonly FileHandle[]): Promise<void> {
     const { fileSystem, logger } = this.#options;
     for (let i = 0; i < BLANK_COUNT; i++) {
       const file = path.join(this.#directory, `${this.#blankNumber++}${UNFINISHED_SUFFIX}`);
-      this.#blanks.push({ path: file, handle: await createAnew(fileSystem, file) });
+      this.#blanks.push({ path: file, handle: await recreateFile(fileSystem, file) });
     }
     const handles = [...others, ...this.#blanks.map(({ handle }) => handle)];
     const fds = handles.flatMap(({ fd }) => fd ?? []);
-    // A file system of a test has no descriptors to lock.
+    // A simulated file system has no descriptors to lock.
     if (fds.length < handles.length) return this.#removeBlanks();
     let outcome = await lockOpenFiles(fds);
     if (outcome.kind === "busy") throw new WalError("E_LOCKED", "file already locked");
-    if (outcome.kind !== "none" && (await this.#isKeptOut()))
-      outcome = { kind: "none", reason: KEEPS_ALL_OUT };
+    if (outcome.kind !== "none" && (await this.#hasMandatoryLocks()))
+      outcome = { kind: "none", reason: MANDATORY_LOCKS };
     if (outcome.kind === "held") return;
-    logger?.warn(`never start ${outcome.kind === "partly" ? "etcd 3" : "etcd"} beside this server`, {
-      reason: `the log cannot be locked against it: ${outcome.reason}`,
+    logger?.warn("cannot lock the WAL against etcd", {
+      code: "wal-lock-unavailable",
+      unprotectedFrom: outcome.kind === "partly" ? "etcd 3" : "etcd 2 and 3",
+      reason: outcome.reason,
     });
     if (outcome.kind === "partly") return;
-    // What is locked stays so if only the next files cannot be.
-    if (outcome.reason === KEEPS_ALL_OUT) for (const { handle } of this.#held.splice(0)) await handle.close();
+    // Keep the existing locks unless they block our own I/O.
+    if (outcome.reason === MANDATORY_LOCKS)
+      for (const { handle } of this.#held.splice(0)) await handle.close();
     await this.#removeBlanks();
   }
 
-  /** Whether the locks that were taken keep this process from writing to the files by way of other descriptors. */
-  async #isKeptOut(): Promise<boolean> {
+  /**
+   * Reports whether the locks are mandatory, so that they block this process's writes through other
+   * descriptors.
+   */
+  async #hasMandatoryLocks(): Promise<boolean> {
     const file = await this.#options.fileSystem.open(this.#blanks[0]!.path, "write", SEGMENT_MODE);
     try {
       file.writeSync(new Uint8Array(1), 1, 0);
       await file.truncate(0);
       return false;
     } catch (error) {
-      return hasCode(error, "EACCES"); // a full disk says nothing about locks
+      return hasCode(error, "EACCES"); // other errors, such as ENOSPC, are unrelated to locks
     } finally {
       await file.close();
     }
@@ -165,7 +165,7 @@ export class SegmentLocks {
   async #removeBlanks(): Promise<void> {
     for (const { path: file, handle } of this.#blanks) {
       await handle.close();
-      // One that is left over is removed by the next start.
+      // If this fails, the next start removes the file.
       await this.#options.fileSystem.remove(file).catch(() => undefined);
     }
     this.#blanks = [];

@@ -14,13 +14,13 @@ describe("segment names", () => {
     "000000000000000a-0000000000000263.wal.tmp",
     "a-b.wal",
     "000000000000000A-0000000000000263.wal",
-  ])("%s is none", (name) => expect(parseSegmentName(name)).toBeNull());
+  ])("do not include %s", (name) => expect(parseSegmentName(name)).toBeNull());
 
-  test("a number beyond 2^53 is none", () => {
+  test("do not include numbers above 2^53", () => {
     expect(parseSegmentName("ffffffffffffffff-0000000000000000.wal")).toBeNull();
   });
 
-  test("are sorted by age, others left out", () => {
+  test("are sorted oldest first, ignoring other files", () => {
     const names = [LOG[2]!.name, "1.tmp", LOG[0]!.name, `${LOG[1]!.name}.broken`, LOG[1]!.name];
     expect(segmentsOf(names)).toEqual(LOG);
   });
@@ -32,15 +32,15 @@ describe("the segments needed for a snapshot", () => {
     { index: 199, first: 0 },
     { index: 200, first: 1 },
     { index: 9999, first: 2 },
-  ])("at $index begin with number $first", ({ index, first }) => {
+  ])("at index $index start at position $first", ({ index, first }) => {
     expect(segmentsFrom(LOG, index)).toEqual(LOG.slice(first));
   });
 
-  test("must begin early enough", () => {
+  test("must start at or before its index", () => {
     expect(() => segmentsFrom(LOG, 99)).toThrow(expect.objectContaining({ code: "E_NO_SEGMENT" }));
   });
 
-  test("must be complete from there on", () => {
+  test("must have consecutive sequence numbers", () => {
     expect(() => segmentsFrom([LOG[0]!, LOG[2]!], 150)).toThrow(expect.objectContaining({ code: "E_GAP" }));
     expect(segmentsFrom([LOG[0]!, LOG[2]!], 300)).toEqual([LOG[2]]);
   });

@@ -1,30 +1,33 @@
-// Names of log segments and their order.
+// Names and orders WAL segments.
 //
-//   %016x-%016x.wal      sequence number - raft index the segment was expected to start with
+//   %016x-%016x.wal      sequence number, expected first raft index
 
 import { WalError } from "./errors.ts";
 
-/** One segment file of a log. */
+/** A WAL segment file. */
 export interface Segment {
   readonly name: string;
   readonly sequence: number;
-  /** The index that was next when the segment was begun; its first entry may overwrite earlier ones. */
+  /**
+   * The next raft index when the segment was created. Its first entry may have a lower index and overwrite
+   * others.
+   */
   readonly index: number;
 }
 
 const NAME = /^([0-9a-f]{16})-([0-9a-f]{16})\.wal$/;
 
-/** A file that is being made into a segment carries this behind its name; it is never read. */
+/** The suffix of a file that is still being written. Such files are never read. */
 export const UNFINISHED_SUFFIX = ".tmp";
-/** The copy of a segment before its torn tail was cut off, and a snapshot file that fails its CRC. */
+/** The suffix of a segment's pre-repair copy, and of a snapshot file that fails its CRC. */
 export const BROKEN_SUFFIX = ".broken";
 
-/** The segment with this sequence number and first index. */
+/** Returns the segment with the given sequence number and first index. */
 export function segmentAt(sequence: number, index: number): Segment {
   return { name: `${hex16(sequence)}-${hex16(index)}.wal`, sequence, index };
 }
 
-/** Null when the name is not that of a segment, or its numbers are beyond 2^53. */
+/** Parses a segment name. Returns null for other names and for numbers above 2^53. */
 export function parseSegmentName(name: string): Segment | null {
   const match = NAME.exec(name);
   if (match === null) return null;
@@ -34,20 +37,17 @@ export function parseSegmentName(name: string): Segment | null {
   return { name, sequence, index };
 }
 
-/** The segments among the names of a directory, oldest first. */
+/** Returns the segments among `names`, oldest first. */
 export function segmentsOf(names: readonly string[]): Segment[] {
-  const segments: Segment[] = [];
-  for (const name of names) {
-    const segment = parseSegmentName(name);
-    if (segment !== null) segments.push(segment);
-  }
+  const segments = names.flatMap((name) => parseSegmentName(name) ?? []);
   return segments.toSorted((a, b) => a.sequence - b.sequence || a.index - b.index);
 }
 
 /**
- * The segments to read for a snapshot at `index`: the last one that starts at or before it and all later ones.
+ * Returns the segments needed for a snapshot at `index`: the last one that starts at or before it, and all
+ * later ones.
  *
- * @throws {WalError} `E_NO_SEGMENT` if none starts early enough, `E_GAP` if one is missing in between.
+ * @throws {WalError} `E_NO_SEGMENT` if none starts early enough, `E_GAP` if a sequence number is missing.
  */
 export function segmentsFrom(segments: readonly Segment[], index: number): readonly Segment[] {
   const first = segments.findLastIndex((segment) => segment.index <= index);
@@ -63,7 +63,7 @@ export function segmentsFrom(segments: readonly Segment[], index: number): reado
   return segments.slice(first);
 }
 
-/** 16 lower-case hex digits, as in the names of segments and snapshots. */
+/** Formats a number as 16 lowercase hex digits, as used in segment and snapshot names. */
 export function hex16(value: number): string {
   return value.toString(16).padStart(16, "0");
 }

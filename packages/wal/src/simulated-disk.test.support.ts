@@ -1,11 +1,10 @@
-// A disk in memory for tests: it can fail at any operation, write less than it was asked to, and
-// lose what was not synced when it crashes. After a sync that failed it does as Linux does: what it could
-// not write counts as written and is still read, and no later sync writes it.
+// An in-memory file system that can inject errors and short writes, and lose unsynced data in a crash. A
+// failed fsync behaves as on Linux: the data stays readable, but no later fsync writes it.
 
 import * as path from "node:path";
 import type { FileHandle, FileStatus, FileSystem, OpenMode } from "./file-system.ts";
 
-/** The operations that can be made to fail. */
+/** The operations that support fault injection. */
 export type DiskOperation =
   | "open"
   | "read"
@@ -19,21 +18,21 @@ export type DiskOperation =
   | "syncDirectory"
   | "makeDirectory";
 
-/** A file: what is read from it, and what a crash cannot take away. */
+/** A file's cached content and its durable content. */
 export interface StoredFile {
   bytes: Buffer;
   durable: Buffer;
-  /** From here on the next sync writes; what is before is believed to be on the disk. */
+  /** The offset from which the next fsync writes. Earlier pages count as clean. */
   changedFrom: number;
 }
 
-/** What a crash leaves of bytes that were written but not synced. */
+/** Controls how much unsynced data survives a crash. */
 export interface CrashOptions {
-  /** How much of the unsynced end of each file arrives, from 0 to 1. */
+  /** The fraction of each file's unsynced tail that survives, from 0 to 1. */
   readonly keptShare: number;
-  /** Whether the size of the file arrives nevertheless, with zeros in the sectors that do not. */
+  /** Whether the file size survives, with zeros in the lost sectors. */
   readonly isSizeKept: boolean;
-  /** Whether names arrive that were made after the last sync of their directory. */
+  /** Whether unsynced directory entries survive. */
   readonly areNamesKept: boolean;
 }
 
@@ -42,18 +41,18 @@ const SECTOR_BYTES = 512;
 export class SimulatedDisk implements FileSystem {
   readonly files: Map<string, StoredFile> = new Map<string, StoredFile>();
   #durableNames = new Map<string, StoredFile>();
-  /** Names that the next sync of their directory writes. */
+  /** The directory entries that have not been fsynced. */
   #changedNames = new Set<string>();
   readonly #directories = new Set<string>();
-  /** Called before each operation; throws to make it fail. */
+  /** Called before each operation. Throw to make the operation fail. */
   beforeOperation: (operation: DiskOperation, file: string) => void = () => {};
-  /** How many of the bytes asked for a write takes. */
+  /** Returns how many of the requested bytes a write accepts. */
   acceptedBytes: (length: number) => number = (length) => length;
-  /** Each write as it was asked for: its length. */
+  /** The requested length of each write. */
   readonly writes: number[] = [];
   datasyncCount = 0;
 
-  /** Makes an operation fail the `nth` time from here on, and work again afterwards. */
+  /** Makes only the `nth` later call of an operation fail. */
   failOnce(broken: DiskOperation, nth = 1): void {
     let count = 0;
     this.beforeOperation = (operation, file) => {
@@ -61,7 +60,7 @@ export class SimulatedDisk implements FileSystem {
     };
   }
 
-  /** The disk as it is found after a loss of power. */
+  /** Returns the state of the disk after a power loss. */
   crash(options: CrashOptions): SimulatedDisk {
     const after = new SimulatedDisk();
     for (const directory of this.#directories) after.#directories.add(directory);
@@ -74,12 +73,12 @@ export class SimulatedDisk implements FileSystem {
     return after;
   }
 
-  /** The content of a file, to look at. */
+  /** Returns a file's current content. */
   content(file: string): Buffer {
     return this.#file(file).bytes;
   }
 
-  /** Replaces the content of a file, durably. */
+  /** Durably replaces a file's content. */
   overwrite(file: string, bytes: Uint8Array): void {
     const stored = { bytes: Buffer.from(bytes), durable: Buffer.from(bytes), changedFrom: Infinity };
     this.#directories.add(path.dirname(file));
@@ -206,11 +205,12 @@ function remains(file: StoredFile, options: CrashOptions): Buffer {
   if (!options.isSizeKept) return Buffer.from(bytes.subarray(0, keptBytes));
   const found = Buffer.from(bytes);
   const boundary = Math.ceil(keptBytes / SECTOR_BYTES) * SECTOR_BYTES;
-  // A sector with a lone byte in it arrives: without it the log would be refused (repair.ts).
+  // Keep a final sector that holds a single byte. Losing it would make the WAL count as corrupt (see
+  // repair.ts).
   return boundary < found.length - 1 ? found.fill(0, boundary) : found;
 }
 
-/** An error as node:fs makes it. */
+/** Creates an error like those of node:fs. */
 export function systemError(code: string, name: string): Error {
   return Object.assign(new Error(`${code}: ${name}`), { code });
 }

@@ -1,4 +1,4 @@
-// A disk that is full, or files that are somebody else's, are never called damage: the log on them may be sound.
+// Checks that system errors, such as a full disk or missing permissions, are never reported as corruption.
 
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -22,11 +22,11 @@ import { SimulatedDisk, systemError } from "./simulated-disk.test.support.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 import { Wal } from "./wal.ts";
 
-const NOT_DAMAGE = /^E_(IO|FAILED)$/;
+const NOT_CORRUPTION = /^E_(IO|FAILED)$/;
 
-describe("while a log is opened, read, repaired or copied", () => {
+describe("while opening, reading or repairing a WAL", () => {
   test.each(["ENOSPC", "EDQUOT", "EACCES", "EPERM", "EROFS", "EIO", "EMFILE"])(
-    "%s is told as what it is, and the log is whole afterwards",
+    "%s is reported as a system error and leaves the WAL intact",
     async (code) => {
       for (const operation of [
         "list",
@@ -47,7 +47,7 @@ describe("while a log is opened, read, repaired or copied", () => {
         };
 
         await expect(reopen(disk), operation).rejects.toMatchObject({
-          code: expect.stringMatching(NOT_DAMAGE),
+          code: expect.stringMatching(NOT_CORRUPTION),
           systemCode: code,
           message: expect.stringContaining(code),
         });
@@ -58,7 +58,7 @@ describe("while a log is opened, read, repaired or copied", () => {
     },
   );
 
-  test("a disk that takes a part of a write is asked why", async () => {
+  test("a short write is continued to surface the system error", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     let isFull = false;
@@ -71,7 +71,7 @@ describe("while a log is opened, read, repaired or copied", () => {
     await expect(wal.save(stateOf(1), [entryOf(1)], true)).rejects.toMatchObject({ systemCode: "ENOSPC" });
   });
 
-  test("damage has no reason of the system", async () => {
+  test("corruption has no systemCode", async () => {
     const disk = new SimulatedDisk();
     await (await createLog(disk)).close();
     disk.overwrite(`${WAL_DIR}/${FIRST_SEGMENT_NAME}`, Buffer.alloc(100, 7));
@@ -86,7 +86,7 @@ describe("on a real disk", () => {
   const segmentPath = (): string => path.join(directory, "wal", FIRST_SEGMENT_NAME);
 
   beforeEach(async () => {
-    directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-refusals-"));
+    directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-system-errors-"));
     const wal = await Wal.create(path.join(directory, "wal"), { ...options, metadata: METADATA });
     await wal.save(stateOf(1), [entryOf(1)], true);
     await wal.close();
@@ -105,7 +105,7 @@ describe("on a real disk", () => {
         fs.symlinkSync("/nowhere/at/all", segmentPath());
       },
     ],
-  ])("%s is not damage", async (_, code, lay) => {
+  ])("%s is reported as E_IO", async (_, code, lay) => {
     fs.rmSync(path.join(directory, "wal"), { recursive: true });
     lay();
 
@@ -115,7 +115,7 @@ describe("on a real disk", () => {
     });
   });
 
-  test("a log directory that is a link to a disk that is not mounted is not taken for a new place", async () => {
+  test("does not create a WAL at a dangling symlink", async () => {
     const link = path.join(directory, "link");
     fs.symlinkSync("/nowhere/at/all", link);
 
@@ -126,16 +126,16 @@ describe("on a real disk", () => {
     });
   });
 
-  test("a snapshot directory that is a file is not an empty one", async () => {
+  test("fails if the snapshot directory is a file", async () => {
     const snapshots = path.join(directory, "snap");
     fs.writeFileSync(snapshots, "");
 
     await expect(new Snapshotter(snapshots, options).load()).rejects.toMatchObject({ systemCode: "ENOTDIR" });
   });
 
-  test("unfinished and broken files of others are replaced, not written to", async () => {
+  test("replaces leftover .tmp and .broken symlinks instead of writing through them", async () => {
     const precious = path.join(directory, "precious");
-    fs.writeFileSync(precious, "of somebody else");
+    fs.writeFileSync(precious, "unrelated data");
     for (const suffix of [".tmp", ".broken"]) fs.symlinkSync(precious, segmentPath() + suffix);
     fs.symlinkSync(precious, path.join(directory, "wal/0.tmp"));
     fs.appendFileSync(segmentPath(), Buffer.alloc(7));
@@ -144,12 +144,12 @@ describe("on a real disk", () => {
     expect((await wal.readAll()).entries).toEqual([entryOf(1)]);
     await wal.close();
 
-    expect(fs.readFileSync(precious, "utf8")).toBe("of somebody else");
+    expect(fs.readFileSync(precious, "utf8")).toBe("unrelated data");
   });
 });
 
-// As those of Node's own modules are to code that runs under Jest.
-test("an error of another context counts", () => {
+// Under Jest, errors from Node's built-in modules come from another realm.
+test("recognizes an error from another realm", () => {
   const missing: unknown = runInNewContext('Object.assign(new Error("no such file"), { code: "ENOENT" })');
 
   expect(isMissing(missing)).toBe(true);

@@ -1,13 +1,13 @@
-// What the operating system refused. A disk that is full or belongs to somebody else says nothing about the log
-// on it, so such an error must be told apart from damage.
+// Recognizes operating system errors. A full disk or a permission error must not be reported as WAL
+// corruption.
 
-/** An error of a system call, as Node makes it. */
+/** An error from a system call, as Node.js reports it. */
 export interface SystemError extends Error {
-  /** Such as `ENOSPC`. */
+  /** The errno name, such as `ENOSPC`. */
   readonly code: string;
 }
 
-/** The first error of the system in a chain of causes; null without one. */
+/** Returns the first system error in a `cause` chain, or null. */
 export function systemErrorIn(error: unknown): SystemError | null {
   for (let cause = error; isError(cause); cause = cause.cause) {
     if (isSystemError(cause)) return cause;
@@ -15,22 +15,25 @@ export function systemErrorIn(error: unknown): SystemError | null {
   return null;
 }
 
-/** Whether an error is one of the system with this code. */
+/** Reports whether `error` has the given code. */
 export function hasCode(error: unknown, code: string): boolean {
   return isError(error) && "code" in error && error.code === code;
 }
 
-/** Whether a system error says that there is nothing under a path. */
+/** Reports whether `error` is ENOENT. */
 export function isMissing(error: unknown): boolean {
   return hasCode(error, "ENOENT");
 }
 
-/** Also one of another context: to code that runs under Jest, the errors of Node's own modules are no `Error`. */
+/**
+ * Also recognizes errors from another realm. Under Jest, errors from Node's built-in modules fail
+ * `instanceof Error`.
+ */
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
 }
 
-/** The codes of the system are capitals with an E in front, and so are those of this project but for a `_`. */
+/** System codes look like `ENOSPC`. This project's codes differ by an underscore, as in `E_IO`. */
 function isSystemError(error: Error): error is SystemError {
   return "code" in error && typeof error.code === "string" && /^E[A-Z0-9]+$/.test(error.code);
 }

@@ -2,7 +2,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Entry } from "@kv/raft";
 import { describe, expect, test } from "vitest";
-import { cutLog } from "./cut.ts";
+import { truncateLog } from "./truncate.ts";
 import { unpackFixture } from "./disk-fixtures.test.support.ts";
 import type { FramePosition } from "./errors.ts";
 import { nodeFileSystem } from "./file-system.ts";
@@ -16,8 +16,8 @@ const BEGINNING = { index: 0, term: 0 };
 const FIRST = "0000000000000000-0000000000000000.wal";
 const OPTIONS = { fileSystem: nodeFileSystem, lockless: true };
 
-/** Where the entries stand, by their index. */
-async function placesIn(wal: string): Promise<Map<number, FramePosition>> {
+/** Returns the position of each entry, by index. */
+async function positionsIn(wal: string): Promise<Map<number, FramePosition>> {
   const places = new Map<number, FramePosition>();
   const visitor = {
     onEntry: ({ index }: { index: number }, at: FramePosition) => void places.set(index, at),
@@ -31,10 +31,10 @@ function contentsOf(directory: string): Map<string, string> {
   return new Map(names.map((name) => [name, fs.readFileSync(path.join(directory, name), "base64")]));
 }
 
-test("wherever an entry begins, those before it are left, and the log opens and goes on", async () => {
+test("truncates at any entry and leaves a WAL that opens", async () => {
   using unpacked = unpackFixture("v238-basic");
   const wal = path.join(unpacked.dataDir, "member/wal");
-  const places = await placesIn(wal);
+  const places = await positionsIn(wal);
   const original = fs.readFileSync(path.join(wal, FIRST));
 
   for (const [index, at] of places) {
@@ -42,7 +42,11 @@ test("wherever an entry begins, those before it are left, and the log opens and 
     fs.mkdirSync(wal);
     fs.writeFileSync(path.join(wal, FIRST), original);
 
-    const { kept, lastIndex } = await cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
+    const { kept, lastIndex } = await truncateLog(wal, {
+      at,
+      snapshot: BEGINNING,
+      fileSystem: nodeFileSystem,
+    });
 
     expect({ kept, lastIndex }).toEqual({ kept: [`${FIRST}.cut.broken`], lastIndex: index - 1 });
     expect(fs.readFileSync(path.join(wal, `${FIRST}.cut.broken`)).equals(original)).toBe(true);
@@ -51,15 +55,15 @@ test("wherever an entry begins, those before it are left, and the log opens and 
   }
 });
 
-test("segments behind the cut are put aside whole, and what was put aside before stays", async () => {
+test("renames later segments without overwriting earlier copies", async () => {
   using unpacked = unpackFixture("v2013-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const before = contentsOf(wal);
   const [first = "", second = "", third = ""] = [...before.keys()].toSorted();
   fs.writeFileSync(path.join(wal, `${third}.cut.broken`), "of an earlier day");
-  const at = (await placesIn(wal)).get(150)!;
+  const at = (await positionsIn(wal)).get(150)!;
 
-  const { kept } = await cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
+  const { kept } = await truncateLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
 
   expect(kept).toEqual([`${second}.cut.broken`, `${third}.cut.2.broken`]);
   const after = contentsOf(wal);
@@ -72,12 +76,12 @@ test("segments behind the cut are put aside whole, and what was put aside before
   expect({ error, lastIndex }).toEqual({ error: null, lastIndex: 149 });
 });
 
-test("what was taken out stays when a later crash tears the same segment", async () => {
+test("a later torn-tail repair does not overwrite the saved copy", async () => {
   using unpacked = unpackFixture("v238-basic");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const original = fs.readFileSync(path.join(wal, FIRST));
-  const at = [...(await placesIn(wal)).values()].at(-1)!;
-  const { kept } = await cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
+  const at = [...(await positionsIn(wal)).values()].at(-1)!;
+  const { kept } = await truncateLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
   fs.appendFileSync(path.join(wal, FIRST), Buffer.alloc(7));
 
   await using opened = await Wal.open(wal, { ...OPTIONS, at: BEGINNING });
@@ -87,26 +91,26 @@ test("what was taken out stays when a later crash tears the same segment", async
   expect(fs.readFileSync(path.join(wal, kept[0]!)).equals(original)).toBe(true);
 });
 
-test("a segment that is cut at its beginning goes as a whole", async () => {
+test("removes a whole segment if truncated at offset 0", async () => {
   using unpacked = unpackFixture("v2013-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const third = fs.readdirSync(wal).toSorted().at(-1)!;
 
   const at = { segment: third, offset: 0 };
-  const { kept } = await cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
+  const { kept } = await truncateLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem });
 
   expect(kept).toEqual([`${third}.cut.broken`]);
   await using opened = await Wal.open(wal, { ...OPTIONS, at: BEGINNING });
   expect((await opened.readAll()).entries.at(-1)?.index).toBe(202);
 });
 
-test("a log that ends before the snapshot opens at the snapshot", async () => {
+test("opens at the snapshot if truncated before it", async () => {
   using unpacked = unpackFixture("v238-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
-  const at = (await placesIn(wal)).get(500)!;
+  const at = (await positionsIn(wal)).get(500)!;
   const snapshot = { index: 1010, term: 2 };
 
-  const { lastIndex } = await cutLog(wal, { at, snapshot, fileSystem: nodeFileSystem });
+  const { lastIndex } = await truncateLog(wal, { at, snapshot, fileSystem: nodeFileSystem });
 
   expect(lastIndex).toBe(1010);
   await using opened = await Wal.open(wal, { ...OPTIONS, at: snapshot });
@@ -115,10 +119,10 @@ test("a log that ends before the snapshot opens at the snapshot", async () => {
 
 test.each([
   ["inside of a record", { segment: FIRST, offset: 3148 }, /no record begins there|not the end/],
-  ["behind damage", { segment: FIRST, offset: 3269 }, /crc mismatch/],
-  ["in front of everything", { segment: FIRST, offset: 12 }, /nothing of the log would be left/],
+  ["after a corrupt record", { segment: FIRST, offset: 3269 }, /crc mismatch/],
+  ["in the header records", { segment: FIRST, offset: 12 }, /truncation would remove the whole WAL/],
   ["in no segment", { segment: "x.wal", offset: 0 }, /no segment/],
-])("%s nothing is cut, and nobody is asked", async (_name, at, message) => {
+])("rejects a position %s before calling onChecked", async (_name, at, message) => {
   using unpacked = unpackFixture("v238-crc-flip");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const before = contentsOf(wal);
@@ -128,18 +132,18 @@ test.each([
     return Promise.resolve();
   };
 
-  const cut = cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem, onChecked });
+  const cut = truncateLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem, onChecked });
 
   await expect(cut).rejects.toThrow(message);
   expect(wasAsked).toBe(false);
   expect(contentsOf(wal)).toEqual(before);
 });
 
-test("on a full disk nothing is changed, and no half copy stays", async () => {
+test("changes nothing if the disk is full", async () => {
   using unpacked = unpackFixture("v2013-snapshots");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const before = contentsOf(wal);
-  const at = (await placesIn(wal)).get(150)!;
+  const at = (await positionsIn(wal)).get(150)!;
   const fileSystem: FileSystem = {
     ...nodeFileSystem,
     open: async (name, mode, permissions) => {
@@ -150,17 +154,17 @@ test("on a full disk nothing is changed, and no half copy stays", async () => {
     },
   };
 
-  await expect(cutLog(wal, { at, snapshot: BEGINNING, fileSystem })).rejects.toThrow("no space left");
+  await expect(truncateLog(wal, { at, snapshot: BEGINNING, fileSystem })).rejects.toThrow("no space left");
 
   expect(contentsOf(wal)).toEqual(before);
 });
 
 describe.each([
   ["without a snapshot", BEGINNING, 4],
-  ["with one behind the damage", { index: 6, term: 1 }, 6],
-])("a cut that ends in the middle, %s", (_name, snapshot, expected) => {
-  /** Three segments, of which the second is damaged at entry 5. */
-  async function damagedLog(): Promise<{ readonly disk: SimulatedDisk; readonly at: FramePosition }> {
+  ["with a snapshot after the corruption", { index: 6, term: 1 }, 6],
+])("an interrupted truncation %s", (_name, snapshot, expected) => {
+  /** Builds three segments, with entry 5 in the second one corrupt. */
+  async function corruptLog(): Promise<{ readonly disk: SimulatedDisk; readonly at: FramePosition }> {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk, { segmentSizeBytes: 300 });
     for (let index = 1; index <= 12; index++) await wal.save(stateOf(index), [entryOf(index, 1, 40)], true);
@@ -178,38 +182,41 @@ describe.each([
     return { disk, at: { segment, offset } };
   }
 
-  test.each([true, false])("is repeated, and loses no more (names arrive: %s)", async (areNamesKept) => {
-    for (let failing = 1; ; failing++) {
-      const { disk, at } = await damagedLog();
-      const before = segmentNames(disk).map((name) => disk.content(`${WAL_DIR}/${name}`).toString("hex"));
-      let count = 0;
-      disk.beforeOperation = (operation, file) => {
-        if (operation !== "read" && ++count === failing) throw systemError("EIO", file);
-      };
-      const isDone = await cutLog(WAL_DIR, { at, snapshot, fileSystem: disk }).then(
-        () => true,
-        () => false,
-      );
+  test.each([true, false])(
+    "can be repeated without further loss (directory entries survive: %s)",
+    async (areNamesKept) => {
+      for (let failing = 1; ; failing++) {
+        const { disk, at } = await corruptLog();
+        const before = segmentNames(disk).map((name) => disk.content(`${WAL_DIR}/${name}`).toString("hex"));
+        let count = 0;
+        disk.beforeOperation = (operation, file) => {
+          if (operation !== "read" && ++count === failing) throw systemError("EIO", file);
+        };
+        const isDone = await truncateLog(WAL_DIR, { at, snapshot, fileSystem: disk }).then(
+          () => true,
+          () => false,
+        );
 
-      const after = disk.crash({ keptShare: areNamesKept ? 1 : 0, isSizeKept: false, areNamesKept });
-      for (let attempt = 0; attempt < 3; attempt++) {
-        const { error } = await scanLog(WAL_DIR, { at: snapshot, fileSystem: after });
-        if (error === null) break;
-        await cutLog(WAL_DIR, { at: error.at!, snapshot, fileSystem: after });
+        const after = disk.crash({ keptShare: areNamesKept ? 1 : 0, isSizeKept: false, areNamesKept });
+        for (let attempt = 0; attempt < 3; attempt++) {
+          const { error } = await scanLog(WAL_DIR, { at: snapshot, fileSystem: after });
+          if (error === null) break;
+          await truncateLog(WAL_DIR, { at: error.at!, snapshot, fileSystem: after });
+        }
+
+        const { wal, entries } = await reopen(after, snapshot);
+        expect(snapshot.index + entries.length).toBe(expected);
+        await wal.close();
+        const kept = segmentNames(after).map((name) => after.content(`${WAL_DIR}/${name}`).toString("hex"));
+        // Skip the first segment, which opening rewrites with the same entries.
+        for (const bytes of before.slice(1)) expect(kept).toContain(bytes);
+        if (isDone) break;
       }
-
-      const { wal, entries } = await reopen(after, snapshot);
-      expect(snapshot.index + entries.length).toBe(expected);
-      await wal.close();
-      const kept = segmentNames(after).map((name) => after.content(`${WAL_DIR}/${name}`).toString("hex"));
-      // The first segment is written anew by the start, with the same entries.
-      for (const bytes of before.slice(1)) expect(kept).toContain(bytes);
-      if (isDone) break;
-    }
-  });
+    },
+  );
 });
 
-test("who says no when all is checked leaves the log as it is", async () => {
+test("changes nothing if onChecked throws", async () => {
   using unpacked = unpackFixture("v238-crc-flip");
   const wal = path.join(unpacked.dataDir, "member/wal");
   const before = contentsOf(wal);
@@ -217,11 +224,11 @@ test("who says no when all is checked leaves the log as it is", async () => {
   const at = { segment: FIRST, offset: 3147 };
 
   await expect(
-    cutLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem, onChecked: refuse }),
+    truncateLog(wal, { at, snapshot: BEGINNING, fileSystem: nodeFileSystem, onChecked: reject }),
   ).rejects.toThrow("no");
   expect(contentsOf(wal)).toEqual(before);
 });
 
-function refuse(): Promise<void> {
+function reject(): Promise<void> {
   return Promise.reject(new Error("no"));
 }

@@ -19,7 +19,7 @@ import { SimulatedDisk } from "./simulated-disk.test.support.ts";
 import { Wal } from "./wal.ts";
 
 describe("creating", () => {
-  test("writes the bytes real 2.3.8 writes", async () => {
+  test("writes the same bytes as etcd 2.3.8", async () => {
     const disk = new SimulatedDisk();
 
     await createLog(disk);
@@ -31,7 +31,7 @@ describe("creating", () => {
     );
   });
 
-  test("is all or nothing in a crash, and can be repeated after one", async () => {
+  test("is atomic and can be retried after a crash", async () => {
     const disk = new SimulatedDisk();
     disk.beforeOperation = (operation) => {
       if (operation === "rename") throw new Error("power lost");
@@ -46,7 +46,7 @@ describe("creating", () => {
   });
 
   test.each([".kv.lock", ".gitkeep", "lost+found"])(
-    "is not kept from a directory that holds only %s",
+    "succeeds in a directory that contains only %s",
     async (name) => {
       const disk = new SimulatedDisk();
       disk.overwrite(`${WAL_DIR}/${name}`, Buffer.from("1"));
@@ -55,14 +55,14 @@ describe("creating", () => {
     },
   );
 
-  test("refuses a directory with a part of a log, as a copy that was broken off leaves it", async () => {
+  test("rejects a directory with a partial segment from an interrupted copy", async () => {
     const disk = new SimulatedDisk();
     disk.overwrite(`${WAL_DIR}/.${FIRST_SEGMENT_NAME}.x1Y2z3`, Buffer.from("1"));
 
     await expect(createLog(disk)).rejects.toMatchObject({ code: "E_EXISTS" });
   });
 
-  test("refuses a directory that has a log", async () => {
+  test("rejects a directory that has a WAL", async () => {
     const disk = new SimulatedDisk();
     await (await createLog(disk)).close();
 
@@ -71,7 +71,7 @@ describe("creating", () => {
 });
 
 describe("saving", () => {
-  test("a batch is one write and one sync", async () => {
+  test("uses one write and one fsync per batch", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     disk.writes.length = 0;
@@ -83,7 +83,7 @@ describe("saving", () => {
     expect(disk.datasyncCount).toBe(1);
   });
 
-  test("without sync nothing is synced, and the time of a sync is reported", async () => {
+  test("fsyncs only on request and reports the duration", async () => {
     const disk = new SimulatedDisk();
     const durations: number[] = [];
     const wal = await createLog(disk, { onFsync: (durationMs) => durations.push(durationMs) });
@@ -97,7 +97,7 @@ describe("saving", () => {
     expect(durations).toEqual([expect.any(Number)]);
   });
 
-  test("what is saved is read again: entries, empty data and no data, the last state", async () => {
+  test("round-trips the hard state and entries with null, empty and large data", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     const entries = [
@@ -116,7 +116,7 @@ describe("saving", () => {
     expect(content).toEqual({ metadata: METADATA, hardState: stateOf(3), entries });
   });
 
-  test("a later write of an index wins and drops what was behind it", async () => {
+  test("overwriting an index drops all later entries", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 6), true);
@@ -134,10 +134,10 @@ describe("saving", () => {
     ["a gap", stateOf(2), [entryOf(4)]],
     ["a gap inside", stateOf(2), [entryOf(3), entryOf(5)]],
     ["replacing what is committed", stateOf(2), [entryOf(2)]],
-    ["a term that goes back", stateOf(2, 0.5), []],
+    ["a decreasing term", stateOf(2, 0.5), []],
     ["a second vote in a term", { ...stateOf(2), vote: METADATA.nodeId }, []],
     ["committing what is not there", stateOf(4), [entryOf(3)]],
-  ])("refuses %s and stays usable", async (_, hardState, entries) => {
+  ])("rejects %s and stays usable", async (_, hardState, entries) => {
     const wal = await createLog(new SimulatedDisk());
     await wal.save(stateOf(2), entriesOf(1, 2), true);
 
@@ -146,7 +146,7 @@ describe("saving", () => {
     await wal.save(stateOf(3), [entryOf(3)], true);
   });
 
-  test("at most one save is in flight; a snapshot record waits for it", async () => {
+  test("rejects a concurrent save but queues a snapshot record", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
 
@@ -160,7 +160,7 @@ describe("saving", () => {
     expect((await reopen(disk, { index: 1, term: 1 })).entries).toEqual([entryOf(2)]);
   });
 
-  test("before reading is refused, and so is reading twice", async () => {
+  test("requires exactly one readAll first", async () => {
     const disk = new SimulatedDisk();
     await (await createLog(disk)).close();
     const wal = await Wal.open(WAL_DIR, { ...optionsOn(disk), at: BEGINNING });
@@ -172,7 +172,7 @@ describe("saving", () => {
 });
 
 describe("segments", () => {
-  test("a new one is begun when the size is reached, and a save is never split", async () => {
+  test("are cut at the size limit without splitting a save", async () => {
     const disk = new SimulatedDisk();
     await (await threeSegments(disk)).close();
 
@@ -186,7 +186,7 @@ describe("segments", () => {
     expect(hardState).toEqual(stateOf(20));
   });
 
-  test("a log is continued in its last segment with the running crc", async () => {
+  test("are appended to after a reopen, continuing the CRC", async () => {
     const disk = new SimulatedDisk();
     await (await threeSegments(disk)).close();
     const { wal } = await reopen(disk);
@@ -199,13 +199,13 @@ describe("segments", () => {
     expect(segmentNames(disk).length).toBe(3);
   });
 
-  test("only released ones are purged, oldest first, down to the number to keep", async () => {
+  test("are purged only once released, oldest first, down to the limit", async () => {
     const disk = new SimulatedDisk();
     const wal = await threeSegments(disk);
 
     expect(await wal.purge({ maxSegments: 1 })).toEqual([]);
     await wal.release(11);
-    expect(await wal.purge({ maxSegments: 1 })).toEqual([]); // 2.3.8 keeps one segment more than needed
+    expect(await wal.purge({ maxSegments: 1 })).toEqual([]); // etcd 2.3.8 also keeps one extra segment
     await wal.release(20);
     expect(await wal.purge({ maxSegments: 0 })).toEqual([]);
     expect(await wal.purge({ maxSegments: 3 })).toEqual([]);
@@ -217,7 +217,7 @@ describe("segments", () => {
     ]);
   });
 
-  test("one that somebody has removed already does not keep others from being purged", async () => {
+  test("are purged even if one was already deleted", async () => {
     const disk = new SimulatedDisk();
     const wal = await threeSegments(disk);
     await wal.release(22);
@@ -228,7 +228,7 @@ describe("segments", () => {
     expect(segmentNames(disk)).toEqual(["0000000000000002-0000000000000015.wal"]);
   });
 
-  test("those before the one a server starts from are released when the log is opened", async () => {
+  test("before the starting snapshot are released on open", async () => {
     const disk = new SimulatedDisk();
     const first = await threeSegments(disk);
     await first.saveSnapshotRecord({ index: 21, term: 1 });
@@ -243,7 +243,7 @@ describe("segments", () => {
     expect((await reopen(disk, { index: 21, term: 1 })).entries).toEqual([entryOf(22)]);
   });
 
-  test("a missing one in the middle is refused", async () => {
+  test("must not have a gap", async () => {
     const disk = new SimulatedDisk();
     await (await threeSegments(disk)).close();
     disk.files.delete(`${WAL_DIR}/0000000000000001-000000000000000b.wal`);
@@ -251,7 +251,7 @@ describe("segments", () => {
     await expect(reopen(disk)).rejects.toMatchObject({ code: "E_GAP" });
   });
 
-  test("one that ends early is refused unless it is the last", async () => {
+  test("must not be truncated, except for the last", async () => {
     const disk = new SimulatedDisk();
     await (await threeSegments(disk)).close();
     const name = "0000000000000001-000000000000000b.wal";
@@ -260,7 +260,7 @@ describe("segments", () => {
     disk.overwrite(`${WAL_DIR}/${name}`, bytes.subarray(0, bytes.length - 5));
     await expect(reopen(disk)).rejects.toMatchObject({ code: "E_TORN", at: { segment: name } });
 
-    // Cut at the border of a frame, only the crc that opens the next segment tells.
+    // A truncation at a frame boundary is detected only by the next segment's CRC record.
     const decoder = new Decoder(bytes, null);
     let lastFrame = 0;
     while (decoder.next()) lastFrame = decoder.offset;
@@ -269,7 +269,7 @@ describe("segments", () => {
     await expect(reopen(disk)).rejects.toMatchObject({ code: "E_CRC", at });
   });
 
-  test("an empty last one, as 2.0.0 may leave it, gets its opening records", async () => {
+  test("get header records if the last is empty, as etcd 2.0.0 can leave it", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), true);
@@ -286,7 +286,7 @@ describe("segments", () => {
   test.each([
     ["empty", 0],
     ["all zeros", 1000],
-  ])("a last one that is %s is told: a disk or a copy has lost what was in it", async (_what, sizeBytes) => {
+  ])("cause a data-loss warning if the last is %s", async (_what, sizeBytes) => {
     const disk = new SimulatedDisk();
     await (await threeSegments(disk)).close();
     const name = "0000000000000002-0000000000000015.wal";
@@ -297,7 +297,7 @@ describe("segments", () => {
     await wal.close();
 
     expect(entries.length).toBe(20);
-    const warning = [expect.stringContaining("entries behind 20 may be missing"), { segment: name }];
+    const warning = [expect.any(String), { code: "wal-segment-empty", segment: name, lastIndex: 20 }];
     expect(warn.mock.calls).toContainEqual(warning);
     warn.mockClear();
     await reopen(disk, BEGINNING, { logger: { warn } });
@@ -306,7 +306,7 @@ describe("segments", () => {
 });
 
 describe("opening", () => {
-  test("needs the record of the snapshot", async () => {
+  test("requires the snapshot's record", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(5), entriesOf(1, 5), true);
@@ -318,7 +318,7 @@ describe("opening", () => {
     expect((await reopen(disk, { index: 5, term: 1 })).entries).toEqual([]);
   });
 
-  test("at a received snapshot ahead of the log needs no entries before it", async () => {
+  test("at a received snapshot needs no earlier entries", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), true);
@@ -330,11 +330,11 @@ describe("opening", () => {
     await expect(reopen(disk)).rejects.toMatchObject({ code: "E_GAP", at: { segment: FIRST_SEGMENT_NAME } });
   });
 
-  test("at a snapshot of an entry that has replaced another one passes over what stood behind that", async () => {
+  test("at a snapshot skips stale entries that were overwritten before it", async () => {
     const disk = new SimulatedDisk();
     const at = { index: 4, term: 3 };
     const wal = await createLog(disk);
-    // Of a leader that was cut off; only the first two were agreed on.
+    // A partitioned leader's entries, of which only the first two are committed.
     await wal.save(stateOf(2, 5), [...entriesOf(1, 5), entryOf(6, 5)], true);
     await wal.save(stateOf(4, 6), entriesOf(3, 4, 3), true);
     await wal.saveSnapshotRecord(at);
@@ -348,7 +348,7 @@ describe("opening", () => {
     expect((await reopen(disk, at)).entries).toEqual([entryOf(5, 6)]);
   });
 
-  test("after a crash between a received snapshot and the state behind it, the snapshot counts as committed", async () => {
+  test("treats a received snapshot as committed if a crash lost the next hard state", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(2), entriesOf(1, 2), true);
@@ -360,7 +360,7 @@ describe("opening", () => {
     expect(hardState).toEqual({ term: 3, vote: "0", commit: 50 });
   });
 
-  test("refuses a directory without a log", async () => {
+  test("rejects a directory without a WAL", async () => {
     const disk = new SimulatedDisk();
     await expect(Wal.open(WAL_DIR, { ...optionsOn(disk), at: BEGINNING })).rejects.toMatchObject({
       code: "E_NO_SEGMENT",
@@ -373,7 +373,7 @@ describe("opening", () => {
 });
 
 describe("closing", () => {
-  test("waits for what is in flight, syncs what was not, refuses what comes later", async () => {
+  test("waits for the running save, fsyncs and rejects later calls", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);
     await wal.save(stateOf(1), [entryOf(1)], false);

@@ -1,5 +1,5 @@
-// The write-ahead log: what raft has promised is here before anyone is told. A sequence of segment
-// files in one directory, read once at the start and only appended to afterwards. Hot path: `save`.
+// The write-ahead log, which makes raft's entries and votes durable before they are acknowledged. It is a
+// directory of segment files that are read once at startup and then only appended to. Hot path: `save`.
 //
 //   0-0.wal ... 7-5c1.wal   8-63f.wal
 //   ^ released, may be       ^ appended to, cut when it reaches 64,000,000 bytes
@@ -11,41 +11,40 @@ import { EMPTY_HARD_STATE } from "@kv/raft";
 import { assert } from "./assert.ts";
 import { Encoder } from "./encoder.ts";
 import { WalError } from "./errors.ts";
-import { nodeFileSystem } from "./file-system.ts";
+import { listOrEmpty, nodeFileSystem } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
 import { lockDirectory } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
-import { LogEnd } from "./log-end.ts";
+import { LogEnd } from "./writer.ts";
 import { listSegments, readSegments } from "./log-reader.ts";
-import { continueLog } from "./log-start.ts";
+import { continueLog } from "./open-for-append.ts";
 import { OperationQueue } from "./operation-queue.ts";
 import { SEGMENT_SIZE_BYTES } from "./options.ts";
 import type { SaveOptions, WalOptions } from "./options.ts";
 import { purgeOldest } from "./purge.ts";
-import { encodeMetadata } from "./record.ts";
+import { BEGINNING, encodeMetadata } from "./record.ts";
 import type { SnapshotPosition, WalMetadata } from "./record.ts";
 import type { LogContent } from "./replay.ts";
 import { segmentAt, segmentsFrom, UNFINISHED_SUFFIX } from "./segment.ts";
 import type { Segment } from "./segment.ts";
 import { SegmentFile } from "./segment-file.ts";
 import { SegmentLocks } from "./segment-locks.ts";
-import { isMissing } from "./system-error.ts";
-import { TimedSyncs } from "./timed-syncs.ts";
+import { FsyncTimer } from "./inline-fsync.ts";
 
 /**
- * What a new log finds on a disk of its own, and hidden files: a lock, `.gitkeep`, or what a desktop or a filer puts there. Not
- * the part of a segment that a copy has brought so far, as rsync names it: a restore that was broken off is no new member.
+ * Matches names that do not indicate a WAL: `lost+found` and hidden files such as a lock or `.gitkeep`.
+ * rsync's hidden partial segments do not match, because an interrupted restore must not start as a new
+ * member.
  */
-const NOT_OF_A_LOG = /^(?:\.(?!.*\.wal)|lost\+found$)/;
+const NON_WAL_NAME = /^(?:\.(?!.*\.wal)|lost\+found$)/;
 
-const BEGINNING: SnapshotPosition = { index: 0, term: 0 };
 const FIRST_SEGMENT = segmentAt(0, 0);
 
 /**
- * A log, open for writing. Calls may overlap and are done in order, but at most one `save` is in flight.
+ * A WAL that is open for writing. Concurrent calls run in order, but at most one `save` may be in flight.
  *
- * After any failure of a write, a sync or a rename the log is failed for good: every later call rejects
- * with the same `E_FAILED`, because nobody knows what is on the disk and asking again may lie.
+ * If a write, fsync or rename fails, every later call rejects with the same `E_FAILED`. The state on disk is
+ * then unknown, and a retried fsync can falsely report success.
  */
 export class Wal implements AsyncDisposable {
   readonly #directory: string;
@@ -53,14 +52,14 @@ export class Wal implements AsyncDisposable {
   readonly #lock: DirectoryLock | null;
   readonly #segmentLocks: SegmentLocks;
   readonly #at: SnapshotPosition;
-  /** Oldest first; the last one is written to. */
+  /** The segments, oldest first. The last one receives appends. */
   #segments: readonly Segment[];
-  /** Null until the log was read or created. */
+  /** Null until the WAL has been read or created. */
   #end: LogEnd | null = null;
   /** Segments before this sequence number may be purged. */
   #heldFromSequence: number;
   readonly #operations = new OperationQueue();
-  readonly #syncs: TimedSyncs;
+  readonly #syncs: FsyncTimer;
   #isSaving = false;
   #closing: Promise<void> | null = null;
 
@@ -73,7 +72,7 @@ export class Wal implements AsyncDisposable {
   ) {
     this.#directory = directory;
     this.#options = options;
-    this.#syncs = new TimedSyncs(options);
+    this.#syncs = new FsyncTimer(options);
     this.#lock = locks.directory;
     this.#segmentLocks = locks.segments;
     this.#at = at;
@@ -82,35 +81,29 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Whether there is a log: the directory can be listed and is not empty. Unfinished files do not count, nor do
-   * hidden ones, or what a file system keeps for itself.
+   * Reports whether `directory` contains a WAL. Any file counts except temporary files, hidden files and
+   * `lost+found`.
    */
   static async exists(directory: string, fileSystem: FileSystem = nodeFileSystem): Promise<boolean> {
-    try {
-      const names = await fileSystem.list(directory);
-      return names.some((name) => !name.endsWith(UNFINISHED_SUFFIX) && !NOT_OF_A_LOG.test(name));
-    } catch (cause) {
-      if (isMissing(cause)) return false;
-      throw new WalError("E_IO", "the log directory cannot be listed", { cause });
-    }
+    const names = await listOrEmpty(fileSystem, directory, "WAL");
+    return names.some((name) => !name.endsWith(UNFINISHED_SUFFIX) && !NON_WAL_NAME.test(name));
   }
 
   /**
-   * Begins a log, durably: the first segment appears with its records or not at all. The directory is
-   * created when it is missing.
+   * Atomically and durably creates a WAL, and its directory if necessary.
    *
-   * @throws {WalError} `E_EXISTS` when there is one, `E_LOCKED`, `E_FAILED`.
+   * @throws {WalError} `E_EXISTS` if a WAL already exists, `E_LOCKED`, `E_FAILED`.
    */
   static async create(place: string, options: WalOptions & { readonly metadata: WalMetadata }): Promise<Wal> {
-    const directory = resolve(place); // the program may change its own later
+    const directory = resolve(place); // the working directory may change later
     const { fileSystem } = options;
     try {
       await fileSystem.makeDirectory(directory);
     } catch (cause) {
-      throw new WalError("E_FAILED", "the log directory cannot be created", { cause });
+      throw new WalError("E_FAILED", "the WAL directory cannot be created", { cause });
     }
     return withLock(directory, options, async (lock) => {
-      if (await Wal.exists(directory, fileSystem)) throw new WalError("E_EXISTS", "there is a log already");
+      if (await Wal.exists(directory, fileSystem)) throw new WalError("E_EXISTS", "a WAL already exists");
       const metadata = encodeMetadata(options.metadata);
       const encoder = new Encoder(0);
       encoder.putCrc();
@@ -131,15 +124,15 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Opens a log at the snapshot that the server starts from ({0, 0} without one). `readAll` must follow.
+   * Opens a WAL at the given snapshot, or at {0, 0} if there is none. Call `readAll` before writing.
    *
-   * @throws {WalError} `E_NO_SEGMENT` or `E_GAP` when segments are missing, `E_LOCKED`.
+   * @throws {WalError} `E_NO_SEGMENT` or `E_GAP` if segments are missing, `E_LOCKED`.
    */
   static async open(place: string, options: WalOptions & { readonly at: SnapshotPosition }): Promise<Wal> {
     const directory = resolve(place);
     const { fileSystem, at } = options;
     if ((await fileSystem.status(directory)) === null) {
-      throw new WalError("E_NO_SEGMENT", "wal: file not found: there is no log directory");
+      throw new WalError("E_NO_SEGMENT", "wal: file not found: there is no WAL directory");
     }
     return withLock(directory, options, async (lock) => {
       const segments = await listSegments(directory, fileSystem);
@@ -151,21 +144,20 @@ export class Wal implements AsyncDisposable {
     });
   }
 
-  /** Index of the last entry in the log, or of a later snapshot record. */
+  /** The index of the last entry, or of a later snapshot record. */
   get lastIndex(): number {
     return this.#endOrThrow().lastIndex;
   }
 
   /**
-   * Reads everything behind the snapshot; once, before anything is written.
+   * Reads everything after the snapshot. Call it exactly once, before the first write.
    *
-   * Unless the log was closed in good order, its last segment is written anew, because what Linux still shows
-   * after a failed write may not be on the disk. An unfinished write at its end is left out, and the file kept as
-   * `<segment>.broken`. A segment that 3.x wrote to is ended and a new one begun, so that 2.x tools can read
-   * the log later on.
+   * After an unclean shutdown, the last segment is rewritten, because Linux may serve cached pages whose
+   * writeback failed. A torn tail is dropped, and the original file is kept as `<segment>.broken`. If etcd 3
+   * wrote to the last segment, a new one is started so that etcd 2.x tools can read later records.
    *
-   * @throws {WalError} for anything else that is not as a writer left it (`E_CRC`, `E_DAMAGED`, `E_TORN`, `E_GAP`,
-   *   `E_METADATA`, `E_SNAPSHOT_MISMATCH`, `E_NO_SNAPSHOT`, `E_COMMIT`); the files are unchanged then.
+   * @throws {WalError} If the WAL is corrupt or incomplete: `E_CRC`, `E_DAMAGED`, `E_TORN`, `E_GAP`,
+   *   `E_METADATA`, `E_SNAPSHOT_MISMATCH`, `E_NO_SNAPSHOT` or `E_COMMIT`. The files are left unchanged.
    */
   async readAll(): Promise<LogContent> {
     assert(this.#end === null, "a log is read once");
@@ -186,7 +178,8 @@ export class Wal implements AsyncDisposable {
       const place = { directory: this.#directory, fileSystem, locks, logger: this.#options.logger ?? null };
       this.#end = await continueLog(place, found);
       if (tail.hasPadding) await this.#cut(this.#end);
-      // Once more behind the record of that snapshot, or what follows them would seem to follow it.
+      // Rewrite the entries that survived an uninstalled snapshot. Otherwise later entries would appear to
+      // follow that snapshot's record.
       await this.#save(null, replay.spared, true, false);
       await locks.release(this.#heldFromSequence);
     });
@@ -194,13 +187,13 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Appends entries, then the hard state when there is one. Resolves when they are written, and, with
-   * `sync`, durable. One write and at most one fdatasync, whatever the number of entries.
+   * Appends `entries` and then `hardState`, if any, with one write. If `sync` is true, one fdatasync makes
+   * them durable before the promise resolves.
    *
-   * `entries` is consecutive; its first may overwrite earlier ones that are not committed. What is passed
-   * must not change until this resolves.
+   * `entries` must be consecutive and may overwrite uncommitted entries. Do not modify the arguments until
+   * the promise resolves.
    *
-   * @throws {WalError} `E_FAILED`; then nothing of this save, nor of any later one, may be taken for saved.
+   * @throws {WalError} `E_FAILED`. Neither this save nor any later one may then be considered durable.
    */
   async save(
     hardState: HardState | null,
@@ -210,7 +203,9 @@ export class Wal implements AsyncDisposable {
   ): Promise<void> {
     assert(!this.#isSaving, "at most one save is in flight");
     this.#isSaving = true;
-    const shouldWait = sync && this.#syncs.shouldWait(options.isLone === true);
+    // A wrapper that knows only one of the two names may have cleared only that one.
+    const mayBlock = (options.mayBlock ?? options.isLone) === true && options.isLone !== false;
+    const shouldWait = sync && this.#syncs.shouldWait(mayBlock);
     try {
       await this.#operations.run(() => this.#save(hardState, entries, sync, shouldWait));
     } finally {
@@ -218,7 +213,7 @@ export class Wal implements AsyncDisposable {
     }
   }
 
-  /** Records durably that a snapshot of this place is about to be written; then its file may be. */
+  /** Durably appends a snapshot record. Call it before writing the snapshot file. */
   saveSnapshotRecord(at: SnapshotPosition): Promise<void> {
     return this.#operations.run(async () => {
       const end = this.#endOrThrow();
@@ -230,8 +225,8 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Says that entries below `index` are no longer needed, because a snapshot at `index` is durable.
-   * The segments that held only such become removable by `purge`; one more is kept than strictly needed.
+   * Allows `purge` to remove segments that hold only entries below `index`. Call it once a snapshot at
+   * `index` is durable. One more segment is kept than is strictly needed.
    */
   release(index: number): Promise<void> {
     return this.#operations.run(async () => {
@@ -243,13 +238,13 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Removes the oldest released segments while there are more than `maxSegments`; 0 keeps all.
+   * Removes the oldest released segments while more than `maxSegments` exist; 0 keeps all.
    *
-   * @returns the names removed.
+   * @returns The names of the removed files.
    * @throws {WalError} `E_IO`
    */
   async purge(options: { readonly maxSegments: number }): Promise<string[]> {
-    this.#operations.refuseAfterFailure();
+    this.#operations.throwIfUnusable();
     const byName = new Map(this.#segments.map((segment) => [segment.name, segment]));
     const removed = await purgeOldest(
       this.#directory,
@@ -262,13 +257,16 @@ export class Wal implements AsyncDisposable {
     return removed;
   }
 
-  /** Waits for what is in flight, syncs, closes and gives up the lock. May be called twice. */
+  /**
+   * Waits for the running operation, fsyncs, closes the WAL and releases its locks. It is safe to call this
+   * twice.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -289,13 +287,13 @@ export class Wal implements AsyncDisposable {
     if (bytes.length === 0) return;
     const written = end.file.append(bytes);
     if (written !== null) await written;
-    if (sync && shouldWait) this.#syncs.runHere(end.file);
+    if (sync && shouldWait) this.#syncs.runInline(end.file);
     else if (sync) await this.#syncs.run(end.file);
     end.noteSave(hardState, entries);
     if (end.file.sizeBytes >= (this.#options.segmentSizeBytes ?? SEGMENT_SIZE_BYTES)) await this.#cut(end);
   }
 
-  /** Ends the current segment durably and begins the next one. */
+  /** Fsyncs the current segment and starts the next one. */
   async #cut(end: LogEnd): Promise<void> {
     const { encoder, file } = end;
     await this.#syncs.run(file);
@@ -311,9 +309,11 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * The empty file that becomes `next`; null where somebody who tidied up has taken it for rubbish. That segment lacks its lock
-   * against etcd, and the log goes on. Where `last` is gone as well, it is the log that was deleted: beginning a part of it
-   * anew would hide that. And where another size has its name, a copy was put in its place, which `next` would spoil.
+   * Returns the blank file for `next`, or null if it was deleted, for example by a cleanup job. The WAL then
+   * continues with a segment that is not locked against etcd.
+   *
+   * If `last` is also missing or has a different size, the WAL itself was deleted or replaced by a copy. The
+   * missing path is then returned so that the cut fails, instead of hiding the loss or corrupting the copy.
    */
   async #blankFor(next: Segment, last: SegmentFile): Promise<string | null> {
     const blank = await this.#segmentLocks.blankFor(next);
@@ -340,7 +340,7 @@ export class Wal implements AsyncDisposable {
   }
 }
 
-/** Holds the directory while `use` runs, and on when it succeeds. */
+/** Locks the directory and calls `use`. Releases the lock only if `use` fails. */
 async function withLock(
   directory: string,
   options: WalOptions,

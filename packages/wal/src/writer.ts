@@ -1,26 +1,25 @@
-// Where a log is being written: the open segment, the encoder that carries the running crc, and what
-// the next save has to fit to: entries without a gap, and nothing committed is replaced or missing. The same is
-// checked in replay.ts after reading.
+// Tracks the append position of a WAL and validates each save: entries must be consecutive, and committed
+// entries must be neither missing nor overwritten. replay.ts checks the same invariants on read.
 
 import { NONE } from "@kv/raft";
 import type { Entry, HardState } from "@kv/raft";
 import { assert, assertBytes } from "./assert.ts";
 import type { Encoder } from "./encoder.ts";
-import { isWhole } from "./record.ts";
+import { isValidEntry } from "./record.ts";
 import type { SnapshotPosition } from "./record.ts";
 import type { SegmentFile } from "./segment-file.ts";
 
-/** The end of a log that is open for writing. */
+/** The open segment and encoder of a WAL, and the state of its last save. */
 export class LogEnd {
   file: SegmentFile;
   readonly encoder: Encoder;
-  /** The data of the metadata record, repeated in every segment. */
+  /** The data of the metadata record, which is repeated in every segment. */
   readonly metadata: Uint8Array;
-  /** The last hard state in the log. */
+  /** The last hard state written. */
   hardState: HardState;
-  /** Index of the last entry, or of a later snapshot record. */
+  /** The index of the last entry, or of a later snapshot record. */
   lastIndex: number;
-  /** Term of the last entry; 0 where a snapshot stands for it. */
+  /** The term of the last entry, or 0 if a snapshot has replaced it. */
   #lastTerm: number;
 
   constructor(
@@ -38,7 +37,7 @@ export class LogEnd {
     this.#lastTerm = last.term;
   }
 
-  /** @throws {WalError} `E_ASSERT` when raft may not have asked for this save. */
+  /** @throws {WalError} `E_ASSERT` if the save violates a raft invariant. */
   checkSave(hardState: HardState | null, entries: readonly Entry[]): void {
     const first = entries[0];
     let lastIndex = this.lastIndex;
@@ -50,10 +49,10 @@ export class LogEnd {
         const entry = entries[i]!;
         assert(entry.index === first.index + i, "entries are consecutive");
         assert(
-          isWhole(entry) && Number.isInteger(entry.term),
+          isValidEntry(entry) && Number.isInteger(entry.term),
           "an entry has a term from 1 on, an EntryType, and data if it is a ConfChange",
         );
-        assert(entry.term >= term, "the term of entries does not go back");
+        assert(entry.term >= term, "the term of entries never decreases");
         if (entry.data !== null) assertBytes(entry.data);
         term = entry.term;
       }
@@ -61,14 +60,14 @@ export class LogEnd {
     }
     if (hardState === null || hardState.term === 0) return;
     const previous = this.hardState;
-    assert(hardState.term >= previous.term, "the term does not go back");
+    assert(hardState.term >= previous.term, "the term never decreases");
     if (hardState.term === previous.term && previous.vote !== NONE) {
       assert(hardState.vote === previous.vote, "a vote is not changed within its term");
     }
     assert(hardState.commit <= lastIndex, "only entries in the log are committed");
   }
 
-  /** To be called when the save is written. */
+  /** Records a completed save. */
   noteSave(hardState: HardState | null, entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last !== undefined) {
@@ -78,14 +77,14 @@ export class LogEnd {
     if (hardState !== null && hardState.term > 0) this.hardState = hardState;
   }
 
-  /** To be called when the record of a snapshot is written. */
+  /** Records that a snapshot record was written. */
   noteSnapshot(index: number): void {
     if (index < this.lastIndex) return;
     this.lastIndex = index;
-    this.#lastTerm = 0; // the entry that was there may have been of a later term, and is replaced
+    this.#lastTerm = 0; // the replaced entry may have had a higher term
   }
 
-  /** Syncs, says that all is well, and closes the file; nothing may have failed before. */
+  /** Fsyncs, writes the clean-shutdown marker and closes the file. Do not call this after a failure. */
   async close(): Promise<void> {
     const { encoder, file } = this;
     await file.datasync();

@@ -1,5 +1,5 @@
-// The example of the README as its users run it: processes that are killed, replaced and started again. Whatever a
-// client was told is there in the end, on every member.
+// Runs examples/store.mts as real processes that are killed, replaced and restarted, and checks that every
+// member ends up with every acknowledged write.
 
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -9,14 +9,14 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { freePort } from "../../../scripts/free-port.mjs";
+import { freePort } from "../../../scripts/support/free-port.mjs";
 
 const EXAMPLE = path.join(import.meta.dirname, "../examples/store.mts");
-/** A dozen processes are started, on a machine that may be busy. */
+/** Allows for starting a dozen processes on a busy machine. */
 const TEST_TIMEOUT_MS = 240_000;
-/** More than twice what the example applies between two snapshots. */
+/** More than twice the example's snapshot interval. */
 const MANY_WRITES = 250;
-const AT_ONCE = 50;
+const CONCURRENCY = 50;
 
 interface Status {
   readonly leader: string;
@@ -27,7 +27,7 @@ interface Status {
 let directory = "";
 const addresses = new Map<string, string>();
 const processes = new Map<string, ChildProcess>();
-/** Keys whose writes were answered; each has its own name as value. */
+/** The keys of acknowledged writes. Each key's value is its own name. */
 const written: string[] = [];
 
 beforeEach(async () => {
@@ -40,7 +40,7 @@ afterEach(async () => {
   fs.rmSync(directory, { recursive: true });
 });
 
-/** Gives addresses that nobody has. */
+/** Assigns unused addresses to the given members. */
 async function move(...ids: readonly string[]): Promise<void> {
   for (const id of ids) addresses.set(id, `http://127.0.0.1:${await freePort()}`);
 }
@@ -62,7 +62,7 @@ async function start(id: string, ...list: readonly string[]): Promise<void> {
   expect(child.exitCode).toBeNull();
 }
 
-/** As a power cut of one machine: nothing is said to anybody. */
+/** Kills a member with SIGKILL. */
 async function kill(id: string): Promise<void> {
   const child = processes.get(id);
   processes.delete(id);
@@ -72,32 +72,32 @@ async function kill(id: string): Promise<void> {
   await closed;
 }
 
-/** The answer, or null if there was none. */
-async function ask(id: string, what: string, method = "GET", body?: string): Promise<string | null> {
+/** Sends a request and returns the response body, or null if it fails. */
+async function send(id: string, what: string, method = "GET", body?: string): Promise<string | null> {
   const init = body === undefined ? { method } : { method, body };
   try {
     const response = await fetch(`${addresses.get(id)}/${what}`, init);
     const text = await response.text();
     return response.ok ? text : null;
   } catch {
-    return null; // the process is not there, or not any more
+    return null; // the process is not running
   }
 }
 
-/** Asks until the answer is as it should be; the test has an end of its own. */
-async function until<Answer>(
-  get: () => Promise<Answer>,
-  isRight: (answer: Answer) => boolean,
-): Promise<Answer> {
+/** Polls until the result is accepted. The test timeout bounds the wait. */
+async function until<Result>(
+  get: () => Promise<Result>,
+  isRight: (result: Result) => boolean,
+): Promise<Result> {
   for (;;) {
-    const answer = await get();
-    if (isRight(answer)) return answer;
+    const result = await get();
+    if (isRight(result)) return result;
     await delay(20);
   }
 }
 
 async function statusOf(id: string): Promise<Status | null> {
-  const text = await ask(id, "status");
+  const text = await send(id, "status");
   return text === null ? null : (JSON.parse(text) as Status);
 }
 
@@ -111,67 +111,67 @@ async function leaderAsSeenBy(id: string, not = "0"): Promise<string> {
 
 async function write(id: string, key: string): Promise<void> {
   await until(
-    () => ask(id, `keys/${key}`, "PUT", key),
-    (answer) => answer !== null,
+    () => send(id, `keys/${key}`, "PUT", key),
+    (result) => result !== null,
   );
   written.push(key);
 }
 
 async function readAll(id: string): Promise<Record<string, string>> {
   const text = await until(
-    () => ask(id, "keys/"),
-    (answer) => answer !== null,
+    () => send(id, "keys/"),
+    (result) => result !== null,
   );
   return JSON.parse(text!) as Record<string, string>;
 }
 
 async function writeMany(id: string, name: string, count: number): Promise<void> {
-  for (let first = 0; first < count; first += AT_ONCE) {
-    await Promise.all(Array.from({ length: AT_ONCE }, (_, i) => write(id, `${name}${first + i}`)));
+  for (let first = 0; first < count; first += CONCURRENCY) {
+    await Promise.all(Array.from({ length: CONCURRENCY }, (_, i) => write(id, `${name}${first + i}`)));
   }
 }
 
 test(
-  "a replicated store keeps every answered write while members are killed, added and removed",
+  "keeps every acknowledged write while members are killed, added and removed",
   { timeout: TEST_TIMEOUT_MS },
   async () => {
     await Promise.all(["1", "2", "3"].map((id) => start(id, ...listOf("1", "2", "3"))));
     const first = await leaderAsSeenBy("1");
     const [other = "", third = ""] = ["1", "2", "3"].filter((id) => id !== first);
 
-    // The leader is killed while it writes.
-    const writing = writeMany(other, "a", 2 * AT_ONCE);
+    // Kill the leader during writes.
+    const writing = writeMany(other, "a", 2 * CONCURRENCY);
     await until(
       async () => written.length,
-      (count) => count > AT_ONCE / 2,
+      (count) => count > CONCURRENCY / 2,
     );
     await kill(first);
     await writing;
     expect(await leaderAsSeenBy(other, first)).not.toBe(first);
 
-    // The log has been compacted when it comes back and when another one joins.
+    // Compact the log before the old leader returns and a new member joins.
     await writeMany(other, "b", MANY_WRITES);
     await start(first);
     await start("4");
-    expect(await ask(other, "members/4", "PUT", "")).toBeNull(); // without an address, and then with one
+    expect(await send(other, "members/4", "PUT", "")).toBeNull(); // an empty address is rejected
     expect(
       await until(
-        () => ask(other, "members/4", "PUT", addresses.get("4")),
+        () => send(other, "members/4", "PUT", addresses.get("4")),
         (text) => text !== null,
       ),
     ).toBe("1 2 3 4\n");
 
-    // One is replaced by it, and finds out.
+    // Remove a member, which then exits.
     const removed = processes.get(third)!;
     const closed = once(removed, "close");
     await until(
-      () => ask(other, `members/${third}`, "DELETE"),
+      () => send(other, `members/${third}`, "DELETE"),
       (text) => text !== null,
     );
     await closed;
     expect(removed.exitCode).toBe(0);
 
-    // Everybody is killed at once.
+    // Kill all members concurrently.
     const left = [first, other, "4"];
     await Promise.all(left.map(kill));
     await Promise.all(left.map((id) => start(id)));
@@ -186,7 +186,7 @@ test(
 );
 
 test(
-  "members that get other addresses are found, one after the other and all at once",
+  "finds members whose addresses change, one at a time or all together",
   { timeout: TEST_TIMEOUT_MS },
   async () => {
     const all = ["1", "2", "3"];
@@ -199,18 +199,18 @@ test(
       await start(id, ...firstList);
       expect(await readAll(id)).toHaveProperty("before");
       const voters = await until(
-        () => ask("1", `members/${id}`, "PUT", addresses.get(id)),
+        () => send("1", `members/${id}`, "PUT", addresses.get(id)),
         (text) => text !== null,
       );
       expect(voters).toBe("1 2 3\n");
     }
 
-    // The list is older than the log.
+    // The member list is stale and the log is current.
     await Promise.all(all.map(kill));
     await Promise.all(["2", "3"].map((id) => start(id, ...firstList)));
     await write("2", "between");
 
-    // The log is older than the list.
+    // The log is stale and the member list is current.
     await Promise.all(all.map(kill));
     await move(...all);
     await Promise.all(all.map((id) => start(id, ...listOf(...all))));
@@ -223,7 +223,7 @@ test(
 );
 
 test(
-  "a member that was removed while it was away ends when it comes back",
+  "a member that was removed while offline exits when it restarts",
   { timeout: TEST_TIMEOUT_MS },
   async () => {
     const list = listOf("1", "2", "3");
@@ -231,10 +231,10 @@ test(
     await write("1", "before");
     await kill("3");
     await until(
-      () => ask("1", "members/3", "DELETE"),
+      () => send("1", "members/3", "DELETE"),
       (text) => text !== null,
     );
-    await writeMany("1", "after", MANY_WRITES); // the log does not have the change any more, only the snapshot
+    await writeMany("1", "after", MANY_WRITES); // compacts the removal into a snapshot
     await Promise.all(["1", "2"].map(kill));
     await Promise.all(["1", "2"].map((id) => start(id, ...list)));
 
@@ -246,14 +246,14 @@ test(
   },
 );
 
-test("a member that is slow to answer gets one request at a time", { timeout: TEST_TIMEOUT_MS }, async () => {
+test("sends one request at a time to a slow member", { timeout: TEST_TIMEOUT_MS }, async () => {
   const senders = new Map<unknown, number>();
-  let mostAtOnce = 0;
+  let maxConcurrent = 0;
   const slow = createHttpServer((request, response) => {
     const sender = request.headers["x-address"];
     const count = (more: number): number =>
       senders.set(sender, (senders.get(sender) ?? 0) + more).get(sender)!;
-    mostAtOnce = Math.max(mostAtOnce, count(1));
+    maxConcurrent = Math.max(maxConcurrent, count(1));
     request.resume();
     setTimeout(() => {
       count(-1);
@@ -263,9 +263,9 @@ test("a member that is slow to answer gets one request at a time", { timeout: TE
   await once(slow.listen(Number(new URL(addresses.get("3")!).port), "127.0.0.1"), "listening");
   await Promise.all(["1", "2"].map((id) => start(id, ...listOf("1", "2", "3"))));
 
-  await writeMany("1", "a", AT_ONCE);
-  await delay(1_000); // heartbeats come every 50 ms
+  await writeMany("1", "a", CONCURRENCY);
+  await delay(1_000); // heartbeats are sent every 50 ms
 
   slow.close();
-  expect(mostAtOnce).toBe(1);
+  expect(maxConcurrent).toBe(1);
 });

@@ -1,5 +1,5 @@
-// The procedures of the operating guide of @kv/raft, as they stand there: the lines between the markers are its
-// examples. The members run in one process, each on a disk of its own.
+// Runs the procedures in the operating guide of @kv/raft, whose examples are the code between the markers
+// below. The members share one process, each with its own directory.
 
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -8,7 +8,14 @@ import { ConfChangeType, EntryType, NONE, parseNodeId, Role } from "@kv/raft";
 import type { ConfChange, Entry, NodeId, RaftOptions, Snapshot } from "@kv/raft";
 import { runNode, systemClock, type RaftNode, type StateMachine } from "@kv/raft/node";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { backUp, makeSoleMember, nodeFileSystem, openStorage, pathsOf, reopenStorage } from "./index.ts";
+import {
+  backUp,
+  forceNewCluster,
+  nodeFileSystem,
+  openStorage,
+  pathsOf,
+  reopenStorage,
+} from "../src/index.ts";
 
 const clusterId = parseNodeId("c");
 const [a, b, c, d, e] = ["a1", "a2", "a3", "a4", "a5"].map(parseNodeId) as [
@@ -22,7 +29,7 @@ const nodes = new Map<NodeId, RaftNode>();
 const machines = new Map<NodeId, Words>();
 let dir = "";
 
-/** Remembers what it was told. */
+/** A state machine that records the words it applies. */
 class Words implements StateMachine {
   words: string[] = [];
   addresses = new Map<NodeId, string>();
@@ -51,14 +58,14 @@ afterEach(async () => {
   fs.rmSync(dir, { recursive: true });
 });
 
-/** Resolves when `isTrue`; the test has an end of its own. */
+/** Polls until `isTrue` returns true. The test timeout bounds the wait. */
 async function until(isTrue: () => boolean): Promise<void> {
   while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
 interface Special {
   readonly machine?: Words;
-  /** What a machine with a disk of its own contains. */
+  /** The applied state of a state machine that has its own storage. */
   readonly contained?: Pick<RaftOptions, "applied" | "confState">;
 }
 
@@ -111,7 +118,7 @@ async function write(...words: string[]): Promise<void> {
       const leader = await leaderOf();
       isWritten = await leader.propose(Buffer.from(word), { timeoutMs: 1_000 }).then(
         () => true,
-        () => false, // another one leads now
+        () => false, // leadership changed
       );
     }
   }
@@ -135,7 +142,7 @@ async function startThree(): Promise<void> {
   await write(...MANY);
 }
 
-test("start, stop and restart", async () => {
+test("starts, stops and restarts a member", async () => {
   await startThree();
   const node = await leaderOf();
   const others = node.appliedConfState.voters.filter((id) => id !== node.id);
@@ -151,7 +158,7 @@ test("start, stop and restart", async () => {
   await expectWords(node.id, ...MANY, "while it was away");
 });
 
-test("join and replace", async () => {
+test("adds a member and removes another", async () => {
   await startThree();
   await start(d);
   const leader = await leaderOf();
@@ -169,7 +176,7 @@ test("join and replace", async () => {
   expect((await leaderOf()).appliedConfState.voters).toEqual([b, c, d]);
 });
 
-test("a member starts again after several changes in one", async () => {
+test("restarts a member after a joint configuration change", async () => {
   await start(a, [a]);
   await Promise.all([start(b), start(c), write("before")]);
   const leader = await leaderOf();
@@ -184,7 +191,7 @@ test("a member starts again after several changes in one", async () => {
   expect(again.appliedConfState.voters).toEqual([a, b, c]);
 });
 
-test("another address", async () => {
+test("changes a member's address", async () => {
   await startThree();
   const leader = await leaderOf();
   const url = "http://10.0.0.7:7000";
@@ -196,7 +203,7 @@ test("another address", async () => {
   expect(leader.appliedConfState.voters).toEqual([a, b, c]);
 });
 
-test("a lost disk", async () => {
+test("replaces a member that lost its disk", async () => {
   await startThree();
   await stop(b);
   fs.rmSync(`${dir}/${b}`, { recursive: true });
@@ -211,15 +218,15 @@ test("a lost disk", async () => {
   expect(leader.appliedConfState.voters).toEqual([a, c, e]);
 });
 
-test("a lost majority", async () => {
+test("recovers from quorum loss", async () => {
   await startThree();
-  await expectWords(c, ...MANY); // a write that only the other two have is lost with them
+  await expectWords(c, ...MANY); // writes that have not reached c would be lost
   await Promise.all([a, b, c].map(stop));
   for (const id of [a, b]) fs.rmSync(`${dir}/${id}`, { recursive: true });
   const id = c;
   // example lost majority
   const storage = await openStorage(`${dir}/${id}`, { nodeId: id, clusterId });
-  await makeSoleMember(storage);
+  await forceNewCluster(storage);
   await storage.stable.close(); // from here on start it as always
   // end
 
@@ -232,7 +239,7 @@ test("a lost majority", async () => {
   await alone.addMember(d);
   await expectWords(d, ...MANY, "alone");
 
-  // It stays so, and the lost ones do not come back with the log.
+  // The new membership survives a restart: replaying the log does not restore the lost members.
   await Promise.all([c, d].map(stop));
   await Promise.all([c, d].map((member) => start(member)));
   await write("together");
@@ -242,14 +249,14 @@ test("a lost majority", async () => {
 
 const NO = Buffer.from("no");
 
-/** Refuses a change whose context is `NO`. */
+/** Rejects a change whose context is `NO`. */
 class Stubborn extends Words {
   override applyConfChange(change: ConfChange): ConfChange {
     return NO.equals(change.context ?? new Uint8Array()) ? { ...change, nodeId: NONE } : change;
   }
 }
 
-/** Refuses a member without an address, unless it is the first. */
+/** Rejects adding a member without an address, except for the first member. */
 class Careful extends Words {
   override applyConfChange(change: ConfChange): ConfChange {
     const isNameless =
@@ -258,7 +265,7 @@ class Careful extends Words {
   }
 }
 
-test("a member that is not yet one, as that of a backup, becomes the only one with its context", async () => {
+test("forceNewCluster adds a backup's new ID with the given context", async () => {
   await start(a, [a]);
   await write("kept");
   await stop(a);
@@ -270,7 +277,7 @@ test("a member that is not yet one, as that of a backup, becomes the only one wi
   const storage = await reopenStorage(target);
   const id = storage.metadata.nodeId;
 
-  await makeSoleMember(storage, { context: Buffer.from("http://10.0.0.7:7000") });
+  await forceNewCluster(storage, { context: Buffer.from("http://10.0.0.7:7000") });
 
   const machine = new Careful();
   const { stable, memory } = storage;
@@ -286,9 +293,9 @@ test("a member that is not yet one, as that of a backup, becomes the only one wi
   ]);
 });
 
-test("a lost majority of which the state machine has once refused to remove a member", async () => {
+test("recovers from quorum loss after the state machine rejected a removal", async () => {
   await Promise.all([a, b, c].map((id) => start(id, [a, b, c], { machine: new Stubborn() })));
-  await write("before"); // a leader takes no change until it has applied an entry of its own
+  await write("before"); // a leader accepts changes only after applying an entry of its term
   const removal = { type: ConfChangeType.RemoveNode, nodeId: b, context: NO };
   await expect((await leaderOf()).changeMembership(removal)).rejects.toMatchObject({ code: "E_CONF_CHANGE" });
   await write("behind it");
@@ -296,7 +303,7 @@ test("a lost majority of which the state machine has once refused to remove a me
   await Promise.all([a, b, c].map(stop));
   const storage = await openStorage(`${dir}/${c}`, { nodeId: c, clusterId });
 
-  await makeSoleMember(storage);
+  await forceNewCluster(storage);
 
   await storage.stable.close();
   const alone = await start(c, [], { machine: new Stubborn() });
@@ -315,28 +322,25 @@ test.each<[string, (node: RaftNode) => Promise<unknown>, readonly NodeId[]]>([
     (node) =>
       expect(
         node.changeMembership({ type: ConfChangeType.AddLearner, nodeId: b, context: NO }),
-      ).rejects.toThrow("refused"),
+      ).rejects.toMatchObject({ code: "E_CONF_CHANGE" }),
     [],
   ],
   ["joint", (node) => node.changeMembershipJointly([{ type: ConfChangeType.AddLearner, nodeId: b }]), [b]],
-])(
-  "a machine with its own disk starts with what the event of a change has told: %s",
-  async (_, change, learners) => {
-    const node = await start(a, [a], { machine: new Stubborn() });
-    await write("before");
-    const told: NonNullable<Special["contained"]>[] = [];
-    node.on("membership", (confState) => told.push({ applied: node.appliedIndex, confState }));
-    await change(node);
-    await stop(a);
+])("restarts a durable state machine from a membership event: %s", async (_, change, learners) => {
+  const node = await start(a, [a], { machine: new Stubborn() });
+  await write("before");
+  const events: NonNullable<Special["contained"]>[] = [];
+  node.on("membership", (confState) => events.push({ applied: node.appliedIndex, confState }));
+  await change(node);
+  await stop(a);
 
-    const again = await start(a, [], { machine: new Stubborn(), contained: told[0]! });
+  const again = await start(a, [], { machine: new Stubborn(), contained: events[0]! });
 
-    await write("after");
-    expect(again.appliedConfState.learners).toEqual(learners);
-  },
-);
+  await write("after");
+  expect(again.appliedConfState.learners).toEqual(learners);
+});
 
-test("the guide shows them as they are here", () => {
+test("the guide contains these examples verbatim", () => {
   const source = fs.readFileSync(import.meta.filename, "utf8");
   const examples = [...source.matchAll(/ \/\/ example [a-z ]+\n([^]*?)\n {2}\/\/ end/g)];
   const guide = fs.readFileSync(path.join(import.meta.dirname, "../../raft/guide/operating.md"), "utf8");

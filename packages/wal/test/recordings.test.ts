@@ -1,5 +1,5 @@
-// Every recorded data directory (etcd 2.0.0, 2.0.13, 2.3.8, 3.4.23): read, compared with its dump,
-// written again.
+// Reads every data directory recorded from etcd 2.0.0, 2.0.13, 2.3.8 and 3.4.23, compares it with its dump
+// and re-encodes it.
 
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -8,31 +8,31 @@ import { decodeConfChange, encodeEntry } from "@kv/raft/codec";
 import { EntryType } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { describe, expect, test } from "vitest";
-import { Decoder } from "./decoder.ts";
-import { RECORDED_MEMBERS, readDump, unpackFixture } from "./disk-fixtures.test.support.ts";
-import type { DumpedRecord, RecordedMember } from "./disk-fixtures.test.support.ts";
-import { Encoder, LENGTH_FIELD_BYTES } from "./encoder.ts";
-import { nodeFileSystem } from "./file-system.ts";
-import { readLog } from "./log-reader.ts";
+import { Decoder } from "../src/decoder.ts";
+import { RECORDED_MEMBERS, readDump, unpackFixture } from "../src/disk-fixtures.test.support.ts";
+import type { DumpedRecord, RecordedMember } from "../src/disk-fixtures.test.support.ts";
+import { Encoder, LENGTH_FIELD_BYTES } from "../src/encoder.ts";
+import { nodeFileSystem } from "../src/file-system.ts";
+import { readLog } from "../src/log-reader.ts";
 import {
   decodeEntryRecord,
   decodeMetadata,
   decodeSnapshotPosition,
   decodeStateRecord,
   RecordType,
-} from "./record.ts";
-import { Snapshotter } from "./snap/snapshotter.ts";
-import { Wal } from "./wal.ts";
+} from "../src/record.ts";
+import { Snapshotter } from "../src/snap/snapshotter.ts";
+import { Wal } from "../src/wal.ts";
 
 const TYPE_NAMES = { 1: "metadata", 2: "entry", 3: "state", 4: "crc", 5: "snapshot" } as const;
 const ENTRY_TYPE_NAMES = { 0: "EntryNormal", 1: "EntryConfChange", 2: "EntryConfChangeV2" } as const;
-// Three of the recordings hold segments of 64 MB, which a busy machine takes its time to unpack.
+// Three recordings have 64 MB segments, which are slow to unpack on a busy machine.
 const LARGE_LOG = { timeout: 60_000 };
-// Each test has a copy of its own.
+// Each test has its own copy, so no locks are needed.
 const OPTIONS = { fileSystem: nodeFileSystem, lockless: true };
 
 describe.each(RECORDED_MEMBERS)("$name", (member) => {
-  test("each record is what the dump says, and is written again as the same bytes", LARGE_LOG, () => {
+  test("decodes each record as dumped and re-encodes it to the same bytes", LARGE_LOG, () => {
     using unpacked = unpackFixture(member.fixture);
 
     for (const segment of readDump(member)) {
@@ -43,10 +43,10 @@ describe.each(RECORDED_MEMBERS)("$name", (member) => {
       for (const record of good) {
         expect(decoder.next()).toBe(true);
         expect(describeRecord(decoder, record.offset)).toEqual(expectedRecord(record));
-        // The crc that the segment before has reached is known to its opening record only.
+        // Only the segment's CRC record has the previous segment's final CRC.
         if (decoder.type === RecordType.Crc) encoder = new Encoder(decoder.crc);
         const frame = bytes.subarray(record.offset, record.offset + LENGTH_FIELD_BYTES + record.length);
-        frame[LENGTH_FIELD_BYTES - 1] = 0; // where 3.x counts its padding
+        frame[LENGTH_FIELD_BYTES - 1] = 0; // clear etcd 3's padding count
         expect(Buffer.compare(rewrite(decoder, encoder), frame)).toBe(0);
       }
       expect(decoder.next()).toBe(false);
@@ -54,7 +54,7 @@ describe.each(RECORDED_MEMBERS)("$name", (member) => {
     }
   });
 
-  test("a server can start from it and go on, or is told where the damage is", LARGE_LOG, async () => {
+  test("opens and accepts appends, or reports the position of the corruption", LARGE_LOG, async () => {
     using unpacked = unpackFixture(member.fixture);
     const walDir = path.join(unpacked.dataDir, member.wal);
     const last = readDump(member).at(-1)!;
@@ -75,7 +75,7 @@ describe.each(RECORDED_MEMBERS)("$name", (member) => {
     expect(content.entries.at(-1)).toMatchObject({ index: newest["Index"], term: newest["Term"] });
     expect(content.hardState).toEqual(newestRecord(member, "state"));
     const { end } = last.records.at(-1)!;
-    // 2.3.8 refuses v238-zero-tail; nothing is lost by taking its zeros for a write that did not arrive.
+    // etcd 2.3.8 rejects v238-zero-tail. Treating its zeros as a torn write loses nothing.
     const isTorn = end === "torn-body" || (end === "zero-length" && last.records[0]!.pad === 0);
     expect(fs.existsSync(path.join(walDir, `${last.file}.broken`))).toBe(isTorn);
 
@@ -91,30 +91,26 @@ describe.each(RECORDED_MEMBERS)("$name", (member) => {
   });
 });
 
-test(
-  "the segment after one of 3.4.23 is begun by us and has no padding, so that 2.x can read on",
-  LARGE_LOG,
-  async () => {
-    using unpacked = unpackFixture("v3423-mixed-v3");
-    const walDir = path.join(unpacked.dataDir, "member/wal");
+test("starts an unpadded segment after one written by etcd 3.4.23", LARGE_LOG, async () => {
+  using unpacked = unpackFixture("v3423-mixed-v3");
+  const walDir = path.join(unpacked.dataDir, "member/wal");
 
-    await using wal = await Wal.open(walDir, { ...OPTIONS, at: { index: 0, term: 0 } });
-    const { entries } = await wal.readAll();
+  await using wal = await Wal.open(walDir, { ...OPTIONS, at: { index: 0, term: 0 } });
+  const { entries } = await wal.readAll();
 
-    const segments = fs.readdirSync(walDir).filter((name) => name.endsWith(".wal"));
-    expect(segments).toEqual([
-      "0000000000000000-0000000000000000.wal",
-      "0000000000000001-000000000000001a.wal",
-    ]);
-    expect(entries.length).toBe(0x19);
-    const decoder = new Decoder(fs.readFileSync(path.join(walDir, segments[1]!)), null);
-    while (decoder.next());
-    expect(decoder.stop).toBe("end");
-    expect(decoder.hasPadding).toBe(false);
-  },
-);
+  const segments = fs.readdirSync(walDir).filter((name) => name.endsWith(".wal"));
+  expect(segments).toEqual([
+    "0000000000000000-0000000000000000.wal",
+    "0000000000000001-000000000000001a.wal",
+  ]);
+  expect(entries.length).toBe(0x19);
+  const decoder = new Decoder(fs.readFileSync(path.join(walDir, segments[1]!)), null);
+  while (decoder.next());
+  expect(decoder.stop).toBe("end");
+  expect(decoder.hasPadding).toBe(false);
+});
 
-test("of v238-corrupt-snap the broken snapshot is put aside and the one before is used", async () => {
+test("renames the corrupt snapshot of v238-corrupt-snap and loads the previous one", async () => {
   using unpacked = unpackFixture("v238-corrupt-snap");
   const snapDir = path.join(unpacked.dataDir, "member/snap");
 
@@ -128,7 +124,7 @@ test("of v238-corrupt-snap the broken snapshot is put aside and the one before i
   expect(fs.readdirSync(snapDir)).toContain("0000000000000002-00000000000003f2.snap.broken");
 });
 
-/** The current record in the words of the dump, as far as this package knows its inside. */
+/** Describes the current record in the dump's format, with the fields that this package decodes. */
 function describeRecord(decoder: Decoder, offset: number): { type: string; crc: string; value: unknown } {
   expect(decoder.offset).toBe(offset);
   const common = { type: TYPE_NAMES[decoder.type], crc: decoder.crc.toString(16).padStart(8, "0") };
@@ -160,7 +156,7 @@ function expectedRecord(record: DumpedRecord): unknown {
   return { type, crc, value: Data === null || Data === "" ? { ...common, Data } : common };
 }
 
-/** Encodes the values of the current record anew. */
+/** Re-encodes the current record from its decoded values. */
 function rewrite(decoder: Decoder, encoder: Encoder): Uint8Array {
   const data = decoder.data();
   switch (decoder.type) {
@@ -183,12 +179,12 @@ function rewrite(decoder: Decoder, encoder: Encoder): Uint8Array {
   return Buffer.from(encoder.take());
 }
 
-/** The dump ends with the reason why it does, or with the first bad record. */
+/** Excludes the dump's final item if it is a stop reason or a corrupt record. */
 function isGood(record: DumpedRecord): boolean {
   return record.crcOK !== false && record.end === undefined;
 }
 
-/** Stands for entries that are too large to be compared one byte after the other by the test runner. */
+/** Hashes entries that are too large for a deep comparison. */
 function digest(entries: readonly Entry[]): string {
   const hash = createHash("sha1");
   for (const entry of entries) hash.update(encodeEntry(entry));

@@ -1,22 +1,22 @@
-// What the members of raft's simulator save, on this package's storage: theirs is a disk of the simulator's own, which takes
-// what a log might refuse or not read again.
+// Replays the saves of raft's simulator on real storage. The simulator's own disk accepts input that a WAL
+// might reject or fail to read back.
 
 import { EntryType } from "@kv/raft";
 import type { Entry, MemoryStorage, Snapshot } from "@kv/raft";
 import type { NodeOptions, SaveBatch } from "@kv/raft/node";
 import { SIM_PROFILES, simulate } from "@kv/raft/sim";
 import { expect, test } from "vitest";
-import { createLog, reopen } from "../log.test.support.ts";
-import { SimulatedDisk } from "../simulated-disk.test.support.ts";
-import { Snapshotter } from "../snap/snapshotter.ts";
-import { DiskStorage } from "./disk-storage.ts";
+import { createLog, reopen } from "../src/log.test.support.ts";
+import { SimulatedDisk } from "../src/simulated-disk.test.support.ts";
+import { Snapshotter } from "../src/snap/snapshotter.ts";
+import { DiskStorage } from "../src/storage/disk-storage.ts";
 
 const FIRST_SEED = 100 * Number(process.env["KV_SEED"] ?? 0);
 const SEED_COUNT = 100;
 
 type Call = { readonly batch: SaveBatch } | { readonly own: Snapshot };
 
-/** What a member starts with, as one save. */
+/** Returns a member's initial state as one batch. */
 function batchOf(memory: MemoryStorage): SaveBatch {
   const snapshot = memory.snapshot();
   const [from, to] = [snapshot.meta.index + 1, memory.lastIndex() + 1];
@@ -29,12 +29,12 @@ function batchOf(memory: MemoryStorage): SaveBatch {
   };
 }
 
-/** What each process of each member has asked of its disk. */
-async function livesOf(seed: number): Promise<readonly (readonly Call[])[]> {
-  const lives: Call[][] = [];
+/** Returns the storage calls made by each process run of each member. */
+async function processRunsOf(seed: number): Promise<readonly (readonly Call[])[]> {
+  const runs: Call[][] = [];
   const wrap = (parts: NodeOptions): NodeOptions => {
     const calls: Call[] = [{ batch: batchOf(parts.memory) }];
-    lives.push(calls);
+    runs.push(calls);
     return {
       ...parts,
       stable: {
@@ -51,10 +51,10 @@ async function livesOf(seed: number): Promise<readonly (readonly Call[])[]> {
     };
   };
   await simulate({ seed, profile: SIM_PROFILES[seed % SIM_PROFILES.length]!, wrap });
-  return lives;
+  return runs;
 }
 
-/** The entries that these calls leave behind the newest snapshot. */
+/** Returns the entries expected after the newest snapshot once these calls have run. */
 function logAfter(calls: readonly Call[]): readonly Entry[] {
   let log: readonly Entry[] = [];
   for (const call of calls) {
@@ -85,10 +85,10 @@ async function logAfterRestart(calls: readonly Call[]): Promise<readonly Entry[]
 const textOf = ({ index, term, type, data }: Entry): string =>
   `${index} ${term} ${type} ${data?.join() ?? ""}`;
 
-test("whatever a member has saved, it starts again with its log", { timeout: 300_000 }, async () => {
+test("restores the log of every simulated member", { timeout: 300_000 }, async () => {
   let jointCount = 0;
   for (let seed = FIRST_SEED; seed < FIRST_SEED + SEED_COUNT; seed++) {
-    for (const calls of await livesOf(seed)) {
+    for (const calls of await processRunsOf(seed)) {
       const expected = logAfter(calls);
       const found = await logAfterRestart(calls).catch((cause: unknown) => {
         throw new Error(`seed ${seed}`, { cause });

@@ -1,4 +1,4 @@
-// On real files: whether content survives is up to the system.
+// Uses real files, because the behavior of unlinked and hard-linked files depends on the operating system.
 
 import { link, mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -7,18 +7,18 @@ import { EMPTY_CONF_STATE } from "@kv/raft";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { nodeFileSystem } from "../file-system.ts";
 import type { FileSystem } from "../file-system.ts";
-import { readSnapshots } from "./examine.ts";
+import { readSnapshots } from "./inspect.ts";
 import { Snapshotter } from "./snapshotter.ts";
 
 const OLD = { index: 1, term: 1, confState: EMPTY_CONF_STATE };
 const NEW = { ...OLD, index: 2 };
 const OLD_NAME = "0000000000000001-0000000000000001.snap";
 const NEW_NAME = "0000000000000001-0000000000000002.snap";
-/** Takes three steps. */
+/** Large enough to be deleted in three steps. */
 const STATE = new Uint8Array(9 * 1024 * 1024).fill(7);
 
 let directory: string;
-/** What the old snapshot had left at each step. */
+/** The size of the old snapshot after each step. */
 let sizes: number[];
 let onStep: () => void;
 let snapshotter: Snapshotter;
@@ -47,7 +47,7 @@ beforeEach(async () => {
 
 afterEach(() => rm(directory, { recursive: true }));
 
-test("a large snapshot goes in steps, and none of them is found under its name", async () => {
+test("renames a large snapshot and deletes it in steps", async () => {
   const seen: Promise<string[]>[] = [];
   onStep = () => void seen.push(readdir(directory));
 
@@ -58,8 +58,8 @@ test("a large snapshot goes in steps, and none of them is found under its name",
   expect(await readdir(directory)).toEqual([NEW_NAME]);
 });
 
-test("who wants to stop waits for one step at most", async () => {
-  onStep = () => snapshotter.hurry();
+test("stopThrottling takes effect within one step", async () => {
+  onStep = () => snapshotter.stopThrottling();
 
   await snapshotter.purge({ maxSnapshots: 1, isSlow: true });
 
@@ -67,7 +67,7 @@ test("who wants to stop waits for one step at most", async () => {
   expect(await readdir(directory)).toEqual([NEW_NAME]);
 });
 
-test("a backup that is made of links keeps its content", async () => {
+test("preserves a hard-linked backup", async () => {
   const copy = join(directory, "copy");
   await link(join(directory, OLD_NAME), copy);
   const before = await stat(copy);
@@ -78,18 +78,18 @@ test("a backup that is made of links keeps its content", async () => {
   expect((await readdir(directory)).toSorted()).toEqual([NEW_NAME, "copy"]);
 });
 
-test("a state that is being sent is sent to its end", async () => {
-  const pieces: Uint8Array[] = [];
-  for await (const piece of snapshotter.source(OLD, STATE.length).read()) {
-    if (pieces.length === 0) await snapshotter.purge({ maxSnapshots: 1, isSlow: true });
-    pieces.push(piece);
+test("lets a read in progress finish", async () => {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of snapshotter.source(OLD, STATE.length).read()) {
+    if (chunks.length === 0) await snapshotter.purge({ maxSnapshots: 1, isSlow: true });
+    chunks.push(chunk);
   }
 
-  expect(Buffer.concat(pieces).equals(STATE)).toBe(true);
+  expect(Buffer.concat(chunks).equals(STATE)).toBe(true);
   expect(await readdir(directory)).toEqual([NEW_NAME]);
 });
 
-test("who looks into the files of a running server takes none for damaged that is removed meanwhile", async () => {
+test("readSnapshots does not report a concurrently deleted file as corrupt", async () => {
   const fileSystem: FileSystem = {
     ...nodeFileSystem,
     async open(path, mode, permissions) {
@@ -105,17 +105,17 @@ test("who looks into the files of a running server takes none for damaged that i
   expect(found).toEqual([{ name: NEW_NAME, reason: null }]);
 });
 
-test("files that may be listed and not looked at are not taken for removed ones", async () => {
+test("readSnapshots does not treat an inaccessible file as deleted", async () => {
   const denied = Object.assign(new Error("permission denied"), { code: "EACCES" });
   const fileSystem: FileSystem = { ...nodeFileSystem, status: () => Promise.reject(denied) };
 
   await expect(readSnapshots(directory, fileSystem).next()).rejects.toMatchObject({ code: "E_IO" });
 });
 
-test("a start removes what a crash has left of it", async () => {
+test("load removes a partially deleted file", async () => {
   const found: Promise<unknown>[] = [];
   onStep = () => {
-    // Another process finds the directory as it is now.
+    // Simulate another process that starts in the middle of the deletion.
     if (found.length === 0) found.push(new Snapshotter(directory, { fileSystem: nodeFileSystem }).load());
   };
 

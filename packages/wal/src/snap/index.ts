@@ -1,10 +1,10 @@
 /**
- * Snapshot files.
+ * Reads and writes snapshot files.
  *
  * @module @kv/wal/snap
  */
 
 export { Snapshotter } from "./snapshotter.ts";
 export type { SnapshotChunks, SnapshotterDeps } from "./snapshotter.ts";
-export { readSnapshots } from "./examine.ts";
-export type { ExaminedSnapshot } from "./examine.ts";
+export { readSnapshots } from "./inspect.ts";
+export type { ExaminedSnapshot } from "./inspect.ts";

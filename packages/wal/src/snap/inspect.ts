@@ -1,27 +1,26 @@
-// All snapshot files of a member, for somebody who looks into them; the files are only read.
+// Read-only access to all of a member's snapshot files, for inspection tools.
 
 import * as path from "node:path";
 import type { Snapshot } from "@kv/raft";
-import { WalError } from "../errors.ts";
-import type { FileSystem } from "../file-system.ts";
+import { reasonOf } from "../errors.ts";
+import { listOrEmpty, type FileSystem } from "../file-system.ts";
 import { readFile } from "../log-reader.ts";
-import { isMissing } from "../system-error.ts";
 import { decodeSnapshotFile, wasSyncedFirst } from "./snapshot-file.ts";
 
-/** One file. */
+/** Describes one snapshot file. */
 export interface ExaminedSnapshot {
   readonly name: string;
   readonly sizeBytes: number;
-  /** Null when the file is broken. */
+  /** Null if the file is corrupt. */
   readonly snapshot: Snapshot | null;
-  /** What is wrong with it; null when it is whole. */
+  /** Describes the corruption, or is null if the file is valid. */
   readonly reason: string | null;
-  /** Whether this package has written it, and not etcd. */
+  /** Whether this package wrote the file, as opposed to etcd. */
   readonly isOwn: boolean;
 }
 
 /**
- * Reads the snapshot files of a directory, newest first, one for each step: none of them need stay in memory.
+ * Yields the snapshot files in a directory, newest first. Only one is read into memory at a time.
  *
  * @throws {WalError} `E_IO`
  */
@@ -29,14 +28,10 @@ export async function* readSnapshots(
   directory: string,
   fileSystem: FileSystem,
 ): AsyncGenerator<ExaminedSnapshot, void, void> {
-  const names = await fileSystem.list(directory).catch((cause: unknown): string[] => {
-    if (isMissing(cause)) return [];
-    throw new WalError("E_IO", "the snapshot directory cannot be listed", { cause });
-  });
-  for (const name of names
-    .filter((one) => one.endsWith(".snap"))
-    .toSorted()
-    .toReversed()) {
+  const names = (await listOrEmpty(fileSystem, directory, "snapshot")).filter((name) =>
+    name.endsWith(".snap"),
+  );
+  for (const name of names.toSorted().toReversed()) {
     const file = path.join(directory, name);
     const found = await examine(name, file, fileSystem).catch(async (error: unknown) => {
       if (await isGone(file, fileSystem)) return null;
@@ -53,12 +48,16 @@ async function examine(name: string, file: string, fileSystem: FileSystem): Prom
   try {
     return { ...common, snapshot: decodeSnapshotFile(bytes), reason: null };
   } catch (error) {
-    return { ...common, snapshot: null, reason: error instanceof Error ? error.message : String(error) };
+    return { ...common, snapshot: null, reason: reasonOf(error) };
   }
 }
 
-/** A server that runs removes old files, large ones bit by bit: what was read of one may look damaged. */
+/**
+ * Reports whether a file was deleted. A running server deletes old snapshots incrementally, which can look
+ * like corruption.
+ */
 async function isGone(file: string, fileSystem: FileSystem): Promise<boolean> {
-  const status = await fileSystem.status(file).catch(() => undefined); // why it could not be read is known already
+  // the caller reports the original error
+  const status = await fileSystem.status(file).catch(() => undefined);
   return status === null;
 }

@@ -12,7 +12,7 @@ function wholeFile(): Buffer {
   return Buffer.concat([encodeSnapshotHead(state.length, tail, crc), state, tail]);
 }
 
-/** What a reader gets, or null if the file is refused. */
+/** Decodes a file, or returns null if it is rejected. */
 function read(bytes: Uint8Array): unknown {
   try {
     const snapshot = decodeSnapshotFile(bytes);
@@ -22,7 +22,7 @@ function read(bytes: Uint8Array): unknown {
   }
 }
 
-test("a file with any bit turned, or any part of its end missing, is refused or read as it was", () => {
+test("never returns wrong data for a bit flip or a truncated file", () => {
   const whole = wholeFile();
   const original = read(whole);
   expect(original).toEqual({ meta, state: state.toString() });

@@ -1,10 +1,9 @@
-// The bytes of a snapshot file. The checksum and both lengths stand before the data they are about,
-// so a file is written with a head of fixed size (padded varints, which real etcd reads) that is
-// filled in at the end; the data itself is never held as a whole.
+// The snapshot file format. The CRC and both lengths precede the data they describe. To stream the state, the
+// writer reserves a fixed-size header of padded varints, which etcd accepts, and fills it in last.
 //
 //   crc | length of the rest | length of the state | state, in chunks | metadata
-//   '----------- head, 18 bytes -------------------'
-//                              '------------- what the crc is about ------------'
+//   '---------- header, 18 bytes ------------------'
+//                              '-------------- covered by the crc --------------'
 
 import { decodeSnapshot, encodeSnapshot, Reader } from "@kv/raft/codec";
 import type { Snapshot, SnapshotMeta } from "@kv/raft";
@@ -16,20 +15,20 @@ const STATE_TAG = 0x0a;
 const VARINT_BYTES = 5;
 const FIELD_BYTES = 1 + VARINT_BYTES;
 
-/** Bytes in front of the state. */
+/** The size of the header that precedes the state. */
 export const HEAD_BYTES: number = 3 * FIELD_BYTES;
-/** What a length of five varint bytes can say. */
+/** The largest length that fits in a five-byte varint. */
 const LENGTH_MAX_BYTES = 2 ** 35 - 1;
 
-/** The bytes behind the state. */
+/** Encodes the metadata that follows the state. */
 export function encodeSnapshotTail(meta: SnapshotMeta): Uint8Array {
   return encodeSnapshot({ meta, data: null });
 }
 
 /**
- * The head of a file.
+ * Encodes the file header.
  *
- * @param tail what follows the state; `crc` is that of state and tail together.
+ * @param tail The bytes after the state. `crc` covers the state followed by the tail.
  */
 export function encodeSnapshotHead(stateBytes: number, tail: Uint8Array, crc: number): Uint8Array {
   const followingBytes = stateBytes + tail.length;
@@ -44,17 +43,17 @@ export function encodeSnapshotHead(stateBytes: number, tail: Uint8Array, crc: nu
 }
 
 /**
- * Whether a file was synced before it got its name, as `Snapshotter` does it; it can be told by the head of fixed
- * size. Real etcd gives the name first, and writes lengths as short as they are: up to 256 MB they need no fifth byte.
+ * Reports whether a file has the fixed-size header of `Snapshotter`, which fsyncs before renaming. etcd
+ * writes directly to the final name and uses minimal varints, which need a fifth byte only above 256 MB.
  */
 export function wasSyncedFirst(bytes: Uint8Array): boolean {
   const length = bytes.subarray(FIELD_BYTES + 1, FIELD_BYTES + VARINT_BYTES);
   return bytes[FIELD_BYTES] === CONTENT_TAG && length.every((byte) => byte >= 0x80);
 }
 
-/** Where in a file the state is, and what has to be true of it. */
+/** The offsets, lengths and checksum in a snapshot file's header. */
 export interface SnapshotLayout {
-  /** Of everything from `contentStart` to the end. */
+  /** The CRC of everything from `contentStart` to the end of the file. */
   readonly crc: number;
   readonly contentStart: number;
   readonly contentBytes: number;
@@ -63,9 +62,9 @@ export interface SnapshotLayout {
 }
 
 /**
- * Reads it from the first bytes of a file, by whomever it was written; `HEAD_BYTES` of them are enough.
+ * Parses the header of a file written by this package or by etcd. It needs at most `HEAD_BYTES` bytes.
  *
- * @throws {Error} if they are not the beginning of a snapshot with a state.
+ * @throws {Error} If the bytes are not the header of a snapshot that has a state.
  */
 export function readSnapshotLayout(start: Uint8Array): SnapshotLayout {
   const [crc, contentField] = numberAfter(start, 0, CRC_TAG);
@@ -74,7 +73,7 @@ export function readSnapshotLayout(start: Uint8Array): SnapshotLayout {
   return { crc, contentStart, contentBytes, stateStart, stateBytes };
 }
 
-/** A varint behind its tag, and where the next field begins. */
+/** Decodes a tagged varint. Returns its value and the offset of the next field. */
 function numberAfter(bytes: Uint8Array, offset: number, tag: number): [value: number, next: number] {
   if (bytes[offset] !== tag) throw new Error("the file does not begin like a snapshot");
   let value = 0;
@@ -87,9 +86,9 @@ function numberAfter(bytes: Uint8Array, offset: number, tag: number): [value: nu
 }
 
 /**
- * The snapshot in a file; its data is a view of `bytes`.
+ * Decodes a whole snapshot file. The snapshot's data is a view of `bytes`.
  *
- * @throws {Error} saying what is wrong with the file.
+ * @throws {Error} If the file is corrupt.
  */
 export function decodeSnapshotFile(bytes: Uint8Array): Snapshot {
   const reader = new Reader(bytes);

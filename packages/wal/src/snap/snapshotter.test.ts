@@ -16,7 +16,10 @@ function metaAt(index: number, term = 2): SnapshotMeta {
 }
 
 function on(disk: SimulatedDisk, warnings: string[] = []): Snapshotter {
-  return new Snapshotter(DIR, { fileSystem: disk, logger: { warn: (message) => warnings.push(message) } });
+  return new Snapshotter(DIR, {
+    fileSystem: disk,
+    logger: { warn: (_, fields) => warnings.push(String(fields?.["code"])) },
+  });
 }
 
 async function* slowly(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
@@ -25,7 +28,7 @@ async function* slowly(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array
 
 async function* failing(): AsyncGenerator<Uint8Array> {
   yield new Uint8Array(10);
-  throw await Promise.resolve(new Error("the store gave up"));
+  throw await Promise.resolve(new Error("the source failed"));
 }
 
 function names(disk: SimulatedDisk): string[] {
@@ -33,7 +36,7 @@ function names(disk: SimulatedDisk): string[] {
 }
 
 describe("a saved snapshot", () => {
-  test("is loaded again, in whatever pieces it came", async () => {
+  test("round-trips for any chunking", async () => {
     await checkProperty(
       asyncProperty(array(uint8Array({ maxLength: 400 }), { maxLength: 6 }), async (chunks) => {
         const whole = Buffer.concat(chunks);
@@ -53,7 +56,7 @@ describe("a saved snapshot", () => {
     );
   });
 
-  test("larger than one write is synced on the way and no piece is larger than a mebibyte", async () => {
+  test("is written in chunks of at most 1 MiB with periodic fsyncs", async () => {
     const disk = new SimulatedDisk();
     const data = new Uint8Array(9 * 1024 * 1024 + 5).map((_, i) => i);
 
@@ -64,41 +67,38 @@ describe("a saved snapshot", () => {
     expect(Buffer.compare((await on(disk).load())!.data!, data)).toBe(0);
   });
 
-  test.each([1, 256 * 1024, 600_000])("of %i bytes may stay in its file", async (sizeBytes) => {
+  test.each([1, 256 * 1024, 600_000])("of %i bytes can be loaded lazily", async (sizeBytes) => {
     const disk = new SimulatedDisk();
     const state = new Uint8Array(sizeBytes).map((_, i) => i % 251);
     await on(disk).save(metaAt(1), state);
 
-    const snapshot = await on(disk).load({ leavesState: true });
+    const snapshot = await on(disk).load({ lazySnapshot: true });
 
     expect(snapshot).toMatchObject({ meta: metaAt(1), data: null, source: { sizeBytes } });
-    for (const pieces of [snapshot!.source!.read(), snapshot!.source!.readLent()]) {
+    for (const chunks of [snapshot!.source!.read(), snapshot!.source!.readReusingBuffer!()]) {
       const copies: Buffer[] = [];
-      for await (const piece of pieces) copies.push(Buffer.from(piece));
+      for await (const chunk of chunks) copies.push(Buffer.from(chunk));
       expect(Buffer.concat(copies).equals(state)).toBe(true);
     }
   });
 
-  test.each([false, true])(
-    "with any bit flipped is not loaded; left in its file: %j",
-    async (leavesState) => {
-      const disk = new SimulatedDisk();
-      await on(disk).save(metaAt(1), Buffer.from("state"));
-      const file = `${DIR}/${names(disk)[0]!}`;
-      const bytes = disk.content(file);
-      for (let bit = 0; bit < bytes.length * 8; bit++) {
-        const flipped = Buffer.from(bytes);
-        flipped[bit >>> 3]! ^= 1 << (bit & 7);
-        const damaged = new SimulatedDisk();
-        damaged.overwrite(file, flipped);
-        expect(await on(damaged).load({ leavesState }), `bit ${bit}`).toBeNull();
-      }
-    },
-  );
+  test.each([false, true])("is not loaded if any bit is flipped (lazy: %j)", async (lazySnapshot) => {
+    const disk = new SimulatedDisk();
+    await on(disk).save(metaAt(1), Buffer.from("state"));
+    const file = `${DIR}/${names(disk)[0]!}`;
+    const bytes = disk.content(file);
+    for (let bit = 0; bit < bytes.length * 8; bit++) {
+      const flipped = Buffer.from(bytes);
+      flipped[bit >>> 3]! ^= 1 << (bit & 7);
+      const corrupt = new SimulatedDisk();
+      corrupt.overwrite(file, flipped);
+      expect(await on(corrupt).load({ lazySnapshot }), `bit ${bit}`).toBeNull();
+    }
+  });
 });
 
 describe("loading", () => {
-  test("takes the newest that is whole and puts broken ones aside", async () => {
+  test("returns the newest valid snapshot and renames corrupt ones", async () => {
     const disk = new SimulatedDisk();
     const warnings: string[] = [];
     await on(disk).save(metaAt(0x10, 1), Buffer.from("old"));
@@ -118,10 +118,10 @@ describe("loading", () => {
       "0000000000000001-0000000000000030.snap.broken",
       "0000000000000002-0000000000000030.snap.broken",
     ]);
-    expect(warnings).toEqual(["snapshot file is broken", "snapshot file is broken"]);
+    expect(warnings).toEqual(["snapshot-corrupt", "snapshot-corrupt"]);
   });
 
-  test("removes the rest of an interrupted save and warns of strangers", async () => {
+  test("removes leftovers of an interrupted save and warns about unknown files", async () => {
     const disk = new SimulatedDisk();
     const warnings: string[] = [];
     for (const name of ["0000000000000001-0000000000000030.snap.tmp", "tmp123", "db"]) {
@@ -131,10 +131,10 @@ describe("loading", () => {
     expect(await on(disk, warnings).load()).toBeNull();
 
     expect(names(disk)).toEqual(["db", "tmp123"]);
-    expect(warnings).toEqual(["skipped unexpected non snapshot file"]);
+    expect(warnings).toEqual(["snapshot-dir-unknown-file"]);
   });
 
-  test("of an empty state leaves nothing in the file", async () => {
+  test("lazily returns no source for an empty state", async () => {
     const disk = new SimulatedDisk();
     await disk.makeDirectory(DIR);
     const content = encodeSnapshot({ meta: metaAt(5), data: null });
@@ -143,14 +143,14 @@ describe("loading", () => {
     file.bytes(2, content);
     disk.overwrite(`${DIR}/0000000000000002-0000000000000005.snap`, file.take());
 
-    expect(await on(disk).load({ leavesState: true })).toEqual({ meta: metaAt(5), data: null });
+    expect(await on(disk).load({ lazySnapshot: true })).toEqual({ meta: metaAt(5), data: null });
   });
 
-  test("finds nothing where there is no directory", async () => {
+  test("returns null if the directory is missing", async () => {
     expect(await on(new SimulatedDisk()).load()).toBeNull();
   });
 
-  test("does not take a file that cannot be read for a broken one", async () => {
+  test("does not treat an unreadable file as corrupt", async () => {
     const disk = new SimulatedDisk();
     await on(disk).save(metaAt(1), Buffer.from("state"));
     disk.beforeOperation = (operation, file) => {
@@ -162,36 +162,33 @@ describe("loading", () => {
   });
 });
 
-describe("after a write that failed", () => {
+describe("after a failed write", () => {
   test.each([
     [false, "once it is loaded"],
     [true, "once it is found"],
-  ])(
-    "a snapshot of real etcd, which has its name before its sync, is on the disk (%j) %s",
-    async (leavesState) => {
-      const disk = new SimulatedDisk();
-      await disk.makeDirectory(DIR);
-      const content = encodeSnapshot({ meta: metaAt(5), data: Buffer.from("state") });
-      const file = new Writer();
-      file.uint64(1, crc32c(content, 0));
-      file.bytes(2, content);
-      const handle = await disk.open(`${DIR}/0000000000000002-0000000000000005.snap`, "create");
-      const bytes = file.take();
-      await handle.write(bytes, bytes.length, 0);
-      disk.failOnce("datasync");
-      await expect(handle.datasync()).rejects.toMatchObject({ code: "EIO" });
+  ])("an etcd snapshot, which is named before its fsync, is durable (lazy: %j) %s", async (lazySnapshot) => {
+    const disk = new SimulatedDisk();
+    await disk.makeDirectory(DIR);
+    const content = encodeSnapshot({ meta: metaAt(5), data: Buffer.from("state") });
+    const file = new Writer();
+    file.uint64(1, crc32c(content, 0));
+    file.bytes(2, content);
+    const handle = await disk.open(`${DIR}/0000000000000002-0000000000000005.snap`, "create");
+    const bytes = file.take();
+    await handle.write(bytes, bytes.length, 0);
+    disk.failOnce("datasync");
+    await expect(handle.datasync()).rejects.toMatchObject({ code: "EIO" });
 
-      await on(disk).load({ readOnly: true });
-      expect(await on(disk.crash(LOST_POWER)).load()).toBeNull();
-      await on(disk).load({ leavesState });
+    await on(disk).load({ readOnly: true });
+    expect(await on(disk.crash(LOST_POWER)).load()).toBeNull();
+    await on(disk).load({ lazySnapshot });
 
-      const found = await on(disk.crash(LOST_POWER)).load();
-      expect(found?.meta).toEqual(metaAt(5));
-      expect(Buffer.from(found!.data!).toString()).toBe("state");
-    },
-  );
+    const found = await on(disk.crash(LOST_POWER)).load();
+    expect(found?.meta).toEqual(metaAt(5));
+    expect(Buffer.from(found!.data!).toString()).toBe("state");
+  });
 
-  test("a snapshot whose name may not be on the disk is not found by the next start", async () => {
+  test("a snapshot whose directory fsync failed is not loaded", async () => {
     const disk = new SimulatedDisk();
     await on(disk).save(metaAt(1), Buffer.from("old"));
     disk.failOnce("syncDirectory");
@@ -204,7 +201,7 @@ describe("after a write that failed", () => {
 describe("saving", () => {
   const OPERATIONS: readonly DiskOperation[] = ["open", "write", "datasync", "rename", "syncDirectory"];
 
-  test.each(OPERATIONS)("that fails on %s leaves the older snapshot", async (broken) => {
+  test.each(OPERATIONS)("keeps the previous snapshot if %s fails", async (broken) => {
     const disk = new SimulatedDisk();
     await on(disk).save(metaAt(1), Buffer.from("old"));
     disk.beforeOperation = (operation, file) => {
@@ -218,7 +215,7 @@ describe("saving", () => {
     expect(names(disk).filter((name) => name.endsWith(".tmp"))).toEqual([]);
   });
 
-  test("whose source fails leaves nothing", async () => {
+  test("leaves no file if the source fails", async () => {
     const disk = new SimulatedDisk();
 
     await expect(on(disk).save(metaAt(2), failing())).rejects.toMatchObject({ code: "E_FAILED" });

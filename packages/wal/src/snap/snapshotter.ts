@@ -1,18 +1,18 @@
-// The snapshot files of a member: one directory, the newest good one counts.
+// Manages a member's snapshot directory. The newest valid file is the current snapshot.
 //
-//   %016x-%016x.snap      term - index, so that names sort by age
+//   %016x-%016x.snap      term and index, so that names sort by age
 
 import * as path from "node:path";
 import type { SnapshotMeta, SnapshotSource } from "@kv/raft";
 import { assert, assertBytes } from "../assert.ts";
 import { crc32c } from "../crc32c.ts";
-import { WalError } from "../errors.ts";
-import { SNAPSHOT_MODE, syncFile, writeAll } from "../file-system.ts";
+import { reasonOf, WalError } from "../errors.ts";
+import { listOrEmpty, removeIfPresent, SNAPSHOT_MODE, syncFile, writeAll } from "../file-system.ts";
 import type { FileHandle, FileSystem } from "../file-system.ts";
 import { readFile } from "../log-reader.ts";
 import { purgeOldest } from "../purge.ts";
 import { BROKEN_SUFFIX, hex16, UNFINISHED_SUFFIX } from "../segment.ts";
-import { createAnew } from "../segment-file.ts";
+import { recreateFile } from "../segment-file.ts";
 import type { WalLogger } from "../options.ts";
 import {
   decodeSnapshotFile,
@@ -21,60 +21,68 @@ import {
   HEAD_BYTES,
   wasSyncedFirst,
 } from "./snapshot-file.ts";
-import { isMissing } from "../system-error.ts";
-import { SlowRemoval } from "./removal.ts";
+import { IncrementalDeleter } from "./incremental-delete.ts";
 import { checkStateFile, readState, type StoredSnapshot } from "./state-reader.ts";
 
 const SUFFIX = ".snap";
 
-/** Large pieces are written one of these at a time, so that checksumming one stays below a millisecond. */
+/** The maximum size of one write, which keeps each checksum call under a millisecond. */
 const WRITE_BYTES = 1024 * 1024;
-/** One sync at the end of 200 MB stalls the log's own for 100 ms; one every few MiB for 10 to 15. */
+/**
+ * Fsync periodically: one fsync of 200 MB stalls the WAL's fsync for 100 ms, one of a few MiB for 10 to 15
+ * ms.
+ */
 const SYNC_EVERY_BYTES = 4 * 1024 * 1024;
 
-/** Names of 3.x for its own database, and of repairs: known, and nothing to warn about. */
+/** Matches files that need no warning: etcd 3's database files and corrupt snapshots that were renamed. */
 const KNOWN_OTHERS = /^db$|\.snap\.db$|\.broken$/;
 
-/** The state of a snapshot: whole, in pieces, or as it is being produced. */
+/** A snapshot's state, as one buffer or as a sequence of chunks. */
 export type SnapshotChunks = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-/** What a `Snapshotter` runs on. */
+/** The dependencies of a `Snapshotter`. */
 export interface SnapshotterDeps {
   readonly fileSystem: FileSystem;
   readonly logger?: WalLogger;
 }
 
-/** Saves and loads snapshots. At most one `save` is in flight. */
+/** Saves and loads snapshots. At most one `save` may be in flight. */
 export class Snapshotter {
   readonly #directory: string;
   readonly #fileSystem: FileSystem;
   readonly #logger: WalLogger | null;
-  readonly #slowRemoval: SlowRemoval;
+  readonly #deleter: IncrementalDeleter;
   #isSaving = false;
 
   constructor(directory: string, deps: SnapshotterDeps) {
-    this.#directory = path.resolve(directory); // the program may change its own later
+    this.#directory = path.resolve(directory); // the working directory may change later
     this.#fileSystem = deps.fileSystem;
     this.#logger = deps.logger ?? null;
-    this.#slowRemoval = new SlowRemoval(deps.fileSystem);
+    this.#deleter = new IncrementalDeleter(deps.fileSystem);
   }
 
   /**
-   * The newest snapshot that is whole, or null. Newer ones that are not are renamed to `….broken`, and
-   * the rest of an interrupted save is removed, unless `readOnly`. It is on the disk when this resolves: the log
-   * before it may go.
+   * Loads the newest valid snapshot, or returns null. Unless `readOnly` is set, it also renames newer corrupt
+   * files to `….broken`, removes leftovers of interrupted saves, and makes the snapshot durable so that the
+   * WAL before it can be purged.
    *
-   * The data is a view of the whole file in memory, which it is nearly all of. With `leavesState` it stays in the file: then
-   * there is a `source` instead of it, unless it is empty.
+   * The snapshot's data is a view of the whole file. With `lazySnapshot`, a non-empty state stays on disk and
+   * is available through `source`.
    *
    * @throws {WalError} `E_IO`, `E_FAILED`
    */
   async load(
-    options: { readonly readOnly?: boolean; readonly leavesState?: boolean } = {},
+    options: {
+      readonly readOnly?: boolean;
+      readonly lazySnapshot?: boolean;
+      /** @deprecated Use `lazySnapshot`. */
+      readonly leavesState?: boolean;
+    } = {},
   ): Promise<StoredSnapshot | null> {
     const readOnly = options.readOnly ?? false;
+    const isLazy = (options.lazySnapshot ?? options.leavesState) === true;
     for (const name of (await this.#names(readOnly)).toReversed()) {
-      const found = options.leavesState === true ? await this.#findFile(name, readOnly) : null;
+      const found = isLazy ? await this.#findFile(name, readOnly) : null;
       const snapshot = found ?? (await this.#loadFile(name, readOnly));
       if (snapshot !== null) return snapshot;
     }
@@ -82,10 +90,9 @@ export class Snapshotter {
   }
 
   /**
-   * Writes a snapshot; when this resolves it is durable and `load` finds it. Until then nothing is
-   * seen of it. The log's snapshot record must be durable before.
+   * Writes a snapshot atomically and durably. The WAL's snapshot record must already be durable.
    *
-   * @throws {WalError} `E_FAILED`; what was written is removed.
+   * @throws {WalError} `E_FAILED`. The partial file is removed.
    */
   async save(meta: SnapshotMeta, data: SnapshotChunks): Promise<void> {
     assert(!this.#isSaving, "at most one snapshot is being saved");
@@ -97,13 +104,18 @@ export class Snapshotter {
     try {
       await this.#fileSystem.makeDirectory(this.#directory);
       const isNew = (await this.#fileSystem.status(finished)) === null;
-      await this.#writeFile(unfinished, meta, data);
+      const file = await recreateFile(this.#fileSystem, unfinished, SNAPSHOT_MODE);
+      try {
+        await writeSnapshot(file, meta, data);
+      } finally {
+        await file.close();
+      }
       await this.#fileSystem.rename(unfinished, finished);
       if (isNew) leftOver = finished;
       await this.#fileSystem.syncDirectory(this.#directory);
     } catch (cause) {
-      // A name that may not be on the disk must not be found by the next start. When removing fails too, the save
-      // has still failed for a better reason.
+      // The next start must not find a file whose name may not be durable. Report the original error even if
+      // the removal fails.
       await this.#fileSystem.remove(leftOver).catch(() => undefined);
       throw new WalError("E_FAILED", "the snapshot cannot be saved", { cause });
     } finally {
@@ -112,8 +124,8 @@ export class Snapshotter {
   }
 
   /**
-   * The state of a snapshot that was saved or loaded, to be read from its file when somebody needs it. A file that is
-   * removed while it is read is read to its end.
+   * Returns a source that streams the state of a saved or loaded snapshot from its file. A read in progress
+   * completes even if the file is purged.
    */
   source(meta: SnapshotMeta, sizeBytes: number): SnapshotSource {
     const file = this.#fileOf(meta);
@@ -121,57 +133,63 @@ export class Snapshotter {
   }
 
   /**
-   * Removes the oldest snapshots while there are more than `maxSnapshots`; 0 keeps all. With `isSlow` a large one goes
-   * over seconds, so that what is synced meanwhile does not have to wait for the disk to take it back.
+   * Removes the oldest snapshots until `maxSnapshots` remain; 0 keeps all. With `isSlow`, large files are
+   * deleted over several seconds so that concurrent fsyncs do not stall.
    *
-   * @returns the names removed.
+   * @returns The names of the removed files.
    * @throws {WalError} `E_IO`
    */
   async purge(options: { readonly maxSnapshots: number; readonly isSlow?: boolean }): Promise<string[]> {
     const names = await this.#names(true);
-    const remover = options.isSlow === true ? this.#slowRemoval : this.#fileSystem;
+    const remover = options.isSlow === true ? this.#deleter : this.#fileSystem;
     return purgeOldest(this.#directory, names, options.maxSnapshots, () => true, remover);
   }
 
-  /** Ends the slowness of `purge`, for who wants to stop. */
+  /** Makes a throttled `purge` finish at full speed. Call it before shutting down. */
+  stopThrottling(): void {
+    this.#deleter.stopThrottling();
+  }
+
+  /** @deprecated Use `stopThrottling`. */
   hurry(): void {
-    this.#slowRemoval.hurry();
+    this.stopThrottling();
   }
 
   #fileOf({ term, index }: SnapshotMeta): string {
     return path.join(this.#directory, `${hex16(term)}-${hex16(index)}${SUFFIX}`);
   }
 
-  /** The snapshot files, oldest first. */
+  /** Lists the snapshot files, oldest first. */
   async #names(readOnly: boolean): Promise<string[]> {
-    const names = await this.#fileSystem.list(this.#directory).catch((cause: unknown): string[] => {
-      if (isMissing(cause)) return [];
-      throw new WalError("E_IO", "the snapshot directory cannot be listed", { cause });
-    });
+    const names = await listOrEmpty(this.#fileSystem, this.#directory, "snapshot");
     for (const name of names) {
-      if (name.endsWith(SUFFIX) || KNOWN_OTHERS.test(name)) continue;
-      if (!name.endsWith(SUFFIX + UNFINISHED_SUFFIX)) {
-        if (!readOnly) this.#logger?.warn("skipped unexpected non snapshot file", { name });
-      } else if (!readOnly) {
-        await this.#fileSystem.remove(path.join(this.#directory, name)).catch((cause: unknown) => {
-          if (isMissing(cause)) return; // a purge that was under way when this program closed the storage has ended
-          throw new WalError("E_IO", `${name} cannot be removed`, { cause });
+      if (readOnly || name.endsWith(SUFFIX) || KNOWN_OTHERS.test(name)) continue;
+      if (name.endsWith(SUFFIX + UNFINISHED_SUFFIX)) {
+        // A purge that was still running when the storage was closed may have removed it.
+        await removeIfPresent(this.#fileSystem, path.join(this.#directory, name));
+      } else {
+        this.#logger?.warn("skipped unexpected non snapshot file", {
+          code: "snapshot-dir-unknown-file",
+          name,
         });
       }
     }
     return names.filter((name) => name.endsWith(SUFFIX)).toSorted();
   }
 
-  /** Null if the file has to be loaded to know what is in it. */
+  /** Validates a file without loading its state. Returns null if the file must be fully loaded instead. */
   async #findFile(name: string, readOnly: boolean): Promise<StoredSnapshot | null> {
     const file = path.join(this.#directory, name);
     const found = await checkStateFile(this.#fileSystem, file);
     if (found === null) return null;
     const { meta, stateBytes, head } = found;
+    const readReusingBuffer = (): AsyncIterable<Uint8Array> =>
+      readState(this.#fileSystem, file, stateBytes, true);
     const source = {
       sizeBytes: stateBytes,
       read: () => readState(this.#fileSystem, file, stateBytes),
-      readLent: () => readState(this.#fileSystem, file, stateBytes, true),
+      readReusingBuffer,
+      readLent: readReusingBuffer,
     };
     if (!readOnly) await this.#secure(file, head, meta, source.read());
     return { meta, data: null, source };
@@ -199,15 +217,16 @@ export class Snapshotter {
       const { meta, data } = decodeSnapshotFile(bytes);
       return { meta, data };
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
-      this.#logger?.warn("snapshot file is broken", { name, reason });
+      const reason = reasonOf(error);
+      this.#logger?.warn("snapshot file is corrupt", { code: "snapshot-corrupt", name, reason });
       return null;
     }
   }
 
-  /** Sees to it that a loaded snapshot is on the disk and not only in the memory of the system. */
+  /** Ensures that a loaded snapshot is on disk, not just in the page cache. */
   async #secure(file: string, head: Uint8Array, meta: SnapshotMeta, state: SnapshotChunks): Promise<void> {
-    // After a failed write Linux still shows what is not on the disk, so another writer's file is written anew.
+    // Linux keeps serving pages whose writeback failed, so rewrite a file that was named before it was
+    // fsynced.
     if (!wasSyncedFirst(head) && meta.index > 0) return this.save(meta, state);
     try {
       await syncFile(this.#fileSystem, file);
@@ -216,49 +235,29 @@ export class Snapshotter {
       throw new WalError("E_IO", `${path.basename(file)} cannot be synced`, { cause });
     }
   }
-
-  async #writeFile(unfinished: string, meta: SnapshotMeta, data: SnapshotChunks): Promise<void> {
-    const file = await createAnew(this.#fileSystem, unfinished, SNAPSHOT_MODE);
-    try {
-      const tail = encodeSnapshotTail(meta);
-      const output = new SnapshotOutput(file);
-      for await (const chunk of data instanceof Uint8Array ? [data] : data) await output.write(chunk);
-      const stateBytes = output.sizeBytes - HEAD_BYTES;
-      await output.write(tail);
-      await output.finish(encodeSnapshotHead(stateBytes, tail, output.crc));
-    } finally {
-      await file.close();
-    }
-  }
 }
 
-/** A file that is written from behind its head to its end, then gets the head. */
-class SnapshotOutput {
-  sizeBytes = HEAD_BYTES;
-  /** Of everything written so far. */
-  crc = 0;
-  readonly #file: FileHandle;
-  #syncedBytes = 0;
-
-  constructor(file: FileHandle) {
-    this.#file = file;
-  }
-
-  async write(chunk: Uint8Array): Promise<void> {
+/** Streams the body of a snapshot file, then writes its header and fsyncs it. */
+async function writeSnapshot(file: FileHandle, meta: SnapshotMeta, data: SnapshotChunks): Promise<void> {
+  let sizeBytes = HEAD_BYTES;
+  let syncedBytes = 0;
+  let bodyCrc = 0;
+  const append = async (chunk: Uint8Array): Promise<void> => {
     assertBytes(chunk);
     for (let start = 0; start < chunk.length; start += WRITE_BYTES) {
-      const piece = chunk.subarray(start, start + WRITE_BYTES);
-      this.crc = crc32c(piece, this.crc);
-      await writeAll(this.#file, piece, this.sizeBytes);
-      this.sizeBytes += piece.length;
-      if (this.sizeBytes - this.#syncedBytes < SYNC_EVERY_BYTES) continue;
-      await this.#file.datasync();
-      this.#syncedBytes = this.sizeBytes;
+      const part = chunk.subarray(start, start + WRITE_BYTES);
+      bodyCrc = crc32c(part, bodyCrc);
+      await writeAll(file, part, sizeBytes);
+      sizeBytes += part.length;
+      if (sizeBytes - syncedBytes < SYNC_EVERY_BYTES) continue;
+      await file.datasync();
+      syncedBytes = sizeBytes;
     }
-  }
-
-  async finish(head: Uint8Array): Promise<void> {
-    await writeAll(this.#file, head, 0);
-    await this.#file.datasync();
-  }
+  };
+  const tail = encodeSnapshotTail(meta);
+  for await (const chunk of data instanceof Uint8Array ? [data] : data) await append(chunk);
+  const stateBytes = sizeBytes - HEAD_BYTES;
+  await append(tail);
+  await writeAll(file, encodeSnapshotHead(stateBytes, tail, bodyCrc), 0);
+  await file.datasync();
 }

@@ -16,49 +16,49 @@ async function saved(state: Uint8Array): Promise<{ disk: SimulatedDisk; source: 
   return { disk, source: snapshotter.source(META, state.length) };
 }
 
-async function piecesOf(source: SnapshotSource, onPiece: () => void = () => {}): Promise<Uint8Array[]> {
-  const pieces: Uint8Array[] = [];
-  for await (const piece of source.read()) {
-    pieces.push(piece);
-    onPiece();
+async function chunksOf(source: SnapshotSource, onChunk: () => void = () => {}): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of source.read()) {
+    chunks.push(chunk);
+    onChunk();
   }
-  return pieces;
+  return chunks;
 }
 
-test.each([0, 1, 256 * 1024, 1_000_000])("a state of %i bytes is read as it was saved", async (sizeBytes) => {
+test.each([0, 1, 256 * 1024, 1_000_000])("streams a state of %i bytes", async (sizeBytes) => {
   const state = new Uint8Array(sizeBytes).map((_, i) => i);
   const { source } = await saved(state);
 
-  expect(Buffer.concat(await piecesOf(source)).equals(state)).toBe(true);
-  expect(Buffer.concat(await piecesOf(source)).equals(state)).toBe(true);
+  expect(Buffer.concat(await chunksOf(source)).equals(state)).toBe(true);
+  expect(Buffer.concat(await chunksOf(source)).equals(state)).toBe(true);
 });
 
-test("a file that is removed while it is read is read to its end, and then it is gone", async () => {
+test("finishes reading a file that is removed, but fails later reads", async () => {
   const state = new Uint8Array(1_000_000).fill(3);
   const { disk, source } = await saved(state);
 
-  const pieces = await piecesOf(source, () => disk.files.delete(FILE));
+  const chunks = await chunksOf(source, () => disk.files.delete(FILE));
 
-  expect(Buffer.concat(pieces).equals(state)).toBe(true);
-  await expect(piecesOf(source)).rejects.toMatchObject({ code: "E_IO", systemCode: "ENOENT" });
+  expect(Buffer.concat(chunks).equals(state)).toBe(true);
+  await expect(chunksOf(source)).rejects.toMatchObject({ code: "E_IO", systemCode: "ENOENT" });
 });
 
-test("a disk that fails while a piece is being used is told when the next is asked for", async () => {
+test("reports a read-ahead error when the next chunk is requested", async () => {
   const { disk, source } = await saved(new Uint8Array(3_000_000).fill(3));
   let readCount = 0;
   disk.beforeOperation = (operation, file) => {
-    // The beginning and one piece have been read.
+    // Fail after the header and the first chunk.
     if (operation === "read" && ++readCount > 2) throw systemError("EIO", file);
   };
-  const pieces = source.read()[Symbol.asyncIterator]();
+  const chunks = source.read()[Symbol.asyncIterator]();
 
-  expect((await pieces.next()).value).toHaveLength(1024 * 1024);
+  expect((await chunks.next()).value).toHaveLength(1024 * 1024);
   await new Promise((resolve) => setImmediate(resolve));
 
-  await expect(pieces.next()).rejects.toMatchObject({ code: "E_IO", systemCode: "EIO" });
+  await expect(chunks.next()).rejects.toMatchObject({ code: "E_IO", systemCode: "EIO" });
 });
 
-test("a state with a wrong byte anywhere is never read to its end", async () => {
+test("withholds the last chunk of a corrupt file", async () => {
   const { disk, source } = await saved(new Uint8Array(600_000).fill(3));
   const good = Buffer.from(disk.content(FILE));
   for (const offset of [0, 3, 8, 14, 18, 300_000, 600_017, good.length - 1]) {
@@ -67,16 +67,16 @@ test("a state with a wrong byte anywhere is never read to its end", async () => 
     disk.overwrite(FILE, bad);
     let readBytes = 0;
     const reading = (async () => {
-      for await (const piece of source.read()) readBytes += piece.length;
+      for await (const chunk of source.read()) readBytes += chunk.length;
     })();
     await expect(reading, `offset ${offset}`).rejects.toMatchObject({ code: "E_IO" });
     expect(readBytes).toBeLessThan(600_000);
   }
   disk.overwrite(FILE, good.subarray(0, good.length - 1));
-  await expect(piecesOf(source)).rejects.toMatchObject({ code: "E_IO" });
+  await expect(chunksOf(source)).rejects.toMatchObject({ code: "E_IO" });
 });
 
-test("the state in a file of etcd, whose lengths are as short as they can be, is found", async () => {
+test("reads an etcd snapshot with minimal varints", async () => {
   const state = new Uint8Array(300).fill(9);
   const content = encodeSnapshot({ meta: META, data: state });
   const writer = new Writer();
@@ -85,7 +85,7 @@ test("the state in a file of etcd, whose lengths are as short as they can be, is
   const disk = new SimulatedDisk();
   disk.overwrite(FILE, writer.take());
 
-  const pieces = await piecesOf(new Snapshotter(DIR, { fileSystem: disk }).source(META, state.length));
+  const chunks = await chunksOf(new Snapshotter(DIR, { fileSystem: disk }).source(META, state.length));
 
-  expect(Buffer.concat(pieces).equals(state)).toBe(true);
+  expect(Buffer.concat(chunks).equals(state)).toBe(true);
 });

@@ -1,24 +1,29 @@
-// Reads snapshot files in pieces: for a member that needs the state, and for a start, where a large state need not be in
-// memory as a whole. Getting 200 MB of new memory and going through them takes a second, the same in pieces a tenth of that.
+// Streams the state from a snapshot file, to send it to a follower or to restore it at startup. Allocating
+// and reading 200 MB in one buffer takes a second; streaming takes a tenth of that.
 
 import * as path from "node:path";
 import type { Snapshot, SnapshotMeta, SnapshotSource } from "@kv/raft";
 import { decodeSnapshot } from "@kv/raft/codec";
 import { crc32c } from "../crc32c.ts";
 import { WalError } from "../errors.ts";
-import { SNAPSHOT_MODE } from "../file-system.ts";
+import { SNAPSHOT_MODE, withFile } from "../file-system.ts";
 import type { FileHandle, FileSystem } from "../file-system.ts";
 import { HEAD_BYTES, readSnapshotLayout, type SnapshotLayout } from "./snapshot-file.ts";
 
-/** Read and handed on at a time. */
-const PIECE_BYTES = 1024 * 1024;
-/** No longer metadata has been seen; whoever finds some reads the file as a whole. */
+/** The size of each chunk. */
+const CHUNK_BYTES = 1024 * 1024;
+/**
+ * The size limit for the metadata that follows the state. A file that exceeds it is loaded whole, not
+ * streamed.
+ */
 const TAIL_MAX_BYTES = 1024 * 1024;
 
-/** How many read each file just now, by its path. */
+/** The number of active readers, by file path. */
 const readerCounts = new Map<string, number>();
 
-/** Whether this process reads the state in `file`, which then must stay whole even when it loses its name. */
+/**
+ * Reports whether this process is reading `file`. If so, the file may be unlinked but must not be truncated.
+ */
 export function isBeingRead(file: string): boolean {
   return readerCounts.has(file);
 }
@@ -30,22 +35,23 @@ function countReader(file: string, change: 1 | -1): void {
 }
 
 /**
- * The state in `file`, which must have `sizeBytes`. The last piece is held back until the checksum is known to be right.
+ * Streams the state in `file`, which must be `sizeBytes` long. The last chunk is withheld until the CRC is
+ * verified.
  *
- * @param isLent each piece is overwritten when the next one is asked for.
- * @throws {WalError} `E_IO` when the file is gone, cannot be read or is damaged.
+ * @param reuseBuffer If true, each chunk is overwritten when the next is requested.
+ * @throws {WalError} `E_IO` if the file is missing, unreadable or corrupt.
  */
 export async function* readState(
   fileSystem: FileSystem,
   file: string,
   sizeBytes: number,
-  isLent: boolean = false,
+  reuseBuffer: boolean = false,
 ): AsyncGenerator<Uint8Array> {
   let handle: FileHandle | null = null;
   countReader(file, 1);
   try {
     handle = await fileSystem.open(file, "read", SNAPSHOT_MODE);
-    yield* readChecked(handle, sizeBytes, isLent);
+    yield* readChecked(handle, sizeBytes, reuseBuffer);
   } catch (cause) {
     throw new WalError("E_IO", `the state in ${path.basename(file)} cannot be read`, { cause });
   } finally {
@@ -54,9 +60,14 @@ export async function* readState(
   }
 }
 
-/** The state in a file, also for who copies what he reads. */
+/** Streams the state from a snapshot file. */
 export interface StateSource extends SnapshotSource {
-  /** As `read`, but each piece is overwritten when the next one is asked for: a third of the time. */
+  /**
+   * Like `read`, but takes a third of the time because each chunk is overwritten when the next one is requested.
+   * Every source that this package returns has it.
+   */
+  readReusingBuffer?(): AsyncIterable<Uint8Array>;
+  /** @deprecated Use `readReusingBuffer`. */
   readLent(): AsyncIterable<Uint8Array>;
 }
 
@@ -65,29 +76,24 @@ export interface StoredSnapshot extends Snapshot {
   readonly source?: StateSource;
 }
 
-/** What a snapshot file is about. */
+/** Describes a validated snapshot file. */
 export interface StateFile {
   readonly meta: SnapshotMeta;
   readonly stateBytes: number;
-  /** The first bytes of the file. */
+  /** The file's header bytes. */
   readonly head: Uint8Array;
 }
 
 /**
- * Reads all of a file, to see whether it is whole, and keeps nothing but its metadata. null: it is not, or it is laid out in
- * a way that this does not know; then `decodeSnapshotFile` judges.
+ * Verifies a file's CRC and returns its metadata without retaining the state. Returns null if the file is
+ * corrupt or has an unexpected layout; the caller then falls back to `decodeSnapshotFile`.
  *
- * @throws {WalError} `E_IO` when it cannot be read.
+ * @throws {WalError} `E_IO` if the file cannot be read.
  */
 export async function checkStateFile(fileSystem: FileSystem, file: string): Promise<StateFile | null> {
   try {
     const status = await fileSystem.status(file);
-    const handle = await fileSystem.open(file, "read", SNAPSHOT_MODE);
-    try {
-      return await checkFile(handle, status?.sizeBytes ?? 0);
-    } finally {
-      await handle.close();
-    }
+    return await withFile(fileSystem, file, "read", (handle) => checkFile(handle, status?.sizeBytes ?? 0));
   } catch (cause) {
     throw new WalError("E_IO", `${path.basename(file)} cannot be read`, { cause });
   }
@@ -95,7 +101,7 @@ export async function checkStateFile(fileSystem: FileSystem, file: string): Prom
 
 async function checkFile(handle: FileHandle, sizeBytes: number): Promise<StateFile | null> {
   if (sizeBytes < HEAD_BYTES) return null;
-  const head = await readPiece(handle, 0, HEAD_BYTES);
+  const head = await readChunk(handle, 0, HEAD_BYTES);
   const layout = layoutIn(head);
   if (layout === null || layout.contentStart + layout.contentBytes !== sizeBytes) return null;
   const { crc, contentStart, stateStart, stateBytes } = layout;
@@ -103,9 +109,9 @@ async function checkFile(handle: FileHandle, sizeBytes: number): Promise<StateFi
   const tailBytes = sizeBytes - tailStart;
   if (tailBytes < 0 || tailBytes > TAIL_MAX_BYTES) return null;
   let actual = 0;
-  for await (const piece of piecesOf(handle, contentStart, sizeBytes, true)) actual = crc32c(piece, actual);
+  for await (const chunk of chunksOf(handle, contentStart, sizeBytes, true)) actual = crc32c(chunk, actual);
   if (actual !== crc) return null;
-  const { meta, data } = decodeSnapshot(await readPiece(handle, tailStart, tailBytes));
+  const { meta, data } = decodeSnapshot(await readChunk(handle, tailStart, tailBytes));
   return data === null ? { meta, stateBytes, head } : null;
 }
 
@@ -113,68 +119,70 @@ function layoutIn(head: Uint8Array): SnapshotLayout | null {
   try {
     return readSnapshotLayout(head);
   } catch {
-    return null; // a snapshot without a state begins otherwise
+    return null; // a snapshot without a state has a different header
   }
 }
 
 async function* readChecked(
   handle: FileHandle,
   sizeBytes: number,
-  isLent: boolean,
+  reuseBuffer: boolean,
 ): AsyncGenerator<Uint8Array> {
-  const start = await readPiece(handle, 0, HEAD_BYTES);
+  const start = await readChunk(handle, 0, HEAD_BYTES);
   const { crc, contentStart, contentBytes, stateStart, stateBytes } = readSnapshotLayout(start);
   if (stateBytes !== sizeBytes) throw new Error(`it has ${stateBytes} bytes instead of ${sizeBytes}`);
   let actual = crc32c(start.subarray(contentStart, stateStart), 0);
   const stateEnd = stateStart + stateBytes;
   const checkTail = async (): Promise<void> => {
-    const tail = await readPiece(handle, stateEnd, contentStart + contentBytes - stateEnd);
+    const tail = await readChunk(handle, stateEnd, contentStart + contentBytes - stateEnd);
     if (crc32c(tail, actual) !== crc) throw new Error("its checksum is wrong");
   };
   if (stateBytes === 0) await checkTail();
   let leftBytes = stateBytes;
-  for await (const piece of piecesOf(handle, stateStart, stateEnd, isLent)) {
-    actual = crc32c(piece, actual);
-    leftBytes -= piece.length;
+  for await (const chunk of chunksOf(handle, stateStart, stateEnd, reuseBuffer)) {
+    actual = crc32c(chunk, actual);
+    leftBytes -= chunk.length;
     if (leftBytes === 0) await checkTail();
-    yield piece;
+    yield chunk;
   }
 }
 
-/** Reads ahead: the next piece comes while the one before is being used. */
-async function* piecesOf(
+/** Yields a byte range in chunks, reading one chunk ahead. */
+async function* chunksOf(
   handle: FileHandle,
   start: number,
   end: number,
-  isLent: boolean,
+  reuseBuffer: boolean,
 ): AsyncGenerator<Uint8Array> {
-  let [memory, other] = isLent ? [new Uint8Array(PIECE_BYTES), new Uint8Array(PIECE_BYTES)] : [null, null];
+  let [memory, other] = reuseBuffer
+    ? [new Uint8Array(CHUNK_BYTES), new Uint8Array(CHUNK_BYTES)]
+    : [null, null];
   const readAt = (offset: number): Promise<Uint8Array> => {
     [memory, other] = [other, memory];
-    const piece = readPiece(handle, offset, Math.min(PIECE_BYTES, end - offset), other);
-    piece.catch(() => undefined); // thrown where it is waited for, which may be later
-    return piece;
+    const chunk = readChunk(handle, offset, Math.min(CHUNK_BYTES, end - offset), other);
+    chunk.catch(() => undefined); // the error is thrown when the chunk is awaited
+    return chunk;
   };
   let next = readAt(start);
   try {
-    for (let offset = start; offset < end; offset += PIECE_BYTES) {
-      const piece = await next;
-      if (offset + PIECE_BYTES < end) next = readAt(offset + PIECE_BYTES);
-      yield piece;
+    for (let offset = start; offset < end; offset += CHUNK_BYTES) {
+      const chunk = await next;
+      if (offset + CHUNK_BYTES < end) next = readAt(offset + CHUNK_BYTES);
+      yield chunk;
     }
   } finally {
-    await next.catch(() => undefined); // the file is closed behind this
+    await next.catch(() => undefined); // finish the read before the file is closed
   }
 }
 
-/** Into the beginning of `memory`, or into new one. */
-async function readPiece(
+/** Reads `length` bytes into the start of `memory`, or into a new buffer if it is null. */
+async function readChunk(
   handle: FileHandle,
   offset: number,
   length: number,
   memory: Uint8Array | null = null,
 ): Promise<Uint8Array> {
-  const piece = memory === null ? new Uint8Array(length) : memory.subarray(0, length);
-  if ((await handle.read(piece, offset)) < length) throw new Error("it is too short");
-  return piece;
+  const chunk = memory === null ? new Uint8Array(length) : memory.subarray(0, length);
+  if ((await handle.read(chunk, offset)) < length) throw new Error("it is too short");
+  return chunk;
 }

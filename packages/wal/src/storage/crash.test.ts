@@ -1,5 +1,5 @@
-// A disk that dies at any step of what a member does to it: saves, own snapshots beside them, snapshots of the leader, old
-// files that go. Whatever it leaves, the next start has all that was promised.
+// Crashes the disk at random points during saves, local snapshots, received snapshots and purges, and checks
+// that a restart recovers everything that was acknowledged.
 
 import type { Entry, HardState, Snapshot } from "@kv/raft";
 import { expect, test } from "vitest";
@@ -15,7 +15,7 @@ const SEGMENT_BYTES = 600;
 const RUNS = 20;
 const STEPS = 40;
 
-/** Numbers that are the same in each run. */
+/** Returns a seeded pseudorandom generator. */
 function numbersOf(seed: number): (limit: number) => number {
   let state = seed * 2_654_435_761;
   return (limit) => {
@@ -24,10 +24,10 @@ function numbersOf(seed: number): (limit: number) => number {
   };
 }
 
-/** What a member has, as raft sees it. */
+/** A member's raft state. */
 interface Held {
   readonly hardState: HardState;
-  /** The snapshot, then what is behind it. */
+  /** The snapshot's position. `entries` follow it. */
   readonly snapshot: { readonly index: number; readonly term: number };
   readonly entries: readonly Entry[];
 }
@@ -59,9 +59,9 @@ function snapshotAt(index: number, term: number): Snapshot {
   return { meta: { index, term, confState }, data: new TextEncoder().encode(`${term}-${index}`.repeat(50)) };
 }
 
-/** A crash loses nothing that was promised, so no start may say so. */
-const WITHOUT_ALARM: WalLogger = {
-  warn: (message) => expect(message).toBe("cut off an unfinished write"),
+/** A crash must never cause a warning about data loss. */
+const NO_DATA_LOSS_LOGGER: WalLogger = {
+  warn: (_, fields) => expect(fields).toMatchObject({ code: "wal-torn-write" }),
 };
 
 async function start(disk: SimulatedDisk): Promise<{ readonly held: Held; readonly wal: Wal }> {
@@ -70,15 +70,17 @@ async function start(disk: SimulatedDisk): Promise<{ readonly held: Held; readon
   if (snapshot !== null) expect(snapshot.data).toEqual(snapshotAt(at.index, at.term).data);
   const { wal, hardState, entries } = await reopen(disk, at, {
     segmentSizeBytes: SEGMENT_BYTES,
-    logger: WITHOUT_ALARM,
+    logger: NO_DATA_LOSS_LOGGER,
   });
   return { held: { hardState, snapshot: { index: at.index, term: at.term }, entries }, wal };
 }
 
-/** The last snapshot that the leader has sent: what is in it is agreed on, whether or not this disk took it. */
+/** The last snapshot that the leader sent. Its content is committed even if this member failed to save it. */
 let sent: Held["snapshot"] = NOTHING.snapshot;
 
-/** One life of a process. Returns what it has promised, and what it was writing when the disk died. */
+/**
+ * Runs one process until the disk fails. Returns the acknowledged state and the state that was being written.
+ */
 async function live(
   storage: DiskStorage,
   first: Held,
@@ -105,19 +107,17 @@ async function live(
           entries: added,
           snapshot: null,
           mustSync: true,
-          isLone: false,
         });
         held = writing;
       } else if (kind < 7 && last.index > hardState.commit) {
         const commit = hardState.commit + 1 + next(last.index - hardState.commit);
-        // Not synced: it is not promised, but it may be there.
+        // The commit index is not fsynced, so it may or may not survive.
         writing = { ...held, hardState: { ...hardState, commit } };
         await storage.save({
           hardState: writing.hardState,
           entries: [],
           snapshot: null,
           mustSync: false,
-          isLone: false,
         });
         held = writing;
       } else if (kind === 7 && hardState.commit > snapshot.index) {
@@ -148,7 +148,6 @@ async function live(
           entries: [],
           snapshot: received,
           mustSync: true,
-          isLone: false,
         });
         held = writing;
       } else await storage.purge({ maxSnapshots: 1 + next(2), maxSegments: 1 + next(2) });
@@ -162,20 +161,23 @@ async function live(
   return [held, writing];
 }
 
-/** What is missing of the promised; what was being written may have replaced some of it, but nothing that was committed. */
+/**
+ * Describes any acknowledged state that is missing. The write in flight may have replaced uncommitted
+ * entries.
+ */
 function missing(found: Held, promised: Held, writing: Held): string {
   if (found.hardState.term < promised.hardState.term) return "the term";
   let isReplaced = false;
   for (let index = found.snapshot.index; index <= lastOf(promised).index; index++) {
     const term = termAt(promised, index);
-    if (term === undefined) continue; // before its snapshot
+    if (term === undefined) continue; // covered by the snapshot
     if (index > promised.hardState.commit) isReplaced ||= termAt(writing, index) !== term;
     if (!isReplaced && termAt(found, index) !== term) return `entry ${index}`;
   }
   return "";
 }
 
-test("a start after a crash at any step has all that was promised", async () => {
+test("recovers all acknowledged state after a crash at any step", async () => {
   for (let seed = 1; seed <= RUNS; seed++) {
     const next = numbersOf(seed);
     let disk = new SimulatedDisk();

@@ -1,32 +1,41 @@
-// The log and the snapshots of a raft node as its driver wants them: one order of writes, in one place.
+// Implements raft's `StableStorage` on a WAL and a snapshot directory, and defines the order of writes
+// between them.
 
 import type { HardState, Snapshot, SnapshotMeta } from "@kv/raft";
 import type { SaveBatch, SnapshotFiles, StableStorage } from "@kv/raft/node";
+import { reasonOf } from "../errors.ts";
 import type { DirectoryLock } from "../lock.ts";
-import type { WalLogger } from "../options.ts";
+import type { WalLogger, SaveOptions } from "../options.ts";
 import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
 import type { Wal } from "../wal.ts";
 
-/** How many files are kept, in use or not; 0 keeps all. */
-export interface KeptFiles {
+/**
+ * A `SaveBatch` in which the deprecated `isLone` is optional.
+ *
+ * @inline
+ */
+type Batch = Omit<SaveBatch, "isLone"> & SaveOptions;
+
+/** How many snapshots and segments to keep, including those in use. 0 keeps all. */
+export interface Retention {
   readonly maxSnapshots: number;
   readonly maxSegments: number;
 }
 
-/** What a storage is made of. It closes them. */
+/** The components of a `DiskStorage`, which takes ownership of them. */
 export interface DiskParts {
   readonly wal: Wal;
   readonly snapshotter: Snapshotter;
   readonly lock: DirectoryLock | null;
-  readonly kept: KeptFiles;
+  readonly kept: Retention;
   readonly logger: WalLogger | null;
 }
 
-/** Stable storage on a disk, for `runNode`. Every failure to write is final: the driver stops the node. */
+/** Durable storage for `runNode`. Any write failure is fatal and stops the node. */
 export class DiskStorage implements StableStorage {
   /**
-   * For `runNode`: with these it keeps no state of snapshots in memory, and `transport` must be able to send one
-   * from its `source`, as that of `@kv/rafthttp` does.
+   * Pass this to `runNode` to keep snapshot state on disk instead of in memory. The transport must be able to
+   * send a snapshot from its `source`, as `@kv/rafthttp` does.
    */
   readonly snapshotFiles: SnapshotFiles;
   readonly #parts: DiskParts;
@@ -39,15 +48,15 @@ export class DiskStorage implements StableStorage {
     };
   }
 
-  /** Resolves when everything in the batch is durable. A received snapshot goes first. */
-  save(batch: SaveBatch): Promise<void> {
+  /** Saves a batch, starting with its received snapshot if it has one. */
+  save(batch: Batch): Promise<void> {
     if (batch.snapshot !== null) return this.#saveReceived(batch.snapshot, batch);
     return this.#parts.wal.save(batch.hardState, batch.entries, batch.mustSync, batch);
   }
 
   /**
-   * Resolves when the snapshot is durable: its record in the log, then its file. Then what only older state
-   * needs is removed, beyond the number of files to keep.
+   * Durably saves a snapshot, first its WAL record and then its file. Then purges files beyond the retention
+   * limits.
    */
   saveSnapshot(snapshot: Snapshot): Promise<void> {
     return this.#saveOwn(snapshot.meta, snapshot.data ?? new Uint8Array());
@@ -62,31 +71,31 @@ export class DiskStorage implements StableStorage {
     try {
       await this.purge(kept);
     } catch (error) {
-      // Old files harm nobody; the next snapshot tries again.
-      const reason = error instanceof Error ? error.message : String(error);
-      logger?.warn("old files of the log cannot be removed", { reason });
+      // A failed purge is not fatal. The next snapshot retries it.
+      const reason = reasonOf(error);
+      logger?.warn("cannot purge old WAL segments or snapshots", { code: "purge-failed", reason });
     }
   }
 
   /**
-   * Removes the oldest snapshots, and segments that nothing needs, while there are more than are kept. With `isSlow` a large
-   * snapshot goes over seconds, or until `close`, so that no save has to wait for the disk to take it back.
+   * Removes the oldest snapshots and released segments beyond the retention limits. With `isSlow`, large
+   * snapshots are deleted over several seconds, or until `close`, so that saves do not stall.
    *
-   * @returns the names removed.
+   * @returns The names of the removed files.
    * @throws {WalError} `E_IO`
    */
   async purge(
-    { maxSnapshots, maxSegments }: KeptFiles,
+    { maxSnapshots, maxSegments }: Retention,
     { isSlow = false }: { readonly isSlow?: boolean } = {},
   ): Promise<readonly string[]> {
     const { wal, snapshotter } = this.#parts;
     return [...(await snapshotter.purge({ maxSnapshots, isSlow })), ...(await wal.purge({ maxSegments }))];
   }
 
-  /** Closes the log in good order and gives up the directory. */
+  /** Closes the WAL cleanly and unlocks the directory. */
   async close(): Promise<void> {
     const { wal, snapshotter, lock } = this.#parts;
-    snapshotter.hurry();
+    snapshotter.stopThrottling();
     try {
       await wal.close();
     } finally {
@@ -94,13 +103,13 @@ export class DiskStorage implements StableStorage {
     }
   }
 
-  async #saveReceived(snapshot: Snapshot, batch: SaveBatch): Promise<void> {
+  async #saveReceived(snapshot: Snapshot, batch: Batch): Promise<void> {
     await this.saveSnapshot(snapshot);
     await this.#parts.wal.save(hardStateAt(batch.hardState, snapshot), batch.entries, true);
   }
 }
 
-/** The hard state after a received snapshot never lags behind it: a log read from there on must start at its index. */
+/** Raises the commit index to a received snapshot's index, because replay from that snapshot starts there. */
 function hardStateAt(hardState: HardState | null, snapshot: Snapshot): HardState | null {
   if (hardState === null || hardState.commit >= snapshot.meta.index) return hardState;
   return { ...hardState, commit: snapshot.meta.index };

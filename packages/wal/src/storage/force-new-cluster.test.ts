@@ -1,4 +1,4 @@
-// What is left of a cluster when one member goes on alone, whatever state its configuration was in.
+// Tests forceNewCluster from different cluster configurations.
 
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -7,7 +7,7 @@ import { EMPTY_CONF_STATE, parseNodeId, RawNode, type ConfState } from "@kv/raft
 import { decodeConfChange, decodeConfChangeV2 } from "@kv/raft/codec";
 import { expect, onTestFinished, test } from "vitest";
 import { openStorage } from "./open-storage.ts";
-import { makeSoleMember } from "./sole-member.ts";
+import { forceNewCluster } from "./force-new-cluster.ts";
 
 const [a, b, c, d] = [parseNodeId("a"), parseNodeId("b"), parseNodeId("c"), parseNodeId("d")];
 const IDS = { nodeId: a, clusterId: parseNodeId("c1") };
@@ -19,8 +19,8 @@ test.each<[string, Partial<ConfState>]>([
     { voters: [a, b], votersOutgoing: [a, c, d], learnersNext: [d], autoLeave: true },
   ],
   ["a member that was a learner", { voters: [b, c], learners: [a] }],
-  ["a member that is alone already", { voters: [a] }],
-])("a member is the only one after %s, also after a restart", async (_, confState) => {
+  ["a single voter", { voters: [a] }],
+])("leaves a single voter after a restart, starting from %s", async (_, confState) => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-sole-"));
   onTestFinished(() => fs.rmSync(directory, { recursive: true }));
   const first = await openStorage(directory, IDS);
@@ -28,10 +28,10 @@ test.each<[string, Partial<ConfState>]>([
   const hardState = { term: 4, vote: b, commit: 5 };
   const snapshot = { meta, data: Buffer.from("state") };
   const entries = [{ type: 0, term: 4, index: 6, data: Buffer.from("not agreed on") } as const];
-  await first.stable.save({ hardState, entries, snapshot, mustSync: true, isLone: false });
+  await first.stable.save({ hardState, entries, snapshot, mustSync: true });
   await first.stable.close();
   const storage = await openStorage(directory, IDS);
-  await makeSoleMember(storage);
+  await forceNewCluster(storage);
   await storage.stable.close();
 
   const { stable, memory } = await openStorage(directory, IDS);
@@ -55,15 +55,15 @@ test.each<[string, Partial<ConfState>]>([
   expect(node.confState).toEqual({ ...EMPTY_CONF_STATE, voters: [a] });
 });
 
-test("a state machine that is ahead of the log is refused, and nothing is written", async () => {
+test("rejects a state machine that is ahead of the log and writes nothing", async () => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-sole-"));
   onTestFinished(() => fs.rmSync(directory, { recursive: true }));
   const storage = await openStorage(directory, IDS);
   onTestFinished(() => storage.stable.close());
 
-  await expect(makeSoleMember(storage, { applied: 1 })).rejects.toThrow("not ahead of the log");
+  await expect(forceNewCluster(storage, { applied: 1 })).rejects.toThrow("not ahead of the log");
   expect(storage.memory.lastIndex()).toBe(0);
 
-  await makeSoleMember(storage, { applied: 0 });
+  await forceNewCluster(storage, { applied: 0 });
   expect(storage.memory.lastIndex()).toBe(1);
 });

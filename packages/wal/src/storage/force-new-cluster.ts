@@ -1,7 +1,7 @@
-// The way out when most members are lost for good: one that is left goes on alone. Raft cannot do that by itself,
-// because it cannot tell members that are lost from members that it does not hear.
+// Recovers from permanent quorum loss by turning one surviving member into a single-member cluster. Raft
+// cannot do this automatically, because it cannot distinguish lost members from partitioned ones.
 //
-//   1 … last | remove b | remove c        all of these count as committed
+//   1 … last | remove b | remove c        all of these entries become committed
 
 import { ConfChangeType, ConfChangeTransition, EntryType, NONE, RaftError, RawNode } from "@kv/raft";
 import type { ConfChange, ConfState, Entry, MemoryStorage, NodeId } from "@kv/raft";
@@ -10,21 +10,23 @@ import { assert } from "../assert.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 
 /**
- * Makes the node of `storage` the only member of its cluster, before it is given to `runNode`. Everything in its log
- * counts from here on, also what the lost members may not have agreed on; what only they had is gone.
+ * Makes the owner of `storage` the only member of its cluster. Call it before passing the storage to
+ * `runNode`. Every entry in the local log becomes committed, and entries that only the lost members had are
+ * gone.
  *
- * Never while another member still runs, or comes back: there would be two clusters that both answer. Choose the member whose
- * `memory` has the last entry of the highest term, and among those the highest index.
+ * The other members must be stopped and must never return, or the result is split brain. Choose the survivor
+ * whose last entry has the highest term and then the highest index.
  *
- * The state machine is asked about these changes as about any others, at the next start, and has to accept them: else there
- * is no leader. Whether it has, `appliedConfState` tells.
+ * The state machine receives the membership changes at the next start and must accept them, or no leader can
+ * be elected. Check `appliedConfState` to confirm.
  *
- * @param options `context` is that of the change which adds this node, as for `addMember`. A backup needs it where the machine
- *   wants an address, as its id is new. `applied` is what a machine with a disk of its own contains: ahead of a log that was cut or
- *   comes from a backup, it would take these changes for entries that it has.
- * @throws {WalError} `E_ASSERT` if it is ahead, and nothing is changed then; `E_FAILED`
+ * @param options `context` is the context of the change that adds this node, as in `addMember`. A backup has
+ *   a new ID, so it needs one if the state machine requires an address. `applied` is the applied index of a
+ *   state machine with its own storage. If that were ahead of a truncated or restored log, the state machine
+ *   would skip the changes.
+ * @throws {WalError} `E_ASSERT`, before any write, if `applied` is ahead of the log; `E_FAILED`.
  */
-export async function makeSoleMember(
+export async function forceNewCluster(
   { stable, memory, metadata }: OpenedStorage,
   options: { readonly context?: Uint8Array; readonly applied?: number } = {},
 ): Promise<void> {
@@ -32,11 +34,11 @@ export async function makeSoleMember(
   const lastIndex = memory.lastIndex();
   assert(
     (options.applied ?? 0) <= lastIndex,
-    `the state machine is not ahead of the log, which ends at ${lastIndex}: empty it, and it is built anew`,
+    `the state machine is not ahead of the log, which ends at ${lastIndex}; clear it so that it is rebuilt`,
   );
   const own = metadata.nodeId;
   const { confState } = new RawNode({ id: own, storage: memory, applied: lastIndex, random: () => 0 });
-  // An entry of a term needs one, and the last one may be of a later term than any vote.
+  // Entries need a term of at least 1, and the last entry's term may exceed the hard state's.
   const lastTerm = memory.term(lastIndex);
   const term = Math.max(1, hardState.term, typeof lastTerm === "number" ? lastTerm : 0);
   const changes = changesToSole({ own, context: options.context ?? null }, confState, removalsIn(memory));
@@ -46,12 +48,15 @@ export async function makeSoleMember(
     index: lastIndex + 1 + i,
   }));
   const next = { ...hardState, term, commit: lastIndex + entries.length };
-  await stable.save({ hardState: next, entries, snapshot: null, mustSync: true, isLone: false });
+  await stable.save({ hardState: next, entries, snapshot: null, mustSync: true });
   memory.setHardState(next);
   memory.append(entries);
 }
 
-/** Whom the log asks to remove. Raft takes them for gone, but the state machine may have refused. */
+/**
+ * Returns the members that the log removes. Raft considers them gone, but the state machine may have rejected
+ * the removal.
+ */
 function removalsIn(memory: MemoryStorage): readonly NodeId[] {
   const [from, to] = [memory.firstIndex(), memory.lastIndex() + 1];
   const entries = from < to ? memory.entries(from, to, Number.POSITIVE_INFINITY) : [];
@@ -62,7 +67,7 @@ function removalsIn(memory: MemoryStorage): readonly NodeId[] {
   });
 }
 
-/** null: its bytes are no change, and raft passes over it. */
+/** Decodes a ConfChange. Returns null for malformed data, which raft also skips. */
 function changeIn({ data }: Entry): ConfChange | null {
   try {
     return decodeConfChange(data ?? new Uint8Array());
@@ -72,7 +77,10 @@ function changeIn({ data }: Entry): ConfChange | null {
   }
 }
 
-/** In an order in which each can be applied: a joint configuration ends first, and there is always a voter. */
+/**
+ * Returns the changes that leave only `own`. They exit any joint configuration first and always keep one
+ * voter.
+ */
 function changesToSole(
   { own, context }: { readonly own: NodeId; readonly context: Uint8Array | null },
   confState: ConfState,

@@ -1,73 +1,76 @@
-// From a directory to what a raft node starts from. The order matters: the directory is locked before anything in
-// it is touched, and the log is read from the position of the newest snapshot that is whole.
+// Opens a data directory and loads a raft node's initial state. The directory is locked first, and the WAL is
+// then replayed from the newest valid snapshot.
 
 import * as path from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { EMPTY_HARD_STATE, MemoryStorage } from "@kv/raft";
 import type { Entry, NodeId } from "@kv/raft";
 import { Slab } from "@kv/raft/codec";
-import { detectDataDir, pathsOf, refuseLostLog } from "../data-dir.ts";
+import { detectDataDir, pathsOf, checkWalPresent } from "../data-dir.ts";
 import type { DataDirPaths } from "../data-dir.ts";
 import { WalError } from "../errors.ts";
-import { eventLoopTurn } from "../event-loop-turn.ts";
 import { nodeFileSystem } from "../file-system.ts";
 import type { FileSystem } from "../file-system.ts";
 import { lockDirectory } from "../lock.ts";
-import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, WalOptions } from "../options.ts";
-import { encodeMetadata } from "../record.ts";
+import { BEGINNING, encodeMetadata } from "../record.ts";
 import type { WalMetadata } from "../record.ts";
 import type { LogContent } from "../replay.ts";
 import { Snapshotter } from "../snap/snapshotter.ts";
 import type { StoredSnapshot } from "../snap/state-reader.ts";
 import { Wal } from "../wal.ts";
 import { DiskStorage } from "./disk-storage.ts";
-import type { KeptFiles } from "./disk-storage.ts";
+import type { DiskParts, Retention } from "./disk-storage.ts";
 
-/** How a storage uses the machine, and how many files are kept of old state; 5 of each unless it says otherwise. */
-export interface StorageOptions extends Partial<KeptFiles> {
-  /** The machine's unless a test brings its own. */
+/** Options for opening storage. `maxSnapshots` and `maxSegments` both default to 5. */
+export interface StorageOptions extends Partial<Retention> {
+  /** Default: `nodeFileSystem`. */
   readonly fileSystem?: FileSystem;
   readonly logger?: WalLogger;
   /**
-   * Leaves the state of the snapshot in its file, where it is large: `OpenedStorage.snapshot` has a `source` instead of
-   * `data`, unless it is empty.
+   * Does not load the snapshot's state into memory: `OpenedStorage.snapshot` has a `source` instead of `data`, unless
+   * the state is empty. Default: false.
    */
+  readonly lazySnapshot?: boolean;
+  /** @deprecated Use `lazySnapshot`. */
   readonly leavesState?: boolean;
-  /** Called with the duration of each fdatasync of the log; for metrics. */
+  /** Called with the duration of each WAL fdatasync, for metrics. */
   readonly onFsync?: (durationMs: number) => void;
+  /** The size at which the WAL starts a new segment. Default `SEGMENT_SIZE_BYTES`. */
+  readonly segmentSizeBytes?: number;
 }
 
-/** A disk, open for a node, and what was on it. */
+/** Open storage and the state recovered from it. */
 export interface OpenedStorage {
-  /** For `runNode`, which closes it. */
+  /** Pass this to `runNode`, which closes it when the node stops. */
   readonly stable: DiskStorage;
-  /** For `runNode`: the snapshot and the log behind it. */
+  /** The snapshot and the entries after it. Pass this to `runNode`. */
   readonly memory: MemoryStorage;
-  /** Whether nothing was ever saved here: only then may the node be told of first members. */
+  /** Whether nothing has ever been saved. Bootstrap the node only if this is true. */
   readonly isNew: boolean;
-  /** Whose it is. */
+  /** The node and cluster that own the storage. */
   readonly metadata: WalMetadata;
   readonly snapshot: StoredSnapshot | null;
-  /** What the log holds behind the snapshot; `memory` has it as well. */
+  /** The WAL's content after the snapshot. `memory` holds the same entries. */
   readonly log: LogContent;
 }
 
-/** Where the parts of a storage are. */
+/** The directories that make up a node's storage. */
 export type StoragePaths = Pick<DataDirPaths, "member" | "wal" | "snap">;
 
 /**
- * Opens the disk of a raft node, or makes it when the directory is empty or missing.
+ * Opens a raft node's storage, creating it if the directory is empty or missing.
  *
  * ```ts
  * const { stable, memory, isNew } = await openStorage("/var/lib/app", { nodeId, clusterId });
  * const node = runNode({ stable, memory, ...(isNew ? { bootstrap: members } : {}), ...rest });
  * ```
  *
- * One process at a time may have a directory open. A process that was killed leaves nothing to clean up.
+ * Only one process can open a directory at a time. No cleanup is needed after a crash.
  *
- * @param dir holds `member/wal` and `member/snap`, as a member of etcd 2.x has them.
- * @throws {WalError} `E_METADATA` when the directory is another node's, `E_LOCKED` when a process uses it,
- *   `E_LOG_LOST` when there are snapshots but no log, and as `Wal.open` and `readAll`.
+ * @param dir The data directory. It contains `member/wal` and `member/snap`, as in etcd 2.x.
+ * @throws {WalError} `E_METADATA` if the directory belongs to another node, `E_LOCKED` if it is in use,
+ *   `E_LOG_LOST` if there are snapshots but no WAL, or any error of `Wal.open` and `readAll`.
  */
 export async function openStorage(
   dir: string,
@@ -93,41 +96,35 @@ export async function openStorage(
 }
 
 /**
- * Makes the storage of a new node in places of your own choice.
+ * Creates storage for a new node at the given paths.
  *
- * @throws {WalError} `E_EXISTS` when there is one, `E_LOG_LOST`, `E_LOCKED`, `E_FAILED`.
+ * @throws {WalError} `E_EXISTS` if a WAL already exists, `E_LOG_LOST`, `E_LOCKED`, `E_FAILED`.
  */
 export async function createStorage(
   paths: StoragePaths,
   options: StorageOptions & { readonly metadata: WalMetadata },
 ): Promise<OpenedStorage> {
-  const fileSystem = options.fileSystem ?? nodeFileSystem;
-  await refuseLostLog(paths, fileSystem);
-  return withLock(paths, options, fileSystem, async (lock, walOptions) => {
-    const { metadata } = options;
+  const { metadata, fileSystem = nodeFileSystem } = options;
+  await checkWalPresent(paths, fileSystem);
+  return withLock(paths, options, async (parts, walOptions) => {
     const wal = await Wal.create(paths.wal, { ...walOptions, metadata });
-    return found(paths, { wal, lock }, options, null, {
-      metadata,
-      hardState: EMPTY_HARD_STATE,
-      entries: [],
-    });
+    return load({ ...parts, wal }, null, { metadata, hardState: EMPTY_HARD_STATE, entries: [] });
   });
 }
 
 /**
- * Opens the storage of a node that has run before, whoever it is.
+ * Opens existing storage without checking which node owns it.
  *
- * @throws {WalError} as `openStorage`.
+ * @throws {WalError} See `openStorage`.
  */
 export function reopenStorage(paths: StoragePaths, options: StorageOptions = {}): Promise<OpenedStorage> {
-  const fileSystem = options.fileSystem ?? nodeFileSystem;
-  return withLock(paths, options, fileSystem, async (lock, walOptions) => {
-    const snapshot = await new Snapshotter(paths.snap, walOptions).load({
-      leavesState: options.leavesState === true,
+  return withLock(paths, options, async (parts, walOptions) => {
+    const snapshot = await parts.snapshotter.load({
+      lazySnapshot: (options.lazySnapshot ?? options.leavesState) === true,
     });
-    const wal = await Wal.open(paths.wal, { ...walOptions, at: snapshot?.meta ?? { index: 0, term: 0 } });
+    const wal = await Wal.open(paths.wal, { ...walOptions, at: snapshot?.meta ?? BEGINNING });
     try {
-      return await found(paths, { wal, lock }, options, snapshot, await wal.readAll());
+      return await load({ ...parts, wal }, snapshot, await wal.readAll());
     } catch (error) {
       await wal.close();
       throw error;
@@ -135,11 +132,14 @@ export function reopenStorage(paths: StoragePaths, options: StorageOptions = {})
   });
 }
 
-/** Put into memory at once, and copied: a few milliseconds. */
+/** Limits the entries loaded between yields to the event loop to a few milliseconds of work. */
 const SLICE_ENTRIES = 10_000;
 const SLICE_BYTES = 8 * 1024 * 1024;
 
-/** The newest entries stay in memory for long, for slow followers: they get bytes of their own, and the segments can go. */
+/**
+ * The newest entries stay in memory for slow followers. They are copied so that the segment buffers can be
+ * freed.
+ */
 const KEPT_ENTRIES = 10_000;
 
 async function keep(memory: MemoryStorage, entries: readonly Entry[]): Promise<void> {
@@ -154,7 +154,7 @@ async function keep(memory: MemoryStorage, entries: readonly Entry[]): Promise<v
     memory.append(slice);
     slice = [];
     copiedBytes = 0;
-    await eventLoopTurn();
+    await setImmediate();
   }
   memory.append(slice);
 }
@@ -166,13 +166,13 @@ function withOwnData(entry: Entry, slab: Slab): Entry {
   return { ...entry, data };
 }
 
-/** Takes the directory before anything in it is touched, and gives it back when `open` fails. */
+/** Locks the directory and calls `open`. Releases the lock if `open` fails. */
 async function withLock(
   paths: StoragePaths,
   options: StorageOptions,
-  fileSystem: FileSystem,
-  open: (lock: DirectoryLock, walOptions: WalOptions) => Promise<OpenedStorage>,
+  open: (parts: Omit<DiskParts, "wal">, walOptions: WalOptions) => Promise<OpenedStorage>,
 ): Promise<OpenedStorage> {
+  const { fileSystem = nodeFileSystem, maxSnapshots = 5, maxSegments = 5 } = options;
   try {
     await fileSystem.makeDirectory(paths.snap);
   } catch (cause) {
@@ -180,42 +180,34 @@ async function withLock(
   }
   const lock = await lockDirectory(paths.member, fileSystem, options);
   try {
-    const { logger, onFsync } = options;
-    return await open(lock, {
+    const { logger, onFsync, segmentSizeBytes } = options;
+    const walOptions = {
       fileSystem,
       isParentLocked: path.dirname(paths.wal) === paths.member,
       ...(logger === undefined ? {} : { logger }),
       ...(onFsync === undefined ? {} : { onFsync }),
-    });
+      ...(segmentSizeBytes === undefined ? {} : { segmentSizeBytes }),
+    };
+    const snapshotter = new Snapshotter(paths.snap, walOptions);
+    const kept = { maxSnapshots, maxSegments };
+    return await open({ snapshotter, lock, kept, logger: logger ?? null }, walOptions);
   } catch (error) {
     await lock.release();
     throw error;
   }
 }
 
-async function found(
-  paths: StoragePaths,
-  parts: { readonly wal: Wal; readonly lock: DirectoryLock },
-  options: StorageOptions,
+async function load(
+  parts: DiskParts,
   snapshot: StoredSnapshot | null,
   log: LogContent,
 ): Promise<OpenedStorage> {
-  const { fileSystem = nodeFileSystem, logger, maxSnapshots = 5, maxSegments = 5 } = options;
-  const snapshotter = new Snapshotter(paths.snap, {
-    fileSystem,
-    ...(logger === undefined ? {} : { logger }),
-  });
   const memory = new MemoryStorage();
   if (snapshot !== null) memory.applySnapshot(snapshot);
   memory.setHardState(log.hardState);
   await keep(memory, log.entries);
   return {
-    stable: new DiskStorage({
-      ...parts,
-      snapshotter,
-      kept: { maxSnapshots, maxSegments },
-      logger: logger ?? null,
-    }),
+    stable: new DiskStorage(parts),
     memory,
     isNew: snapshot === null && log.entries.length === 0 && log.hardState.term === 0,
     metadata: log.metadata,
@@ -224,7 +216,7 @@ async function found(
   };
 }
 
-/** Ids may be spelled in more than one way. */
+/** Compares the encoded IDs, because one ID can have several spellings. */
 function isSame(one: WalMetadata, other: WalMetadata): boolean {
   return Buffer.compare(encodeMetadata(one), encodeMetadata(other)) === 0;
 }

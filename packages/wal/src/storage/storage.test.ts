@@ -1,4 +1,4 @@
-// The disk of a raft node under a real driver: what was acknowledged is there after any end of the process.
+// Tests the storage with a real raft node, including recovery after SIGKILL.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,7 +14,7 @@ import { Wal } from "../wal.ts";
 import { openStorage } from "./open-storage.ts";
 
 const IDS = { nodeId: parseNodeId("a"), clusterId: parseNodeId("c") };
-const BATCH = { snapshot: null, mustSync: true, isLone: false };
+const BATCH = { snapshot: null, mustSync: true };
 let directory = "";
 
 beforeEach(() => {
@@ -23,7 +23,10 @@ beforeEach(() => {
 
 afterEach(() => fs.rmSync(directory, { recursive: true }));
 
-/** A node of its own cluster that counts: its state, then each sum that was agreed on, until it is killed. */
+/**
+ * A single-member counter. It prints whether its storage is new, and then each committed sum until it is
+ * killed.
+ */
 const COUNTER = `
   import { EntryType, parseNodeId } from "@kv/raft";
   import { runNode, systemClock } from "@kv/raft/node";
@@ -55,7 +58,7 @@ const COUNTER = `
     await node.createSnapshot({ index, confState: node.appliedConfState, data, keepEntries: 0 });
   }`;
 
-/** Lets it run until it has counted `more`, kills it in the middle of its work, and returns its lines. */
+/** Runs the counter for `more` increments, kills it and returns its output lines. */
 async function countUntilKilled(more: number): Promise<string[]> {
   const args = ["--conditions=@kv/source", "--input-type=module", "--eval", COUNTER, directory];
   const child = spawn(process.execPath, args, {
@@ -71,25 +74,21 @@ async function countUntilKilled(more: number): Promise<string[]> {
   return text.trim().split("\n");
 }
 
-test(
-  "a node that is killed again and again loses nothing that it has said",
-  { timeout: 120_000 },
-  async () => {
-    let sum = 0;
-    for (const [life, more] of [30, 5, 50].entries()) {
-      const [first, ...sums] = await countUntilKilled(more);
+test("loses no acknowledged write across repeated kills", { timeout: 120_000 }, async () => {
+  let sum = 0;
+  for (const [life, more] of [30, 5, 50].entries()) {
+    const [first, ...sums] = await countUntilKilled(more);
 
-      expect(first).toBe(`new ${life === 0}`);
-      // What was agreed on but not said before the kill may be there as well: one number at most.
-      const [next, ...rest] = sums.map((line) => Number(line.replace("sum ", "")));
-      expect([sum + 1, sum + 2]).toContain(next);
-      sum = next! + rest.length;
-      expect(rest.at(-1)).toBe(sum);
-    }
-  },
-);
+    expect(first).toBe(`new ${life === 0}`);
+    // At most one increment may have been committed but not printed before the kill.
+    const [next, ...rest] = sums.map((line) => Number(line.replace("sum ", "")));
+    expect([sum + 1, sum + 2]).toContain(next);
+    sum = next! + rest.length;
+    expect(rest.at(-1)).toBe(sum);
+  }
+});
 
-test("a program that changes its working directory goes on writing where it began", async () => {
+test("keeps using the same files after the working directory changes", async () => {
   const before = process.cwd();
   try {
     process.chdir(directory);
@@ -111,7 +110,7 @@ test("a program that changes its working directory goes on writing where it bega
   }
 });
 
-test("a storage is new until something was saved, and then has it", async () => {
+test("reports isNew until the first save, and then restores the saved state", async () => {
   const first = await openStorage(directory, IDS);
   expect(first).toMatchObject({ isNew: true, metadata: IDS, snapshot: null });
   await first.stable.close();
@@ -132,7 +131,7 @@ test("a storage is new until something was saved, and then has it", async () => 
   await stable.close();
 });
 
-test("a long log is whole in memory, and its newest entries do not keep the files there", async () => {
+test("loads a long WAL without pinning segment buffers for the newest entries", async () => {
   const entries = Array.from({ length: 30_000 }, (_, i) => ({
     ...entryOf(i + 1),
     data: Buffer.from(`entry ${i + 1}`.padEnd(50)),
@@ -152,7 +151,7 @@ test("a long log is whole in memory, and its newest entries do not keep the file
   await stable.close();
 });
 
-test("a snapshot from the leader replaces the log, and the state behind it never lags", async () => {
+test("a received snapshot replaces the log and raises the commit index", async () => {
   const first = await openStorage(directory, IDS);
   await first.stable.save({ ...BATCH, hardState: stateOf(1), entries: [entryOf(1)] });
   const meta = { index: 50, term: 3, confState: { ...EMPTY_CONF_STATE, voters: [IDS.nodeId] } };
@@ -171,7 +170,7 @@ test("a snapshot from the leader replaces the log, and the state behind it never
   await stable.close();
 });
 
-test("old files go by themselves", async () => {
+test("purges old snapshots automatically", async () => {
   const { stable } = await openStorage(directory, { ...IDS, maxSnapshots: 2 });
   for (let index = 1; index <= 4; index++) {
     await stable.save({ ...BATCH, hardState: stateOf(index), entries: [entryOf(index)] });
@@ -185,7 +184,7 @@ test("old files go by themselves", async () => {
   ]);
 });
 
-test("the disk of another node is refused, and so is one that is in use, a proxy's, or one without its log", async () => {
+test("rejects a directory that is locked, belongs to another node or a proxy, or has lost its WAL", async () => {
   const { stable } = await openStorage(directory, IDS);
   await expect(openStorage(directory, IDS)).rejects.toMatchObject({ code: "E_LOCKED" });
   await stable.save({ ...BATCH, hardState: stateOf(1), entries: [entryOf(1)] });
