@@ -1,7 +1,9 @@
-// Stalls of a snapshot while writes go on: node bench/freeze.mjs [keys] [keys per directory]
+// Measures event-loop stalls while a snapshot is encoded under writes.
 //
-// Prints CPU time (this machine is shared, wall time would measure the others) of building, freezing,
-// each slice, each write made between slices, and of reading the result back.
+//   node bench/freeze.mjs [keys] [keys per directory]
+//
+// Reports CPU time, which other processes do not distort, for building, freezing, each slice, the writes
+// between slices, and recovery.
 import { Store } from "../src/index.ts";
 
 const keyCount = Number(process.argv[2] ?? 1_000_000);
@@ -39,14 +41,14 @@ print("freeze", cpuMs() - start, "ms");
 const slices = [];
 const writes = [];
 const chunks = [];
-const pieces = frozen.slices();
+const encoder = frozen.slices();
 const began = cpuMs();
 for (;;) {
   start = cpuMs();
-  const piece = pieces.next();
+  const step = encoder.next();
   slices.push(cpuMs() - start);
-  if (piece.done) break;
-  if (piece.value !== null) chunks.push(piece.value);
+  if (step.done) break;
+  if (step.value !== null) chunks.push(step.value);
   start = cpuMs();
   for (let i = 0; i < WRITES_PER_PAUSE; i++) {
     const path = pathOf(Math.floor(Math.random() * keyCount));

@@ -1,9 +1,10 @@
-// Own invariants, checked in production too (a broken one must not reach the replicated state).
+// Assertions for internal invariants. They stay enabled in production, to keep bugs out of the replicated
+// state.
 
 /**
- * States what must be true because of our own code; input from outside is validated instead.
+ * Throws unless `condition` is true. Do not use it to validate external input.
  *
- * @throws {Error} with `message`, the invariant as a sentence, when it does not hold.
+ * @throws {Error} With `message`, which states the invariant.
  */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new Error(`store invariant broken: ${message}`);

@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
-import { bytesToText, compareText, textToBytes } from "./text.ts";
+import { bytesToText, compareText, textToBytes } from "./byte-strings.ts";
 
 const bytes = fc.oneof(
   fc.uint8Array({ maxLength: 40 }),
-  // Bytes that make and break sequences far more often than random ones do.
+  // These bytes form valid and invalid UTF-8 sequences far more often than random ones.
   fc
     .array(fc.constantFrom(0x2f, 0x61, 0x80, 0xbf, 0xc3, 0xa9, 0xe2, 0xed, 0xa0, 0xf0, 0x9f, 0xf4, 0x90))
     .map((list) => Uint8Array.from(list)),
@@ -22,12 +22,12 @@ const CASES: readonly [name: string, bytes: readonly number[], text: string][] =
   ["above U+10FFFF", [0xf4, 0x90, 0x80, 0x80], "\udcf4\udc90\udc80\udc80"],
 ];
 
-test.each(CASES)("%s decodes and encodes exactly", (_name, list, text) => {
+test.each(CASES)("round-trips %s", (_name, list, text) => {
   expect(bytesToText(Uint8Array.from(list))).toBe(text);
   expect([...textToBytes(text)]).toEqual([...list]);
 });
 
-test("any bytes survive the way to text and back", () => {
+test("round-trips arbitrary bytes", () => {
   fc.assert(
     fc.property(bytes, (list) => {
       expect(textToBytes(bytesToText(list))).toEqual(list);
@@ -35,7 +35,7 @@ test("any bytes survive the way to text and back", () => {
   );
 });
 
-test("text is ordered as its bytes are", () => {
+test("compareText matches byte order", () => {
   fc.assert(
     fc.property(bytes, bytes, (a, b) => {
       const expected = Math.sign(Buffer.compare(a, b));
@@ -44,16 +44,16 @@ test("text is ordered as its bytes are", () => {
   );
 });
 
-test("characters above U+FFFF come after U+FFFD, unlike in JavaScript", () => {
+test("sorts characters above U+FFFF after U+FFFD, unlike JavaScript", () => {
   expect(compareText("😀", "\ufffd")).toBeGreaterThan(0);
   expect(["😀", "\ufffd"].toSorted()).toEqual(["😀", "\ufffd"]);
 });
 
-test("surrogates that no bytes decode to become U+FFFD", () => {
+test("encodes lone surrogates that are not stray bytes as U+FFFD", () => {
   expect([...textToBytes("\ud800a\udc7f")]).toEqual([0xef, 0xbf, 0xbd, 0x61, 0xef, 0xbf, 0xbd]);
 });
 
-test("bytes that are no text cost no string each", () => {
+test("does not allocate a string per invalid byte", () => {
   const stray = new Uint8Array(100_000).fill(0xff);
   const [decode, fromCharCode, encode] = [
     vi.spyOn(TextDecoder.prototype, "decode"),
@@ -71,7 +71,7 @@ test("bytes that are no text cost no string each", () => {
   expect(callCount).toBeLessThan(stray.length / 1_000);
 });
 
-test("long texts of all kinds of characters survive where pieces are joined", () => {
+test("round-trips multi-byte characters at chunk boundaries", () => {
   const characters = Buffer.from([
     0x61, 0xff, 0xc3, 0xa9, 0xe2, 0x82, 0xac, 0xf0, 0x9f, 0x98, 0x80, 0xe2, 0x82,
   ]);

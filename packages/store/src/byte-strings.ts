@@ -1,5 +1,5 @@
-// Byte strings carried in JavaScript strings. Keys and values of etcd are bytes; a byte that is not
-// part of valid UTF-8 travels as the lone surrogate U+DC00 + byte, so nothing is lost in memory.
+// Represents byte strings as JavaScript strings without loss. etcd keys and values are arbitrary bytes. A
+// "stray byte", one that is not part of valid UTF-8, is stored as the lone surrogate U+DC00 + byte.
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -7,24 +7,23 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const STRAY_BYTE_BASE = 0xdc00;
 
 /**
- * Decodes bytes so that `textToBytes` gives exactly the same bytes back.
+ * Decodes bytes losslessly: `textToBytes` restores them exactly.
  *
- * Valid UTF-8 decodes as usual (a byte order mark is kept). Every other byte b becomes the code
- * unit U+DC00 + b. The result does not keep `bytes` alive.
+ * Valid UTF-8 decodes as usual, including a byte order mark. Any other byte b becomes the code unit U+DC00 +
+ * b. The result does not retain `bytes`.
  */
 export function bytesToText(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);
   } catch {
-    // Not valid UTF-8: the decoder cannot say where, so all of it is decoded by hand.
+    // The input is invalid UTF-8. TextDecoder does not report where, so decode all of it manually.
     return decodeWithStrayBytes(bytes);
   }
 }
 
 /**
- * Encodes text as UTF-8, with the stray bytes of `bytesToText` restored.
- *
- * Surrogates that `bytesToText` never makes (lone ones outside U+DC80…U+DCFF) become U+FFFD.
+ * Encodes text as UTF-8, restoring the stray bytes of `bytesToText`. Other lone surrogates (outside
+ * U+DC80…U+DCFF) become U+FFFD.
  */
 export function textToBytes(text: string): Uint8Array {
   if (text.isWellFormed()) return encoder.encode(text);
@@ -32,9 +31,8 @@ export function textToBytes(text: string): Uint8Array {
 }
 
 /**
- * Compares two texts by their bytes, as Go compares strings: negative, zero or positive.
- *
- * Differs from `<` for characters above U+FFFF and for stray bytes.
+ * Compares two strings by their bytes, as Go does, and returns a negative number, zero or a positive number.
+ * The order differs from `<` for characters above U+FFFF and for stray bytes.
  */
 export function compareText(a: string, b: string): number {
   const shared = Math.min(a.length, b.length);
@@ -45,7 +43,7 @@ export function compareText(a: string, b: string): number {
   const y = b.charCodeAt(i);
   if (!isSurrogate(x) && !isSurrogate(y)) return x - y;
   const start = i > 0 && isHighSurrogate(a.charCodeAt(i - 1)) ? i - 1 : i;
-  // No character has more than four bytes, so the next few units decide.
+  // A character has at most four bytes, so the next few code units decide the order.
   const end = start + 8;
   return compareBytes(textToBytes(a.slice(start, end)), textToBytes(b.slice(start, end)));
 }
@@ -67,22 +65,24 @@ function isHighSurrogate(unit: number): boolean {
   return unit >= 0xd800 && unit <= 0xdbff;
 }
 
-/** Whether a code unit that stands alone is a byte of `bytesToText`. */
+/** Reports whether a lone code unit represents a stray byte. */
 export function isStrayByte(code: number): boolean {
   return code >= STRAY_BYTE_BASE + 0x80 && code <= STRAY_BYTE_BASE + 0xff;
 }
 
-/** Units that become text at once; so few that they fit on the stack as arguments. */
-const PIECE_UNITS = 1_024;
+/**
+ * The number of code units converted per call. They are passed as arguments, so they must fit on the stack.
+ */
+const CHUNK_UNITS = 1_024;
 
-/** Looks at each byte once and makes a text of many units at a time: all of it may be stray. */
+/** Decodes in one pass and builds the string in chunks, which stays fast even if every byte is stray. */
 function decodeWithStrayBytes(bytes: Uint8Array): string {
-  // An array: as arguments, the units of a typed one cost three times as much.
+  // Passing a typed array as arguments costs three times as much as a plain array.
   const units: number[] = [];
   let text = "";
   let end = 0;
   for (let i = 0; i < bytes.length;) {
-    if (end > PIECE_UNITS - 2) {
+    if (end > CHUNK_UNITS - 2) {
       text += textOf(units, end);
       end = 0;
     }
@@ -114,7 +114,7 @@ function textOf(units: readonly number[], end: number): string {
   return Reflect.apply(String.fromCharCode, null, end === units.length ? units : units.slice(0, end));
 }
 
-/** The character of a valid sequence of two to four bytes. */
+/** Decodes a valid UTF-8 sequence of two to four bytes. */
 function codePointIn(bytes: Uint8Array, i: number, length: number): number {
   let code = (bytes[i] ?? 0) & (0x7f >> length);
   for (let k = 1; k < length; k++) code = (code << 6) | ((bytes[i + k] ?? 0) & 0x3f);
@@ -149,13 +149,13 @@ function encodeWithStrayBytes(text: string): Uint8Array {
   return out.slice(0, end);
 }
 
-/** The character of a surrogate pair; U+FFFD for a surrogate that stands alone. */
+/** Returns the code point of a surrogate pair, or U+FFFD for a lone surrogate. */
 function pairAt(text: string, i: number): number {
   const code = text.codePointAt(i) ?? 0;
   return code > 0xffff ? code : 0xfffd;
 }
 
-/** Length of the valid UTF-8 sequence at `i`, or 0 if there is none (RFC 3629). */
+/** Returns the length of the valid UTF-8 sequence at `i` (RFC 3629), or 0 if it is invalid. */
 function sequenceLength(bytes: Uint8Array, i: number): number {
   const lead = bytes[i] ?? 0;
   if (lead < 0x80) return 1;

@@ -1,4 +1,4 @@
-// The children of a directory beside a Map, which does the same more slowly.
+// Tests ChildMap against a Map as the model.
 
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
@@ -9,14 +9,14 @@ function child(name: string): StoreNode {
   return new StoreNode(name, null, 1, "", null);
 }
 
-/** Few different names, so that many operations meet one that is there; more of them than are looked through one by one. */
+/** The name pool is small enough for frequent hits, and large enough to exceed the linear-search limit. */
 const names = fc.oneof(
   fc.integer({ min: 0, max: 60 }).map((n) => `n${n}`),
   fc.string({ unit: "binary", maxLength: 3 }),
 );
 const operations = fc.array(fc.record({ name: names, isRemoval: fc.boolean() }), { maxLength: 400 });
 
-test("holds what a Map holds, in the same order", () => {
+test("has the same entries and order as a Map", () => {
   fc.assert(
     fc.property(operations, (steps) => {
       const [children, model] = [new ChildMap(), new Map<string, StoreNode>()];
@@ -38,7 +38,7 @@ test("holds what a Map holds, in the same order", () => {
 });
 
 test.each([0, 0.25, 0.5, 0.999])(
-  "finds each name, the empty one too, when the process draws %d",
+  "finds every name, including the empty one, with hash seed %d",
   async (drawn) => {
     vi.resetModules();
     using _ = vi.spyOn(Math, "random").mockReturnValue(drawn);
@@ -51,7 +51,7 @@ test.each([0, 0.25, 0.5, 0.999])(
   },
 );
 
-test("grows to many children and shrinks again", () => {
+test("grows and shrinks", () => {
   const children = new ChildMap();
   for (let n = 0; n < 5_000; n++) children.add(child(`${n}`));
   expect([0, 2_500, 4_999].map((n) => children.get(`${n}`)?.name)).toEqual(["0", "2500", "4999"]);
@@ -63,7 +63,7 @@ test("grows to many children and shrinks again", () => {
   expect(children.get("2500")).toBeUndefined();
 });
 
-test("who iterates sees each child that stays once, whatever comes and goes meanwhile", () => {
+test("visits each remaining child once if the map changes during iteration", () => {
   const children = new ChildMap();
   for (let n = 0; n < 1_000; n++) children.add(child(`${n}`));
   const seen: string[] = [];
@@ -71,7 +71,7 @@ test("who iterates sees each child that stays once, whatever comes and goes mean
   for (const name of children.keys()) {
     seen.push(name);
     const n = seen.length;
-    // Most of them go, so that the rest moves; then there are more than ever.
+    // Delete most children to force a compaction, then add enough to force growth.
     if (n === 100) for (let gone = 0; gone < 900; gone++) children.delete(`${gone}`);
     if (n === 500) for (let more = 1_000; more < 4_000; more++) children.add(child(`${more}`));
   }

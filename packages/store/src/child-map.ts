@@ -1,33 +1,40 @@
-// The children of a directory by name, in the order in which they came. A Map would do, but the runtime (V8 14) first looks
-// for the one instance of each text that a Map is asked for, and makes it if there is none: 0.6 µs for a name that is new,
-// and memory beside the name's own. Here the name is compared where it stands in the path. Hot path.
+// A hash table of a directory's children, in insertion order. A Map in V8 14 internalizes every string key,
+// which costs 0.6 µs and extra memory for each new name. This table compares a name in place within the path.
+// Hot path.
 //
-//   #slots:  hash, position + 1 | 0, 0 | hash, position + 1 | …      open addressing; none for a few children
-//   #nodes:  node, node, null (was removed), node, …
+//   #slots:  hash, position + 1 | 0, 0 | hash, position + 1 | …      open addressing; null for small directories
+//   #nodes:  node, node, null (removed), node, …
 
 import type { StoreNode } from "./node.ts";
 
-/** So many are looked through one by one. */
-const FEW = 8;
+/** Directories with up to this many children use a linear search. */
+const LINEAR_SEARCH_MAX = 8;
 
-// Drawn for each process, so that nobody can choose names that fall together. Nothing but the time of a lookup depends on them.
-const HASH_START = (Math.random() * 2 ** 32) | 0; // signed, as the slots are: it is the hash of the empty name
+// The hash is seeded per process to prevent hash flooding. The seed affects only lookup time.
+// signed like the slots, because it is the hash of the empty name
+const HASH_START = (Math.random() * 2 ** 32) | 0;
 const HASH_FACTOR = Math.trunc(Math.random() * 2 ** 32) | 1;
 
 /**
- * Children by their names. Whoever iterates while others come and go sees each that stays exactly once, those removed
- * meanwhile perhaps, and those added perhaps.
+ * Maps names to children. If the map changes during iteration, each child that remains is visited exactly
+ * once. Children that are added or removed may or may not be visited.
  */
 export class ChildMap implements ReadonlyMap<string, StoreNode> {
   #nodes: (StoreNode | null)[] = [];
   #slots: Int32Array | null = null;
   #size = 0;
+  /** Length of the directory's full path in UTF-16 units; 0 for the root. Stored here so that files do not pay for it. */
+  readonly pathLength: number;
+
+  constructor(pathLength: number = 0) {
+    this.pathLength = pathLength;
+  }
 
   get size(): number {
     return this.#size;
   }
 
-  /** The child whose name is `text[start, end)`. */
+  /** Returns the child named `text[start, end)`. */
   find(text: string, start: number, end: number): StoreNode | undefined {
     const position = this.#positionOf(text, start, end);
     return position === -1 ? undefined : (this.#nodes[position] ?? undefined);
@@ -41,23 +48,23 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     return this.#positionOf(name, 0, name.length) !== -1;
   }
 
-  /** Adds a node, of whose name there must be none. */
+  /** Adds a node. Its name must not be in use. */
   add(node: StoreNode): void {
-    const room = this.#slots === null ? FEW : mostNodesIn(this.#slots.length / 2);
-    if (this.#nodes.length >= room) this.#rebuild();
+    const capacity = this.#slots === null ? LINEAR_SEARCH_MAX : mostNodesIn(this.#slots.length / 2);
+    if (this.#nodes.length >= capacity) this.#rebuild();
     if (this.#slots !== null) put(this.#slots, hashOfName(node), this.#nodes.length);
     this.#nodes.push(node);
     this.#size++;
   }
 
-  /** Whether there was one. */
+  /** Removes a child and reports whether it existed. */
   delete(name: string): boolean {
     const position = this.#positionOf(name, 0, name.length);
     if (position === -1) return false;
     if (this.#slots !== null) release(this.#slots, hashOf(name, 0, name.length), position);
     this.#nodes[position] = null;
     this.#size--;
-    if (this.#nodes.length > FEW && this.#size < this.#nodes.length / 4) this.#rebuild();
+    if (this.#nodes.length > LINEAR_SEARCH_MAX && this.#size < this.#nodes.length / 4) this.#rebuild();
     return true;
   }
 
@@ -99,23 +106,23 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     }
   }
 
-  /** Gives up the places of removed children, and makes room for half as many again as there are. */
+  /** Compacts the node array and resizes the table for 1.5 times the current size. */
   #rebuild(): void {
-    const [former, slots] = [this.#nodes, this.#slots];
-    const moved = this.#size === former.length ? null : this.#compact();
+    const [previous, slots] = [this.#nodes, this.#slots];
+    const moved = this.#size === previous.length ? null : this.#compact();
     const nodes = this.#nodes;
-    const room = (this.#size * 3) / 2 + 1;
+    const capacity = (this.#size * 3) / 2 + 1;
     this.#slots = null;
-    if (room <= FEW) return;
-    let count = 2 * FEW;
-    while (mostNodesIn(count) < room) count *= 2;
+    if (capacity <= LINEAR_SEARCH_MAX) return;
+    let count = 2 * LINEAR_SEARCH_MAX;
+    while (mostNodesIn(count) < capacity) count *= 2;
     const next = new Int32Array(2 * count);
     this.#slots = next;
     if (slots === null) {
       for (let i = 0; i < nodes.length; i++) put(next, hashOfName(nodes[i]), i);
       return;
     }
-    // The hashes are here: no name is looked at, which would take most of the time.
+    // Reuse the stored hashes. Rehashing the names would dominate the cost.
     for (let slot = 0; slot < slots.length; slot += 2) {
       const position = slots[slot + 1]! - 1;
       if (position === -1) continue;
@@ -124,21 +131,21 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     }
   }
 
-  /** The new position of each place there was; -1 for those of removed children. */
+  /** Drops removed children. Returns each old position's new position, or -1 if it was removed. */
   #compact(): Int32Array {
     const moved = new Int32Array(this.#nodes.length);
     const nodes: StoreNode[] = [];
     this.#nodes.forEach((node, position) => {
       moved[position] = node === null ? -1 : nodes.push(node) - 1;
     });
-    this.#nodes = nodes; // a new array: whoever iterates goes on in the old one
+    this.#nodes = nodes; // active iterators keep using the old array
     return moved;
   }
 }
 
-/** A generator would take three times as long. */
+/** Iterates over the children. A generator would be three times slower. */
 class Nodes implements MapIterator<StoreNode> {
-  /** Stays as it is when the places of removed children are given up. */
+  /** Compaction replaces the map's array and leaves this one unchanged. */
   readonly #nodes: readonly (StoreNode | null)[];
   #next = 0;
 
@@ -160,7 +167,7 @@ class Nodes implements MapIterator<StoreNode> {
   }
 
   [Symbol.dispose](): void {
-    // There is nothing to give back.
+    // The iterator holds no resources.
   }
 }
 
@@ -176,7 +183,7 @@ function put(slots: Int32Array, hash: number, position: number): void {
   slots[slot + 1] = position + 1;
 }
 
-/** Frees the slot of a position; those behind it that had to evade it move up, so that no search becomes longer. */
+/** Frees a slot by backward-shift deletion, so that no probe sequence gets longer. */
 function release(slots: Int32Array, hash: number, position: number): void {
   const mask = slots.length - 1;
   let free = (hash << 1) & mask;

@@ -1,40 +1,39 @@
-// The children that a directory had at the moment of a picture, gathered in steps of a few milliseconds however many
-// they are.
+// Collects a directory's children as of a copy-on-write view, in steps of a few milliseconds each.
 
 import type { StoreNode } from "./node.ts";
-import type { Picture } from "./picture.ts";
+import type { CowView } from "./cow-view.ts";
 import { SortedRuns } from "./sorted-runs.ts";
-import { compareText } from "./text.ts";
+import { compareText } from "./byte-strings.ts";
 
-/** Children gathered, and sorted, in one step: 1 to 2 ms. */
+/** The number of children collected and sorted per step, which takes 1 to 2 ms. */
 const RUN_LENGTH = 4_096;
 
-/** Children to be taken one by one, each once. */
+/** An iterator that returns each child once. */
 export interface Children {
-  /** null: there are no more. */
+  /** Returns the next child, or null at the end. */
   next(): StoreNode | null;
 }
 
-/** Gathers the children, in byte order if `sorted`; each step is one run of them, and the result is as they were. */
+/** Collects the children that `directory` had in `view`, in byte order if `sorted`. Yields after each run. */
 export function* childrenAt(
-  picture: Picture,
+  view: CowView,
   directory: StoreNode,
   sorted: boolean,
 ): Generator<void, Children, void> {
   const gathered = sorted ? new SortedChildren() : new UnsortedChildren();
   let run: StoreNode[] = [];
   for (const child of directory.children?.values() ?? []) {
-    if (!picture.existed(child)) continue;
+    if (!view.existed(child)) continue;
     run.push(child);
     if (run.length < RUN_LENGTH) continue;
     gathered.add(run);
     run = [];
-    // The iterator goes on where it was: what is removed meanwhile becomes a ghost, what is added is skipped.
+    // The iterator resumes after concurrent writes. Removed children become ghosts, and new ones are skipped.
     yield;
   }
   gathered.add(run);
-  // What is removed from here on has been gathered.
-  const ghosts = picture.ghostsOf(directory);
+  // Any child removed after this point has already been collected.
+  const ghosts = view.ghostsOf(directory);
   const end = ghosts.length;
   for (let at = 0; at < end; at += RUN_LENGTH) {
     if (at > 0) yield;
@@ -43,7 +42,9 @@ export function* childrenAt(
   return gathered;
 }
 
-/** A child that is removed after it was gathered, and before the ghosts are looked at, comes twice. */
+/**
+ * Merges sorted runs and drops duplicates: a child removed after it was collected also appears as a ghost.
+ */
 class SortedChildren implements Children {
   readonly #runs = new SortedRuns<StoreNode>(byName);
   #last: StoreNode | null = null;
@@ -66,7 +67,7 @@ class SortedChildren implements Children {
 
 class UnsortedChildren implements Children {
   readonly #runs: StoreNode[][] = [];
-  /** Those that may have been gathered too. */
+  /** Removed children, which may also be in a run. */
   readonly #ghosts = new Set<StoreNode>();
   #run = 0;
   #at = 0;
@@ -96,12 +97,12 @@ class UnsortedChildren implements Children {
   }
 }
 
-/** Without surrogates the order of UTF-16 units, which the runtime compares fast, is that of the bytes. */
+/** Without surrogates, the fast native comparison of UTF-16 units matches byte order. */
 function hasSurrogates({ name }: StoreNode): boolean {
   return /[\ud800-\udfff]/.test(name);
 }
 
-/** No two names in a directory are equal; a ghost and what came in its place are not there at the same moment. */
+/** Names are never equal, because a ghost and its replacement cannot be in the same view. */
 function byNameUnits(a: StoreNode, b: StoreNode): number {
   return a.name < b.name ? -1 : 1;
 }

@@ -1,44 +1,44 @@
-// The tree as it was at one moment, for whoever walks it in slices while the store goes on. Copy on write: whoever
-// is about to change a node first leaves its old fields here, whoever removes one leaves the node itself, and the
-// walk prefers what was left. While there is no picture a write pays one look at an empty set.
+// A copy-on-write view of the tree at one index, which can be traversed while writes continue. A write first
+// saves the node's old fields in the view, and a delete saves the node as a "ghost". If no view is open, a
+// write only checks an empty set.
 //
-//   node at the walk:   in images            → the fields saved there
-//                       made after the moment → skipped (its createdIndex is above ours, or it is among the latecomers)
-//                       otherwise            → as it stands
-//   directory:          its children now + those removed since (ghosts)
+//   node:        modified since the view → its saved fields
+//                created since the view  → skipped (higher createdIndex, or in #latecomers)
+//                otherwise               → its current fields
+//   directory:   its current children + its ghosts
 
 import type { StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import type { ChangeListener, Tree } from "./tree.ts";
 
-/** The fields of a node at one moment. */
+/** A node's fields at a point in time. */
 export interface NodeFields {
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  /** null: permanent. */
+  /** Null if the node does not expire. */
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
 }
 
-/** The tree at one store index. Until it is closed, the store saves for it what it overwrites. */
-export class Picture implements ChangeListener {
-  /** Store index of the moment. */
+/** The tree at one store index. The view accumulates overwritten data until it is closed. */
+export class CowView implements ChangeListener {
+  /** The store index of the view. */
   readonly index: number;
   readonly #tree: Tree;
   readonly #images = new Map<StoreNode, NodeFields>();
   readonly #ghosts = new Map<StoreNode, StoreNode[]>();
-  /** Made after the moment with its index, as a store that follows others does. */
+  /** Nodes created after the view but at the same index, which `Store.follow` allows. */
   readonly #latecomers = new Set<StoreNode>();
 
-  /** Begins to listen to the changes of `tree`. */
+  /** Subscribes to changes in `tree`. */
   constructor(tree: Tree, index: number) {
     this.index = index;
     this.#tree = tree;
     tree.listeners.add(this);
   }
 
-  /** Ends the picture. May be called twice. */
+  /** Unsubscribes and frees the saved data. It is safe to call this twice. */
   close(): void {
     this.#tree.listeners.delete(this);
     this.#images.clear();
@@ -64,18 +64,18 @@ export class Picture implements ChangeListener {
     else ghosts.push(node);
   }
 
-  /** Whether a node that is there now was there then. */
+  /** Reports whether a current node existed when the view was taken. */
   existed(node: StoreNode): boolean {
     if (node.createdIndex > this.index) return this.#images.has(node);
     return this.#latecomers.size === 0 || !this.#latecomers.has(node);
   }
 
-  /** A node as it was. */
+  /** Returns a node's fields as of the view. */
   fieldsOf(node: StoreNode): NodeFields {
     return this.#images.get(node) ?? node;
   }
 
-  /** The children that a directory has lost since. */
+  /** Returns the children removed from `directory` since the view was taken. */
   ghostsOf(directory: StoreNode): readonly StoreNode[] {
     return this.#ghosts.get(directory) ?? NO_GHOSTS;
   }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { ErrorCode, EtcdError, messageOf, statusOf } from "./errors.ts";
 
-// Every code that is not listed answers 400.
+// All other codes map to 400.
 const STATUSES = new Map<number, number>([
   [100, 404],
   [101, 412],
@@ -13,12 +13,12 @@ const STATUSES = new Map<number, number>([
   [301, 500],
 ]);
 
-test.each(Object.entries(ErrorCode))("%s (%i) has a message and the status of the table", (_name, code) => {
+test.each(Object.entries(ErrorCode))("%s (%i) has a message and the expected HTTP status", (_name, code) => {
   expect(messageOf(code).length).toBeGreaterThan(0);
   expect(statusOf(code)).toBe(STATUSES.get(code) ?? 400);
 });
 
-test("an error carries the text of its code, its cause and the index", () => {
+test("EtcdError has a message, a cause and an index", () => {
   const error = new EtcdError(ErrorCode.KeyExists, "/1/a", 12);
 
   expect(error).toMatchObject({
@@ -29,9 +29,9 @@ test("an error carries the text of its code, its cause and the index", () => {
   });
 });
 
-test("a refusal carries no stack, and leaves those of other errors alone", () => {
-  const refusal = new EtcdError(ErrorCode.KeyNotFound, "/1/a", 7);
+test("EtcdError has no stack trace and does not affect other errors", () => {
+  const error = new EtcdError(ErrorCode.KeyNotFound, "/1/a", 7);
 
-  expect(refusal.stack).not.toContain("\n    at ");
+  expect(error.stack).not.toContain("\n    at ");
   expect(new Error("other").stack).toContain("\n    at ");
 });

@@ -1,6 +1,6 @@
-// The errors a client sees, and the one a damaged snapshot gives.
+// The errors of the v2 API, and the error for a corrupt snapshot.
 
-/** Error codes of the v2 API; the values print as on the wire. */
+/** The error codes of the v2 API, with their wire values. */
 export const ErrorCode = {
   KeyNotFound: 100,
   CompareFailed: 101,
@@ -36,7 +36,7 @@ export const ErrorCode = {
   ClientInternal: 500,
 } as const;
 
-/** One of the codes of `ErrorCode`. */
+/** A v2 API error code. */
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode];
 
 const MESSAGES: Readonly<Record<ErrorCode, string>> = {
@@ -74,7 +74,7 @@ const MESSAGES: Readonly<Record<ErrorCode, string>> = {
   500: "Client Internal Error",
 };
 
-/** The text etcd prints as `message` for a code. */
+/** Returns etcd's `message` for a code. */
 export function messageOf(code: ErrorCode): string {
   return MESSAGES[code];
 }
@@ -91,27 +91,27 @@ const STATUSES: ReadonlyMap<ErrorCode, number> = new Map([
   [ErrorCode.LeaderElect, 500],
 ]);
 
-/** The HTTP status etcd answers a code with. */
+/** Returns etcd's HTTP status for a code. */
 export function statusOf(code: ErrorCode): number {
   return STATUSES.get(code) ?? DEFAULT_STATUS;
 }
 
-/** Engines other than V8 may lack the limit, and then have it for nothing. */
+/** `stackTraceLimit` is specific to V8. Setting it in other engines is harmless. */
 const engine: { stackTraceLimit?: number | undefined } = Error;
 
 /**
- * A refused request, in the shape clients see: code, message, cause and the store index at the time
- * (0 if the store was not consulted). `etcdCause` names full store paths, namespace included.
+ * A v2 API error. `index` is the store index at the time of the error, or 0 if the store was not consulted.
+ * Paths in `etcdCause` include the namespace.
  */
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
   readonly errorCode: ErrorCode;
-  /** What exactly was refused; "" if there is nothing to add. */
+  /** The detail that etcd returns as `cause`, usually a key. It may be empty. */
   readonly etcdCause: string;
   readonly index: number;
 
   constructor(errorCode: ErrorCode, etcdCause: string, index: number) {
-    // A refusal is an outcome of every day, and collecting its stack costs more than the request itself.
+    // These errors are routine, and capturing a stack trace would cost more than the request itself.
     const { stackTraceLimit } = engine;
     engine.stackTraceLimit = 0;
     super(MESSAGES[errorCode]);
@@ -122,14 +122,14 @@ export class EtcdError extends Error {
   }
 }
 
-/** `E_SYNTAX`: not JSON. `E_SHAPE`: JSON, but not a store. `E_DEPTH`: nested too deeply. */
+/** `E_SYNTAX`: invalid JSON. `E_SHAPE`: valid JSON that is not a store. `E_DEPTH`: nested too deeply. */
 export type StoreDataErrorCode = "E_SYNTAX" | "E_SHAPE" | "E_DEPTH";
 
-/** A snapshot that cannot be read. The store is as it was before. */
+/** Thrown if a snapshot cannot be parsed. The store is left unchanged. */
 export class StoreDataError extends Error {
   override readonly name = "StoreDataError";
   readonly code: StoreDataErrorCode;
-  /** Byte offset in the snapshot. */
+  /** The byte offset of the error in the snapshot. */
   readonly offset: number;
 
   constructor(code: StoreDataErrorCode, message: string, offset: number) {

@@ -1,37 +1,50 @@
-// The last 1000 events, in a ring, in the order of their indexes. A store that counts its own changes has no gaps;
-// one that follows the changes of others may have some, and several events of one index.
+// A ring buffer of the last 1,000 events in index order, or fewer if they exceed a byte limit. Indexes are
+// normally consecutive. With `Store.follow` they may have gaps, and several events may share one.
 //
-//   slots:   [ … newest | oldest … ]      front: slot of the oldest
-//                       ^ back = front    back:  slot written next
+//   slots:   [ … newest | oldest … ]      front: the oldest event
+//                       ^ back = front    back:  the next slot to write
 
 import { assert } from "./assert.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
+import { eventBytes, stringBytes } from "./memory-cost.ts";
 import { isBelow, isHiddenBelow } from "./path.ts";
 
-/** Events kept. */
+/** The maximum number of events in the history. */
 export const HISTORY_CAPACITY = 1_000;
 
-/** The fields of the ring as they stand in snapshots; `events` has `capacity` slots. */
+/** The paths of removed directories may use this fraction of the byte limit, in addition to the events. */
+const REMOVED_PATHS_RATIO = 0.25;
+
+/** A string header and a slot in a Set. */
+const REMOVED_PATH_BYTES = 80;
+
+/** The ring buffer as it is stored in snapshots. `events` has one element per slot. */
 export interface HistoryState {
   readonly events: readonly (StoreEvent | null)[];
   readonly size: number;
   readonly front: number;
   readonly back: number;
-  /** The first index from which on all events are known; 0: there has been none. */
+  /** The index from which the history is complete, or 0 if there has been no event. */
   readonly startIndex: number;
-  /** modifiedIndex of the newest event; 0: there has been none. */
+  /** The modifiedIndex of the newest event, or 0 if there has been no event. */
   readonly lastIndex: number;
 }
 
-/** Paths below a removed directory that existed; null if that is not known. */
+/** The paths that existed under a removed directory, or null if they are unknown. */
 export type RemovedPaths = ReadonlySet<string> | null;
 
-/** The ring of kept events. */
+/** Stores recent events so that a watch can start from a past index. */
 export class EventHistory {
   readonly #events: (StoreEvent | null)[];
-  /** For directory removals, beside their event: what went away with the directory. */
+  /** For each directory removal, the paths that it removed. Parallel to `#events`. */
   readonly #removed: RemovedPaths[];
+  /** The cost of each slot's event and removed paths. */
+  readonly #eventCosts: Float64Array;
+  readonly #removedCosts: Float64Array;
+  #eventBytes = 0;
+  #removedBytes = 0;
+  #limitBytes = Number.POSITIVE_INFINITY;
   #size: number;
   #front: number;
   #back: number;
@@ -46,19 +59,38 @@ export class EventHistory {
     this.#back = state.back;
     this.#startIndex = state.startIndex;
     this.#lastIndex = state.lastIndex;
+    this.#eventCosts = new Float64Array(this.#events.length);
+    this.#removedCosts = new Float64Array(this.#events.length);
+    for (let offset = 0; offset < this.#size; offset++) {
+      const slot = (this.#front + offset) % this.#events.length;
+      const event = this.#events[slot] ?? null;
+      if (event !== null) this.#eventBytes += this.#eventCosts[slot] = eventBytes(event);
+    }
   }
 
-  /** An empty history that knows nothing of what happened up to `index`. */
+  /** Returns an empty history in which all events up to `index` count as cleared. */
   static after(index: number): EventHistory {
     return new EventHistory({ ...emptyHistory(), startIndex: index + 1, lastIndex: index });
   }
 
-  /** Of the newest event. */
+  /** The index of the newest event. */
   get lastIndex(): number {
     return this.#lastIndex;
   }
 
-  /** A copy of the ring as it is now. */
+  /** Estimated memory of the events and the removed paths. */
+  get sizeBytes(): number {
+    return this.#eventBytes + this.#removedBytes;
+  }
+
+  /** Sets the byte limit and evicts the oldest events that exceed it. The newest event is always kept. */
+  limit(limitBytes: number): void {
+    this.#limitBytes = limitBytes;
+    this.#trimEvents();
+    this.#trimRemovedPaths();
+  }
+
+  /** Returns a copy of the ring buffer. */
   state(): HistoryState {
     return {
       events: this.#events.slice(),
@@ -70,30 +102,36 @@ export class EventHistory {
     };
   }
 
-  /** Adds the newest event; the oldest one falls out of a full ring. `removed` only for directory removals. */
+  /**
+   * Appends an event, evicting the oldest if the ring is full. `removed` is set only for directory removals.
+   */
   add(event: StoreEvent, removed: RemovedPaths): void {
     const index = event.node.modifiedIndex;
     assert(this.#size === 0 || index >= this.#lastIndex, "events are recorded in the order of their indexes");
     const capacity = this.#events.length;
     if (this.#startIndex === 0) this.#startIndex = index;
-    if (this.#size === capacity) this.#startIndex = (this.#events[this.#front]?.node.modifiedIndex ?? 0) + 1;
-    this.#events[this.#back] = event;
-    this.#removed[this.#back] = removed;
-    this.#back = (this.#back + 1) % capacity;
-    if (this.#size === capacity) this.#front = this.#back;
-    else this.#size++;
+    if (this.#size === capacity) this.#evictOldest();
+    const slot = this.#back;
+    this.#events[slot] = event;
+    this.#eventBytes += this.#eventCosts[slot] = eventBytes(event);
+    this.#back = (slot + 1) % capacity;
+    this.#size++;
     this.#lastIndex = index;
+    this.#trimEvents();
+    if (removed === null) return;
+    this.#removed[slot] = removed;
+    this.#removedBytes += this.#removedCosts[slot] = removedPathsBytes(removed);
+    this.#trimRemovedPaths();
   }
 
   /**
-   * Finds kept events from `since` on that a watcher of `path` would have been given, oldest first,
-   * `limit` at most.
+   * Returns up to `limit` events from index `since` on that match a watch on `path`, oldest first.
    *
-   * Unlike 2.3.8 this shows exactly what a live watcher is shown. Where it is not
-   * known what a removed directory held (it came from a snapshot, or held very much), its removal is
-   * shown to all watchers below it: rather one event too many than one lost.
+   * Unlike in etcd 2.3.8, the result is exactly what a live watcher would have received. If a removed
+   * directory's content is unknown, because it was very large or the event came from a snapshot, the removal
+   * matches every path under it. An extra event is safer than a lost one.
    *
-   * @throws {EtcdError} 401 if `since` is older than the ring; `etcdIndex` is the index it carries.
+   * @throws {EtcdError} 401, with index `etcdIndex`, if `since` is older than the history.
    */
   scan(
     path: string,
@@ -117,7 +155,37 @@ export class EventHistory {
     return found;
   }
 
-  /** How many events are older than `since`. */
+  #trimEvents(): void {
+    while (this.#eventBytes > this.#limitBytes && this.#size > 1) this.#evictOldest();
+  }
+
+  /**
+   * Forgets the oldest removed paths but keeps their events. Snapshots do not contain these paths, so if they could
+   * evict events, a member that has loaded a snapshot would keep different events than its peers.
+   */
+  #trimRemovedPaths(): void {
+    const limitBytes = this.#limitBytes * REMOVED_PATHS_RATIO;
+    for (let offset = 0; offset < this.#size && this.#removedBytes > limitBytes; offset++)
+      this.#forgetRemovedPaths((this.#front + offset) % this.#events.length);
+  }
+
+  #evictOldest(): void {
+    const slot = this.#front;
+    this.#startIndex = (this.#events[slot]?.node.modifiedIndex ?? 0) + 1;
+    this.#events[slot] = null;
+    this.#eventBytes -= this.#eventCosts[slot]!;
+    this.#forgetRemovedPaths(slot);
+    this.#front = (slot + 1) % this.#events.length;
+    this.#size--;
+  }
+
+  #forgetRemovedPaths(slot: number): void {
+    if (this.#removed[slot] === null) return;
+    this.#removed[slot] = null;
+    this.#removedBytes -= this.#removedCosts[slot]!;
+  }
+
+  /** Returns the number of events older than `since`. */
   #offsetOf(since: number): number {
     let [start, end] = [0, this.#size];
     while (start < end) {
@@ -128,6 +196,12 @@ export class EventHistory {
     }
     return start;
   }
+}
+
+function removedPathsBytes(paths: ReadonlySet<string>): number {
+  let sizeBytes = 0;
+  for (const path of paths) sizeBytes += REMOVED_PATH_BYTES + stringBytes(path);
+  return sizeBytes;
 }
 
 function emptyHistory(): HistoryState {

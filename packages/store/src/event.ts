@@ -1,8 +1,8 @@
-// What happened to a node, or what a get found. Hot path.
+// The result of a store operation. Hot path.
 
 import type { NodeExtern } from "./node-extern.ts";
 
-/** What was done, in etcd's words. */
+/** The `action` field of a v2 response. */
 export type Action =
   | "get"
   | "set"
@@ -14,19 +14,19 @@ export type Action =
   | "expire";
 
 /**
- * The answer to an operation; writes and expirations also go to the history and to watchers.
+ * The result of an operation. Events for writes and expirations also go to the history and to watchers.
  *
- * Shared by everybody who sees it, so nobody changes it, `encoded` excepted.
+ * All recipients share one instance, so only `encoded` may be modified.
  */
 export class StoreEvent {
   readonly action: Action;
   readonly node: NodeExtern;
   readonly prevNode: NodeExtern | null;
-  /** Store index right after the operation. */
+  /** The store index immediately after the operation. */
   readonly etcdIndex: number;
-  /** The write only renewed a TTL: recorded, but shown to no watcher. */
+  /** Whether the write only refreshed a TTL. Such events are recorded but not sent to watchers. */
   readonly refresh: boolean;
-  /** A slot for the printed form, so that many watchers share one; the store never touches it. */
+  /** Lets callers cache the serialized event for all watchers. The store does not use it. */
   encoded: string | null;
 
   constructor(
@@ -44,12 +44,12 @@ export class StoreEvent {
     this.encoded = null;
   }
 
-  /** Whether a key came into being: the answer is then 201 instead of 200. */
+  /** Reports whether the operation created a key, in which case the HTTP status is 201. */
   isCreated(): boolean {
     return this.action === "create" || (this.action === "set" && this.prevNode === null);
   }
 
-  /** Whether a directory went away, and all below it. */
+  /** Reports whether a directory was deleted or expired. */
   isDirectoryRemoval(): boolean {
     return (this.action === "delete" || this.action === "expire") && this.prevNode?.dir === true;
   }

@@ -16,8 +16,8 @@ function setAt(store: Store, index: number, path: string): void {
   store.set(path, FILE);
 }
 
-describe("a store that follows others", () => {
-  test("gives changes the indexes they have there, with gaps and several of one index", () => {
+describe("a store that mirrors external changes", () => {
+  test("uses the given indexes, including gaps and duplicates", () => {
     const store = newStore();
     const watcher = store.watch("/1", ALL);
     setAt(store, 5, "/1/a");
@@ -27,10 +27,10 @@ describe("a store that follows others", () => {
     const seen = [watcher.take(), watcher.take(), watcher.take(), watcher.take()];
     expect(seen.map((event) => event?.node.modifiedIndex)).toStrictEqual([5, 9, 9, undefined]);
     expect(store.index).toBe(9);
-    expect(() => store.follow(8)).toThrow("does not go back");
+    expect(() => store.follow(8)).toThrow("never decreases");
   });
 
-  test("ends a slow stream only behind all events of one index", () => {
+  test("closes a slow stream only after all events of an index", () => {
     const store = newStore();
     const watcher = store.watch("/1", ALL);
     for (let count = 1; count <= 150; count++) setAt(store, 5, `/1/${count}`);
@@ -43,7 +43,7 @@ describe("a store that follows others", () => {
     expect(seen).toStrictEqual(Array.from({ length: 150 }, () => 5));
   });
 
-  test("finds the first event from an index on that nothing has happened at", () => {
+  test("finds the next event from an index that has none", () => {
     const store = newStore();
     for (const index of [5, 9, 12]) setAt(store, index, `/1/${index}`);
 
@@ -51,7 +51,7 @@ describe("a store that follows others", () => {
     expect([5, 6, 9, 10, 12].map(next)).toStrictEqual(["/1/5", "/1/9", "/1/9", "/1/12", "/1/12"]);
   });
 
-  test("knows that what fell out of the history is missing, and nothing more", () => {
+  test("returns 401 only for evicted events", () => {
     const store = newStore();
     for (let count = 1; count <= 1_001; count++) setAt(store, 10 * count, "/1/a");
 
@@ -61,7 +61,7 @@ describe("a store that follows others", () => {
     );
   });
 
-  test("takes over an image with the indexes in it, and knows nothing of what was before", () => {
+  test("adopts an image's indexes and starts with a cleared history", () => {
     const store = newStore();
     const image = new StoreImage(40, { namespaces: NAMESPACES });
     const file = { value: "v", expiration: 7n, createdIndex: 12, modifiedIndex: 30 };
@@ -70,7 +70,7 @@ describe("a store that follows others", () => {
     expect([image.addFile("/1/d", file), image.addFile("/1/d/f/g", file)]).toStrictEqual([false, false]);
     expect(image.addFile("/1/gone/f", file)).toBe(true);
     image.remove("/1/gone");
-    expect(image.look("/1/gone")).toBeNull();
+    expect(image.peekNode("/1/gone")).toBeNull();
     store.adopt(image);
 
     const { node, etcdIndex } = store.get("/1/d", { recursive: true, sorted: true });
@@ -85,7 +85,7 @@ describe("a store that follows others", () => {
     store.checkInvariants();
   });
 
-  test("tells what is overdue and changes nothing by it", () => {
+  test("lists overdue nodes without removing them", () => {
     const store = newStore();
     for (let at = 1n; at <= 9n; at++) store.set(`/1/${at}`, { ...FILE, expiration: at + 10n ** 18n });
 
@@ -96,7 +96,7 @@ describe("a store that follows others", () => {
     expect(store.overdue(10n ** 18n + 4n, 100)).toHaveLength(3);
   });
 
-  test("is asked for its rules without a change", () => {
+  test("checks preconditions without writing", () => {
     const store = newStore();
     store.set("/1/a", FILE);
     const { rules } = store;
@@ -109,10 +109,14 @@ describe("a store that follows others", () => {
     );
     rules.checkSet("/1/b", { refresh: false });
     rules.checkDelete("/1/a", { dir: false, recursive: false });
-    expect([store.index, store.look("/1/a")?.value, store.look("/1/b")]).toStrictEqual([1, "x", null]);
+    expect([store.index, store.peekNode("/1/a")?.value, store.peekNode("/1/b")]).toStrictEqual([
+      1,
+      "x",
+      null,
+    ]);
   });
 
-  test("forgets an empty directory without a word", () => {
+  test("forgets an empty directory without an event", () => {
     const store = newStore();
     store.set("/1/d/f", FILE);
     const watcher = store.watch("/1", ALL);
@@ -120,7 +124,7 @@ describe("a store that follows others", () => {
     store.expire("/1/d/f");
     store.forget("/1/d");
 
-    expect(store.look("/1/d")).toBeNull();
+    expect(store.peekNode("/1/d")).toBeNull();
     expect([watcher.take()?.action, watcher.take()]).toStrictEqual(["expire", null]);
   });
 });

@@ -1,4 +1,4 @@
-// A tree that was built from what others store, with the indexes they have given. A store takes it over whole.
+// Builds a tree from external data with the original indexes, for a store to adopt in one step.
 
 import { EventHistory } from "./event-history.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -8,7 +8,7 @@ import { canonicalPath } from "./path.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { Tree } from "./tree.ts";
 
-/** A file of an image; `expiration` null is permanent. Its indexes are not above that of the image. */
+/** A file to add to an image. A null `expiration` means no TTL. Its indexes must not exceed the image's. */
 export interface ImageFile {
   readonly value: string;
   readonly expiration: UnixNanos | null;
@@ -16,7 +16,7 @@ export interface ImageFile {
   readonly modifiedIndex: number;
 }
 
-/** A whole store as it was at `index`, for `Store.adopt`. Belongs to that store afterwards. */
+/** The content of a store at `index`. `Store.adopt` takes ownership of it. */
 export class StoreImage {
   readonly index: number;
   /** @internal */
@@ -24,19 +24,24 @@ export class StoreImage {
   /** @internal */
   readonly history: EventHistory;
 
-  /** What happened up to `index` is not known: whoever waits for that gets error 401. */
+  /** Creates an empty image. It has no history, so a watch from `index` or earlier fails with error 401. */
   constructor(index: number, options: Pick<StoreOptions, "namespaces">) {
     this.index = index;
     this.history = EventHistory.after(index);
     addNamespaces(this.tree, namespacePaths(options.namespaces));
   }
 
-  /** What is at a clean path so far; null when there is nothing. */
-  look(path: string): NodeView | null {
+  /** Returns the node added so far at a clean path, or null if there is none. */
+  peekNode(path: string): NodeView | null {
     return this.tree.at(path);
   }
 
-  /** Adds a file, and the directories above it that are missing; false: something else is in its way. */
+  /** @deprecated Use `peekNode`. */
+  look(path: string): NodeView | null {
+    return this.peekNode(path);
+  }
+
+  /** Adds a file and any missing parents. Returns false if the path exists or a parent is a file. */
   addFile(rawPath: string, { value, expiration, createdIndex, modifiedIndex }: ImageFile): boolean {
     const path = canonicalPath(rawPath);
     const place = this.tree.place(path);
@@ -46,7 +51,7 @@ export class StoreImage {
     return true;
   }
 
-  /** Adds a directory, and those above it that are missing; false: something else is in its way. */
+  /** Adds a directory and any missing parents. Returns false if the path exists or a parent is a file. */
   addDirectory(rawPath: string, expiration: UnixNanos | null, createdIndex: number): boolean {
     const path = canonicalPath(rawPath);
     const place = this.tree.place(path);
@@ -55,7 +60,7 @@ export class StoreImage {
     return true;
   }
 
-  /** Takes out what is at a clean path, with all below it. */
+  /** Recursively removes the node at a clean path, if there is one. */
   remove(path: string): void {
     const node = this.tree.at(path);
     if (node !== null) this.tree.remove(node);

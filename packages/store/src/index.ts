@@ -1,4 +1,4 @@
-// The store and what it takes.
+// The store and its options.
 export { Store } from "./store.ts";
 export type {
   CompareAndSwapOptions,
@@ -13,13 +13,13 @@ export type {
   WatchOptions,
 } from "./options.ts";
 
-// For a store that follows what is stored elsewhere.
+// Mirroring an external store.
 export { StoreImage } from "./image.ts";
 export type { ImageFile } from "./image.ts";
 export type { NodeView } from "./node.ts";
-export type { Rules } from "./rules.ts";
+export type { Rules } from "./preconditions.ts";
 
-// What it answers.
+// Results.
 export { StoreEvent } from "./event.ts";
 export type { Action } from "./event.ts";
 export type { NodeExtern, Now } from "./node-extern.ts";
@@ -27,19 +27,26 @@ export { WATCHER_QUEUE_LIMIT } from "./watcher.ts";
 export type { Watcher } from "./watcher.ts";
 export { HISTORY_CAPACITY } from "./event-history.ts";
 export type { StoreStats } from "./stats.ts";
-export type { FrozenStore } from "./freeze.ts";
+export type { FrozenStore } from "./snapshot-writer.ts";
 export { Listing } from "./listing.ts";
 export type { ListingSink } from "./listing.ts";
-export type { NodeFields } from "./picture.ts";
+export type { NodeFields } from "./cow-view.ts";
 export type { WalkedNode } from "./walk.ts";
+
+// Memory accounting.
+export { DIRECTORY_BYTES, eventBytes, FILE_BYTES, stringBytes } from "./memory-cost.ts";
 
 // Errors.
 export { ErrorCode, EtcdError, messageOf, statusOf, StoreDataError } from "./errors.ts";
 export type { StoreDataErrorCode } from "./errors.ts";
 
-// Text, paths and times as etcd has them.
-export { bytesToText, compareText, textToBytes } from "./text.ts";
-export { endOfPiece, QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "./quote-json.ts";
+// etcd's encodings of strings, paths and timestamps.
+export { bytesToText, compareText, textToBytes } from "./byte-strings.ts";
+export { statsToJson } from "./json.ts";
+export { chunkEnd, QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "./quote-json.ts";
 export { cleanPath, MAX_PATH_DEPTH } from "./path.ts";
 export { formatTimestamp } from "./timestamp.ts";
 export type { UnixNanos } from "./timestamp.ts";
+
+// Deprecated aliases
+export * from "./deprecated.ts";

@@ -1,5 +1,5 @@
-// A JSON reader over bytes. Snapshots can be larger than the longest string, so they are never one;
-// numbers are read exactly, or refused.
+// An incremental JSON parser over bytes, because a snapshot can exceed the maximum string length. Integers
+// are parsed exactly or rejected.
 
 import { StoreDataError } from "./errors.ts";
 
@@ -11,37 +11,43 @@ const COMMA = 0x2c;
 const ARRAY_OPEN = 0x5b;
 const ARRAY_CLOSE = 0x5d;
 
-/** Values that are read by recursion may be nested this deeply. The tree of nodes is not: it has no limit. */
+/**
+ * The nesting limit for values that are parsed recursively. The node tree is parsed iteratively and has no
+ * limit.
+ */
 const MAX_NESTING = 1_000;
 
-/** Strings up to this length are decoded by hand; longer ones by the platform. V8 puts no longer ones together in one piece. */
+/** Strings up to this length are built by concatenation. V8 would represent longer ones as ropes. */
 const SHORT_STRING_LENGTH = 12;
 
-/** Surrogates that stand alone and are no stray byte (text.ts). */
+/** Matches lone surrogates that are not stray bytes (see byte-strings.ts). */
 const NO_CHARACTERS = /[\ud800-\udc7f\udd00-\udfff]/gu;
 
-/** Reads one JSON text from front to back. Every method throws {@link StoreDataError} on anything unexpected. */
+/** A pull parser for one JSON document. Every method throws {@link StoreDataError} on unexpected input. */
 export class JsonReader {
-  /** What has been read goes when more is added. */
+  /** The input buffer. `add` discards the consumed part. */
   #bytes: Uint8Array;
-  /** Bytes that have gone. */
+  /** The number of bytes discarded so far. */
   #goneBytes = 0;
-  /** Whether more may come. */
+  /** Whether more input may arrive. */
   #isOpen: boolean;
-  /** The same bytes, to look at four at a time. */
+  /** A view of `#bytes` for reading four bytes at a time. */
   #view: DataView;
   readonly #decoder = new TextDecoder("utf-8", { ignoreBOM: true });
   #offset = 0;
   #nesting = 0;
-  /** Nothing of the object entered last has been read. */
+  /** Whether the parser is at the start of an object or array. */
   #isFresh = false;
-  /** Where the string scanned last begins, behind its quote. */
+  /** The offset after the opening quote of the last scanned string. */
   #stringStart = 0;
 
   #markedOffset = 0;
   #isFreshAtMark = false;
 
-  /** null: the bytes come by `add`. Then each step begins with `mark` and ends with `confirm`. */
+  /**
+   * Pass null to supply the input through `add`. Each parsing step must then start with `mark` and end with
+   * `confirm`.
+   */
   constructor(bytes: Uint8Array | null) {
     this.#bytes = bytes ?? new Uint8Array(0);
     this.#view = viewOf(this.#bytes);
@@ -52,18 +58,22 @@ export class JsonReader {
     return this.#bytes.length - this.#offset;
   }
 
-  /** Begins a step. */
+  /** Starts a step by saving the position for `rewind`. */
   mark(): void {
     this.#markedOffset = this.#offset;
     this.#isFreshAtMark = this.#isFresh;
   }
 
-  /** Ends a step. @throws {StoreDataError} if it may have read over the last byte so far: a number may go on. */
+  /**
+   * Ends a step.
+   *
+   * @throws {StoreDataError} If the step reached the end of incomplete input, where a number might continue.
+   */
   confirm(): void {
     if (this.#isOpen && this.#offset >= this.#bytes.length) throw this.error("E_SYNTAX", "expected more");
   }
 
-  /** Goes back to the beginning of a step that has failed; false if more bytes will not help. */
+  /** Returns to the last `mark` after a failed step. Returns false if no more input can arrive. */
   rewind(): boolean {
     if (!this.#isOpen) return false;
     this.#offset = this.#markedOffset;
@@ -72,36 +82,39 @@ export class JsonReader {
     return true;
   }
 
-  /** Copies what comes next behind what has not been read. */
-  add(piece: Uint8Array): void {
+  /** Appends a copy of `chunk` to the unread input. */
+  add(chunk: Uint8Array): void {
     const unread = this.#bytes.subarray(this.#offset);
-    const length = unread.length + piece.length;
-    // Memory that is new takes longer to get than to fill.
+    const length = unread.length + chunk.length;
+    // Reuse the buffer if possible, because allocating memory costs more than filling it.
     const { buffer } = this.#bytes;
     const bytes =
       buffer.byteLength >= length
         ? new Uint8Array(buffer, 0, length)
         : new Uint8Array(2 * length).subarray(0, length);
     bytes.set(unread);
-    bytes.set(piece, unread.length);
+    bytes.set(chunk, unread.length);
     this.#goneBytes += this.#offset;
     this.#offset = 0;
     this.#bytes = bytes;
     this.#view = viewOf(bytes);
   }
 
-  /** Nothing more comes. */
+  /** Marks the end of the input. */
   close(): void {
     this.#isOpen = false;
   }
 
-  /** Enters an object, whose members `nextMember` gives. */
+  /** Enters an object. Iterate over it with `nextMember`. */
   enterObject(): void {
     this.#expect(OBJECT_OPEN, "an object");
     this.#isFresh = true;
   }
 
-  /** The name of the next member, whose value must be read or skipped; null at the end of the object, which is left. */
+  /**
+   * Returns the next member's name, or leaves the object and returns null. The caller must read or skip the
+   * value.
+   */
   nextMember(): string | null {
     const isFirst = this.#isFresh;
     this.#isFresh = false;
@@ -113,8 +126,8 @@ export class JsonReader {
   }
 
   /**
-   * Enters the value of the next member if that is `member`: a name with its quotes and colon, as `literal` makes it, without
-   * white space. Else nothing is read, and `nextMember` tells what is there. For members that are expected.
+   * A fast path for an expected member. Consumes `member`, a quoted name and colon without whitespace, if it
+   * comes next. Otherwise consumes nothing and returns false.
    */
   acceptMember(member: Literal): boolean {
     const start = this.#isFresh ? this.#offset : this.#offset + 1;
@@ -125,20 +138,22 @@ export class JsonReader {
     return true;
   }
 
-  /** Reads over exactly these bytes, if they are there, behind something of the object entered last. */
+  /** Consumes `expected` if it comes next and the parser is not at the start of an object. */
   acceptLiteral(expected: Literal): boolean {
     if (this.#isFresh || !this.#isAt(expected, this.#offset)) return false;
     this.#offset += expected.length;
     return true;
   }
 
-  /** Enters an array, whose items `nextItem` announces. */
+  /** Enters an array. Iterate over it with `nextItem`. */
   enterArray(): void {
     this.#expect(ARRAY_OPEN, "an array");
     this.#isFresh = true;
   }
 
-  /** Whether there is another item, which must be read or skipped; at the end of the array it is left. */
+  /**
+   * Reports whether another item follows, and leaves the array if not. The caller must read or skip the item.
+   */
   nextItem(): boolean {
     const isFirst = this.#isFresh;
     this.#isFresh = false;
@@ -148,7 +163,7 @@ export class JsonReader {
     return false;
   }
 
-  /** Calls `readMember` for each member of an object; it must read the value, or `skip` it. */
+  /** Calls `readMember` for each member of an object. The callback must read or `skip` the value. */
   object(readMember: (name: string) => void): void {
     this.#nest();
     this.enterObject();
@@ -156,7 +171,7 @@ export class JsonReader {
     this.#nesting--;
   }
 
-  /** Calls `readItem` for each item of an array; it must read the item, or `skip` it. */
+  /** Calls `readItem` for each item of an array. The callback must read or `skip` the item. */
   array(readItem: () => void): void {
     this.#nest();
     this.enterArray();
@@ -164,7 +179,7 @@ export class JsonReader {
     this.#nesting--;
   }
 
-  /** Reads a `null` if there is one, and says whether there was. */
+  /** Consumes `null` if it comes next, and reports whether it did. */
   acceptNull(): boolean {
     if (this.#peek() !== 0x6e) return false;
     this.#word("null");
@@ -177,14 +192,14 @@ export class JsonReader {
     return isTrue;
   }
 
-  /** A whole number a JavaScript number holds exactly. */
+  /** Reads a safe integer. */
   integer(): number {
     const value = this.#wholeNumber();
     if (!Number.isSafeInteger(value)) throw this.error("E_SHAPE", "expected a whole number below 2^53");
     return value;
   }
 
-  /** How many there are of something. etcd's counts may have wrapped around below zero: that is none. */
+  /** Reads a counter. etcd's unsigned counters can underflow, so an out-of-range value reads as 0. */
   count(): number {
     const value = this.#wholeNumber();
     return Number.isSafeInteger(value) && value > 0 ? value : 0;
@@ -202,7 +217,7 @@ export class JsonReader {
     return value === 0 ? 0 : sign * value;
   }
 
-  /** A string as `quoteStored` makes it; other lone surrogates, and bytes that are not UTF-8, become U+FFFD. */
+  /** Reads a string written by `quoteStored`. Other lone surrogates and invalid UTF-8 become U+FFFD. */
   string(): string {
     const isPlain = this.#scanString();
     const start = this.#stringStart;
@@ -212,7 +227,7 @@ export class JsonReader {
     return isPlain || !text.includes("\\") ? text : this.#unescape(text);
   }
 
-  /** Reads over any value. */
+  /** Skips one value of any type. */
   skip(): void {
     switch (this.#peek()) {
       case OBJECT_OPEN:
@@ -232,18 +247,18 @@ export class JsonReader {
     this.#skipNumber();
   }
 
-  /** Checks that nothing but white space is left. */
+  /** Checks that only whitespace remains. */
   end(): void {
     this.#skipSpace();
     if (this.#offset < this.#bytes.length) throw this.error("E_SYNTAX", "text after the end");
   }
 
-  /** An error at the current position. */
+  /** Creates an error at the current offset. */
   error(code: StoreDataError["code"], message: string): StoreDataError {
     return new StoreDataError(code, message, this.#goneBytes + this.#offset);
   }
 
-  /** Moves behind a string; says whether it is ASCII without escapes. */
+  /** Consumes a string and reports whether it is ASCII without escapes. */
   #scanString(): boolean {
     this.#expect(QUOTE, "a string");
     this.#stringStart = this.#offset;
@@ -262,10 +277,10 @@ export class JsonReader {
       if (byte === BACKSLASH) end++;
       if (byte === BACKSLASH || byte >= 0x80) isPlain = false;
     }
-    throw this.error("E_SYNTAX", "string without an end");
+    throw this.error("E_SYNTAX", "unterminated string");
   }
 
-  /** Four bytes at a time; the last four may be among those before. */
+  /** Compares a literal four bytes at a time. The last word may overlap the previous one. */
   #isAt({ words, length }: Literal, start: number): boolean {
     const view = this.#view;
     const lastWord = start + length - 4;
@@ -290,7 +305,7 @@ export class JsonReader {
     return true;
   }
 
-  /** The next byte that is not white space; 0 at the end. */
+  /** Returns the next non-whitespace byte, or 0 at the end of the input. */
   #peek(): number {
     const next = this.#bytes[this.#offset] ?? 0;
     if (next > 0x20) return next;
@@ -320,14 +335,14 @@ export class JsonReader {
     if (this.#offset === start) throw this.error("E_SYNTAX", "expected a value");
   }
 
-  /** The platform's parser knows the escapes; it gets one string at a time. */
+  /** Unescapes one string with `JSON.parse`. */
   #unescape(text: string): string {
     try {
       const value: unknown = JSON.parse(`"${text}"`);
       const unescaped = String(value);
       return unescaped.isWellFormed() ? unescaped : unescaped.replace(NO_CHARACTERS, "\ufffd");
     } catch {
-      // Its message quotes the text; ours must not, since values do not belong in logs.
+      // Drop the original error: its message quotes the string, and values must not appear in logs.
       throw this.error("E_SYNTAX", "bad escape in a string");
     }
   }
@@ -346,14 +361,14 @@ function shortAscii(bytes: Uint8Array, start: number, end: number): string {
   return text;
 }
 
-/** Text that is expected, for `acceptMember` and `acceptLiteral`. */
+/** Precompiled text for `acceptMember` and `acceptLiteral`. */
 export interface Literal {
-  /** Its bytes, four in each; the last one has the last four. */
+  /** The text as 32-bit words. The last word holds the last four bytes. */
   readonly words: Int32Array;
   readonly length: number;
 }
 
-/** `text` has at least four characters, all of them ASCII. */
+/** Compiles `text`, which must be at least four ASCII characters. */
 export function literal(text: string): Literal {
   const view = viewOf(new TextEncoder().encode(text));
   const length = view.byteLength;
@@ -367,7 +382,7 @@ function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
   return new DataView(buffer, byteOffset, length);
 }
 
-/** Whether each of the four bytes in a word stands for itself in a string: ASCII, no quote, backslash or control character. */
+/** Reports whether all four bytes of `word` are ASCII other than a quote, backslash or control character. */
 function isPlainText(word: number): boolean {
   const quote = word ^ 0x2222_2222;
   const backslash = word ^ 0x5c5c_5c5c;
@@ -379,7 +394,7 @@ function isPlainText(word: number): boolean {
   return (special & 0x8080_8080) === 0;
 }
 
-/** More than 9 where there is none. */
+/** Returns the digit at `at`, or a value above 9 if it is not a digit. */
 function digitAt(bytes: Uint8Array, at: number): number {
   return ((bytes[at] ?? 0) - 0x30) >>> 0;
 }

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { JsonWriter } from "./json-writer.ts";
 import { quoteStored } from "./quote-json.ts";
 
-test("writes strings as `quoteStored` does, and numbers as they print, however little room there was", () => {
+test("matches quoteStored and String() for any initial buffer size", () => {
   const text = fc.oneof(
     fc.string({ unit: "binary", maxLength: 40 }),
     fc.string({ maxLength: 40 }).map((part) => part.repeat(60)),

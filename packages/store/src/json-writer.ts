@@ -1,46 +1,46 @@
-// Writes the JSON of snapshots as bytes, one piece after the other. As texts, a million nodes would leave a gigabyte for
-// the garbage collector, which stops everything each time it comes. Hot path.
+// Writes snapshot JSON directly as bytes. Building strings for a million nodes would create a gigabyte of
+// garbage and cause GC pauses. Hot path.
 
 import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto, quoteStored } from "./quote-json.ts";
 
 const QUOTE = 0x22;
 const ZERO = 0x30;
 
-/** Digits of the largest whole number. */
+/** The number of digits in the largest safe integer. */
 const NUMBER_MAX_BYTES = 16;
 const INT32_MAX = 0x7fff_ffff;
 const UTF8_BYTES_PER_UNIT_MAX = 3;
 
-/** The characters of ASCII that print as themselves. */
+/** Marks the ASCII characters that need no escaping. */
 const PLAIN = Uint8Array.from({ length: 0x80 }, (_, unit) =>
   quoteJson(String.fromCharCode(unit)).length === 3 ? 1 : 0,
 );
 
-/** The runtime takes a few hundred nanoseconds to begin, and then is quicker. */
+/** From this length on, native encoding is faster despite its fixed cost of a few hundred nanoseconds. */
 const LONG_TEXT_UNITS = 1_024;
 
-/** ASCII as bytes, for {@link JsonWriter.raw}. */
+/** Encodes ASCII text for {@link JsonWriter.raw}. */
 export function ascii(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Bytes that grow at their end, and are taken away in chunks. */
+/** A growable output buffer that is drained in chunks. */
 export class JsonWriter {
   readonly #encoder = new TextEncoder();
   #bytes: Uint8Array<ArrayBuffer>;
   #length = 0;
 
-  /** Memory for as many bytes is there from the beginning. */
+  /** Allocates a buffer with an initial capacity of `sizeBytes`. */
   constructor(sizeBytes: number) {
     this.#bytes = new Uint8Array(sizeBytes);
   }
 
-  /** Written since the last `take`. */
+  /** The number of bytes written since the last `take`. */
   get length(): number {
     return this.#length;
   }
 
-  /** Bytes that are JSON already. */
+  /** Appends bytes verbatim. */
   raw(bytes: Uint8Array): void {
     this.#reserve(bytes.length);
     const target = this.#bytes;
@@ -49,13 +49,13 @@ export class JsonWriter {
     this.#length = start + bytes.length;
   }
 
-  /** Text that is JSON already. */
+  /** Appends text verbatim, as UTF-8. */
   text(text: string): void {
     this.#reserve(text.length * UTF8_BYTES_PER_UNIT_MAX);
     this.#length += this.#encoder.encodeInto(text, this.#bytes.subarray(this.#length)).written;
   }
 
-  /** A string with its quotes, as `quoteStored` makes it. */
+  /** Appends a quoted string, escaped as by `quoteStored`. */
   string(text: string): void {
     if (text.length >= LONG_TEXT_UNITS) return this.text(quoteStored(text));
     this.#reserve(2);
@@ -65,7 +65,7 @@ export class JsonWriter {
     this.#bytes[this.#length++] = QUOTE;
   }
 
-  /** What stands between the quotes of a string. */
+  /** Appends an escaped string without quotes. */
   escaped(text: string): void {
     this.#reserve(text.length * QUOTED_UNIT_MAX_BYTES);
     const bytes = this.#bytes;
@@ -82,7 +82,7 @@ export class JsonWriter {
     this.#length = start + text.length;
   }
 
-  /** A whole number that is not negative. */
+  /** Appends a non-negative integer. */
   number(value: number): void {
     this.#reserve(NUMBER_MAX_BYTES);
     let digits = 1;
@@ -91,19 +91,19 @@ export class JsonWriter {
     let at = this.#length + digits;
     let rest = value;
     for (; rest > INT32_MAX; rest = Math.floor(rest / 10)) bytes[--at] = ZERO + (rest % 10);
-    // In whole numbers of 32 bits a division costs a third.
+    // Division is three times faster on 32-bit integers.
     for (let small = rest | 0; at > this.#length; small = (small / 10) | 0) bytes[--at] = ZERO + (small % 10);
     this.#length += digits;
   }
 
-  /** A part of what was written, lent until something is written again. */
+  /** Returns a view of part of the output, valid until the next write. */
   written(start: number, end: number): Uint8Array {
     return this.#bytes.subarray(start, end);
   }
 
-  /** All that was written; with `isLent` only until something is written again. */
-  take(isLent: boolean): Uint8Array {
-    const taken = isLent ? this.#bytes.subarray(0, this.#length) : this.#bytes.slice(0, this.#length);
+  /** Drains the buffer. With `reuseBuffer`, the result is a view that is valid until the next write. */
+  take(reuseBuffer: boolean): Uint8Array {
+    const taken = reuseBuffer ? this.#bytes.subarray(0, this.#length) : this.#bytes.slice(0, this.#length);
     this.#length = 0;
     return taken;
   }

@@ -1,5 +1,5 @@
-// The snapshot form of the small parts: events, history fields, counters. Member order and escapes are
-// etcd's, so its members can load what we write.
+// Serializes events and counters for snapshots. Field order and escaping match etcd's, so etcd can load the
+// result.
 
 import type { StoreEvent } from "./event.ts";
 import type { NodeExtern } from "./node-extern.ts";
@@ -7,25 +7,28 @@ import { quoteStored } from "./quote-json.ts";
 import { STAT_NAMES, type StoreStats } from "./stats.ts";
 import { formatTimestamp } from "./timestamp.ts";
 
-/** An event with full store paths, as it stands in the history of a snapshot. */
-export function eventToJson(event: StoreEvent): string {
-  let out = `{"action":"${event.action}","node":${nodeToJson(event.node)}`;
-  if (event.prevNode !== null) out += `,"prevNode":${nodeToJson(event.prevNode)}`;
-  return `${out}${event.refresh ? ',"refresh":true}' : "}"}`;
+/** JSON text, or a value that the caller has to quote. Values stay separate because they can be megabytes long. */
+export type JsonPart = string | { readonly value: string };
+
+/** Returns an event with full store paths, in the form that it has in the history of a snapshot. */
+export function eventToJsonParts({ action, node, prevNode, refresh }: StoreEvent): readonly JsonPart[] {
+  const parts = [`{"action":"${action}","node":`, ...nodeToJsonParts(node)];
+  if (prevNode !== null) parts.push(',"prevNode":', ...nodeToJsonParts(prevNode));
+  parts.push(refresh ? ',"refresh":true}' : "}");
+  return parts;
 }
 
-/** The counters, in etcd's order. */
+/** Serializes the counters in etcd's order. */
 export function statsToJson(stats: StoreStats): string {
   return `{${STAT_NAMES.map((name) => `"${name}":${stats[name]}`).join(",")}}`;
 }
 
-function nodeToJson(node: NodeExtern): string {
-  let out = `{"key":${quoteStored(node.key)}`;
-  if (node.value !== null) out += `,"value":${quoteStored(node.value)}`;
-  if (node.dir) out += ',"dir":true';
+function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
+  const key = `{"key":${quoteStored(node.key)}`;
+  let out = node.dir ? ',"dir":true' : "";
   if (node.expiration !== null) out += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) out += `,"ttl":${node.ttl}`;
   if (node.modifiedIndex !== 0) out += `,"modifiedIndex":${node.modifiedIndex}`;
   if (node.createdIndex !== 0) out += `,"createdIndex":${node.createdIndex}`;
-  return `${out}}`;
+  return node.value === null ? [`${key}${out}}`] : [`${key},"value":`, { value: node.value }, `${out}}`];
 }

@@ -1,11 +1,11 @@
-// Listings: what they show, that it is of one moment whatever is written meanwhile, and the work of one slice.
+// Tests the content of listings, their isolation from concurrent writes, and the amount of work per slice.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EtcdError } from "./errors.ts";
 import { Listing, type ListingSink } from "./listing.ts";
 import type { NodeExtern } from "./node-extern.ts";
-import type { NodeFields } from "./picture.ts";
+import type { NodeFields } from "./cow-view.ts";
 import { Store } from "./store.ts";
 import { Tree } from "./tree.ts";
 
@@ -14,10 +14,10 @@ const newStore = (): Store => new Store({ namespaces: ["/1"], now: () => NOW });
 const PLAIN = { dir: false, value: "v", expiration: null, refresh: false };
 const ALL = { recursive: true, sorted: true };
 
-/** So long that a slice ends behind it. */
+/** A value long enough to end a slice. */
 const LONG = "x".repeat(1 << 20);
 
-/** Puts a listing together again as the event of a get has it. */
+/** Reassembles a listing into the node that `get` would return. */
 class Collector implements ListingSink {
   node: NodeExtern | null = null;
   readonly #path: string;
@@ -63,7 +63,7 @@ function indexesOf({
   return { createdIndex, modifiedIndex, expiration };
 }
 
-/** All of a listing; `between` is called after each slice. */
+/** Collects a whole listing, calling `between` after each slice. */
 function collect(listing: Listing, between: (slice: number) => void = () => {}): NodeExtern | null {
   const sink = new Collector(listing.path);
   let slice = 0;
@@ -85,7 +85,7 @@ function large(store: Store, path: string, options: { recursive: boolean; sorted
 const key = (i: number): string => `/1/d/${(i * 7_919) % 20_000}`;
 
 describe("read", () => {
-  test("of little is the event of a get", () => {
+  test("returns a get event for a small directory", () => {
     const store = newStore();
     store.set("/1/d/a", PLAIN);
 
@@ -94,14 +94,14 @@ describe("read", () => {
     expect(store.stats().getsSuccess).toBe(4);
   });
 
-  test("of a long file is the event of a get", () => {
+  test("returns a get event for a large file", () => {
     const store = newStore();
     store.set("/1/a", { ...PLAIN, value: LONG });
 
     expect(store.read("/1/a", ALL)).toEqual(store.get("/1/a", ALL));
   });
 
-  test("is refused like a get", () => {
+  test("fails like get", () => {
     const store = newStore();
 
     expect(() => store.read("/1/d", ALL)).toThrow(EtcdError);
@@ -109,13 +109,13 @@ describe("read", () => {
     expect(store.stats()).toMatchObject({ getsSuccess: 0, getsFail: 2 });
   });
 
-  test("that is only counted counts", () => {
+  test("countRead increments the read counter", () => {
     const store = newStore();
     store.countRead("/1");
     expect(store.stats()).toMatchObject({ getsSuccess: 1, getsFail: 0 });
   });
 
-  test("counts what is shown: many children, many below them if asked for, and long values", () => {
+  test("returns a listing for many children, many descendants or long values", () => {
     const store = newStore();
     for (let i = 0; i < 1_000; i++) store.set(`/1/many/${i}`, PLAIN);
     store.set("/1/long/a", { ...PLAIN, value: LONG });
@@ -151,7 +151,7 @@ describe("a listing", () => {
   );
   type Operation = typeof operation extends fc.Arbitrary<infer T> ? T : never;
 
-  function carryOut(store: Store, what: Operation): void {
+  function execute(store: Store, what: Operation): void {
     try {
       if (what.do === "expire") store.deleteExpired(NOW + 6_000_000_000n);
       else if (what.do === "delete") store.delete(what.path, { dir: true, recursive: true });
@@ -165,7 +165,7 @@ describe("a listing", () => {
     }
   }
 
-  test("shows what a get showed at its moment, whatever is written between its slices", () => {
+  test("is isolated from writes between its slices", () => {
     fc.assert(
       fc.property(
         fc.array(operation, { maxLength: 30 }),
@@ -175,13 +175,13 @@ describe("a listing", () => {
         (before, meanwhile, recursive, sorted) => {
           const store = newStore();
           store.set("/1/d/0", { ...PLAIN, value: LONG });
-          for (const what of before) carryOut(store, what);
+          for (const what of before) execute(store, what);
           const then = store.get("/1/d", { recursive, sorted });
           const listing = large(store, "/1/d", { recursive, sorted });
           const index = store.index;
 
           const shown = collect(listing, () => {
-            for (const what of meanwhile.splice(0, 2)) carryOut(store, what);
+            for (const what of meanwhile.splice(0, 2)) execute(store, what);
           });
 
           expect(listing.index).toBe(index);
@@ -195,7 +195,7 @@ describe("a listing", () => {
     );
   });
 
-  test.each([true, false])("of so many children that they are gathered in steps: sorted %j", (sorted) => {
+  test.each([true, false])("collects a huge directory in several runs (sorted: %j)", (sorted) => {
     const store = newStore();
     for (let i = 0; i < 20_000; i++) store.set(key(i), PLAIN);
     const then = store.get("/1/d", { recursive: false, sorted });
@@ -204,7 +204,7 @@ describe("a listing", () => {
     let slices = 0;
     const shown = collect(listing, (slice) => {
       slices++;
-      // Of the first run and of the last, which are gathered already and not yet.
+      // Delete from the first run, which is already collected, and from the last, which is not.
       for (const i of [slice * 10, 19_999 - slice * 10])
         store.delete(key(i), { dir: false, recursive: false });
       store.set(`/1/d/new${slice}`, PLAIN);
@@ -216,7 +216,7 @@ describe("a listing", () => {
     else if (shown !== null) expect(inOrderOfKeys(shown)).toEqual(inOrderOfKeys(then.node));
   });
 
-  test("goes on when the store is replaced by a snapshot", () => {
+  test("continues after the store is restored from a snapshot", () => {
     const store = newStore();
     for (let i = 0; i < 5_000; i++) store.set(`/1/d/${i}`, PLAIN);
     const then = store.get("/1/d", ALL);
@@ -227,7 +227,7 @@ describe("a listing", () => {
     );
   });
 
-  test("is walked once", () => {
+  test("can be iterated only once", () => {
     const store = newStore();
     store.set("/1/d/a", { ...PLAIN, value: LONG });
     const listing = large(store, "/1/d", ALL);
@@ -245,7 +245,7 @@ describe("a listing", () => {
         for (const _ of listing.slices(new Collector("/d"))) break;
       },
     ],
-  ])("costs the store nothing any more when it %s", (_what, end) => {
+  ])("unsubscribes from the tree when it %s", (_what, end) => {
     const tree = new Tree();
     const file = tree.add(tree.locate("/d/a", 0), "/d/a", { dir: false, value: LONG, expiration: null }, 1);
     if (file.parent === null) throw new Error("a file has a directory");
@@ -257,14 +257,14 @@ describe("a listing", () => {
     expect(tree.listeners.size).toBe(0);
   });
 
-  test("a slice is little text, also where long values are written over before it comes to them", () => {
+  test("bounds the text per slice even if long values have been overwritten", () => {
     const store = newStore();
     for (let i = 0; i < 500; i++) store.set(`/1/d/${i}`, { ...PLAIN, value: "x".repeat(10_000) });
     const listing = large(store, "/1/d", ALL);
     for (let i = 0; i < 500; i++) store.set(`/1/d/${i}`, PLAIN);
     const handed = [0];
     const file = (_name: string, { value }: NodeFields): void => {
-      handed[handed.length - 1]! += value.length; // there is always one
+      handed[handed.length - 1]! += value.length; // never empty
     };
     for (const _ of listing.slices({ file, enter: () => {}, leave: () => {} })) handed.push(0);
 
@@ -272,7 +272,7 @@ describe("a listing", () => {
     expect(Math.max(...handed)).toBeLessThan(550_000);
   });
 
-  test("removals of a whole directory while it is gathered are little work at a time, too", () => {
+  test("bounds the work per slice if the whole directory expires during collection", () => {
     const store = newStore();
     for (let i = 0; i < 30_000; i++) store.set(`/1/d/${i}`, { ...PLAIN, expiration: NOW });
     const then = store.get("/1/d", ALL);
@@ -285,10 +285,10 @@ describe("a listing", () => {
     });
 
     expect(shown).toEqual(then.node);
-    expect(slices).toBeGreaterThan(20); // 15 of printing, and one for every 4,096 that were gathered
+    expect(slices).toBeGreaterThan(20); // 15 for output, plus one per 4,096 collected children
   });
 
-  test("the path is the cleaned one, whatever else is passed", () => {
+  test("uses the cleaned path, not one in the options", () => {
     const store = newStore();
     store.set("/1/d/a", { ...PLAIN, value: LONG });
     const request = { path: "/1//d/", ...ALL };
@@ -296,12 +296,12 @@ describe("a listing", () => {
     expect(store.read(request.path, request)).toMatchObject({ path: "/1/d" });
   });
 
-  test("a slice is little work", () => {
+  test("bounds the nodes per slice", () => {
     const store = newStore();
     for (let i = 0; i < 10_000; i++) store.set(`/1/d/${i % 10}/${i}`, PLAIN);
     const handed: number[] = [0];
     const count = (): void => {
-      handed[handed.length - 1]!++; // there is always one
+      handed[handed.length - 1]!++; // never empty
     };
     for (const _ of large(store, "/1/d", ALL).slices({ file: count, enter: count, leave: count }))
       handed.push(0);

@@ -1,35 +1,36 @@
-// A large directory and what is shown below it, as it was at one moment, handed out in slices while the store goes
-// on. What would be one answer of a second for a million keys holds nobody up.
+// Streams a consistent listing of a large directory in slices while writes continue. Listing a million keys
+// in one call would block the event loop for a second.
 
 import { assert } from "./assert.ts";
-import { childrenAt, type Children } from "./children.ts";
+import type { ChildMap } from "./child-map.ts";
+import { childrenAt, type Children } from "./cow-children.ts";
 import { secondsUntil, type Now } from "./node-extern.ts";
 import { isHiddenName, type StoreNode } from "./node.ts";
-import { Picture, type NodeFields } from "./picture.ts";
+import { CowView, type NodeFields } from "./cow-view.ts";
 import type { Tree } from "./tree.ts";
 
-/** Work of one slice, in nodes: 2 to 3 ms with the printing. */
+/** The work per slice, in nodes. It takes 2 to 3 ms including serialization. */
 const SLICE_WEIGHT = 2_048;
 
-/** A node with a value of this many characters weighs as much as two: about what printing them costs. */
+/** Serializing this many characters costs about as much as one more node. */
 const WEIGHT_CHARS = 256;
 
-/** Directories that weigh no more than this are copied at once (`Store.read`): half a slice, and nothing to set up. */
+/** `Store.read` copies directories up to this weight directly, which avoids setting up a listing. */
 const SMALL_WEIGHT = 1_024;
 
-/** Receives the nodes of a listing: a directory before its children, siblings one after the other. */
+/** Receives the nodes of a listing in depth-first order. */
 export interface ListingSink {
-  /** A file. `ttl`: seconds left, rounded up; 0 without a TTL. */
+  /** Receives a file. `ttl` is the remaining seconds, rounded up, or 0 if it has no TTL. */
   file(name: string, fields: NodeFields, ttl: number): void;
-  /** A directory; what is shown of its children follows, and then `leave`. The first one has the name "". */
+  /** Starts a directory. Its listed children follow, and then `leave`. The top directory has the name "". */
   enter(name: string, fields: NodeFields, ttl: number): void;
-  /** The end of the directory entered last. */
+  /** Ends the current directory. */
   leave(fields: NodeFields): void;
 }
 
-/** Where a listing starts and what it shows. */
+/** Selects the nodes of a listing. */
 export interface ListingOptions {
-  /** Clean. */
+  /** The directory's clean path. */
   readonly path: string;
   readonly recursive: boolean;
   readonly sorted: boolean;
@@ -40,14 +41,17 @@ interface Frame {
   readonly children: Children;
 }
 
-/** Walk it once to its end, or close it: until then the store saves for it what it overwrites. */
+/**
+ * A point-in-time listing of a directory. Iterate to its end or close it, because it accumulates overwritten
+ * data until then.
+ */
 export class Listing {
-  /** Store index of the moment. */
+  /** The store index at which the listing was taken. */
   readonly index: number;
   readonly path: string;
   readonly #directory: StoreNode;
   readonly #options: ListingOptions;
-  readonly #picture: Picture;
+  readonly #view: CowView;
   readonly #now: Now;
   #weight = 0;
   #isWalked = false;
@@ -58,13 +62,13 @@ export class Listing {
     this.path = options.path;
     this.#directory = directory;
     this.#options = options;
-    this.#picture = new Picture(tree, index);
+    this.#view = new CowView(tree, index);
     this.#now = now;
   }
 
   /**
-   * Hands the nodes to `sink`, a slice of them in each step. Leaving a loop over it closes the listing; before the
-   * first step only `close` does.
+   * Passes one slice of nodes to `sink` per step. Breaking out of the loop closes the listing. If iteration
+   * never starts, call `close`.
    */
   slices(sink: ListingSink): Generator<void, void, void> {
     assert(!this.#isWalked, "a listing is walked once");
@@ -80,9 +84,9 @@ export class Listing {
     }
   }
 
-  /** Ends the listing. May be called twice. */
+  /** Releases the listing. It is safe to call this twice. */
   close(): void {
-    this.#picture.close();
+    this.#view.close();
   }
 
   *#walk(sink: ListingSink): Generator<void, void, void> {
@@ -92,12 +96,12 @@ export class Listing {
     let name = "";
     for (;;) {
       if (entered !== null) {
-        const fields = this.#picture.fieldsOf(entered);
+        const fields = this.#view.fieldsOf(entered);
         sink.enter(name, fields, this.#ttlOf(fields));
         if (recursive || frames.length === 0) {
           frames.push({
             directory: entered,
-            children: yield* childrenAt(this.#picture, entered, sorted),
+            children: yield* childrenAt(this.#view, entered, sorted),
           });
         } else sink.leave(fields);
         entered = null;
@@ -105,15 +109,15 @@ export class Listing {
       const frame = frames.at(-1);
       if (frame === undefined) return;
       const child = frame.children.next();
-      this.#weight++;
+      this.#weight += 1 + pathWeight(frame.directory.children, child);
       if (child === null) {
-        sink.leave(this.#picture.fieldsOf(frame.directory));
+        sink.leave(this.#view.fieldsOf(frame.directory));
         frames.pop();
       } else if (!isHiddenName(child.name)) {
         if (child.children === null) {
-          const fields = this.#picture.fieldsOf(child);
+          const fields = this.#view.fieldsOf(child);
           sink.file(child.name, fields, this.#ttlOf(fields));
-          this.#weight += charWeight(fields); // of what was handed out, which may be longer than what is there now
+          this.#weight += charWeight(fields); // the saved value, which may be longer than the current one
         } else {
           entered = child;
           name = child.name;
@@ -130,16 +134,17 @@ export class Listing {
   }
 }
 
-/** Whether what is shown of a node is too much to be copied at once. */
+/** Reports whether a directory is too large to copy in one step. */
 export function isLarge(node: StoreNode, recursive: boolean): boolean {
   return node.children !== null && weightLeft(node.children, recursive, SMALL_WEIGHT) < 0;
 }
 
-/** What is left of `weight` without the children; less than 0 as soon as they weigh more. */
-function weightLeft(children: ReadonlyMap<string, StoreNode>, recursive: boolean, weight: number): number {
+/** Subtracts the children's weight from `weight`, stopping as soon as the result is negative. */
+function weightLeft(children: ChildMap, recursive: boolean, weight: number): number {
   let left = weight - children.size;
   if (left < 0) return left;
   for (const child of children.values()) {
+    left -= pathWeight(children, child);
     if (child.children === null) left -= charWeight(child);
     else if (recursive) left = weightLeft(child.children, recursive, left);
     if (left < 0) return left;
@@ -147,7 +152,12 @@ function weightLeft(children: ReadonlyMap<string, StoreNode>, recursive: boolean
   return left;
 }
 
-/** What a node weighs beside itself. */
+/** Returns the weight of a child's full path, which a listing prints for every node. */
+function pathWeight(siblings: ChildMap | null, child: StoreNode | null): number {
+  return Math.floor(((siblings?.pathLength ?? 0) + (child?.name.length ?? 0)) / WEIGHT_CHARS);
+}
+
+/** Returns the weight of a node's value. */
 function charWeight({ value }: NodeFields): number {
   return Math.floor(value.length / WEIGHT_CHARS);
 }

@@ -1,4 +1,4 @@
-// Whatever namespaces a store was given, it reads its own snapshots.
+// Tests that a store can read its own snapshots with any namespaces.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -17,13 +17,13 @@ const anyPath = fc
   .array(fc.constantFrom("", ".", "..", "a", "b", "_c"), { maxLength: 4 })
   .map((names) => names.join("/"));
 
-test("any namespaces are directories, in a store, in an image and after a snapshot", () => {
+test("creates namespaces as directories in stores, images and recovered stores", () => {
   fc.assert(
     fc.property(fc.array(anyPath, { maxLength: 4 }), (namespaces) => {
       const [store, later] = [new Store({ namespaces, now }), new Store({ namespaces, now })];
       const image = new StoreImage(0, { namespaces });
       for (const path of namespaces.map(canonicalPath)) {
-        expect([store.look(path), image.look(path)]).not.toContain(null);
+        expect([store.peekNode(path), image.peekNode(path)]).not.toContain(null);
         store.set(`${path}/key`, FILE);
       }
 
@@ -35,14 +35,14 @@ test("any namespaces are directories, in a store, in an image and after a snapsh
   );
 });
 
-test("a namespace does not go with the directory above it", () => {
+test("rejects deleting the parent of a namespace", () => {
   const store = new Store({ namespaces: ["/a/b"], now });
 
   expect(() => store.delete("/a", { dir: true, recursive: true })).toThrow("Root is read only");
   expect(store.set("/a/beside", FILE).action).toBe("set");
 });
 
-/** A child as earlier versions wrote it for a namespace of this name. */
+/** Returns the invalid child that earlier versions wrote for a namespace with this name. */
 function misnamed(name: string, children = ""): string {
   const fields = `"CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"0001-01-01T00:00:00Z","Value":""`;
   return `"${name}":{"Path":"/${name}",${fields},"Children":{${children}}}`;
@@ -55,16 +55,16 @@ function snapshotWithKey(): string {
 }
 
 test.each([1, 7, 1_000_000])(
-  "what earlier versions made of / and /a/b opens, in pieces of %d bytes",
+  "loads the invalid children that earlier versions wrote for / and /a/b, in chunks of %d bytes",
   async (size) => {
     const whole = snapshotWithKey();
     const data = Buffer.from(whole.replace('"Children":{', `$&${misnamed("")},${misnamed("a/b")},`));
-    async function* pieces(): AsyncGenerator<Uint8Array> {
+    async function* chunks(): AsyncGenerator<Uint8Array> {
       for (let at = 0; at < data.length; at += size) yield data.subarray(at, at + size);
     }
     const store = new Store({ namespaces: ["/", "/a/b"], now });
 
-    await store.recoverInSlices(pieces(), { pause: () => Promise.resolve() });
+    await store.recoverInSlices(chunks(), { pause: () => Promise.resolve() });
 
     expect(encode(store)).toBe(whole);
   },
@@ -73,8 +73,8 @@ test.each([1, 7, 1_000_000])(
 test.each([
   ["holds something", '"a":{', misnamed("x/y", misnamed("z"))],
   ["is not at the top", '"b":{', misnamed("x/y")],
-])("a child without a proper name that %s is refused", (_, before, child) => {
+])("rejects a child with an invalid name that %s", (_, before, child) => {
   const data = Buffer.from(snapshotWithKey().replace(before, `${child},$&`));
 
-  expect(() => new Store({ now }).recover(data)).toThrow("a child without a proper name");
+  expect(() => new Store({ now }).recover(data)).toThrow("invalid child name");
 });

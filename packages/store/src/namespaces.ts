@@ -1,10 +1,13 @@
-// The directories that a store has from its start.
+// Namespaces are read-only directories that exist from a store's creation.
 
 import { newDirectory } from "./node.ts";
 import { canonicalPath } from "./path.ts";
 import type { Tree } from "./tree.ts";
 
-/** Their clean paths without the root, each behind the directories above it, whose removal would take it along. */
+/**
+ * Returns the clean paths of the namespaces and their ancestors, parents first and without the root.
+ * Ancestors are included because deleting one would delete the namespace.
+ */
 export function namespacePaths(namespaces: readonly string[] = []): ReadonlySet<string> {
   const paths = new Set<string>();
   for (const namespace of namespaces) {
@@ -14,10 +17,12 @@ export function namespacePaths(namespaces: readonly string[] = []): ReadonlySet<
   return paths;
 }
 
-/** Makes what `namespacePaths` has given in an empty tree. */
+/** Creates the directories returned by `namespacePaths` in an empty tree. */
 export function addNamespaces(tree: Tree, paths: ReadonlySet<string>): void {
   for (const path of paths) {
     const { directory, start } = tree.locate(path, 0);
-    directory.children?.add(newDirectory(path.slice(start), directory, 0));
+    const namespace = newDirectory(path.slice(start), directory, 0);
+    directory.children?.add(namespace);
+    tree.placed(namespace);
   }
 }

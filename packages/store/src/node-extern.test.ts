@@ -1,11 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Store } from "./store.ts";
-import { compareText } from "./text.ts";
+import { compareText } from "./byte-strings.ts";
 
 const NAMES = ["a", "b", "aa", "Z", "é", "\u20ac", "\ue000", "\uffff", "\u{10000}", "\u{1f600}x", "\udcff"];
 
-test("a sorted listing is in the order of the bytes of its keys, whatever they are", () => {
+test("a sorted get orders keys by their bytes", () => {
   fc.assert(
     fc.property(fc.shuffledSubarray(NAMES), (names) => {
       const store = new Store({ namespaces: ["/1"], now: () => 0n });

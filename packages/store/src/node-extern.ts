@@ -1,35 +1,31 @@
-// A node as clients see it: a copy of what it was at one moment. Hot path.
+// The external representation of a node: an immutable copy for events and responses. Hot path.
 
 import { isHiddenName, type StoreNode } from "./node.ts";
-import { compareText } from "./text.ts";
+import { compareText } from "./byte-strings.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
-/**
- * A node in an event or an answer, as it was when the event happened.
- *
- * `key` is the full store path with its namespace (`/1/foo`); the root is `/`.
- */
+/** A node as of an event or a read. `key` is the full path, including the namespace (`/1/foo`). */
 export interface NodeExtern {
   readonly key: string;
-  /** null: not shown (directories, and `node` of removals); "" is an empty value. */
+  /** Null for directories and for the `node` of a removal. An empty value is "". */
   readonly value: string | null;
   readonly dir: boolean;
   readonly expiration: UnixNanos | null;
-  /** Seconds left, rounded up; negative when overdue; 0 is not printed. */
+  /** The remaining seconds, rounded up. Negative if overdue. 0 is omitted from responses. */
   readonly ttl: number;
-  /** Visible children of an expanded directory; null when not expanded or empty. */
+  /** The visible children of an expanded directory. Null if it is empty or not expanded. */
   readonly nodes: readonly NodeExtern[] | null;
   readonly modifiedIndex: number;
   readonly createdIndex: number;
 }
 
-/** The clock by which a printed `ttl` is computed. It never influences the tree. */
+/** The clock used to compute `ttl`. It never affects the tree. */
 export type Now = () => UnixNanos;
 
 const NANOS_PER_SECOND = 1_000_000_000n;
 const INT64_MAX = (1n << 63n) - 1n;
 
-/** The node itself, without its children. */
+/** Copies a node without its children. */
 export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
   return {
     key,
@@ -43,7 +39,7 @@ export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
   };
 }
 
-/** The node with its visible children: one level, or all of them when `recursive`. */
+/** Copies a node with its visible children, or with all visible descendants if `recursive`. */
 export function expandedExternOf(
   node: StoreNode,
   key: string,
@@ -73,7 +69,7 @@ export function expandedExternOf(
   };
 }
 
-/** What is left to tell of a node that was removed at `index`. */
+/** Returns the `node` of a delete or expire event at `index`. */
 export function removedExternOf(
   node: StoreNode,
   key: string,
@@ -82,7 +78,7 @@ export function removedExternOf(
   return {
     key,
     value: null,
-    // 2.3.8 leaves `dir` out of expire events.
+    // etcd 2.3.8 omits `dir` from expire events.
     dir: node.isDirectory && !isExpiry,
     expiration: null,
     ttl: 0,
@@ -92,7 +88,9 @@ export function removedExternOf(
   };
 }
 
-/** Seconds from `now` to `expiration`, rounded up; differences beyond 64 bits of nanoseconds are cut off there. */
+/**
+ * Returns the seconds from `now` to `expiration`, rounded up. The difference is clamped to int64 nanoseconds.
+ */
 export function secondsUntil(expiration: UnixNanos, now: UnixNanos): number {
   let left = expiration - now;
   if (left > INT64_MAX) left = INT64_MAX;
@@ -101,12 +99,12 @@ export function secondsUntil(expiration: UnixNanos, now: UnixNanos): number {
   return left % NANOS_PER_SECOND > 0n ? seconds + 1 : seconds;
 }
 
-/** Without surrogates the order of UTF-16 units, which the runtime compares fast, is that of the bytes. */
+/** Without surrogates, the fast native comparison of UTF-16 units matches byte order. */
 function hasSurrogates({ key }: NodeExtern): boolean {
   return /[\ud800-\udfff]/.test(key);
 }
 
-/** No two keys of a directory are equal. */
+/** Keys within a directory are never equal. */
 function byKeyUnits(a: NodeExtern, b: NodeExtern): number {
   return a.key < b.key ? -1 : 1;
 }

@@ -1,34 +1,34 @@
-// One node of the tree: a file (children === null) or a directory. It keeps only its own name; the
-// full path is put together from the parents when it is needed. Hot path.
+// A tree node: a file (children === null) or a directory. It stores only its own name, and the full path is
+// built from its ancestors on demand. Hot path.
 
 import { ChildMap } from "./child-map.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
-/** A node that others may look at. It changes with the store. */
+/** A read-only, live view of a node. Later writes change it. */
 export interface NodeView {
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  /** null: permanent. */
+  /** Null if the node does not expire. */
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
-  /** null for a file. */
+  /** Null for a file. */
   readonly children: ReadonlyMap<string, NodeView> | null;
 }
 
-/** A file or a directory, as it is now. The root has the name "" and no parent. */
+/** A mutable file or directory. The root has the name "" and no parent. */
 export class StoreNode {
   readonly name: string;
   readonly parent: StoreNode | null;
   createdIndex: number;
   modifiedIndex: number;
-  /** null: permanent. */
+  /** Null if the node does not expire. */
   expiration: UnixNanos | null;
   /** "" for a directory. */
   value: string;
-  /** null for a file. Set once, when the node is made or loaded. */
+  /** Null for a file. Set once, when the node is created or loaded. */
   children: ChildMap | null;
-  /** Position in the TTL heap; -1 when not in it. */
+  /** The node's position in the TTL heap, or -1 if it is not in the heap. */
   heapPosition: number;
 
   constructor(
@@ -53,19 +53,24 @@ export class StoreNode {
   }
 }
 
-/** Makes an empty directory; it still has to be put into its parent. */
+/** Creates an empty directory. The caller must add it to its parent. */
 export function newDirectory(name: string, parent: StoreNode | null, index: number): StoreNode {
-  return new StoreNode(name, parent, index, "", new ChildMap());
+  return new StoreNode(name, parent, index, "", newChildMap(name, parent));
 }
 
-/** The full path of a node, "/" for the root. */
+/** Creates the empty child table of the directory `name` in `parent`. */
+export function newChildMap(name: string, parent: StoreNode | null): ChildMap {
+  return new ChildMap(parent === null ? 0 : (parent.children?.pathLength ?? 0) + 1 + name.length);
+}
+
+/** Returns a node's full path, or "/" for the root. */
 export function pathOf(node: StoreNode): string {
   let path = "";
   for (let at: StoreNode = node; at.parent !== null; at = at.parent) path = `/${at.name}${path}`;
   return path === "" ? "/" : path;
 }
 
-/** Whether listings above leave the node out. */
+/** Reports whether a name starts with `_`, which hides the node from listings. */
 export function isHiddenName(name: string): boolean {
   return name.charCodeAt(0) === 0x5f;
 }

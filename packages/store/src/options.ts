@@ -1,79 +1,85 @@
-// What the operations of a store take. Conditions and times come from the request, through the log.
+// The options of store operations. Conditions and times come from the request in the raft log.
 
 import type { Now } from "./node-extern.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
-/** What a new store is made of. */
+/** Options for creating a store. */
 export interface StoreOptions {
-  /** Directories such as `/0` and `/1` that exist from the start, and are as read-only as the root; so are those above them. */
+  /**
+   * Directories, such as `/0` and `/1`, that exist from the start. They and their ancestors are read-only,
+   * like the root.
+   */
   readonly namespaces?: readonly string[];
-  /** Used for the printed `ttl` only, never for the state. */
+  /** The clock for the reported `ttl`. It never affects the tree. */
   readonly now: Now;
 }
 
-/** Options of a read. */
+/** Options for `get` and `read`. */
 export interface GetOptions {
-  /** All levels below a directory instead of one. */
+  /** Returns all descendants of a directory instead of only its children. */
   readonly recursive: boolean;
-  /** Children in byte order of their keys; else in no particular order. */
+  /** Sorts children by the bytes of their keys. Otherwise the order is unspecified. */
   readonly sorted: boolean;
 }
 
-/** Options of a plain write. */
+/** Options for `set`. */
 export interface SetOptions {
   readonly dir: boolean;
-  /** Ignored for a directory and on refresh. A slice of a longer string keeps that alive. */
+  /**
+   * Ignored for a directory or a refresh. If this is a slice of a longer string, the store retains that
+   * string.
+   */
   readonly value: string;
-  /** null: permanent. */
+  /** The absolute expiration time, or null for no TTL. */
   readonly expiration: UnixNanos | null;
-  /** Keep the value, renew the TTL, tell no watcher. */
+  /** Updates the TTL without changing the value or notifying watchers. */
   readonly refresh: boolean;
 }
 
-/** Options of a create. */
+/** Options for `create`. */
 export interface CreateOptions {
   readonly dir: boolean;
   readonly value: string;
-  /** Append the next index, 20 digits, as the name of the new key (POST). */
+  /** Creates an in-order key (POST) under the path, named with the next index padded to 20 digits. */
   readonly unique: boolean;
   readonly expiration: UnixNanos | null;
 }
 
-/** Options of an update. */
+/** Options for `update`. */
 export interface UpdateOptions {
   readonly value: string;
   readonly expiration: UnixNanos | null;
   readonly refresh: boolean;
 }
 
-/** Options of a delete; `recursive` implies `dir`. */
+/** Options for `delete`. `recursive` implies `dir`. */
 export interface DeleteOptions {
   readonly dir: boolean;
   readonly recursive: boolean;
 }
 
-/** What must be true for a compare to succeed; "" and 0 are not checked. */
+/** The condition of a compare-and-swap or compare-and-delete. A field that is "" or 0 is not checked. */
 export interface Condition {
   readonly prevValue: string;
-  /** Compared with modifiedIndex. */
+  /** The expected modifiedIndex. */
   readonly prevIndex: number | bigint;
 }
 
-/** Options of a compare-and-swap. */
+/** Options for `compareAndSwap`. */
 export interface CompareAndSwapOptions extends Condition, UpdateOptions {}
 
-/** A node that is still there although its time is over. */
+/** A node whose expiration time has passed but which has not been removed yet. */
 export interface OverdueNode {
   readonly path: string;
   readonly expiration: UnixNanos;
 }
 
-/** Options of a watch. */
+/** Options for `watch`. */
 export interface WatchOptions {
-  /** Keys below as well, hidden ones excepted. */
+  /** Also watches descendants, except hidden ones. */
   readonly recursive: boolean;
-  /** Go on after the first event. */
+  /** Keeps the watch open after the first event. */
   readonly stream: boolean;
-  /** The first index of interest; 0 is the next one. */
+  /** The first index to report. 0 means the next index. */
   readonly since: number | bigint;
 }

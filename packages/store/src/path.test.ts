@@ -20,11 +20,11 @@ const CASES: readonly [raw: string, clean: string][] = [
   ["/a.", "/a."],
 ];
 
-test.each(CASES)("%j is cleaned to %j", (raw, clean) => {
+test.each(CASES)("cleans %j to %j", (raw, clean) => {
   expect(cleanPath(raw)).toBe(clean);
 });
 
-test("cleaning agrees with the platform's idea of it, and doing it twice changes nothing", () => {
+test("cleanPath matches posix.normalize and is idempotent", () => {
   const part = fc.constantFrom("a", "bc", ".", "..", "", "...", ".x", "_h");
   fc.assert(
     fc.property(fc.array(part), (parts) => {
@@ -36,7 +36,7 @@ test("cleaning agrees with the platform's idea of it, and doing it twice changes
   );
 });
 
-test("a path may have 1,000 levels and not one more, clean or not", () => {
+test("limits a path to 1,000 levels after cleaning", () => {
   const deepest = "/a".repeat(MAX_PATH_DEPTH);
 
   expect(cleanPath(deepest)).toBe(deepest);
@@ -48,7 +48,7 @@ test("a path may have 1,000 levels and not one more, clean or not", () => {
   }
 });
 
-test("below means strictly below, by components", () => {
+test("isBelow matches only strict descendants", () => {
   expect(isBelow("/a/b", "/a")).toBe(true);
   expect(isBelow("/a", "/")).toBe(true);
   expect(isBelow("/ab", "/a")).toBe(false);
@@ -56,7 +56,7 @@ test("below means strictly below, by components", () => {
   expect(isBelow("/", "/")).toBe(false);
 });
 
-test("only components below the directory decide whether a key is hidden from it", () => {
+test("isHiddenBelow considers only components under the directory", () => {
   expect(isHiddenBelow("/_a", "/")).toBe(true);
   expect(isHiddenBelow("/a/_b/c", "/a")).toBe(true);
   expect(isHiddenBelow("/_a/b", "/_a")).toBe(false);

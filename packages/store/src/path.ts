@@ -1,10 +1,11 @@
-// Cleaning and cutting store paths: "/" + components without empty ones, "." or "..". Hot path.
+// Path helpers. A clean path starts with "/" and has no empty, "." or ".." components. Hot path.
 
 import { EtcdError, ErrorCode } from "./errors.ts";
 
 /**
- * Levels that a path may have where requests come in. etcd has no limit, and spends gigabytes on a path of 100,000
- * levels. The store itself has none either: what is in the log has to become the same state on every member.
+ * The maximum depth of a path in a request. etcd has no limit and uses gigabytes for a path of 100,000
+ * levels. The store itself does not enforce this limit, because every member must apply any committed entry
+ * identically.
  */
 export const MAX_PATH_DEPTH = 1_000;
 
@@ -12,12 +13,10 @@ const SLASH = 0x2f;
 const DOT = 0x2e;
 
 /**
- * Returns the canonical form of a path: leading slash, no trailing one (except the root itself),
- * `.`, `..` and empty components resolved.
+ * Returns a path's canonical form: a leading slash, no trailing slash except for the root, and no `.`, `..`
+ * or empty components. A clean path is returned unchanged.
  *
- * A path that is clean already is returned as it is.
- *
- * @throws {EtcdError} 209 (index 0) when it has more than `MAX_PATH_DEPTH` levels.
+ * @throws {EtcdError} 209, with index 0, if the path has more than `MAX_PATH_DEPTH` levels.
  */
 export function cleanPath(path: string): string {
   const clean = canonicalPath(path);
@@ -27,12 +26,12 @@ export function cleanPath(path: string): string {
   return clean;
 }
 
-/** The same for a path of any depth. */
+/** Like `cleanPath`, but without the depth limit. */
 export function canonicalPath(path: string): string {
   return cleanDepth(path) === -1 ? cleanSlowly(path) : path;
 }
 
-/** Whether `path` lies strictly below `directory`; both are clean. */
+/** Reports whether `path` is a strict descendant of `directory`. Both must be clean. */
 export function isBelow(path: string, directory: string): boolean {
   if (directory.length === 1) return path.length > 1;
   return (
@@ -42,12 +41,15 @@ export function isBelow(path: string, directory: string): boolean {
   );
 }
 
-/** Whether a component of `path` below `directory` (itself or an ancestor) starts with `_`. */
+/**
+ * Reports whether a component of `path` under `directory` starts with `_`. `directory` is `path` or an
+ * ancestor.
+ */
 export function isHiddenBelow(path: string, directory: string): boolean {
   return path.includes("/_", directory.length === 1 ? 0 : directory.length);
 }
 
-/** Number of components of a clean path, or -1 if it is not clean. */
+/** Returns the number of components in a path, or -1 if it is not clean. */
 function cleanDepth(path: string): number {
   const length = path.length;
   if (length === 0 || path.charCodeAt(0) !== SLASH) return -1;
@@ -66,7 +68,7 @@ function cleanDepth(path: string): number {
   return depth;
 }
 
-/** Whether the component starting at `start` with a dot is `.` or `..`. */
+/** Reports whether the component at `start`, which begins with a dot, is `.` or `..`. */
 function isDots(path: string, start: number): boolean {
   const end = path.charCodeAt(start + 1) === DOT ? start + 2 : start + 1;
   return end === path.length || path.charCodeAt(end) === SLASH;

@@ -1,5 +1,5 @@
-// What each write demands of the tree before it changes anything. The store asks here first; who carries writes out
-// elsewhere, and follows with a store, asks here as well. Hot path.
+// The preconditions of each write. The store checks them before changing anything. A caller that executes
+// writes elsewhere and mirrors them into a store can check them too. Hot path.
 
 import { ErrorCode, EtcdError } from "./errors.ts";
 import type { StoreNode } from "./node.ts";
@@ -9,8 +9,8 @@ import { newStats, type StoreStats } from "./stats.ts";
 import { Tree, type Place } from "./tree.ts";
 
 /**
- * The rules of one store. Each method throws the {@link EtcdError} that the write would throw now, and changes nothing
- * but the counter of refusals.
+ * Checks whether a write would succeed. Each method throws the {@link EtcdError} that the write would throw,
+ * and changes only the failure counter.
  */
 export class Rules {
   /** @internal */
@@ -19,7 +19,9 @@ export class Rules {
   stats: StoreStats = newStats();
   /** @internal */
   index = 0;
-  /** A few; asked for a text, a Set of the runtime looks for the one instance of it first, for longer than all of this takes. */
+  /**
+   * An array is faster than a Set for these few paths, because a Set lookup internalizes the string first.
+   */
   readonly #readOnly: readonly string[];
 
   /** @internal */
@@ -27,75 +29,77 @@ export class Rules {
     this.#readOnly = [...readOnly];
   }
 
-  /** Asks about `Store.set`. */
+  /** Checks the preconditions of `Store.set`. */
   checkSet(path: string, options: Pick<SetOptions, "refresh">): void {
     this.placeToSet(canonicalPath(path), options);
   }
 
-  /** Asks about `Store.create`; the name of a unique key is in `path` already. */
+  /**
+   * Checks the preconditions of `Store.create`. For an in-order key, `path` must include the generated name.
+   */
   checkCreate(path: string): void {
     this.placeToCreate(canonicalPath(path));
   }
 
-  /** Asks about `Store.update`. */
+  /** Checks the preconditions of `Store.update`. */
   checkUpdate(path: string, options: Pick<UpdateOptions, "value">): void {
     this.nodeToUpdate(canonicalPath(path), options);
   }
 
-  /** Asks about `Store.compareAndSwap`. */
+  /** Checks the preconditions of `Store.compareAndSwap`. */
   checkCompareAndSwap(path: string, condition: Condition): void {
     this.nodeToSwap(canonicalPath(path), condition);
   }
 
-  /** Asks about `Store.delete`. */
+  /** Checks the preconditions of `Store.delete`. */
   checkDelete(path: string, options: DeleteOptions): void {
     this.nodeToDelete(canonicalPath(path), options);
   }
 
-  /** Asks about `Store.compareAndDelete`. */
+  /** Checks the preconditions of `Store.compareAndDelete`. */
   checkCompareAndDelete(path: string, condition: Condition): void {
     this.matching(canonicalPath(path), condition, "compareAndDeleteFail");
   }
 
   /** @internal */
   placeToSet(path: string, { refresh }: Pick<SetOptions, "refresh">): Place {
-    if (this.#readOnly.includes(path)) throw this.#refuse("setsFail", ErrorCode.RootReadOnly, "/");
+    if (this.#readOnly.includes(path)) throw this.#fail("setsFail", ErrorCode.RootReadOnly, "/");
     const place = this.#locate(path, "setsFail");
     if (place.node === null && refresh) this.find(path, "setsFail");
-    if (place.node?.isDirectory === true) throw this.#refuse("setsFail", ErrorCode.NotAFile, path);
+    if (place.node?.isDirectory === true) throw this.#fail("setsFail", ErrorCode.NotAFile, path);
     return place;
   }
 
   /** @internal */
   placeToCreate(path: string): Place {
-    if (this.#readOnly.includes(path)) throw this.#refuse("createFail", ErrorCode.RootReadOnly, "/");
+    if (this.#readOnly.includes(path)) throw this.#fail("createFail", ErrorCode.RootReadOnly, "/");
     const place = this.#locate(path, "createFail");
-    if (place.node !== null) throw this.#refuse("createFail", ErrorCode.KeyExists, path);
+    if (place.node !== null) throw this.#fail("createFail", ErrorCode.KeyExists, path);
     return place;
   }
 
   /** @internal */
   nodeToUpdate(path: string, { value }: Pick<UpdateOptions, "value">): StoreNode {
-    if (this.#readOnly.includes(path)) throw this.#refuse("updateFail", ErrorCode.RootReadOnly, "/");
+    if (this.#readOnly.includes(path)) throw this.#fail("updateFail", ErrorCode.RootReadOnly, "/");
     const node = this.find(path, "updateFail");
-    if (node.isDirectory && value !== "") throw this.#refuse("updateFail", ErrorCode.NotAFile, path);
+    if (node.isDirectory && value !== "") throw this.#fail("updateFail", ErrorCode.NotAFile, path);
     return node;
   }
 
   /** @internal */
   nodeToSwap(path: string, condition: Condition): StoreNode {
-    if (this.#readOnly.includes(path)) throw this.#refuse("compareAndSwapFail", ErrorCode.RootReadOnly, "/");
+    if (this.#readOnly.includes(path)) throw this.#fail("compareAndSwapFail", ErrorCode.RootReadOnly, "/");
     return this.matching(path, condition, "compareAndSwapFail");
   }
 
   /** @internal */
   nodeToDelete(path: string, options: DeleteOptions): StoreNode {
-    if (this.#readOnly.includes(path)) throw this.#refuse("deleteFail", ErrorCode.RootReadOnly, "/");
+    if (this.#readOnly.includes(path)) throw this.#fail("deleteFail", ErrorCode.RootReadOnly, "/");
     const node = this.find(path, "deleteFail");
     if (node.children === null) return node;
-    if (!options.dir && !options.recursive) throw this.#refuse("deleteFail", ErrorCode.NotAFile, path);
+    if (!options.dir && !options.recursive) throw this.#fail("deleteFail", ErrorCode.NotAFile, path);
     if (node.children.size > 0 && !options.recursive) {
-      throw this.#refuse("deleteFail", ErrorCode.DirectoryNotEmpty, path);
+      throw this.#fail("deleteFail", ErrorCode.DirectoryNotEmpty, path);
     }
     return node;
   }
@@ -103,9 +107,9 @@ export class Rules {
   /** @internal */
   matching(path: string, condition: Condition, counter: keyof StoreStats): StoreNode {
     const node = this.find(path, counter);
-    if (node.isDirectory) throw this.#refuse(counter, ErrorCode.NotAFile, path);
+    if (node.isDirectory) throw this.#fail(counter, ErrorCode.NotAFile, path);
     const cause = mismatch(node, condition);
-    if (cause !== "") throw this.#refuse(counter, ErrorCode.CompareFailed, cause);
+    if (cause !== "") throw this.#fail(counter, ErrorCode.CompareFailed, cause);
     return node;
   }
 
@@ -128,13 +132,13 @@ export class Rules {
     }
   }
 
-  #refuse(counter: keyof StoreStats, code: ErrorCode, cause: string): EtcdError {
+  #fail(counter: keyof StoreStats, code: ErrorCode, cause: string): EtcdError {
     this.stats[counter]++;
     return new EtcdError(code, cause, this.index);
   }
 }
 
-/** What does not match, as etcd words it; "" if the condition holds. */
+/** Returns etcd's `cause` for a failed comparison, or "" if the condition holds. */
 function mismatch(node: StoreNode, condition: Condition): string {
   const { prevValue, prevIndex } = condition;
   const isIndexWrong = Number(prevIndex) !== 0 && Number(prevIndex) !== node.modifiedIndex;

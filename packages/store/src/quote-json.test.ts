@@ -1,9 +1,9 @@
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { quoteJson } from "./quote-json.ts";
-import { bytesToText } from "./text.ts";
+import { bytesToText } from "./byte-strings.ts";
 
-// What etcd prints, line by line.
+// Pairs of a string and etcd's JSON encoding of it.
 const CASES: readonly [text: string, printed: string][] = [
   ["", '""'],
   ["plain /'\u007f", '"plain /\'\u007f"'],
@@ -19,19 +19,19 @@ const CASES: readonly [text: string, printed: string][] = [
   [bytesToText(Uint8Array.of(0xc0, 0xaf)), '"\\ufffd\\ufffd"'],
 ];
 
-test.each(CASES)("%j is printed as etcd prints it", (text, printed) => {
+test.each(CASES)("quotes %j like etcd", (text, printed) => {
   expect(quoteJson(text)).toBe(printed);
 });
 
-test.each(CASES)("%j within a long text is printed as etcd prints it", (text, printed) => {
-  const [before, behind] = ["a".repeat(300), "z".repeat(300)];
+test.each(CASES)("quotes %j like etcd inside a long string", (text, printed) => {
+  const [before, after] = ["a".repeat(300), "z".repeat(300)];
 
-  expect(quoteJson(before + text + behind)).toBe(`"${before}${printed.slice(1, -1)}${behind}"`);
+  expect(quoteJson(before + text + after)).toBe(`"${before}${printed.slice(1, -1)}${after}"`);
 });
 
 const codePoint = fc.integer({ min: 0, max: 0x10ffff }).map((code) => String.fromCodePoint(code));
 
-test("every JSON reader reads back what was quoted, stray surrogates excepted", () => {
+test("JSON.parse restores any quoted string except lone surrogates", () => {
   fc.assert(
     fc.property(fc.string({ unit: codePoint }), (text) => {
       expect(JSON.parse(quoteJson(text))).toBe(text.toWellFormed());
@@ -39,24 +39,21 @@ test("every JSON reader reads back what was quoted, stray surrogates excepted", 
   );
 });
 
-test.each(["\udcff", "\b", "<", '"', "\u0001"])(
-  "a text of nothing but %j costs no string for each",
-  (character) => {
-    const text = character.repeat(100_000);
-    const fromCharCode = vi.spyOn(String, "fromCharCode");
-    const slice = vi.spyOn(String.prototype, "slice");
-    const escaped = quoteJson(character).slice(1, -1);
+test.each(["\udcff", "\b", "<", '"', "\u0001"])("does not allocate a string per escaped %j", (character) => {
+  const text = character.repeat(100_000);
+  const fromCharCode = vi.spyOn(String, "fromCharCode");
+  const slice = vi.spyOn(String.prototype, "slice");
+  const escaped = quoteJson(character).slice(1, -1);
 
-    const quoted = quoteJson(text);
-    const callCount = fromCharCode.mock.calls.length + slice.mock.calls.length;
-    vi.restoreAllMocks();
+  const quoted = quoteJson(text);
+  const callCount = fromCharCode.mock.calls.length + slice.mock.calls.length;
+  vi.restoreAllMocks();
 
-    expect(quoted === `"${escaped.repeat(text.length)}"`).toBe(true);
-    expect(callCount).toBeLessThan(text.length / 100);
-  },
-);
+  expect(quoted === `"${escaped.repeat(text.length)}"`).toBe(true);
+  expect(callCount).toBeLessThan(text.length / 100);
+});
 
-test("characters that stand where pieces are joined are printed as elsewhere", () => {
+test("quotes characters correctly at chunk boundaries", () => {
   const characters = '😀\udcff\b<é"';
   const printed = '😀\\ufffd\\u0008\\u003cé\\"';
   for (let shift = 0; shift < characters.length; shift++) {

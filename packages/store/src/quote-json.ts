@@ -1,80 +1,88 @@
-// JSON strings exactly as etcd prints them. JSON.stringify escapes less, so answers and snapshots would
-// differ from etcd's. Hot path.
+// Quotes JSON strings exactly as etcd does. JSON.stringify escapes fewer characters, so responses and
+// snapshots would differ from etcd's. Hot path.
 
-import { isStrayByte } from "./text.ts";
+import { isStrayByte } from "./byte-strings.ts";
 
-// Anything but the characters that print as themselves. Surrogates need care because only pairs do.
-const NEEDS_CARE = /[^ !#-%'-;=?-[\]-\u2027\u202a-\ud7ff\ue000-\uffff]/;
+// Matches any character that may need escaping. That includes surrogates, which are escaped unless paired.
+const NEEDS_ESCAPE = /[^ !#-%'-;=?-[\]-\u2027\u202a-\ud7ff\ue000-\uffff]/;
 
-/** What Go prints otherwise than `JSON.stringify`, lone surrogates excepted. */
-const ONLY_OF_GO = ["<", ">", "&", "\u2028", "\u2029", "\b", "\f"];
+/** The characters, other than lone surrogates, that Go escapes differently from `JSON.stringify`. */
+const GO_ONLY_ESCAPES = ["<", ">", "&", "\u2028", "\u2029", "\b", "\f"];
 
-/** Each costs the runtime a string, which matters where there may be very many. */
+/** `JSON.stringify` allocates a string for each control character, which is slow if there are many. */
 const CONTROL = /[^\t\n\r -\uffff]/;
 
-/** A longer text is looked through by the runtime, which does that many characters at a time. */
+/** From this length on, use native string search, which scans many characters at a time. */
 const LONG_TEXT = 256;
-/** Up to here the runtime takes no longer than `escape`, whatever the text: 1.5 ms where all are control characters. */
+/**
+ * Up to this length, `JSON.stringify` is never slower than `escape`. The worst case, all control characters,
+ * is 1.5 ms.
+ */
 const LONG_TEXT_MAX = 131_072;
 
 /**
- * Quotes text as a JSON string with Go's escapes.
+ * Quotes text as a JSON string with Go's escaping.
  *
- * `<`, `>`, `&`, U+2028 and U+2029 are escaped, every stray byte (`bytesToText`) and any other lone
- * surrogate prints as `\ufffd`; all else but `"`, `\` and control characters is printed as itself.
+ * Escapes `"`, `\`, control characters, `<`, `>`, `&`, U+2028 and U+2029. Stray bytes (see `bytesToText`) and
+ * other lone surrogates become `\ufffd`.
  */
 export function quoteJson(text: string): string {
-  if (text.length < LONG_TEXT && !NEEDS_CARE.test(text)) return `"${text}"`;
+  if (text.length < LONG_TEXT && !NEEDS_ESCAPE.test(text)) return `"${text}"`;
   return isForRuntime(text) ? JSON.stringify(text) : `"${escape(text)}"`;
 }
 
 /**
- * The same for what is stored, except that a stray byte is the escape of its surrogate. Go reads U+FFFD there, as it does of
- * its own snapshots, and `JsonReader` the byte: members that have read a snapshot go on with the same keys and values as
- * those that have not.
+ * Like `quoteJson`, but preserves a stray byte by escaping its surrogate. `JsonReader` restores the byte, so
+ * a member that loads a snapshot has the same keys and values as its peers. Go reads U+FFFD, as it does from
+ * its own snapshots.
  */
 export function quoteStored(text: string): string {
   return text.isWellFormed() ? quoteJson(text) : `"${escape(text, true)}"`;
 }
 
 function isForRuntime(text: string): boolean {
-  if (!text.isWellFormed() || ONLY_OF_GO.some((character) => text.includes(character))) return false;
+  if (!text.isWellFormed() || GO_ONLY_ESCAPES.some((character) => text.includes(character))) return false;
   return text.length <= LONG_TEXT_MAX || !CONTROL.test(text);
 }
 
-/** The most bytes that `quoteJsonInto` makes of a UTF-16 unit: those of `\u0000`. */
+/** The maximum number of bytes that `quoteJsonInto` writes per UTF-16 unit, as in `\u0000`. */
 export const QUOTED_UNIT_MAX_BYTES = 6;
 
-/** Of a text, escaped at a time: the bytes stay in the processor's cache, and short texts need little. */
-const PIECE_UNITS = 4_096;
+/**
+ * The number of UTF-16 units escaped at a time, which keeps the scratch buffer small enough for the CPU
+ * cache.
+ */
+const CHUNK_UNITS = 4_096;
 
-const bytes = new Uint8Array(PIECE_UNITS * QUOTED_UNIT_MAX_BYTES);
+const bytes = new Uint8Array(CHUNK_UNITS * QUOTED_UNIT_MAX_BYTES);
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Made as bytes in pieces: a string for each escape would cost seconds where every character needs one. */
+/**
+ * Escapes text through a byte buffer. Allocating a string per escape would take seconds in the worst case.
+ */
 function escape(text: string, keepsBytes: boolean = false): string {
   let quoted = "";
   for (let start = 0; start < text.length;) {
-    const end = endOfPiece(text, start, PIECE_UNITS);
+    const end = chunkEnd(text, start, CHUNK_UNITS);
     quoted += decoder.decode(bytes.subarray(0, quoteJsonInto(bytes, text, start, end, keepsBytes)));
     start = end;
   }
   return quoted;
 }
 
-/** Where a piece of at most `size` units (two at least) ends that begins at `start`: pairs stay together. */
-export function endOfPiece(text: string, start: number, size: number): number {
+/** Returns the end of a chunk of at most `size` (2 or more) UTF-16 units from `start`, never splitting a surrogate pair. */
+export function chunkEnd(text: string, start: number, size: number): number {
   const end = start + size;
   if (end >= text.length) return text.length;
   return (text.charCodeAt(end - 1) & 0xfc00) === 0xd800 ? end - 1 : end;
 }
 
 /**
- * Writes what `quoteJson` puts between the quotes for `text[start, end)`, as UTF-8; with `keepsBytes`, what
- * `quoteStored` does.
+ * Writes `text[start, end)` as UTF-8 without quotes, escaped as by `quoteJson` or, with `keepsBytes`,
+ * `quoteStored`.
  *
- * @param out takes `QUOTED_UNIT_MAX_BYTES` for each unit.
- * @returns how many bytes that are.
+ * @param out Must have `QUOTED_UNIT_MAX_BYTES` of capacity per UTF-16 unit.
+ * @returns The number of bytes written.
  */
 export function quoteJsonInto(
   out: Uint8Array,
@@ -124,7 +132,7 @@ export function quoteJsonInto(
 const BACKSLASH = 0x5c;
 const SMALL_U = 0x75;
 
-/** What follows the backslash for each character of ASCII; 0: it needs none. */
+/** For each ASCII character, the byte that follows the backslash in its escape, or 0 if it needs none. */
 const ASCII_ESCAPES = Uint8Array.from({ length: 0x80 }, (_, unit) => {
   if (unit === 0x22 || unit === BACKSLASH) return unit;
   if (unit === 0x0a) return 0x6e;

@@ -4,7 +4,7 @@ import { stripTypeScriptTypes } from "node:module";
 import { expect, test } from "vitest";
 import { Store } from "./store.ts";
 
-test("the example of the README runs and prints what a reader expects", () => {
+test("the README example runs and prints the expected output", () => {
   const readme = readFileSync(join(import.meta.dirname, "../README.md"), "utf8");
   const example = /```ts\n(import [\s\S]*?)```/.exec(readme)?.[1] ?? "";
   const body = stripTypeScriptTypes(example.replace('import { Store } from "@kv/store";', ""));

@@ -1,4 +1,4 @@
-// A store reads its own snapshots, also after calls that kvd never makes.
+// Tests that a store can read its own snapshots, even after calls that kvd never makes.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -24,7 +24,7 @@ const anyInstant = fc
   .tuple(fc.bigInt({ min: -(2n ** 64n), max: 2n ** 64n }), fc.bigInt({ min: 0n, max: 70n }))
   .map(([n, shift]) => n << shift);
 
-test("with any expiration", () => {
+test("round-trips any expiration", () => {
   fc.assert(
     fc.property(anyInstant, (expiration) => {
       const store = new Store({ now });
@@ -38,7 +38,7 @@ test("with any expiration", () => {
   );
 });
 
-test.each([2, 1_002])("after following %d changes, of which each two have one index", (count) => {
+test.each([2, 1_002])("round-trips %d mirrored changes that share indexes in pairs", (count) => {
   const store = new Store({ now });
   for (let n = 0; n <= count; n++) {
     store.follow(10 + Math.floor(n / 2));
@@ -48,7 +48,7 @@ test.each([2, 1_002])("after following %d changes, of which each two have one in
   expect(recovered(store).peek(`/${count}`)).toBe("v");
 });
 
-test("after a change that it was to follow was refused", () => {
+test("round-trips after a mirrored change fails", () => {
   const store = new Store({ now });
   store.follow(10);
   store.set("/a", FILE);
@@ -58,7 +58,7 @@ test("after a change that it was to follow was refused", () => {
   expect(recovered(store).index).toBe(10);
 });
 
-test("a snapshot shows nothing of what follows it with the same index", () => {
+test("a snapshot excludes later changes with the same index", () => {
   const store = new Store({ now });
   const set = (path: string): void => {
     store.follow(5);
@@ -74,7 +74,7 @@ test("a snapshot shows nothing of what follows it with the same index", () => {
   expect(Buffer.concat([...frozen.slices()].filter((chunk) => chunk !== null)).toString()).toBe(expected);
 });
 
-test("a listing has all keys while the next change of the same index is awaited", () => {
+test("a listing is complete between follow() and the next change", () => {
   const store = new Store({ now });
   for (let n = 0; n < 2_000; n++) store.set(`/d/${n}`, FILE);
   store.follow(store.index);
@@ -86,7 +86,7 @@ test("a listing has all keys while the next change of the same index is awaited"
   expect(count).toBe(2_000);
 });
 
-test.each(["/d/a/", "d/a", "/d//a"])("after it has adopted an image with %s", (path) => {
+test.each(["/d/a/", "d/a", "/d//a"])("round-trips an adopted image with the path %s", (path) => {
   const image = new StoreImage(5, {});
   image.addFile(path, { value: "v", expiration: null, createdIndex: 1, modifiedIndex: 1 });
   image.addDirectory(`/other/${path}`, null, 1);

@@ -1,4 +1,4 @@
-// Keys of every size that a log may hold: what one member has accepted all have to apply.
+// Tests extreme key sizes. Every member must be able to apply any entry that one member has accepted.
 
 import { beforeEach, expect, test } from "vitest";
 import { Store } from "./store.ts";
@@ -16,7 +16,7 @@ beforeEach(() => {
   store = new Store({ namespaces: ["/1"], now: () => NOW });
 });
 
-test("a name of a million characters is a name like any other", () => {
+test("supports a name of a million characters", () => {
   const name = "é".repeat(1_000_000);
 
   store.set(`/1/${name}`, file("v"));
@@ -25,7 +25,7 @@ test("a name of a million characters is a name like any other", () => {
   expect(store.delete(`/1/${name}`, { dir: false, recursive: false }).prevNode?.value).toBe("v");
 });
 
-test("a path of 100,000 levels is written, expires and is removed", () => {
+test("writes, expires and deletes a path of 100,000 levels", () => {
   const path = `/1${"/a".repeat(100_000)}`;
   store.set(path, file("v", NOW));
   store.set(`${path}b`, file());
@@ -40,7 +40,7 @@ test("a path of 100,000 levels is written, expires and is removed", () => {
   store.checkInvariants();
 });
 
-test("of a removed directory with very many nodes those hear who watched what was there", () => {
+test("deleting a huge directory notifies only watchers of paths that existed", () => {
   for (let i = 0; i < 10_001; i++) store.set(`/1/d/${i}/f`, file());
   const watch = (path: string) => store.watch(path, { recursive: false, stream: true, since: 0 });
   const [there, inside, never, beside] = ["/1/d/7", "/1/d/7/f", "/1/d/x", "/1/dd"].map(watch);
@@ -55,7 +55,7 @@ test("of a removed directory with very many nodes those hear who watched what wa
   ]);
 });
 
-test("a snapshot reaches 200,000 watches of one key", () => {
+test("recovering a snapshot notifies 200,000 watchers of one key", () => {
   const other = new Store({ now: () => NOW });
   other.set("/1/a", file());
   const snapshot = Buffer.concat([...other.freeze().slices()].filter((chunk) => chunk !== null));

@@ -1,4 +1,4 @@
-// What recover accepts besides what we write ourselves, and that garbage changes nothing.
+// Tests that recover accepts other writers' snapshots and that invalid input leaves the store unchanged.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -27,7 +27,7 @@ function recovered(text: string): Store {
   return store;
 }
 
-test("a recovered store is the same, expires in the same order and goes on counting", () => {
+test("a recovered store has the same content, TTLs and index", () => {
   const store = recovered(SNAPSHOT);
 
   expect(encode(store)).toBe(SNAPSHOT);
@@ -45,21 +45,21 @@ test.each<readonly [name: string, from: string | RegExp, to: string]>([
   ["escapes of other writers", '"é\\n"', '"\\u00e9\\u000A"'],
   ["an instant in another zone", "2023-11-14T22:13:20.000000001Z", "2023-11-15T00:13:20.000000001+02:00"],
   ["members in another order", '"CreatedIndex":1,"ModifiedIndex":1', '"ModifiedIndex":1,"CreatedIndex":1'],
-])("%s are read as the same store", (_name, from, to) => {
+])("accepts %s", (_name, from, to) => {
   const other = SNAPSHOT.replace(from, to);
 
   expect(other).not.toBe(SNAPSHOT);
   expect(encode(recovered(other))).toBe(SNAPSHOT);
 });
 
-test("a count of watchers that has wrapped around is none", () => {
+test("reads an underflowed watcher count as 0", () => {
   const store = recovered(SNAPSHOT.replace('"watchers":0', '"watchers":18446744073709551615'));
 
   expect(encode(store)).toBe(SNAPSHOT);
 });
 
-// As etcd wrote it through 2.3.5, after writes that only renewed a TTL.
-test("a history in which refreshes are missing is read, and watchers are shown the rest", () => {
+// etcd 2.3.0 to 2.3.5 left such gaps after TTL refreshes.
+test("accepts a history with gaps and replays its events", () => {
   const text = SNAPSHOT.replace('"modifiedIndex":2', '"modifiedIndex":4')
     .replace('"LastIndex":2', '"LastIndex":4')
     .replace('"CurrentIndex":2', '"CurrentIndex":5');
@@ -76,12 +76,12 @@ test("a history in which refreshes are missing is read, and watchers are shown t
     undefined,
   ]);
 
-  // The first event falls out of the full history, which then begins with a gap.
+  // Evict the first event, so that the history starts with a gap.
   while (store.index < 1_004) store.set("/1/a", write);
   expect(encode(recovered(encode(store)))).toBe(encode(store));
 });
 
-test("a character that is special in JSON is found at any place of a text", () => {
+test("detects a special character at any offset in a string", () => {
   const texts = Array.from({ length: 12 }, (_, at) => ["x".repeat(at), "y".repeat(11 - at)] as const);
   for (const [before, after] of texts) {
     for (const special of ['"', "\\", "\u001f", "\u007f", "é", "\u{1f600}"]) {
@@ -96,7 +96,7 @@ test("a character that is special in JSON is found at any place of a text", () =
   }
 });
 
-test("surrogates that are no stray byte, and bytes that are not UTF-8, become U+FFFD", () => {
+test("reads invalid UTF-8 and lone surrogates other than stray bytes as U+FFFD", () => {
   const data = Buffer.from(SNAPSHOT.replaceAll('"é\\n"', '"\\ud800XYZ"'));
   data.fill(0xff, data.indexOf("XYZ"), data.indexOf("XYZ") + 1);
   const store = new Store({ now: () => NOW });
@@ -106,7 +106,7 @@ test("surrogates that are no stray byte, and bytes that are not UTF-8, become U+
   expect(store.get("/1/a", { recursive: false, sorted: false }).node.value).toBe("\ufffd\ufffdYZ");
 });
 
-test("of names that differ only in bytes that etcd has not kept one is left, and counted once", () => {
+test("keeps one of several names that etcd collapsed to the same string", () => {
   const store = new Store({ namespaces: ["/1"], now: () => NOW });
   for (const byte of ["\udc80", "\udcff"])
     store.set(`/1/${byte}/b`, { dir: false, value: byte.repeat(3), expiration: NOW + 1n, refresh: false });
@@ -117,7 +117,7 @@ test("of names that differ only in bytes that etcd has not kept one is left, and
   expect(read.fileCount).toBe(1);
 });
 
-test("a member that has read a snapshot carries out the same writes as one that has not", () => {
+test("a recovered store applies writes with invalid UTF-8 identically", () => {
   const running = new Store({ namespaces: ["/1"], now: () => NOW });
   // "Müller" and "é" in Latin-1.
   const [key, value] = ["/1/M\udcfcller", "\udce9"];
@@ -138,7 +138,7 @@ const DEEP = '{"X":'.repeat(5_000);
 test.each<readonly [name: string, code: string, text: string]>([
   ["nothing", "E_SYNTAX", ""],
   ["no JSON", "E_SYNTAX", "hello"],
-  ["text behind the end", "E_SYNTAX", `${SNAPSHOT}x`],
+  ["trailing text", "E_SYNTAX", `${SNAPSHOT}x`],
   ["an array", "E_SYNTAX", "[]"],
   ["an empty object", "E_SHAPE", "{}"],
   ["children twice", "E_SHAPE", '{"Root":{"Children":{},"Children":{}}}'],
@@ -167,7 +167,7 @@ test.each<readonly [name: string, code: string, text: string]>([
   ],
   ["a bad escape", "E_SYNTAX", SNAPSHOT.replace("\\n", "\\q")],
   ["bottomless nesting", "E_DEPTH", `{"ACL":${DEEP}`],
-])("%s is refused with %s, and the store is as before", (_name, code, text) => {
+])("rejects %s with %s and leaves the store unchanged", (_name, code, text) => {
   const store = filledStore();
 
   try {
@@ -180,14 +180,14 @@ test.each<readonly [name: string, code: string, text: string]>([
   expect(encode(store)).toBe(SNAPSHOT);
 });
 
-test("a snapshot cut off or changed anywhere is refused with a StoreDataError or read, never worse", () => {
+test("throws only StoreDataError for a truncated or corrupt snapshot", () => {
   const bytes = Buffer.from(SNAPSHOT.replace(/(null,)+null/, "null,null,null"));
   fc.assert(
     fc.property(fc.nat(bytes.length - 1), fc.nat(255), fc.boolean(), (at, byte, isCut) => {
-      const damaged = Buffer.from(isCut ? bytes.subarray(0, at) : bytes);
-      if (!isCut) damaged.fill(byte, at, at + 1);
+      const corrupt = Buffer.from(isCut ? bytes.subarray(0, at) : bytes);
+      if (!isCut) corrupt.fill(byte, at, at + 1);
       try {
-        new Store({ now: () => NOW }).recover(damaged);
+        new Store({ now: () => NOW }).recover(corrupt);
       } catch (error) {
         expect(error).toBeInstanceOf(StoreDataError);
       }
@@ -196,7 +196,7 @@ test("a snapshot cut off or changed anywhere is refused with a StoreDataError or
   );
 });
 
-test("a path survives that is deeper than any that is let in here", () => {
+test("round-trips a path deeper than MAX_PATH_DEPTH", () => {
   const store = new Store({ now: () => NOW });
   const path = "/d".repeat(3 * MAX_PATH_DEPTH);
   store.set(path, { dir: false, value: "v", expiration: NOW, refresh: false });
@@ -209,7 +209,7 @@ test("a path survives that is deeper than any that is let in here", () => {
   other.checkInvariants();
 });
 
-test("a large snapshot is read in steps, and takes effect when all of it was", async () => {
+test("reads a large snapshot in slices and applies it atomically", async () => {
   const store = new Store({ now: () => 0n });
   for (let i = 0; i < 5_000; i++)
     store.set(`/dir/${i}`, { dir: false, value: `${i}`, expiration: null, refresh: false });
@@ -236,17 +236,17 @@ test("a large snapshot is read in steps, and takes effect when all of it was", a
   expect(other.index).toBe(5_000);
 });
 
-async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
-  const lent = new Uint8Array(Math.max(...sizes)); // whoever reads must not keep it
+async function* inChunks(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
+  const reused = new Uint8Array(Math.max(...sizes)); // reused, so the reader must copy it
   for (let start = 0, i = 0; start < bytes.length; i++) {
-    const piece = lent.subarray(0, Math.min(sizes[i % sizes.length]!, bytes.length - start));
-    piece.set(bytes.subarray(start, start + piece.length));
-    start += piece.length;
-    yield piece;
+    const chunk = reused.subarray(0, Math.min(sizes[i % sizes.length]!, bytes.length - start));
+    chunk.set(bytes.subarray(start, start + chunk.length));
+    start += chunk.length;
+    yield chunk;
   }
 }
 
-test("a snapshot may come in pieces, cut anywhere", async () => {
+test("accepts input split at any offset", async () => {
   const store = filledStore();
   for (let i = 0; i < 40; i++)
     store.set(`/1/é${i}/"b"`, {
@@ -263,13 +263,13 @@ test("a snapshot may come in pieces, cut anywhere", async () => {
   });
 
   await fc.assert(
-    fc.asyncProperty(sizes, fc.nat(data.length - 1), async (pieceSizes, cut) => {
+    fc.asyncProperty(sizes, fc.nat(data.length - 1), async (chunkSizes, cut) => {
       const other = new Store({ namespaces: ["/1"], now: () => NOW });
       await expect(
-        other.recoverInSlices(inPieces(data.subarray(0, cut), pieceSizes), options),
+        other.recoverInSlices(inChunks(data.subarray(0, cut), chunkSizes), options),
       ).rejects.toThrow(StoreDataError);
       expect(other.index).toBe(0);
-      await other.recoverInSlices(inPieces(data, pieceSizes), options);
+      await other.recoverInSlices(inChunks(data, chunkSizes), options);
       other.checkInvariants();
       expect(encode(other)).toBe(data.toString());
     }),
@@ -277,7 +277,7 @@ test("a snapshot may come in pieces, cut anywhere", async () => {
   );
 });
 
-test("a source that fails in the middle changes nothing", async () => {
+test("leaves the store unchanged if the source fails", async () => {
   const store = filledStore();
   const failing = async function* (): AsyncGenerator<Uint8Array> {
     yield Buffer.from(SNAPSHOT.slice(0, 100));
@@ -291,8 +291,8 @@ test("a source that fails in the middle changes nothing", async () => {
   expect(encode(store)).toBe(SNAPSHOT);
 });
 
-test("the fields of a node are read in any order, with white space and without some of them", () => {
-  const [before, behind] = [
+test("accepts node fields that are reordered, padded with whitespace or missing", () => {
+  const [before, after] = [
     '{"Root":{"Path":"/","Children":{"a":{',
     `}}},
     "WatcherHub":{"EventHistory":{"Queue":{"Events":[null],"Size":0,"Front":0,"Back":0},"StartIndex":0,"LastIndex":0}},
@@ -307,7 +307,7 @@ test("the fields of a node are read in any order, with white space and without s
   ];
   for (const fields of variants) {
     const store = new Store({ now: () => 0n });
-    store.recover(Buffer.from(before + fields.join(",") + behind));
+    store.recover(Buffer.from(before + fields.join(",") + after));
     expect(store.get("/a", { recursive: false, sorted: false }).node).toMatchObject({
       value: "v",
       createdIndex: 3,

@@ -1,18 +1,18 @@
-// Reading a snapshot: the JSON of etcd 2.0 to 3.4 and our own. Everything is read and
-// checked before the store takes any of it.
+// Parses snapshots written by etcd 2.0 to 3.4 or by this package. The whole snapshot is validated before the
+// store uses any of it.
 
 import type { StoreDataError } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import { JsonReader } from "./json-reader.ts";
 import type { NodeExtern } from "./node-extern.ts";
-import { SharedValues } from "./shared-values.ts";
+import { ValueInterner } from "./value-interner.ts";
 import { newStats, STAT_NAMES, type StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { readTime, TreeReader } from "./tree-reader.ts";
 import type { Tree } from "./tree.ts";
 
-/** A whole store, as read from a snapshot. */
+/** The parsed content of a snapshot. */
 export interface SnapshotState {
   readonly tree: Tree;
   readonly history: HistoryState;
@@ -21,7 +21,7 @@ export interface SnapshotState {
   readonly version: number;
 }
 
-/** Events of one slice. */
+/** The number of events parsed per slice. */
 const SLICE_EVENTS = 32;
 
 const ACTIONS: ReadonlySet<string> = new Set<Action>([
@@ -35,7 +35,7 @@ const ACTIONS: ReadonlySet<string> = new Set<Action>([
   "expire",
 ]);
 
-/** @throws {StoreDataError} if `data` is not a snapshot. */
+/** @throws {StoreDataError} If `data` is not a valid snapshot. */
 export function readSnapshot(data: Uint8Array): SnapshotState {
   const reading = slicesOf(new JsonReader(data));
   for (;;) {
@@ -45,8 +45,8 @@ export function readSnapshot(data: Uint8Array): SnapshotState {
 }
 
 /**
- * The same in steps of a few milliseconds, with `pause` between them. The bytes may come in pieces, and go when they have
- * been read.
+ * Like `readSnapshot`, but calls `pause` every few milliseconds. Input may arrive in chunks, which are
+ * discarded once parsed.
  */
 export async function readSnapshotInSlices(
   data: Uint8Array | AsyncIterable<Uint8Array>,
@@ -54,31 +54,31 @@ export async function readSnapshotInSlices(
 ): Promise<SnapshotState> {
   const isWhole = data instanceof Uint8Array;
   const reader = new JsonReader(isWhole ? data : null);
-  const pieces = isWhole ? null : data[Symbol.asyncIterator]();
+  const chunks = isWhole ? null : data[Symbol.asyncIterator]();
   const reading = slicesOf(reader);
   try {
     for (;;) {
       const step = reading.next();
       if (step.done === true) return step.value;
-      if (step.value === "more" && pieces !== null) await addMore(reader, pieces);
+      if (step.value === "more" && chunks !== null) await addMore(reader, chunks);
       else await pause();
     }
   } finally {
-    await pieces?.return?.();
+    await chunks?.return?.();
   }
 }
 
-/** At least as much again as was not enough: what is long must not be begun again for each piece of it. */
-async function addMore(reader: JsonReader, pieces: AsyncIterator<Uint8Array>): Promise<void> {
+/** At least doubles the unread input, so that a long value is not reparsed for every chunk. */
+async function addMore(reader: JsonReader, chunks: AsyncIterator<Uint8Array>): Promise<void> {
   const wantedBytes = 2 * reader.unreadBytes;
   do {
-    const { done, value } = await pieces.next();
+    const { done, value } = await chunks.next();
     if (done === true) return reader.close();
     reader.add(value);
   } while (reader.unreadBytes < wantedBytes);
 }
 
-/** Yields when a slice is over, and when more bytes are needed. */
+/** Yields "slice" at the end of a slice, and "more" if it needs more input. */
 type Slices<Result> = Generator<"slice" | "more", Result, void>;
 
 function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
@@ -86,14 +86,14 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   yield* object(reader, function* (name) {
     if (name === "Root") found.tree = yield* readTree(reader);
     else if (name === "WatcherHub")
-      found.history = yield* readHub(reader, new SharedValues(found.tree ?? null));
+      found.history = yield* readHub(reader, new ValueInterner(found.tree ?? null));
     else yield* whole(reader, () => readMember(reader, name, found));
   });
   yield* whole(reader, () => reader.end());
   const tree = required(reader, found.tree, "Root");
   const history = required(reader, found.history, "WatcherHub");
   const index = required(reader, found.index, "CurrentIndex");
-  // It may end before, with writes that are not in it (`isConsistent`).
+  // The history may end before the store index (see `isConsistent`), but not after it.
   if (history.size > 0 && history.lastIndex > index) {
     throw shapeError(reader, "an event history that goes beyond the store index");
   }
@@ -102,7 +102,7 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
 
 type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState[K] };
 
-/** What `read` returns, once all bytes are there that it reads. */
+/** Runs `read`, retrying with more input until it has all the bytes it needs. */
 function* whole<Result>(reader: JsonReader, read: () => Result): Slices<Result> {
   for (;;) {
     reader.mark();
@@ -117,7 +117,7 @@ function* whole<Result>(reader: JsonReader, read: () => Result): Slices<Result> 
   }
 }
 
-/** `JsonReader.object` in steps. */
+/** An incremental version of `JsonReader.object`. */
 function* object(reader: JsonReader, readNamed: (name: string) => Slices<void>): Slices<void> {
   yield* whole(reader, () => reader.enterObject());
   for (;;) {
@@ -158,7 +158,7 @@ function shapeError(reader: JsonReader, message: string): StoreDataError {
   return reader.error("E_SHAPE", message);
 }
 
-function* readHub(reader: JsonReader, values: SharedValues): Slices<HistoryState> {
+function* readHub(reader: JsonReader, values: ValueInterner): Slices<HistoryState> {
   const found: { history?: HistoryState } = {};
   yield* object(reader, function* (name) {
     if (name === "EventHistory") found.history = yield* readHistory(reader, values);
@@ -167,7 +167,7 @@ function* readHub(reader: JsonReader, values: SharedValues): Slices<HistoryState
   return required(reader, found.history, "EventHistory");
 }
 
-function* readHistory(reader: JsonReader, values: SharedValues): Slices<HistoryState> {
+function* readHistory(reader: JsonReader, values: ValueInterner): Slices<HistoryState> {
   const events: (StoreEvent | null)[] = [];
   const numbers = { Size: 0, Front: 0, Back: 0, StartIndex: 0, LastIndex: 0 };
   const readNumber = (name: string): void => {
@@ -187,8 +187,8 @@ function* readHistory(reader: JsonReader, values: SharedValues): Slices<HistoryS
   return history;
 }
 
-/** One by one: each has two values, which may be long. */
-function* readEvents(reader: JsonReader, values: SharedValues, events: (StoreEvent | null)[]): Slices<void> {
+/** Reads events one at a time, because each can hold two long values. */
+function* readEvents(reader: JsonReader, values: ValueInterner, events: (StoreEvent | null)[]): Slices<void> {
   yield* whole(reader, () => reader.enterArray());
   while (yield* whole(reader, () => reader.nextItem())) {
     events.push(yield* whole(reader, () => (reader.acceptNull() ? null : readEvent(reader, values))));
@@ -197,9 +197,9 @@ function* readEvents(reader: JsonReader, values: SharedValues, events: (StoreEve
 }
 
 /**
- * Each event has a slot and no lower index than the one before. After `follow` several may share one, also with an event
- * that has left the ring. Indexes may be missing: the first releases of etcd 2.3, through 2.3.5, count a write that only
- * renews a TTL and do not note it. No watcher is shown such a write.
+ * Checks that the ring is well-formed and that its indexes never decrease. After `follow`, several events may
+ * share an index, even with an evicted event. Gaps are allowed because etcd 2.3.0 to 2.3.5 did not record TTL
+ * refreshes, which watchers never see anyway.
  */
 function isConsistent(history: HistoryState): boolean {
   const { events, size, front, back, startIndex, lastIndex } = history;
@@ -215,7 +215,7 @@ function isConsistent(history: HistoryState): boolean {
   return size === 0 || before === lastIndex;
 }
 
-function readEvent(reader: JsonReader, values: SharedValues): StoreEvent {
+function readEvent(reader: JsonReader, values: ValueInterner): StoreEvent {
   const found: { action?: string; node?: NodeExtern; prevNode?: NodeExtern | null; refresh?: boolean } = {};
   reader.object((name) => {
     if (name === "action") found.action = reader.string();
@@ -231,7 +231,7 @@ function readEvent(reader: JsonReader, values: SharedValues): StoreEvent {
   return new StoreEvent(action, node, found.prevNode ?? null, node.modifiedIndex, { refresh });
 }
 
-function readExtern(reader: JsonReader, values: SharedValues): NodeExtern {
+function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
   const node = {
     key: "",
     value: null as string | null,

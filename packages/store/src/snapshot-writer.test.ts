@@ -1,4 +1,5 @@
-// Snapshots: the bytes real servers wrote, consistency while writes go on, and the work of one slice.
+// Tests snapshots for byte compatibility with etcd, isolation from concurrent writes, and bounded work per
+// slice.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +8,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EtcdError } from "./errors.ts";
 import { Store } from "./store.ts";
-import { textToBytes } from "./text.ts";
+import { textToBytes } from "./byte-strings.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../../conformance/fixtures/disk");
 const NOW = 1_700_000_000_000_000_000n;
@@ -21,7 +22,7 @@ function encode(store: Store): Buffer {
   return Buffer.concat([...store.freeze().slices()].filter((chunk) => chunk !== null));
 }
 
-describe("snapshots of real servers", () => {
+describe("snapshots recorded from etcd", () => {
   // Recorded by etcd 2.0.0, 2.0.13, 2.3.8 and 3.4.23 (conformance/fixtures/README.md).
   const FOLDERS = [
     "v200-snapshots",
@@ -33,7 +34,7 @@ describe("snapshots of real servers", () => {
     "v238-ttl-while-down",
   ];
 
-  test.each(FOLDERS)("%s: what is read and written again is the same to the byte", (folder) => {
+  test.each(FOLDERS)("%s: round-trips byte for byte", (folder) => {
     const snapshots = snapshotsOf(folder);
 
     expect(snapshots.length).toBeGreaterThan(0);
@@ -41,19 +42,19 @@ describe("snapshots of real servers", () => {
       const store = newStore();
       store.recover(data);
       store.checkInvariants();
-      // 2.0 has a member ACL, always empty, which later versions dropped.
+      // etcd 2.0 writes an empty ACL field, which later versions dropped.
       expect(encode(store).toString()).toBe(data.toString().replaceAll('"ACL":"",', ""));
     }
   });
 });
 
-/** What no bytes are read as becomes U+FFFD. */
+/** Replaces lone surrogates that are not stray bytes with U+FFFD. */
 function asBytes(characters: string): string {
   return characters.replace(/[\ud800-\udc7f\udd00-\udfff]/gu, "\ufffd");
 }
 
 describe("a frozen store", () => {
-  test("of a fresh server has the form of etcd", () => {
+  test("encodes an empty store in etcd's format", () => {
     const text = encode(new Store({ namespaces: ["/1"], now: () => NOW })).toString();
 
     expect(text.replace(/(null,)+null/, "NULLS")).toBe(
@@ -68,7 +69,7 @@ describe("a frozen store", () => {
     );
   });
 
-  test("keeps nanoseconds, refreshes and a full ring", () => {
+  test("preserves nanoseconds, refresh events and a full history", () => {
     const store = newStore();
     for (let i = 0; i < 1_001; i++) store.set("/1/a", PLAIN);
     store.set("/1/a", { ...PLAIN, refresh: true, expiration: NOW + 1_234_567_891n });
@@ -81,7 +82,7 @@ describe("a frozen store", () => {
     expect(data.toString()).toMatch(/"refresh":true},.*"Size":1000,"Front":2,"Back":2,"Capacity":1000}/);
   });
 
-  test("any keys and values survive, also bytes that are not UTF-8", () => {
+  test("preserves any keys and values, including invalid UTF-8", () => {
     const text = fc.oneof(
       fc.string({ unit: codePoint, maxLength: 12 }),
       fc.string({
@@ -111,7 +112,7 @@ describe("a frozen store", () => {
     );
   });
 
-  test("shows nothing of what is written while it is being encoded", () => {
+  test("is isolated from writes during encoding", () => {
     type Step = readonly [slot: number, what: number];
     const steps = fc.array(fc.tuple(fc.nat(11), fc.nat(5)), { maxLength: 60 });
     const write = (store: Store, [slot, what]: Step): void => {
@@ -128,14 +129,14 @@ describe("a frozen store", () => {
       try {
         actions[what]?.();
       } catch (error) {
-        // Some steps are refused because their key is missing by then.
+        // Some steps fail because their key no longer exists.
         if (!(error instanceof EtcdError)) throw error;
       }
     };
     fc.assert(
       fc.property(steps, steps, fc.integer({ min: 1, max: 4 }), (before, during, pace) => {
         const store = newStore();
-        // Large values, so that a few nodes fill a slice and the walk stops between them.
+        // Use large values so that slices end after a few nodes.
         for (let i = 0; i < 12; i++) {
           store.set(`/1/d${i % 4}/k${Math.floor(i / 4)}`, { ...PLAIN, value: "x".repeat(140_000) });
         }
@@ -159,7 +160,7 @@ describe("a frozen store", () => {
     );
   });
 
-  test("remembers a node as it was at the freeze, however often it changes afterwards", () => {
+  test("keeps a node's original fields across repeated changes", () => {
     const store = newStore();
     store.set("/1/a", PLAIN);
     store.set("/1/d", { ...PLAIN, dir: true });
@@ -172,7 +173,7 @@ describe("a frozen store", () => {
     expect(Buffer.concat([...frozen.slices()].filter((it) => it !== null)).equals(expected)).toBe(true);
   });
 
-  test("is right when children of a huge directory come and go while they are gathered and sorted", () => {
+  test("is isolated from changes to a huge directory while it is being sorted", () => {
     const store = newStore();
     for (let i = 0; i < 20_000; i++) store.set(`/1/big/k${(i * 7919) % 20_000}`, PLAIN);
     const expected = encode(store);
@@ -193,7 +194,7 @@ describe("a frozen store", () => {
     expect(Buffer.concat(chunks).equals(expected)).toBe(true);
   });
 
-  test("is encoded in chunks of 256 KiB, a bounded number of nodes each, and freezing touches none", () => {
+  test("encodes chunks of 256 KiB with a bounded number of nodes", () => {
     const store = newStore();
     const keyCount = 50_000;
     for (let i = 0; i < keyCount; i++) store.set(`/1/flat/k${i}`, PLAIN);
@@ -211,7 +212,7 @@ describe("a frozen store", () => {
     expect(slices).toBeGreaterThanOrEqual(chunks.length + Math.floor(keyCount / 4_096));
   });
 
-  test("pauses between slices, as the caller says", async () => {
+  test("calls pause between slices", async () => {
     const store = newStore();
     store.set("/1/a", { ...PLAIN, value: "x".repeat(600_000) });
     store.set("/1/b", { ...PLAIN, value: "x".repeat(600_000) });
@@ -226,7 +227,7 @@ describe("a frozen store", () => {
     expect(chunks.length).toBeGreaterThan(2);
   });
 
-  test("may be taken twice at once, and closed early", () => {
+  test("can be open several times concurrently and closed early", () => {
     const store = newStore();
     store.set("/1/a", PLAIN);
     const expected = encode(store);
@@ -248,7 +249,7 @@ function nodesIn(chunk: Uint8Array): number {
   return Buffer.from(chunk).toString().split('"Path"').length - 1;
 }
 
-/** The data of every snapshot file of a fixture: field 1 of the record in field 2. */
+/** Extracts the store JSON from every snapshot file in a fixture (field 1 of the message in field 2). */
 function snapshotsOf(folder: string): Buffer[] {
   const tar = gunzipSync(readFileSync(join(FIXTURES, folder, "data.tar.gz")));
   const snapshots: Buffer[] = [];
@@ -262,7 +263,7 @@ function snapshotsOf(folder: string): Buffer[] {
   return snapshots;
 }
 
-/** A length-delimited protobuf field. */
+/** Extracts a length-delimited protobuf field. */
 function bytesField(record: Buffer, wanted: number): Buffer {
   let at = 0;
   const varint = (): number => {

@@ -1,28 +1,33 @@
-// A picture of the store that is written out in slices while the store goes on (picture.ts).
+// Encodes a copy-on-write view of the store (see cow-view.ts) in slices while writes continue.
 
 import { assert } from "./assert.ts";
-import { childrenAt, type Children } from "./children.ts";
-import { eventToJson, statsToJson } from "./json.ts";
+import { childrenAt, type Children } from "./cow-children.ts";
+import { eventToJsonParts, statsToJson } from "./json.ts";
 import type { HistoryState } from "./event-history.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
-import { Picture } from "./picture.ts";
+import { CowView } from "./cow-view.ts";
+import { chunkEnd, quoteStored } from "./quote-json.ts";
 import type { StoreStats } from "./stats.ts";
 import { formatTimestamp, ZERO_TIME } from "./timestamp.ts";
 import type { Tree } from "./tree.ts";
 
-/** Bytes after which a slice ends; a chunk holds at most this and one node or event more. */
+/** A slice ends at this size. A chunk can exceed it by at most one node or event. */
 const SLICE_BYTES = 256 * 1024;
-/** Room for a node or event more of the usual kind. */
+/** Extra buffer capacity for one typical node or event. */
 const SPARE_BYTES = 16 * 1024;
 
-/** Nodes and events a slice handles at most. */
+/** The maximum number of nodes and events per slice. */
 const SLICE_ITEMS = 4_096;
+
+/** Longer values are quoted in pieces of this many UTF-16 units, because quoting can multiply their size by six. */
+const VALUE_CHUNK_UNITS = 64 * 1024;
 
 const SLASH = 0x2f;
 
 const ROOT = ascii('{"Root":{"Path":"/');
 const ROOT_PREFIX = ascii("/");
+const QUOTE = ascii('"');
 const COMMA = ascii(",");
 const PATH = ascii(':{"Path":"');
 const CREATED_INDEX = ascii('","CreatedIndex":');
@@ -34,7 +39,7 @@ const CHILDREN = ascii(',"Children":{');
 const NO_CHILDREN = ascii(',"Children":null}');
 const END_OF_DIRECTORY = ascii("}}");
 
-/** What is frozen beside the tree. */
+/** The state that a snapshot contains in addition to the tree. */
 export interface FrozenParts {
   readonly index: number;
   readonly version: number;
@@ -42,54 +47,58 @@ export interface FrozenParts {
   readonly stats: StoreStats;
 }
 
-/** A directory on the way from the root to the node being written. */
+/** A directory on the path from the root to the current node. */
 interface Frame {
   readonly children: Children;
-  /** Escaped path of the directory with a trailing slash. */
+  /** The directory's escaped path, with a trailing slash. */
   readonly prefix: Uint8Array;
   isEmpty: boolean;
 }
 
 /**
- * The store at one index. Encode it once, or close it: until then the store saves for it what it overwrites.
+ * A point-in-time view of the store. Encode it once or close it, because it accumulates overwritten data
+ * until then.
  *
- * The result is etcd's snapshot JSON, the same bytes for the same state (members in byte order).
+ * The encoding is etcd's snapshot JSON. Children are sorted by their bytes, so equal states produce equal
+ * output.
  */
 export class FrozenStore {
-  /** Store index of the picture. */
+  /** The store index at which the view was taken. */
   readonly index: number;
   readonly #root: StoreNode;
-  readonly #picture: Picture;
+  readonly #view: CowView;
   readonly #parts: FrozenParts;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
-  #isLent = false;
+  #reuseBuffer = false;
   #items = 0;
   #isEncoding = false;
 
   /**
-   * Begins to listen to the changes of `tree`.
+   * Subscribes to changes in `tree`.
    *
    * @internal
    */
   constructor(tree: Tree, parts: FrozenParts) {
     this.index = parts.index;
     this.#root = tree.root;
-    this.#picture = new Picture(tree, parts.index);
+    this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
   }
 
   /**
-   * Encodes the picture, calling `pause` between slices of a few milliseconds so that the store can go on:
-   * typically `() => new Promise((resolve) => setImmediate(resolve))`.
+   * Encodes the snapshot, awaiting `pause` every few milliseconds. A typical `pause` is `() => new
+   * Promise((resolve) => setImmediate(resolve))`.
    *
-   * Chunks hold 256 KiB or more (one value if that is longer), the last one the rest. With `isLent` each is overwritten when
-   * the next one is asked for. Breaking out of the loop closes the picture.
+   * Every chunk but the last is at least 256 KiB. With `reuseBuffer`, each chunk is overwritten when the next
+   * is requested. Breaking out of the loop closes the view.
    */
   async *encode(options: {
     readonly pause: () => Promise<void>;
+    readonly reuseBuffer?: boolean;
+    /** @deprecated Use `reuseBuffer`. */
     readonly isLent?: boolean;
   }): AsyncGenerator<Uint8Array, void, void> {
-    this.#isLent = options.isLent === true;
+    this.#reuseBuffer = (options.reuseBuffer ?? options.isLent) === true;
     for (const chunk of this.slices()) {
       if (chunk !== null) yield chunk;
       await options.pause();
@@ -97,8 +106,8 @@ export class FrozenStore {
   }
 
   /**
-   * The same, one slice per step and without a promise: a chunk, or null when the slice's work (sorting a large
-   * directory) has not filled one yet.
+   * A synchronous version of `encode` that runs one slice per step. Yields null if the slice did not fill a
+   * chunk, for example while sorting a large directory.
    */
   *slices(): Generator<Uint8Array | null, void, void> {
     assert(!this.#isEncoding, "a frozen store is encoded once");
@@ -108,21 +117,21 @@ export class FrozenStore {
       yield* this.#encodeHistory();
       const { index, stats, version } = this.#parts;
       this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)},"CurrentVersion":${version}}`);
-      yield this.#out.take(this.#isLent);
+      yield this.#out.take(this.#reuseBuffer);
     } finally {
       this.close();
     }
   }
 
-  /** Ends the picture without encoding it. May be called twice. */
+  /** Releases the view without encoding it. It is safe to call this twice. */
   close(): void {
-    this.#picture.close();
+    this.#view.close();
   }
 
   *#encodeTree(): Generator<Uint8Array | null, void, void> {
     const out = this.#out;
     out.raw(ROOT);
-    this.#putFields(this.#root);
+    out.string(this.#putFields(this.#root));
     out.raw(CHILDREN);
     const frames: Frame[] = [
       { children: yield* this.#childrenOf(this.#root), prefix: ROOT_PREFIX, isEmpty: true },
@@ -141,11 +150,13 @@ export class FrozenStore {
         out.raw(frame.prefix);
         out.escaped(node.name);
         const pathEnd = out.length;
-        this.#putFields(node);
-        if (node.children === null) out.raw(NO_CHILDREN);
+        const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
+        const value = this.#putFields(node);
+        if (value.length <= VALUE_CHUNK_UNITS) out.string(value);
+        else yield* this.#encodeLongValue(value);
+        if (prefix === null) out.raw(NO_CHILDREN);
         else {
           out.raw(CHILDREN);
-          const prefix = withSlash(out.written(pathStart, pathEnd));
           frames.push({ children: yield* this.#childrenOf(node), prefix, isEmpty: true });
         }
       }
@@ -158,15 +169,31 @@ export class FrozenStore {
     this.#out.text(',"WatcherHub":{"EventHistory":{"Queue":{"Events":[');
     for (let slot = 0; slot < events.length; slot++) {
       const event = events[slot] ?? null;
-      this.#out.text(`${slot === 0 ? "" : ","}${event === null ? "null" : eventToJson(event)}`);
+      if (slot > 0) this.#out.raw(COMMA);
+      for (const part of event === null ? ["null"] : eventToJsonParts(event)) {
+        if (typeof part === "string") this.#out.text(part);
+        else if (part.value.length <= VALUE_CHUNK_UNITS) this.#out.string(part.value);
+        else yield* this.#encodeLongValue(part.value);
+      }
       if (this.#isSliceFull()) yield this.#endSlice();
     }
     this.#out.text(`],"Size":${size},"Front":${front},"Back":${back},"Capacity":${events.length}}`);
     this.#out.text(`,"StartIndex":${startIndex},"LastIndex":${lastIndex}}}`);
   }
 
+  *#encodeLongValue(value: string): Generator<Uint8Array | null, void, void> {
+    this.#out.raw(QUOTE);
+    for (let start = 0; start < value.length;) {
+      const end = chunkEnd(value, start, VALUE_CHUNK_UNITS);
+      this.#out.text(quoteStored(value.slice(start, end)).slice(1, -1));
+      if (this.#isSliceFull()) yield this.#endSlice();
+      start = end;
+    }
+    this.#out.raw(QUOTE);
+  }
+
   *#childrenOf(directory: StoreNode): Generator<Uint8Array | null, Children, void> {
-    const gathering = childrenAt(this.#picture, directory, true);
+    const gathering = childrenAt(this.#view, directory, true);
     for (;;) {
       const { done, value } = gathering.next();
       if (done === true) return value;
@@ -174,10 +201,10 @@ export class FrozenStore {
     }
   }
 
-  /** Everything of a node between its path, whose last quote is missing, and its children. */
-  #putFields(node: StoreNode): void {
+  /** Writes a node from the closing quote of its path up to its value, and returns that value. */
+  #putFields(node: StoreNode): string {
     const out = this.#out;
-    const { createdIndex, modifiedIndex, expiration, value } = this.#picture.fieldsOf(node);
+    const { createdIndex, modifiedIndex, expiration, value } = this.#view.fieldsOf(node);
     out.raw(CREATED_INDEX);
     out.number(createdIndex);
     out.raw(MODIFIED_INDEX);
@@ -188,7 +215,7 @@ export class FrozenStore {
       out.text(formatTimestamp(expiration));
       out.raw(VALUE);
     }
-    out.string(value);
+    return value;
   }
 
   #isSliceFull(): boolean {
@@ -196,10 +223,10 @@ export class FrozenStore {
     return this.#items >= SLICE_ITEMS || this.#out.length >= SLICE_BYTES;
   }
 
-  /** What was written as a chunk if there is enough of it, else null. */
+  /** Ends a slice. Returns a chunk if enough output is buffered, or null. */
   #endSlice(): Uint8Array | null {
     this.#items = 0;
-    return this.#out.length < SLICE_BYTES ? null : this.#out.take(this.#isLent);
+    return this.#out.length < SLICE_BYTES ? null : this.#out.take(this.#reuseBuffer);
   }
 }
 

@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { SortedRuns } from "./sorted-runs.ts";
 
-test("runs come out merged in order, nothing lost or added", () => {
+test("merges sorted runs into one sorted sequence", () => {
   fc.assert(
     fc.property(fc.array(fc.array(fc.integer({ min: 0, max: 20 }))), (lists) => {
       const runs = new SortedRuns<number>((a, b) => a - b);

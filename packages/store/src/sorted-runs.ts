@@ -1,17 +1,16 @@
-// Sorting in pieces: items come in as runs, each sorted, and go out in order by merging. The work of one call stays
-// small, however many items there are. For very large directories.
+// A k-way merge for sorting very large directories incrementally. Each call does a small amount of work.
 
-/** Items in the order of `compare`, without ever sorting all of them in one go. */
+/** Merges sorted runs and returns their items in `compare` order. */
 export class SortedRuns<T> {
   readonly #compare: (a: T, b: T) => number;
-  /** A min-heap of runs by their next item. */
+  /** A min-heap of runs, keyed by each run's next item. */
   readonly #runs: Run<T>[] = [];
 
   constructor(compare: (a: T, b: T) => number) {
     this.#compare = compare;
   }
 
-  /** Adds a run, which must be in order and is not changed any more. */
+  /** Adds a sorted run. The caller must not modify it afterwards. */
   add(items: readonly T[]): void {
     const first = items[0];
     if (first === undefined) return;
@@ -23,7 +22,7 @@ export class SortedRuns<T> {
     }
   }
 
-  /** The smallest item left; null when there is none. */
+  /** Removes and returns the smallest item, or null if none remain. */
   next(): T | null {
     const run = this.#runs[0];
     if (run === undefined) return null;
@@ -71,6 +70,6 @@ export class SortedRuns<T> {
 interface Run<T> {
   readonly items: readonly T[];
   next: T;
-  /** Items handed to `next` so far, the current one included. */
+  /** The number of items consumed, including `next`. */
   taken: number;
 }

@@ -1,6 +1,6 @@
-// What the store counts. Names and order are etcd's, in /v2/stats/store and in snapshots.
+// The store's counters. Their names and order match etcd's /v2/stats/store and snapshots.
 
-/** Counters since the store was first made; they travel with snapshots. */
+/** Counters since the store was created. Snapshots include them. */
 export interface StoreStats {
   getsSuccess: number;
   getsFail: number;
@@ -17,11 +17,11 @@ export interface StoreStats {
   compareAndDeleteSuccess: number;
   compareAndDeleteFail: number;
   expireCount: number;
-  /** Watchers registered now; in a snapshot, when the figures were last asked for. */
+  /** The number of registered watchers. A snapshot has the value from the last `stats` call. */
   watchers: number;
 }
 
-/** The names in the order etcd prints them. */
+/** The counter names in etcd's order. */
 export const STAT_NAMES: readonly (keyof StoreStats)[] = [
   "getsSuccess",
   "getsFail",
@@ -41,7 +41,7 @@ export const STAT_NAMES: readonly (keyof StoreStats)[] = [
   "watchers",
 ];
 
-/** All counters at zero, in etcd's order. */
+/** Returns zeroed counters in etcd's order. */
 export function newStats(): StoreStats {
   return {
     getsSuccess: 0,

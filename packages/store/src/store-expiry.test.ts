@@ -1,4 +1,4 @@
-// TTLs, what is printed of them, and what expires when.
+// Tests reported TTLs and the order of expiration.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import type { StoreEvent } from "./event.ts";
@@ -37,12 +37,12 @@ test.each([
   [-1n, 0],
   [-SECOND, -1],
   [-(5n * SECOND) / 2n, -2],
-])("%i ns left are printed as %i s", (left, ttl) => {
+])("reports %i ns remaining as a TTL of %i s", (left, ttl) => {
   expect(put("/1/a", NOW + left).node).toMatchObject({ expiration: NOW + left, ttl });
 });
 
 describe("expirations before 2000", () => {
-  test("set and create take them for permanent, update and swap store them", () => {
+  test("mean no TTL for set and create, but are stored by update", () => {
     const past = YEAR_2000 - 1n;
     const created = store.create("/1/c", { dir: true, value: "", unique: false, expiration: past });
 
@@ -52,7 +52,7 @@ describe("expirations before 2000", () => {
     expect(store.update("/1/a", { value: "", expiration: past, refresh: false }).node.expiration).toBe(past);
   });
 
-  test("the printed ttl of a wrapped instant stops at 64 bits of nanoseconds, as recorded", () => {
+  test("clamp the reported TTL to int64 nanoseconds, as etcd does", () => {
     put("/1/a", null);
 
     const event = store.update("/1/a", { value: "", expiration: -9_151_314_442n * SECOND, refresh: false });
@@ -62,7 +62,7 @@ describe("expirations before 2000", () => {
   });
 });
 
-test("nodes expire by instant, then by modifiedIndex, up to and including the cutoff, one index each", () => {
+test("expires nodes up to the cutoff in order of time and modifiedIndex, one index each", () => {
   put("/1/late", NOW + 3n);
   put("/1/second", NOW + 2n);
   put("/1/tie", NOW + 2n);
@@ -76,7 +76,7 @@ test("nodes expire by instant, then by modifiedIndex, up to and including the cu
   expect(store.stats().expireCount).toBe(3);
 });
 
-test("an expiring directory takes everything with it in one event, and the TTLs below are forgotten", () => {
+test("expires a directory and its descendants in one event", () => {
   put("/1/d", NOW + 5n, true);
   put("/1/d/early", NOW + 1n);
   put("/1/d/sub/late", NOW + 9n);
@@ -85,7 +85,7 @@ test("an expiring directory takes everything with it in one event, and the TTLs 
 
   expect(store.index).toBe(5);
   const [, directory] = events;
-  // 2.3.8 does not say `dir` here; prevNode does.
+  // etcd 2.3.8 sets `dir` only on prevNode.
   expect(directory).toMatchObject({
     action: "expire",
     prevNode: { dir: true, expiration: NOW + 5n, ttl: 1 },
@@ -93,7 +93,7 @@ test("an expiring directory takes everything with it in one event, and the TTLs 
   expect(directory?.node).toMatchObject({ dir: false, value: null, expiration: null, createdIndex: 1 });
 });
 
-test("a directory without a TTL of its own outlives its children", () => {
+test("keeps a directory without a TTL after its children expire", () => {
   put("/1/d/a", NOW);
 
   expect(expire(NOW)).toEqual(["/1/d/a"]);
@@ -105,14 +105,14 @@ test.each<readonly [string, () => unknown]>([
   ["replaced", () => put("/1/a", null)],
   ["replaced by a directory", () => put("/1/a", null, true)],
   ["updated without a TTL", () => store.update("/1/a", { value: "", expiration: null, refresh: false })],
-])("a key that was %s does not expire any more", (_name, change) => {
+])("does not expire a key that was %s", (_name, change) => {
   put("/1/a", NOW);
   change();
 
   expect(expire(NOW)).toEqual([]);
 });
 
-test("a refreshed TTL counts from then on", () => {
+test("a refresh postpones expiration", () => {
   put("/1/a", NOW);
   store.set("/1/a", { dir: false, value: "", expiration: NOW + SECOND, refresh: true });
 
@@ -120,7 +120,7 @@ test("a refreshed TTL counts from then on", () => {
   expect(expire(NOW + SECOND)).toEqual(["/1/a"]);
 });
 
-test("a recursive delete forgets the TTLs below", () => {
+test("a recursive delete clears the TTLs of descendants", () => {
   put("/1/d/sub/a", NOW);
   store.delete("/1/d", { dir: false, recursive: true });
   put("/1/d/sub/a", null);
@@ -128,7 +128,7 @@ test("a recursive delete forgets the TTLs below", () => {
   expect(expire(NOW)).toEqual([]);
 });
 
-test("nothing expires by itself: an overdue key is read until the log says so", () => {
+test("an overdue key stays readable until deleteExpired", () => {
   put("/1/a", NOW - 10n * SECOND);
 
   expect(store.get("/1/a", { recursive: false, sorted: false }).node).toMatchObject({ value: "v", ttl: -10 });

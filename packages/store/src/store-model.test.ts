@@ -1,4 +1,4 @@
-// Random commands against a model that knows only the rules: a flat map of paths, no tree, no heap, no ring.
+// Runs random commands against the store and a reference model that is a flat map of paths.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -26,7 +26,7 @@ interface Command {
 
 const BASE = 1_700_000_000_000_000_000n;
 
-/** The rules of the API, once more; a refusal is its code. */
+/** An independent implementation of the API's rules. Methods return an error code, or 0 on success. */
 class Model {
   index = 0;
   nodes = new Map<string, Entry>();
@@ -113,7 +113,7 @@ const command: fc.Arbitrary<Command> = fc.record({
   value: fc.constantFrom("", "x", "y"),
   prevValue: fc.constantFrom("", "", "x"),
   prevIndex: fc.nat(12),
-  // Instants differ by whole steps of their own, so that the model needs no rule for equal ones.
+  // Expiration times are made unique, so the model needs no tie-breaking rule.
   expiration: fc.option(fc.bigInt(1n, 12n), { nil: null }).map((n) => (n === null ? null : BASE + n)),
 });
 
@@ -172,7 +172,7 @@ function apply(store: Store, it: Command): number {
   return 0;
 }
 
-/** All nodes below /1, hidden ones included. */
+/** Returns all nodes under /1, including hidden ones. */
 function contents(store: Store): Map<string, Entry> {
   const found = new Map<string, Entry>();
   const visit = (text: string, path: string): void => {
@@ -206,7 +206,7 @@ function entryOf(node: NodeExtern): Entry {
   };
 }
 
-test("the store agrees with the model after every command, and its index counts successes", () => {
+test("matches the model's result and index after every command", () => {
   fc.assert(
     fc.property(commands, (list) => {
       const store = newStore();
@@ -227,7 +227,7 @@ test("the store agrees with the model after every command, and its index counts 
   );
 });
 
-test("two stores given the same commands are equal to the byte, also if one was recovered in between", () => {
+test("the same commands produce identical snapshots, even across a recovery", () => {
   fc.assert(
     fc.property(commands, (list) => {
       const writes = list.filter((it) => it.name !== "restart");
@@ -244,7 +244,7 @@ test("two stores given the same commands are equal to the byte, also if one was 
   );
 });
 
-test("a recursive stream sees every event that is not hidden, once and in order, live or from the history", () => {
+test("a recursive stream gets each visible event once and in order, live or from the history", () => {
   fc.assert(
     fc.property(commands, (list) => {
       const store = newStore();

@@ -1,4 +1,4 @@
-// Which operation does what, and what it refuses.
+// Tests the results and errors of each store operation.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { EtcdError } from "./errors.ts";
@@ -39,13 +39,13 @@ function errorOf(action: () => unknown): { code: number; cause: string; index: n
     }
     throw error;
   }
-  throw new Error("nothing was refused");
+  throw new Error("expected an error");
 }
 
-describe("refusals", () => {
-  type Refusal = readonly [name: string, action: () => unknown, code: number, cause: string];
-  // State before each: file /1/f = "v" (index 1), directory /1/d with /1/d/x (2), empty directory /1/e (3).
-  const CASES: readonly Refusal[] = [
+describe("errors", () => {
+  type ErrorCase = readonly [name: string, action: () => unknown, code: number, cause: string];
+  // Initial state: file /1/f = "v" (index 1), directory /1/d with /1/d/x (2), empty directory /1/e (3).
+  const CASES: readonly ErrorCase[] = [
     ["get of a missing key", () => get("/1/a"), 100, "/1/a"],
     ["get below a missing key names the first one missing", () => get("/1/d/y/z"), 100, "/1/d/y"],
     ["get below a file", () => get("/1/f/a/b"), 104, "/1/f"],
@@ -93,7 +93,7 @@ describe("refusals", () => {
       "[w != v]",
     ],
   ];
-  test.each(CASES)("%s is refused and leaves no trace", (_name, action, code, cause) => {
+  test.each(CASES)("%s fails and changes nothing", (_name, action, code, cause) => {
     put("/1/f", "v");
     put("/1/d/x", "");
     makeDirectory("/1/e");
@@ -107,7 +107,7 @@ describe("refusals", () => {
 });
 
 describe("set", () => {
-  test("creates a file and the directories above it at one index", () => {
+  test("creates a file and its parents at one index", () => {
     const event = put("/1/a/b/c", "v");
 
     expect(event).toMatchObject({ action: "set", prevNode: null, etcdIndex: 1, refresh: false });
@@ -125,7 +125,7 @@ describe("set", () => {
     expect(get("/1/a/b")).toMatchObject({ dir: true, expiration: null, createdIndex: 1, modifiedIndex: 1 });
   });
 
-  test("replaces a file: both indexes are new, the TTL is gone, the answer shows the old one", () => {
+  test("replaces a file, resetting both indexes and the TTL, and returns prevNode", () => {
     store.set("/1/a", { ...PLAIN_SET, value: "1", expiration: FUTURE });
 
     const event = put("/1/a", "2");
@@ -141,7 +141,7 @@ describe("set", () => {
     expect(event.prevNode).toMatchObject({ value: "1", expiration: FUTURE, ttl: 10, createdIndex: 1 });
   });
 
-  test("replaces a file by an empty directory, and ignores the value of a directory", () => {
+  test("replaces a file with an empty directory and ignores the value", () => {
     put("/1/a", "1");
 
     const event = store.set("/1/a", { ...PLAIN_SET, dir: true, value: "ignored" });
@@ -151,13 +151,13 @@ describe("set", () => {
     expect(put("/1/a/b", "").node.createdIndex).toBe(3);
   });
 
-  test("takes the path in any spelling", () => {
+  test("cleans the path", () => {
     expect(put("1//x/../a/./b/", "v").node.key).toBe("/1/a/b");
   });
 });
 
 describe("create", () => {
-  test("makes a file once, and a directory", () => {
+  test("creates a file or a directory", () => {
     const file = store.create("/1/a", { dir: false, value: "v", unique: false, expiration: null });
     const directory = store.create("/1/d", { dir: true, value: "v", unique: false, expiration: FUTURE });
 
@@ -166,7 +166,7 @@ describe("create", () => {
     expect(file.isCreated() && directory.isCreated()).toBe(true);
   });
 
-  test("names an in-order key by the index of the operation, 20 digits, also in a namespace itself", () => {
+  test("names an in-order key with the 20-digit index, even directly in a namespace", () => {
     const options = { dir: false, value: "v", unique: true, expiration: null };
 
     expect(store.create("/1/q", options).node.key).toBe("/1/q/00000000000000000001");
@@ -189,7 +189,7 @@ describe("update and compareAndSwap", () => {
     expect(get("/1/a")).toMatchObject({ value: "2", modifiedIndex: 2, createdIndex: 1 });
   });
 
-  test("update of a directory changes its TTL and shows an index the directory does not keep", () => {
+  test("update of a directory changes its TTL but not its stored modifiedIndex", () => {
     makeDirectory("/1/d");
 
     const event = store.update("/1/d", { ...PLAIN_UPDATE, expiration: FUTURE });
@@ -202,7 +202,7 @@ describe("update and compareAndSwap", () => {
     ["value", { prevValue: "1", prevIndex: 0 }],
     ["index", { prevValue: "", prevIndex: 1 }],
     ["value and index", { prevValue: "1", prevIndex: 1n }],
-  ])("swap happens when the %s given matches", (_name, condition) => {
+  ])("compareAndSwap succeeds with a matching %s", (_name, condition) => {
     put("/1/a", "1");
 
     const event = store.compareAndSwap("/1/a", { ...PLAIN_UPDATE, ...condition, value: "2" });
@@ -214,7 +214,7 @@ describe("update and compareAndSwap", () => {
     expect(event.prevNode).toMatchObject({ value: "1", modifiedIndex: 1 });
   });
 
-  test("values are compared byte for byte, stray bytes too", () => {
+  test("compares values byte for byte, including invalid UTF-8", () => {
     put("/1/a", "\udcff");
 
     expect(() => store.compareAndSwap("/1/a", { ...PLAIN_UPDATE, ...ANY, prevValue: "\udcfe" })).toThrow(
@@ -259,7 +259,7 @@ describe("refresh", () => {
 });
 
 describe("delete and compareAndDelete", () => {
-  test("delete shows the old node and keeps its createdIndex", () => {
+  test("delete returns prevNode and keeps createdIndex", () => {
     put("/1/a", "v");
 
     const event = store.delete("/1/a", { dir: false, recursive: true });
@@ -275,7 +275,7 @@ describe("delete and compareAndDelete", () => {
     expect(errorOf(() => get("/1/a")).code).toBe(100);
   });
 
-  test("delete of a directory costs one index, and prevNode does not list the children", () => {
+  test("deleting a directory uses one index and omits children from prevNode", () => {
     put("/1/d/a", "1");
     put("/1/d/_b", "2");
 
@@ -289,13 +289,13 @@ describe("delete and compareAndDelete", () => {
     expect(get("/1").nodes).toBeNull();
   });
 
-  test("an empty directory goes away with dir alone", () => {
+  test("deletes an empty directory without recursive", () => {
     makeDirectory("/1/d");
 
     expect(store.delete("/1/d", { dir: true, recursive: false }).node.dir).toBe(true);
   });
 
-  test("compareAndDelete removes a file whose condition holds", () => {
+  test("compareAndDelete removes a file if the condition holds", () => {
     put("/1/a", "v");
 
     const event = store.compareAndDelete("/1/a", { prevValue: "v", prevIndex: 1 });
@@ -309,7 +309,7 @@ describe("delete and compareAndDelete", () => {
 });
 
 describe("get", () => {
-  test("lists one level, and directories below it without their children", () => {
+  test("lists one level by default", () => {
     put("/1/d/sub/x", "");
     put("/1/d/a", "");
 
@@ -318,7 +318,7 @@ describe("get", () => {
     expect(get("/1/d").nodes?.[1]).toMatchObject({ dir: true, value: null, nodes: null });
   });
 
-  test("a peek shows the value of a file and is not counted", () => {
+  test("peek returns a file's value without counting a read", () => {
     put("/1/d/a", "x");
     const before = store.stats();
 
@@ -336,7 +336,7 @@ describe("get", () => {
     );
   });
 
-  test("never lists hidden nodes, at any depth, but shows one that is asked for", () => {
+  test("omits hidden nodes from listings but returns them if requested directly", () => {
     put("/1/d/_h/x", "");
     put("/1/d/_h/_y", "");
     put("/1/d/sub/_", "");
@@ -352,12 +352,12 @@ describe("get", () => {
     expect(keysOf("/1")).toEqual(["/1/Z", "/1/z", "/1/é", "/1/\ufffd", "/1/😀"]);
   });
 
-  test("shows the root as / with its namespaces", () => {
+  test("returns the root as / with its namespaces", () => {
     expect(get("/")).toMatchObject({ key: "/", dir: true, modifiedIndex: 0, createdIndex: 0 });
     expect(keysOf("/")).toEqual(["/0", "/1"]);
   });
 
-  test("an event keeps showing the node as it was", () => {
+  test("later writes do not change an event", () => {
     const event = put("/1/a", "1");
 
     put("/1/a", "2");

@@ -1,16 +1,16 @@
-// The v2 store: what each operation checks, changes and tells. Open this file first.
+// The v2 store: the entry point of this package.
 //
-//   request ─► Store ─► Tree          nodes, TTL order
-//                 ├───► EventHistory  the last 1000 events
-//                 └───► WatcherHub    who waits
+//   request ─► Store ─► Tree          nodes and their TTL order
+//                 ├───► EventHistory  the last 1,000 events
+//                 └───► WatcherHub    registered watchers
 //
-// The rules are those of etcd 2.3.8; where this differs on purpose, a comment says so. Hot path.
+// It behaves like etcd 2.3.8, except where a comment notes a deliberate difference. Hot path.
 
 import { assert } from "./assert.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
-import { FrozenStore } from "./freeze.ts";
+import { FrozenStore } from "./snapshot-writer.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -29,9 +29,9 @@ import type {
   WatchOptions,
 } from "./options.ts";
 import { canonicalPath } from "./path.ts";
-import type { NodeFields } from "./picture.ts";
+import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
-import { Rules } from "./rules.ts";
+import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { pathsBelow, type Tree } from "./tree.ts";
@@ -39,31 +39,36 @@ import { walk, type WalkedNode } from "./walk.ts";
 import { QueuedWatcher, type Watcher } from "./watcher.ts";
 import { WatcherHub } from "./watcher-hub.ts";
 
-/** Earlier instants mean "permanent" to set and create: 2000-01-01T00:00:00Z. */
+/** `set` and `create` treat expirations before this time (2000-01-01T00:00:00Z) as no TTL. */
 const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
 
-/** Descendants of a removed directory that the history remembers by name; above, it counts all as existing. */
+/**
+ * The most descendant paths that the history records for a removed directory. Above this, every path is
+ * assumed to have existed.
+ */
 const REMEMBERED_PATHS_MAX = 10_000;
 
 const PLAIN = { refresh: false };
 
 /**
- * The replicated tree of one member: files and directories with indexes, TTLs, conditions, history and
- * watches, exactly as etcd 2.3.8 keeps them.
+ * The etcd v2 key space: files and directories with indexes, TTLs, conditional writes, an event history and
+ * watches.
  *
- * Synchronous. `index` grows by exactly one with every successful write and every expired node. The same
- * calls in the same order give the same state on every member: no clock and no iteration order enters it.
- * Paths include the namespace (`/1/foo`) and are cleaned. A refused call changes nothing but a counter.
+ * Operations are synchronous and deterministic: the same calls in the same order produce the same state on
+ * every member. `index` increases by one for each successful write and each expired node. Paths include the
+ * namespace (`/1/foo`) and are cleaned.
  *
- * Every operation throws {@link EtcdError}; codes by operation are in the README.
+ * A failed operation throws {@link EtcdError} and changes only a failure counter. The README lists the error
+ * codes.
  */
 export class Store {
-  /** What each write demands, for who wants to know before: nothing is changed by asking. */
+  /** Checks whether a write would succeed, without applying it. */
   readonly rules: Rules;
   readonly #now: Now;
   readonly #hub = new WatcherHub();
   #history = new EventHistory();
-  /** `CurrentVersion` of snapshots: the version of their layout, 2. */
+  #historyLimitBytes = Number.POSITIVE_INFINITY;
+  /** The snapshot format version, stored as `CurrentVersion`. */
   #version = 2;
 
   constructor(options: StoreOptions) {
@@ -78,25 +83,51 @@ export class Store {
     return this.rules.index;
   }
 
-  /** How many files there are, in all namespaces. Too high for a moment after a large directory was removed. */
+  /** The number of files in all namespaces. It is briefly too high after a large directory is removed. */
   get fileCount(): number {
     return this.rules.tree.size.fileCount;
   }
 
-  /** The length of all values in UTF-16 units: as many as bytes, where they are ASCII. */
+  /** The total length of all values in UTF-16 units, which equals bytes for ASCII. */
   get valueChars(): number {
     return this.rules.tree.size.valueChars;
   }
 
-  /** Reads a file, or a directory with its visible children. */
+  /** Estimated memory of all keys and directories. After a large directory is removed, it falls with each `reclaim`. */
+  get treeBytes(): number {
+    return this.rules.tree.size.sizeBytes;
+  }
+
+  /** Estimated memory of the event history. */
+  get historyBytes(): number {
+    return this.#history.sizeBytes;
+  }
+
+  /**
+   * Limits the events in the history to `limitBytes`; there is no byte limit by default. The oldest events are evicted
+   * first, and the newest is always kept. The paths of removed directories may use another quarter of the limit.
+   *
+   * Stores with the same limit keep the same events. The limit affects neither the tree nor the index.
+   */
+  limitHistory(limitBytes: number): void {
+    this.#historyLimitBytes = limitBytes;
+    this.#history.limit(limitBytes);
+  }
+
+  /** Releases some nodes of removed directories, in less than a millisecond. `deleteExpired` does the same. */
+  reclaim(): void {
+    this.rules.tree.size.settle();
+  }
+
+  /** Returns a file, or a directory with its visible children. */
   get(rawPath: string, options: GetOptions): StoreEvent {
     const path = canonicalPath(rawPath);
     return this.#eventOf(this.#findToRead(path), path, options);
   }
 
   /**
-   * As {@link get}, but a directory of which much is shown comes as a listing, to be walked in slices while the store
-   * goes on. Walk it or close it.
+   * Like {@link get}, but returns a large directory as a `Listing` that can be iterated while writes
+   * continue. The caller must iterate to its end or close it.
    */
   read(rawPath: string, { recursive, sorted }: GetOptions): StoreEvent | Listing {
     const path = canonicalPath(rawPath);
@@ -108,8 +139,9 @@ export class Store {
   }
 
   /**
-   * The file at a clean path, to be looked at before anything changes: a read without its event. null, and not counted as
-   * a read, if there is none, or one with a TTL or a value of more UTF-16 units.
+   * A fast read that creates no event. Returns the live file at a clean path, which is valid until the next
+   * write. Returns null, without counting a read, if there is no such file, it has a TTL, or its value
+   * exceeds `valueUnitsMax` UTF-16 units.
    */
   file(path: string, valueUnitsMax: number): NodeFields | null {
     const node = this.rules.tree.look(path);
@@ -119,45 +151,53 @@ export class Store {
     return node;
   }
 
-  /** The names of the visible children of a directory, in no order; none for a file. Counts as a read. */
+  /** Returns the names of a directory's visible children, unordered, or none for a file. Counts as a read. */
   names(rawPath: string): string[] {
     const { children } = this.#findToRead(canonicalPath(rawPath));
     return [...(children?.keys() ?? [])].filter((name) => !isHiddenName(name));
   }
 
-  /** All nodes from a clean path on, hidden ones too. Counts as no read. Nothing may change before its end. */
+  /**
+   * Iterates over the subtree at a clean path, including hidden nodes. Do not write during iteration. Not
+   * counted as a read.
+   */
   walk(path: string): Generator<WalkedNode, void, void> {
     return walk(this.rules.tree.find(path, this.rules.index), path);
   }
 
-  /** Counts a read that nobody here waits for, as {@link get} would, without its work. */
+  /** Updates the read counters as {@link get} would, without building a result. */
   countRead(rawPath: string): void {
     this.#findToRead(canonicalPath(rawPath));
   }
 
   /**
-   * The value of the file at a clean path; null when there is none. Counts as no read.
+   * Returns the value of the file at a clean path, or null if there is none. Not counted as a read.
    *
-   * @throws {EtcdError} 104 below a file.
+   * @throws {EtcdError} 104 if an ancestor is a file.
    */
   peek(path: string): string | null {
     const { node } = this.rules.tree.locate(path, this.rules.index);
     return node === null || node.isDirectory ? null : node.value;
   }
 
-  /** What is at a clean path, as it stands in the store; null when there is nothing. Counts as no read. */
-  look(path: string): NodeView | null {
+  /** Returns the node at a clean path, or null if there is none. Not counted as a read. */
+  peekNode(path: string): NodeView | null {
     return this.rules.tree.at(path);
   }
 
-  /** Up to `limit` nodes whose time is over at `cutoff`, in no order. Nothing happens to them. */
+  /** @deprecated Use `peekNode`. */
+  look(path: string): NodeView | null {
+    return this.peekNode(path);
+  }
+
+  /** Returns up to `limit` nodes that expire at or before `cutoff`, unordered, without removing them. */
   overdue(cutoff: UnixNanos, limit: number): readonly OverdueNode[] {
     return this.rules.tree.expiring
       .dueBy(cutoff, limit)
       .map((node) => ({ path: pathOf(node), expiration: node.expiration ?? cutoff }));
   }
 
-  /** Writes a file, or creates a directory (also in place of a file). */
+  /** Writes a file or creates a directory. Either replaces an existing file. */
   set(rawPath: string, options: SetOptions): StoreEvent {
     const path = canonicalPath(rawPath);
     const { dir, refresh } = options;
@@ -178,7 +218,7 @@ export class Store {
     return this.#record("set", externOf(node, path, this.#now), prevNode, refresh);
   }
 
-  /** Creates a file or directory that must not exist. */
+  /** Creates a file or directory. Fails if it already exists. */
   create(rawPath: string, options: CreateOptions): StoreEvent {
     const index = this.rules.index + 1;
     const path = canonicalPath(options.unique ? `${rawPath}/${inOrderName(index)}` : rawPath);
@@ -190,7 +230,7 @@ export class Store {
     return this.#record("create", externOf(node, path, this.#now), null, false);
   }
 
-  /** Writes an existing file, or gives an existing directory another TTL. */
+  /** Updates an existing file, or the TTL of an existing directory. */
   update(rawPath: string, options: UpdateOptions): StoreEvent {
     const path = canonicalPath(rawPath);
     const node = this.rules.nodeToUpdate(path, options);
@@ -223,9 +263,9 @@ export class Store {
   }
 
   /**
-   * Removes every node whose instant is not after `cutoff`, earliest first, one index and one event each.
+   * Removes every node that expires at or before `cutoff`, earliest first, with one index and one event each.
    *
-   * Nothing else expires keys: `cutoff` is the leader's clock, carried by the log.
+   * Keys never expire on their own. `cutoff` should be the leader's time, replicated through the raft log.
    */
   deleteExpired(cutoff: UnixNanos): void {
     this.rules.tree.size.settle();
@@ -238,8 +278,8 @@ export class Store {
   }
 
   /**
-   * Watches a key, whether it exists or not. Kept events from `since` on come first: all of them for a
-   * stream, else the first one.
+   * Watches a key, which need not exist. Matching events in the history from `since` on are delivered first:
+   * all of them for a stream, otherwise only the first.
    *
    * @throws {EtcdError} 401 if `since` is older than the history.
    */
@@ -261,8 +301,8 @@ export class Store {
   }
 
   /**
-   * Takes a picture of the store as it is now, in constant time. Later writes do not show in it; until it
-   * has been encoded or closed, each of them first saves what it overwrites.
+   * Returns a copy-on-write view of the store in constant time. Until the view is encoded or closed, each
+   * write first saves the data that it overwrites.
    */
   freeze(): FrozenStore {
     return new FrozenStore(this.rules.tree, {
@@ -274,21 +314,21 @@ export class Store {
   }
 
   /**
-   * Replaces everything by a snapshot of etcd 2.x or of ourselves. Watchers go on with what happened in between; those
-   * for which the snapshot does not know it any more end with an `error`.
+   * Replaces the store's content with a snapshot from etcd or this package. Watchers receive the events they
+   * missed. If the snapshot's history no longer has them, the watcher ends with an `error`.
    *
-   * @throws {StoreDataError} if `data` is not a snapshot; the store is unchanged then.
+   * @throws {StoreDataError} If `data` is not a valid snapshot. The store is left unchanged.
    */
   recover(data: Uint8Array): void {
     this.#take(readSnapshot(data));
   }
 
   /**
-   * The same in steps of a few milliseconds; `pause` is called between them, as by {@link FrozenStore.encode}. All of it
-   * takes effect at the end, at once.
+   * Like `recover`, but awaits `pause` every few milliseconds, as {@link FrozenStore.encode} does. The
+   * snapshot takes effect atomically at the end.
    *
-   * @param data whole, or in pieces, which are copied as they come and not kept.
-   * @throws {StoreDataError} as a rejection, and whatever `data` throws.
+   * @param data The snapshot, whole or in chunks. Chunks are copied and not retained.
+   * @throws {StoreDataError} If the snapshot is invalid. Errors from `data` propagate.
    */
   async recoverInSlices(
     data: Uint8Array | AsyncIterable<Uint8Array>,
@@ -303,21 +343,24 @@ export class Store {
     this.#replace(state.tree, new EventHistory(state.history), state.index);
   }
 
-  /** Replaces everything by an image, with the same effect on watchers. The counters go on. */
+  /**
+   * Replaces the store's content with an image. Watchers are handled as in `recover`, and the counters are
+   * kept.
+   */
   adopt({ tree, history, index }: StoreImage): void {
     this.#replace(tree, history, index);
   }
 
   /**
-   * For a store that follows changes made elsewhere: the next one gets `index`, which is that of the last one or a
-   * later one, and is repeated here with the method that made it there.
+   * Sets the index of the next write, for mirroring changes from another store. `index` must not be less than
+   * the current index. Follow this call with the operation that made the original change.
    */
   follow(index: number): void {
-    assert(index >= this.rules.index, "what is followed does not go back");
+    assert(index >= this.rules.index, "the followed index never decreases");
     this.rules.index = index - 1;
   }
 
-  /** Removes what is at `path` because its time was over elsewhere. */
+  /** Expires the node at `path`, to mirror an expiration in another store. */
   expire(rawPath: string): StoreEvent {
     const path = canonicalPath(rawPath);
     const node = this.rules.tree.find(path, this.rules.index);
@@ -325,7 +368,7 @@ export class Store {
     return this.#remove("expire", node, path);
   }
 
-  /** Removes a directory that has become empty and is none any more elsewhere; nobody is told. */
+  /** Removes an empty directory without an event, to mirror a store in which it no longer exists. */
   forget(rawPath: string): void {
     const node = this.rules.tree.find(canonicalPath(rawPath), this.rules.index);
     assert(node.children?.size === 0, "only an empty directory is forgotten");
@@ -338,21 +381,25 @@ export class Store {
     this.#history = history;
     this.rules.index = index;
     if (this.#hub.count > 0) this.#hub.catchUp((watcher) => this.#missedBy(watcher, before, seen));
+    history.limit(this.#historyLimitBytes);
   }
 
-  /** The counters, with the watchers registered now. */
+  /** Returns the counters and the current number of watchers. */
   stats(): StoreStats {
-    // etcd also refreshes the number that goes into snapshots only when it is asked.
+    // As in etcd, the watcher count in snapshots is updated only here.
     this.rules.stats.watchers = this.#hub.count;
     return { ...this.rules.stats };
   }
 
-  /** Throws if an invariant of the tree is broken. For tests. */
+  /** Throws if a tree invariant is violated. For tests. */
   checkInvariants(): void {
     this.rules.tree.checkInvariants();
   }
 
-  /** What a watcher has not been offered since `seen`, the index of the tree of `before`; an error if it is not known. */
+  /**
+   * Returns the events that a watcher missed after `seen`, the index of the old tree, or an error if they are
+   * unknown.
+   */
   #missedBy(watcher: QueuedWatcher, before: Tree, seen: number): readonly StoreEvent[] | EtcdError {
     if (this.rules.index < seen) return new EtcdError(ErrorCode.WatcherCleared, "", this.rules.index);
     const { path, recursive, stream } = watcher;
@@ -371,7 +418,7 @@ export class Store {
     const index = this.rules.index + 1;
     this.rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
     const shown = externOf(node, path, this.#now);
-    // The event of a directory has the new index, the directory itself keeps the old one.
+    // For a directory, the event has the new index but the node keeps its old one.
     const shownNode = node.isDirectory ? { ...shown, modifiedIndex: index } : shown;
     return this.#record(action, shownNode, prevNode, options.refresh);
   }
@@ -385,13 +432,13 @@ export class Store {
     const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
     this.#history.add(event, remembered);
     if (this.#hub.count === 0) return event;
-    // Of a very large directory only the paths that somebody watches are looked at.
+    // For a very large directory, check only the watched paths.
     const removed = node.isDirectory ? (remembered ?? this.#hub.pathsBelow(path, node)) : null;
     this.#hub.notify(event, removed);
     return event;
   }
 
-  /** Moves the index, keeps the event and tells the watchers. */
+  /** Advances the index, records the event and notifies watchers. */
   #record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
     this.rules.index++;
     const event = new StoreEvent(action, node, prevNode, this.rules.index, { refresh });
@@ -400,8 +447,7 @@ export class Store {
     return event;
   }
 
-  /** Finds what a read is about, and counts the read. */
-  /** `follow` may have gone back by one. */
+  /** Returns the highest index reached. `follow` may have set `rules.index` one lower. */
   #reachedIndex(): number {
     return Math.max(this.rules.index, this.#history.lastIndex);
   }
@@ -423,7 +469,10 @@ export class Store {
   }
 }
 
-/** Whether nothing has happened to a file: each write and each creation has its own index. */
+/**
+ * Reports whether a file is unchanged. Every write and creation has its own index, so comparing indexes
+ * suffices.
+ */
 function isSameFile(a: StoreNode | null, b: StoreNode | null): boolean {
   if (a === null || b === null || a.isDirectory || b.isDirectory) return false;
   return a.createdIndex === b.createdIndex && a.modifiedIndex === b.modifiedIndex;

@@ -13,12 +13,12 @@ const CASES: readonly [text: string, nanos: bigint][] = [
   ["2262-04-11T23:47:16.854775807Z", INT64.max],
 ];
 
-test.each(CASES)("%s is printed and read exactly", (text, nanos) => {
+test.each(CASES)("formats and parses %s exactly", (text, nanos) => {
   expect(formatTimestamp(nanos)).toBe(text);
   expect(parseTimestamp(text)).toBe(nanos);
 });
 
-test("a zone offset is taken into account", () => {
+test("applies a zone offset", () => {
   expect(parseTimestamp("2026-07-01T14:30:45.5+02:00")).toBe(parseTimestamp("2026-07-01T12:30:45.5Z"));
   expect(parseTimestamp("2026-07-01T07:00:45.5-05:30")).toBe(parseTimestamp("2026-07-01T12:30:45.5Z"));
 });
@@ -29,7 +29,7 @@ test.each([
   "2026-07-01T12:30:45",
   "2026-07-01T12:30:45.1234567890Z",
   "x2026-07-01T12:30:45Z",
-])("%j is no instant", (text) => {
+])("rejects %j", (text) => {
   expect(parseTimestamp(text)).toBeNull();
 });
 
@@ -39,12 +39,12 @@ test.each([
   ["275760-09-13T00:00:00Z", 8_640_000_000_000n],
   ["0000-01-01T00:00:00Z", -62_167_219_200n],
   ["-0001-12-31T23:59:59Z", -62_167_219_201n],
-])("a year has as many digits as it needs: %s", (text, seconds) => {
+])("supports years of any length: %s", (text, seconds) => {
   expect(formatTimestamp(seconds * 1_000_000_000n)).toBe(text);
   expect(parseTimestamp(text)).toBe(seconds * 1_000_000_000n);
 });
 
-test("every 64-bit instant survives printing and reading", () => {
+test("round-trips any int64 timestamp", () => {
   fc.assert(
     fc.property(fc.bigInt(INT64), (nanos) => {
       expect(parseTimestamp(formatTimestamp(nanos))).toBe(nanos);
@@ -52,7 +52,7 @@ test("every 64-bit instant survives printing and reading", () => {
   );
 });
 
-test("whole seconds are the same day and time as the platform's calendar has", () => {
+test("matches Date for whole seconds", () => {
   fc.assert(
     fc.property(fc.integer({ min: -9_000_000_000, max: 9_000_000_000 }), (seconds) => {
       const expected = new Date(seconds * 1_000).toISOString().replace(".000Z", "Z");

@@ -1,18 +1,18 @@
-// Instants as etcd prints them: RFC 3339 with up to nine fraction digits. Nanoseconds do not fit a
-// JavaScript date, so they are 64-bit counts (bigint) everywhere in the store.
+// Formats and parses etcd's timestamps: RFC 3339 with up to nine fractional digits. Date lacks nanosecond
+// precision, so the store uses bigint nanoseconds.
 
-/** Nanoseconds since 1970-01-01T00:00:00Z. 0n is never a valid expiration; "never" is null. */
+/** Nanoseconds since 1970-01-01T00:00:00Z. "No expiration" is null, never 0n. */
 export type UnixNanos = bigint;
 
-/** How etcd writes "never expires" in snapshots. */
+/** Go's zero time, which means "no expiration" in snapshots. */
 export const ZERO_TIME = "0001-01-01T00:00:00Z";
 
 const NANOS_PER_SECOND = 1_000_000_000n;
 const SECONDS_PER_DAY = 86_400;
-/** Unlike the RFC it takes years of any length: nothing keeps a caller from such instants. */
+/** Unlike RFC 3339, this accepts years of any length, because callers can set any expiration. */
 const RFC_3339 = /^(-?\d{4,})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?(?:Z|([+-])(\d\d):(\d\d))$/;
 
-/** Prints an instant in UTC; trailing zeros of the fraction are dropped, and the dot with them. */
+/** Formats a timestamp in UTC, without trailing zeros in the fraction. */
 export function formatTimestamp(nanos: UnixNanos): string {
   let fraction = nanos % NANOS_PER_SECOND;
   if (fraction < 0n) fraction += NANOS_PER_SECOND;
@@ -25,7 +25,7 @@ export function formatTimestamp(nanos: UnixNanos): string {
   return `${formatDay(days)}T${clock}${digits}Z`;
 }
 
-/** Reads an instant with any zone offset; null if it is not one. */
+/** Parses a timestamp with any zone offset. Returns null if it is malformed. */
 export function parseTimestamp(text: string): UnixNanos | null {
   const match = RFC_3339.exec(text);
   if (match === null) return null;
@@ -37,17 +37,20 @@ export function parseTimestamp(text: string): UnixNanos | null {
   return BigInt(seconds) * NANOS_PER_SECOND + BigInt((match[7] ?? "").padEnd(9, "0"));
 }
 
-// Both conversions count in eras of 400 years (146,097 days) that start on 1 March of year 0, so that
-// the leap day is the last day of a year.
+// Both conversions use 400-year eras (146,097 days) that start on 1 March of year 0, which puts the leap day
+// at the end of the year.
 const DAYS_PER_ERA = 146_097;
 const EPOCH_DAY = 719_468;
 const NANOS_PER_ERA = BigInt(DAYS_PER_ERA * SECONDS_PER_DAY) * NANOS_PER_SECOND;
 
-/** Of the years with four digits. */
+/** The range of days that have a four-digit year. */
 const FIRST_DAY = daysFromCivil(0, 1, 1);
 const LAST_DAY = daysFromCivil(9_999, 12, 31);
 
-/** The calendar repeats with each era, so whole ones are counted apart, where no digit gets lost. */
+/**
+ * Formats a year outside that range. The calendar repeats every era, so whole eras are counted separately as
+ * a bigint.
+ */
 function formatFar(nanos: UnixNanos): string {
   const near = formatTimestamp(nanos % NANOS_PER_ERA);
   const year = BigInt(near.slice(0, 4)) + (nanos / NANOS_PER_ERA) * 400n;

@@ -1,12 +1,11 @@
-// The tree in a snapshot. It is most of it, so it is read in slices, and as its bytes come.
+// Parses the node tree of a snapshot. It is the bulk of the data, so it is parsed in slices as input arrives.
 
-import { ChildMap } from "./child-map.ts";
 import { literal, type JsonReader } from "./json-reader.ts";
-import { StoreNode } from "./node.ts";
+import { newChildMap, StoreNode } from "./node.ts";
 import { parseTimestamp, ZERO_TIME, type UnixNanos } from "./timestamp.ts";
 import { Tree } from "./tree.ts";
 
-/** Of one slice, one for each file: 2 to 4 ms. */
+/** The number of steps per slice, which takes 2 to 4 ms. A file takes one step. */
 const SLICE_STEPS = 2_048;
 
 const PATH = literal('"Path":');
@@ -15,17 +14,17 @@ const MODIFIED_INDEX = literal('"ModifiedIndex":');
 const EXPIRE_TIME = literal('"ExpireTime":');
 const VALUE = literal('"Value":');
 const NEVER = literal(`"${ZERO_TIME}"`);
-/** How a file ends. */
+/** The JSON that ends a file. */
 const NO_CHILDREN = literal(',"Children":null}');
-/** How an empty directory ends. */
+/** The JSON that ends an empty directory. */
 const EMPTY_CHILDREN = literal(',"Children":{}}');
 
-/** Without recursion: a path has as many levels as somebody likes. */
+/** Parses the tree iteratively, because its depth is unbounded. */
 export class TreeReader {
   readonly tree: Tree = new Tree(new StoreNode("", null, 0, "", null));
   isDone = false;
   readonly #reader: JsonReader;
-  /** The one whose members come next, or whose children; null before the root. */
+  /** The node whose fields or children come next. Null before the root. */
   #node: StoreNode | null = null;
   #isAmongChildren = false;
 
@@ -33,7 +32,7 @@ export class TreeReader {
     this.#reader = reader;
   }
 
-  /** One slice. A step changes nothing before all its bytes are there, so that it can be begun again. */
+  /** Parses one slice. A step takes effect only once all its input is available, so it can be retried. */
   readSlice(): void {
     for (let left = SLICE_STEPS; left > 0 && !this.isDone; left--) {
       this.#reader.mark();
@@ -73,19 +72,22 @@ export class TreeReader {
     }
   }
 
-  /** Earlier versions made an empty child of the root, which no path reaches, of a namespace such as `/` or `/a/b`. */
+  /**
+   * Skips the unreachable, empty child of the root that earlier versions wrote for a namespace such as `/` or
+   * `/a/b`.
+   */
   #skipMisnamed(child: StoreNode): void {
     const reader = this.#reader;
     reader.enterObject();
     readExpectedFields(reader, child);
     if (child.parent !== this.tree.root || !reader.acceptLiteral(EMPTY_CHILDREN)) {
-      throw reader.error("E_SHAPE", "a child without a proper name");
+      throw reader.error("E_SHAPE", "invalid child name");
     }
     reader.confirm();
   }
 
   #add(child: StoreNode, parent: StoreNode): void {
-    // Names that differ in bytes that are not UTF-8 are the same in a snapshot; the last one stays, as in etcd.
+    // Names that differ only in invalid UTF-8 collide in etcd's snapshots. The last one wins, as in etcd.
     const twin = parent.children?.get(child.name);
     if (twin !== undefined) this.tree.remove(twin);
     parent.children?.add(child);
@@ -93,15 +95,15 @@ export class TreeReader {
     this.#isAmongChildren = false;
   }
 
-  /** null is the only mark of a file. */
+  /** Reads `Children`. A null value is all that distinguishes a file from a directory. */
   #enterChildren(node: StoreNode): void {
     const reader = this.#reader;
     const isFile = reader.acceptNull();
     if (!isFile) reader.enterObject();
     reader.confirm();
     if (isFile) return;
-    if (node.children !== null) throw reader.error("E_SHAPE", "a directory whose children come twice");
-    node.children = new ChildMap();
+    if (node.children !== null) throw reader.error("E_SHAPE", "duplicate Children field");
+    node.children = newChildMap(node.name, node.parent);
     this.#isAmongChildren = true;
   }
 
@@ -115,7 +117,7 @@ export class TreeReader {
   }
 }
 
-/** The fields in the order in which every writer has them; what is missing or elsewhere is read by its name. Hot path. */
+/** Reads fields in their usual order. `readField` handles any that are out of order. Hot path. */
 function readExpectedFields(reader: JsonReader, node: StoreNode): void {
   if (reader.acceptMember(PATH)) reader.skip();
   if (reader.acceptMember(CREATED_INDEX)) node.createdIndex = reader.integer();
@@ -131,7 +133,7 @@ function readField(reader: JsonReader, field: string, node: StoreNode): void {
   else if (field === "ModifiedIndex") node.modifiedIndex = reader.integer();
   else if (field === "ExpireTime") node.expiration = readExpireTime(reader);
   else if (field === "Value") node.value = reader.string();
-  // Path is known from the names; ACL (2.0) has no meaning any more.
+  // Path is derived from the names, and the ACL field of etcd 2.0 is obsolete.
   else reader.skip();
 }
 
@@ -140,7 +142,7 @@ function readExpireTime(reader: JsonReader): UnixNanos | null {
   return text === ZERO_TIME ? null : readTime(reader, text);
 }
 
-/** The instant in a text that was just read. */
+/** Parses a timestamp that `reader` has just returned. */
 export function readTime(reader: JsonReader, text: string): UnixNanos {
   const nanos = parseTimestamp(text);
   if (nanos === null) throw reader.error("E_SHAPE", "expected an RFC 3339 time");

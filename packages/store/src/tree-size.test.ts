@@ -3,7 +3,7 @@ import { Store } from "./store.ts";
 
 const OPTIONS = { expiration: null, dir: false, value: "", refresh: false };
 
-test("files and their values are counted, directories are not", () => {
+test("counts files and value lengths but not directories", () => {
   const store = new Store({ now: () => 0n });
 
   store.set("/a/b/c", { ...OPTIONS, value: "four" });
@@ -14,7 +14,7 @@ test("files and their values are counted, directories are not", () => {
   expect([store.fileCount, store.valueChars]).toStrictEqual([2, 9]);
 });
 
-test("a large directory that was removed is counted off by what follows", () => {
+test("subtracts a large removed directory incrementally", () => {
   const store = new Store({ now: () => 0n });
   for (let n = 0; n < 25_000; n++) store.set(`/all/${n % 7}/${n}`, { ...OPTIONS, value: "x" });
   store.set("/kept", { ...OPTIONS, value: "yes" });

@@ -1,53 +1,68 @@
-// How much a tree holds. Whoever removes a large directory does not wait until all below it is counted: that is
-// done in slices, by the calls that follow. Hot path: `added`, `rewritten`.
+// Tracks the size of a tree. A large removed directory is subtracted in slices by later calls, so that the
+// delete does not block. Hot path: `added`, `rewritten`.
 
+import { nodeBytes, stringBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 
-/** Nodes counted off in one call: less than a millisecond. */
+/** The number of nodes subtracted per call, which takes less than a millisecond. */
 const SLICE_NODES = 10_000;
 
-/** The files of a tree and the length of their values. */
+/** Counts the files of a tree, the length of their values and the memory of all nodes. */
 export class TreeSize {
   #fileCount = 0;
   #valueChars = 0;
-  /** What is left to count off: the way from a removed directory down to where the last slice ended. */
+  #sizeBytes = 0;
+  /** The stack of iterators over removed nodes that have not been subtracted yet. */
   readonly #removed: Iterator<StoreNode>[] = [];
 
-  /** Directories do not count. Too high for a moment after a large directory was removed. */
+  /** The number of files. It is briefly too high after a large directory is removed. */
   get fileCount(): number {
     return this.#fileCount;
   }
 
-  /** UTF-16 units: as many as bytes, where the values are ASCII. */
+  /** The total length of all values in UTF-16 units. */
   get valueChars(): number {
     return this.#valueChars;
   }
 
+  /** Estimated memory of all nodes except the root. Includes removed nodes until `settle` has reached them. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
   added(node: StoreNode): void {
+    if (node.parent !== null) this.#sizeBytes += nodeBytes(node);
     if (node.children !== null) return;
     this.#fileCount++;
     this.#valueChars += node.value.length;
   }
 
-  /** A file has another value than before. */
-  rewritten(former: string, value: string): void {
-    this.#valueChars += value.length - former.length;
+  /** Records a change to a file's value. */
+  rewritten(previous: string, value: string): void {
+    this.#valueChars += value.length - previous.length;
+    this.#sizeBytes += stringBytes(value) - stringBytes(previous);
   }
 
-  /** The node is out of the tree, with all below it. */
+  /** Records the removal of a node and its descendants. */
   removed(node: StoreNode): void {
     this.#removed.push([node].values());
     this.settle();
   }
 
-  /** Counts off some of what was removed. To be called now and then: until then the nodes stay in memory. */
+  /**
+   * Subtracts up to `nodeCount` removed nodes. Call it periodically, because they stay in memory until then.
+   */
   settle(nodeCount: number = SLICE_NODES): void {
     const open = this.#removed;
     for (let left = nodeCount; left > 0; left--) {
       const next = open.at(-1)?.next();
       if (next === undefined) return;
-      if (next.done === true) open.pop();
-      else if (next.value.children !== null) open.push(next.value.children.values());
+      if (next.done === true) {
+        open.pop();
+        continue;
+      }
+      this.#sizeBytes -= nodeBytes(next.value);
+      if (next.value.children !== null) open.push(next.value.children.values());
       else {
         this.#fileCount--;
         this.#valueChars -= next.value.value.length;

@@ -1,5 +1,5 @@
-// The tree of nodes and the changes it can undergo. It knows paths, TTLs and who must be told before a
-// node changes (frozen pictures), but nothing of indexes, events and watchers: those are store.ts. Hot path.
+// The node tree and its mutations. It handles paths, TTL order and copy-on-write listeners. Index assignment,
+// events and watchers are in store.ts. Hot path.
 
 import { assert } from "./assert.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
@@ -8,59 +8,61 @@ import type { UnixNanos } from "./timestamp.ts";
 import { TreeSize } from "./tree-size.ts";
 import { TtlHeap } from "./ttl-heap.ts";
 
-/** Told of every change to a node. */
+/** Is notified of every change to a node. */
 export interface ChangeListener {
-  /** `node` is new, and was put into its parent. */
+  /** Called after a new node is added to its parent. */
   added(node: StoreNode): void;
-  /** `node` is about to get other indexes, another value or another expiration. */
+  /** Called before a node's indexes, value or expiration change. */
   beforeChange(node: StoreNode): void;
-  /** `node` is about to be taken out of its parent, with all below it. */
+  /** Called before a node and its descendants are removed. */
   beforeRemove(node: StoreNode): void;
 }
 
-/** The result of looking for a path that may not exist. */
+/** The result of looking up a path that may not exist. */
 export interface Place {
-  /** The deepest directory that exists on the way. */
+  /** The deepest existing directory on the path. */
   readonly directory: StoreNode;
-  /** Offset in the path of the component that was looked up in `directory`. */
+  /** The offset in the path of the component that was looked up in `directory`. */
   readonly start: number;
-  /** The node at the path; null if there is none. */
+  /** The node at the path, or null if there is none. */
   readonly node: StoreNode | null;
 }
 
-/** What a new node holds; `value` counts for files only, `expiration` null is permanent. */
+/** The content of a new node. `value` is ignored for a directory, and a null `expiration` means no TTL. */
 export interface NodeContent {
   readonly dir: boolean;
   readonly value: string;
   readonly expiration: UnixNanos | null;
 }
 
-/** Names this short are copied by the engine when cut out of a path; longer ones would keep the path alive. */
+/** V8 copies substrings up to this length. Longer ones are slices that retain the whole path. */
 const COPIED_SLICE_LENGTH = 12;
 
-/** The nodes under one root, and the order in which they expire. */
+/** A tree of nodes and their expiration order. */
 export class Tree {
   readonly root: StoreNode;
   readonly expiring: TtlHeap = new TtlHeap();
   readonly size: TreeSize = new TreeSize();
-  /** Pictures being taken; almost always none. */
+  /** The open copy-on-write views. Usually empty. */
   readonly listeners: Set<ChangeListener> = new Set();
 
-  /** `root` is a directory without children. */
+  /** `root` must have no children. */
   constructor(root: StoreNode = newDirectory("", null, 0)) {
     this.root = root;
   }
 
-  /** To be called with each node that was put into its parent elsewhere, when it has its value and expiration. */
+  /**
+   * Registers a node that the caller has added to its parent. Its value and expiration must already be set.
+   */
   placed(node: StoreNode): void {
     this.size.added(node);
     if (node.expiration !== null) this.expiring.add(node);
   }
 
   /**
-   * The node at a clean path.
+   * Returns the node at a clean path.
    *
-   * @throws {EtcdError} 100 at the first missing component, 104 at a file with more to follow.
+   * @throws {EtcdError} 100 for the first missing component, 104 if an ancestor is a file.
    */
   find(path: string, index: number): StoreNode {
     let node = this.root;
@@ -77,14 +79,14 @@ export class Tree {
     return node;
   }
 
-  /** What is at a clean path; null when there is nothing. */
+  /** Returns the node at a clean path, or null. */
   at(path: string): StoreNode | null {
     let node: StoreNode | null = this.root;
     for (const name of path === "/" ? [] : path.slice(1).split("/")) node = node?.children?.get(name) ?? null;
     return node;
   }
 
-  /** The same without a list of names. Hot path. */
+  /** Like `at`, but does not allocate. Hot path. */
   look(path: string): StoreNode | null {
     let node: StoreNode | undefined = this.root;
     for (let start = 1; start < path.length;) {
@@ -98,9 +100,9 @@ export class Tree {
   }
 
   /**
-   * Where a clean path, not the root, is or would be; changes nothing.
+   * Finds where a clean path other than the root is, or would be created.
    *
-   * @throws {EtcdError} 104 if a component on the way is a file.
+   * @throws {EtcdError} 104 if an ancestor is a file.
    */
   locate(path: string, index: number): Place {
     let directory = this.root;
@@ -116,7 +118,7 @@ export class Tree {
     }
   }
 
-  /** The same without an error: null when a component on the way is a file. */
+  /** Like `locate`, but returns null if an ancestor is a file. */
   place(path: string): Place | null {
     try {
       return this.locate(path, 0);
@@ -126,7 +128,7 @@ export class Tree {
     }
   }
 
-  /** Puts a new node at `path`, which is free, and creates the directories missing above it. */
+  /** Adds a node at `path`, which must not exist, and creates any missing parents. */
   add(place: Place, path: string, content: NodeContent, index: number): StoreNode {
     let parent = place.directory;
     let start = place.start;
@@ -134,6 +136,7 @@ export class Tree {
       const directory = newDirectory(nameIn(path, start, slash), parent, index);
       putInto(parent, directory);
       for (const listener of this.listeners) listener.added(directory);
+      this.size.added(directory);
       parent = directory;
       start = slash + 1;
     }
@@ -148,10 +151,10 @@ export class Tree {
     return node;
   }
 
-  /** Gives a file another value and TTL; a directory keeps its modifiedIndex and has no value. */
+  /** Updates a node's value and TTL. For a directory, only the TTL changes. */
   write(node: StoreNode, value: string, expiration: UnixNanos | null, index: number): void {
     for (const listener of this.listeners) listener.beforeChange(node);
-    // The TTL heap orders by modifiedIndex too, so the node leaves it before that changes.
+    // modifiedIndex is part of the heap order, so remove the node before changing it.
     this.expiring.remove(node);
     if (node.children === null) {
       this.size.rewritten(node.value, value);
@@ -161,14 +164,14 @@ export class Tree {
     this.#renew(node, expiration);
   }
 
-  /** Overwrites a file as if it were new. */
+  /** Overwrites a file and resets its createdIndex. */
   replaceFile(node: StoreNode, value: string, expiration: UnixNanos | null, index: number): void {
     assert(node.children === null, "only a file is replaced in place");
     this.write(node, value, expiration, index);
     node.createdIndex = index;
   }
 
-  /** Takes a node out of its parent and everything below it out of the TTL heap. */
+  /** Removes a node from its parent, and its whole subtree from the TTL heap. */
   remove(node: StoreNode): void {
     assert(node.parent !== null, "the root is never removed");
     for (const listener of this.listeners) listener.beforeRemove(node);
@@ -205,6 +208,7 @@ export class Tree {
       size.fileCount === this.size.fileCount && size.valueChars === this.size.valueChars,
       "files are counted when they come and go",
     );
+    assert(size.sizeBytes === this.size.sizeBytes, "the memory estimate matches the nodes in the tree");
   }
 
   #forgetExpirations(node: StoreNode): void {
@@ -219,12 +223,12 @@ export class Tree {
   }
 }
 
-/** All that the paths below one removed directory may take. */
+/** Limits the total length of the paths recorded for one removed directory. */
 const REMEMBERED_CHARS_MAX = 4 * 1024 * 1024;
 
 /**
- * The paths of all nodes below a directory, in no particular order; null if there are more than `limit`, or if
- * they are very long.
+ * Returns the paths of a directory's descendants, or null if there are more than `limit` or they are too
+ * long.
  */
 export function pathsBelow(directory: StoreNode, path: string, limit: number): Set<string> | null {
   const paths = new Set<string>();
@@ -244,7 +248,7 @@ export function pathsBelow(directory: StoreNode, path: string, limit: number): S
   return paths;
 }
 
-/** A node and all below it, without recursion: a path has as many levels as somebody likes. */
+/** Yields a node and its descendants. It is iterative because the depth is unbounded. */
 function* nodesFrom(top: StoreNode): Generator<StoreNode, void, void> {
   const open = [top];
   for (let node = open.pop(); node !== undefined; node = open.pop()) {
@@ -256,7 +260,7 @@ function* nodesFrom(top: StoreNode): Generator<StoreNode, void, void> {
 function putInto(parent: StoreNode, node: StoreNode): void {
   assert(
     parent.children !== null && !parent.children.has(node.name),
-    "a new node has a free place in a directory",
+    "a new node has an unused name in a directory",
   );
   parent.children.add(node);
 }
@@ -265,14 +269,16 @@ function notADirectory(node: StoreNode, index: number): EtcdError {
   return new EtcdError(ErrorCode.NotADirectory, pathOf(node), index);
 }
 
-/** A component of a path as a string of its own, so that a node does not keep the whole path alive. */
+/** Copies a path component, so that the node does not retain the whole path. */
 function nameIn(path: string, start: number, end: number): string {
   const name = path.slice(start, end);
   if (name.length <= COPIED_SLICE_LENGTH || name.length === path.length) return name;
   return copyOf(name);
 }
 
-/** Characters made into a string in one call: each is an argument, and the stack holds only so many. */
+/**
+ * The number of code units converted per call. They are passed as arguments, so they must fit on the stack.
+ */
 const COPIED_UNITS = 8_192;
 
 function copyOf(text: string): string {

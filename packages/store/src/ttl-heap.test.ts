@@ -20,7 +20,7 @@ function drain(heap: TtlHeap): string[] {
   return names;
 }
 
-test("nodes come out by expiration, then modifiedIndex, then path, however they went in", () => {
+test("orders by expiration, modifiedIndex and path, regardless of insertion order", () => {
   const nodes = [
     expiring("d", 5, 1),
     expiring("b", 2, 7),
@@ -37,7 +37,7 @@ test("nodes come out by expiration, then modifiedIndex, then path, however they 
   );
 });
 
-test("the order holds after adding and removing anywhere", () => {
+test("keeps the heap invariant under random adds and removes", () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.integer({ min: 1, max: 9 }), fc.nat(30)), { maxLength: 60 }),
@@ -62,7 +62,7 @@ test("the order holds after adding and removing anywhere", () => {
   );
 });
 
-test("removing a node that is not in the heap changes nothing", () => {
+test("ignores the removal of a node that is not in the heap", () => {
   const heap = new TtlHeap();
   heap.add(expiring("a", 1, 1));
 
@@ -71,9 +71,9 @@ test("removing a node that is not in the heap changes nothing", () => {
   expect(drain(heap)).toEqual(["a"]);
 });
 
-test("the node that fills the gap of a removed one may have to rise", () => {
+test("sifts up the node that replaces a removed one", () => {
   const heap = new TtlHeap();
-  // As an array: 1 | 10 2 | 11 12 3 4. Removing 11 moves 4 below 10.
+  // The heap is 1 | 10 2 | 11 12 3 4. Removing 11 moves 4 under 10.
   const nodes = [1, 10, 2, 11, 12, 3, 4].map((expiration) => expiring(`n${expiration}`, expiration, 1));
   for (const node of nodes) heap.add(node);
 

@@ -1,16 +1,15 @@
-// Nodes with a TTL, the one that expires first on top. Each node knows its position, so it can be
-// taken out from anywhere. Hot path.
+// A priority queue of nodes with a TTL. Each node stores its position, so any node can be removed. Hot path.
 
 import { assert } from "./assert.ts";
 import { pathOf, type StoreNode } from "./node.ts";
-import { compareText } from "./text.ts";
+import { compareText } from "./byte-strings.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
 /**
- * A binary min-heap of nodes by expiration.
+ * A binary min-heap of nodes ordered by expiration.
  *
- * Expiry is replicated, so the order must follow from the tree alone and not from the history of
- * this heap: equal instants are ordered by modifiedIndex, then by path.
+ * All members must expire nodes in the same order, regardless of insertion history. Ties are therefore broken
+ * by modifiedIndex and then by path.
  */
 export class TtlHeap {
   readonly #nodes: StoreNode[] = [];
@@ -19,18 +18,19 @@ export class TtlHeap {
     return this.#nodes.length;
   }
 
-  /** The node that expires first; null when none has a TTL. */
+  /** Returns the node that expires first, or null if the heap is empty. */
   top(): StoreNode | null {
     return this.#nodes[0] ?? null;
   }
 
-  /** Up to `limit` nodes that do not expire after `cutoff`, in no order. */
+  /** Returns up to `limit` nodes that expire at or before `cutoff`, unordered. */
   dueBy(cutoff: UnixNanos, limit: number): StoreNode[] {
     const due: StoreNode[] = [];
     const positions = [0];
     for (let at = positions.pop(); at !== undefined && due.length < limit; at = positions.pop()) {
       const node = this.#nodes[at];
-      if (node === undefined || (node.expiration ?? 0n) > cutoff) continue; // and so are all below it
+      // its heap descendants expire even later
+      if (node === undefined || (node.expiration ?? 0n) > cutoff) continue;
       due.push(node);
       positions.push(2 * at + 1, 2 * at + 2);
     }
@@ -45,7 +45,7 @@ export class TtlHeap {
     this.#rise(node, this.#nodes.length - 1);
   }
 
-  /** Takes a node out; nothing happens if it is not in. */
+  /** Removes a node, if it is in the heap. */
   remove(node: StoreNode): void {
     const position = node.heapPosition;
     if (position === -1) return;

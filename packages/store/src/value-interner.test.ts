@@ -13,7 +13,7 @@ function collectedHeapBytes(): number {
   return process.memoryUsage().heapUsed;
 }
 
-test("each value of a snapshot is one text, however many events have it", () => {
+test("recover shares one string among all occurrences of a value", () => {
   const store = new Store({ now: () => 0n });
   const write = { dir: false, expiration: null };
   const valueOf = (i: number) => `${i}`.padEnd(VALUE_CHARS, "v");

@@ -1,21 +1,21 @@
-// Values that stand in a snapshot more than once: in the tree, in the event that has written them, in the one that has
-// replaced them, and in each that has only renewed their TTL. They were one text for all in the store that made it. Read as
-// several, a member of long values would need a multiple of its memory after a restart, and more than it has.
+// Deduplicates values while a snapshot is parsed. One value can occur in the tree, in the events that wrote
+// and replaced it, and in every refresh event. The original store shared one string. Without deduplication, a
+// member with large values would need several times the memory after a restart and could run out.
 
 import type { Tree } from "./tree.ts";
 
-/** The values of a history that is being read. */
-export class SharedValues {
+/** Interns the values of the history being parsed. */
+export class ValueInterner {
   readonly #tree: Tree | null;
   readonly #byIndex = new Map<number, string>();
   readonly #last = new Map<string, string>();
 
-  /** `tree`: what the history led to, if it was read before. */
+  /** `tree` is the snapshot's tree, or null if it has not been parsed yet. */
   constructor(tree: Tree | null) {
     this.#tree = tree;
   }
 
-  /** The text for the value that `key` had from `modifiedIndex` on: one that is known already, if it is there. */
+  /** Returns a known string equal to `value`, which `key` had at `modifiedIndex`, or else `value` itself. */
   textOf(key: string, modifiedIndex: number, value: string): string {
     const known = [this.#byIndex.get(modifiedIndex), this.#last.get(key), this.#tree?.look(key)?.value];
     const text = known.find((one) => one === value) ?? value;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Store } from "./store.ts";
 
-test("a walk meets every node once, directories first, siblings by the bytes of their names", () => {
+test("visits every node once, parents first and siblings in byte order", () => {
   const store = new Store({ now: () => 0n, namespaces: ["/1"] });
   const permanent = { dir: false, expiration: null, refresh: false };
   for (const path of ["/1/b/x", "/1/_h/y", "/1/\u{10000}", "/1/\uffff", "/1/a"]) {
@@ -24,7 +24,7 @@ test("a walk meets every node once, directories first, siblings by the bytes of 
   ]);
   expect(found.find(({ path }) => path === "/1/b/t")).toMatchObject({ value: "", expiration: 10n ** 18n });
   expect(found[0]).toMatchObject({ value: null, expiration: null });
-  // Who asks for a hidden directory sees it.
+  // A hidden directory is visible if the walk starts at it.
   expect([...store.walk("/1/_h")].map(({ isHidden }) => isHidden)).toEqual([false, false]);
   expect(() => [...store.walk("/1/none")]).toThrow("Key not found");
 });

@@ -1,20 +1,20 @@
-// Every node below a path, one after the other: for those who look at a store that nobody changes meanwhile.
+// Iterates over a subtree for offline tools. The store must not change during the iteration.
 
-import { compareText } from "./text.ts";
+import { compareText } from "./byte-strings.ts";
 import { isHiddenName, type StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
-/** A node as it is stored. */
+/** A node returned by `Store.walk`. */
 export interface WalkedNode {
   /** The full store path (`/1/foo`). */
   readonly path: string;
   /** Null for a directory. */
   readonly value: string | null;
-  /** Null: permanent. */
+  /** Null if the node does not expire. */
   readonly expiration: UnixNanos | null;
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  /** Whether listings leave it out, because of its own name or that of a directory above it in the walk. */
+  /** Whether listings omit the node, because it or an ancestor within the walk has a hidden name. */
   readonly isHidden: boolean;
 }
 
@@ -24,7 +24,7 @@ interface Step {
   readonly isHidden: boolean;
 }
 
-/** A directory comes before what is in it; siblings are in the order of their names' bytes. */
+/** Yields a subtree depth-first, with parents before children and siblings in byte order. */
 export function* walk(start: StoreNode, startPath: string): Generator<WalkedNode, void, void> {
   const steps: Step[] = [{ node: start, path: startPath, isHidden: false }];
   for (let step = steps.pop(); step !== undefined; step = steps.pop()) {

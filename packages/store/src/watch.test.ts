@@ -1,4 +1,4 @@
-// Who sees which event, and when a watch ends.
+// Tests which events a watcher receives and when it closes.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { EtcdError } from "./errors.ts";
@@ -39,7 +39,7 @@ describe("a live watcher", () => {
     act: () => unknown,
     seen: readonly string[],
   ];
-  // State before each: /1/d/a (index 1), /1/d/_h (2).
+  // Initial state: /1/d/a (index 1), /1/d/_h (2).
   const CASES: readonly Case[] = [
     ["on a key sees a write", "/1/d/a", false, () => put("/1/d/a"), ["3 set /1/d/a"]],
     ["on a directory misses a child", "/1/d", false, () => put("/1/d/a"), []],
@@ -89,7 +89,7 @@ describe("a live watcher", () => {
     ["does not see a get", "/1/d/a", false, () => store.get("/1/d/a", { recursive: true, sorted: true }), []],
   ];
 
-  test.each(CASES)("%s, and so does a scan of the history", (_name, path, recursive, act, seen) => {
+  test.each(CASES)("%s, as does a watch from the history", (_name, path, recursive, act, seen) => {
     put("/1/d/a");
     put("/1/d/_h");
     const live = watch(path, { recursive });
@@ -100,7 +100,7 @@ describe("a live watcher", () => {
     expect(drain(watch(path, { recursive, since: 3 }))).toEqual(seen);
   });
 
-  test("sees an expired directory from below", () => {
+  test("under a directory sees that directory expire", () => {
     store.set("/1/d", { dir: true, value: "", expiration: NOW, refresh: false });
     put("/1/d/a");
     const watcher = watch("/1/d/a");
@@ -112,7 +112,7 @@ describe("a live watcher", () => {
     expect(drain(watch("/1/d/never", { since: 3 }))).toEqual([]);
   });
 
-  test("ignores events before the index it waits for", () => {
+  test("ignores events before its start index", () => {
     const watcher = watch("/1/a", { since: 3 });
 
     for (let i = 0; i < 4; i++) put("/1/a");
@@ -120,7 +120,7 @@ describe("a live watcher", () => {
     expect(drain(watcher)).toEqual(["3 set /1/a", "4 set /1/a"]);
   });
 
-  test("waits for ever for an index that never comes", () => {
+  test("stays open for an index that is never reached", () => {
     const watcher = store.watch("/1/a", { recursive: false, stream: true, since: 2n ** 64n - 1n });
 
     put("/1/a");
@@ -129,7 +129,7 @@ describe("a live watcher", () => {
     expect(watcher.ended).toBe(false);
   });
 
-  test("knows the store index when it began", () => {
+  test("reports the store index at its creation", () => {
     put("/1/a");
 
     expect(watch("/1/a", { since: 1 }).startIndex).toBe(1);
@@ -137,8 +137,8 @@ describe("a live watcher", () => {
   });
 });
 
-describe("a watch ends", () => {
-  test("after the first event when it is a one-shot, live or from the history", () => {
+describe("a watch closes", () => {
+  test("after one event unless it is a stream, live or from the history", () => {
     const live = watch("/1/a", { stream: false });
     put("/1/a");
     put("/1/a");
@@ -151,7 +151,7 @@ describe("a watch ends", () => {
     expect(store.stats().watchers).toBe(0);
   });
 
-  test("when its consumer is 100 events behind; those can still be taken", () => {
+  test("when its consumer lags by 100 events, which remain readable", () => {
     const watcher = watch("/1/a");
 
     for (let i = 0; i < WATCHER_QUEUE_LIMIT; i++) put("/1/a");
@@ -163,7 +163,38 @@ describe("a watch ends", () => {
     expect(store.stats().watchers).toBe(0);
   });
 
-  test("not because of a long history it began with", () => {
+  test.each([
+    { state: "blocked", isDraining: false, limitMib: 16 },
+    { state: "draining", isDraining: true, limitMib: 64 },
+  ])("at $limitMib MiB if its consumer reports that it is $state", ({ isDraining, limitMib }) => {
+    const value = "v".repeat(512 * 1024); // with the previous value, 1 MiB per event
+    put("/1/a", value);
+    const watcher = watch("/1/a");
+    watcher.setDraining?.(isDraining);
+
+    // Events that were taken no longer count.
+    for (let i = 0; i < limitMib; i++) put("/1/a", value);
+    expect(drain(watcher)).toHaveLength(limitMib);
+    for (let i = 0; i < limitMib; i++) put("/1/a", value);
+    expect(watcher.ended).toBe(false);
+    put("/1/a", value);
+
+    expect(watcher.ended).toBe(true);
+    expect(drain(watcher)).toHaveLength(limitMib);
+  });
+
+  test("only on lasting backpressure, not after a large burst", () => {
+    const watcher = watch("/1/a");
+    watcher.setDraining?.(true);
+    for (let i = 0; i < 30; i++) put("/1/a", "v".repeat(512 * 1024));
+
+    watcher.setDraining?.(false);
+    for (let i = 0; i < 3 * WATCHER_QUEUE_LIMIT; i++) put("/1/a");
+
+    expect(watcher.ended).toBe(false);
+  });
+
+  test("only on live events, not on a long initial backlog", () => {
     for (let i = 0; i < 3 * WATCHER_QUEUE_LIMIT; i++) put("/1/a");
     const watcher = watch("/1/a", { since: 1 });
     for (let i = 0; i < WATCHER_QUEUE_LIMIT; i++) put("/1/a");
@@ -174,7 +205,7 @@ describe("a watch ends", () => {
     expect(seen.map((line) => Number.parseInt(line, 10))).toEqual(seen.map((_line, i) => i + 1));
   });
 
-  test("by the usual limit once the history it began with has been taken", () => {
+  test("at the normal limit once its backlog is consumed", () => {
     for (let i = 0; i < 50; i++) put("/1/a");
     const watcher = watch("/1/a", { since: 1 });
     expect(drain(watcher)).toHaveLength(50);
@@ -185,7 +216,7 @@ describe("a watch ends", () => {
     expect(drain(watcher)).toHaveLength(WATCHER_QUEUE_LIMIT);
   });
 
-  test("when it is closed, twice if need be, and forgets what was queued", () => {
+  test("on close(), which is idempotent and drops queued events", () => {
     const watcher = watch("/1/a");
     put("/1/a");
 
@@ -197,7 +228,7 @@ describe("a watch ends", () => {
     expect(store.stats().watchers).toBe(0);
   });
 
-  test("when the store is replaced by an older one", () => {
+  test("when the store is restored to an older index", () => {
     const watcher = watch("/1/a");
     let calls = 0;
     watcher.onReady = () => calls++;
@@ -215,7 +246,7 @@ describe("a watch ends", () => {
 const overwrite = (on: Store, key: string) =>
   on.set(key, { dir: false, value: "new", expiration: null, refresh: false });
 
-/** A snapshot of what the store becomes by `change`. */
+/** Returns a snapshot of a copy of the store after applying `change`. */
 function ahead(change: (other: Store) => void): Buffer {
   const other = new Store({ now: () => NOW });
   other.recover(snapshotOf(store));
@@ -223,8 +254,8 @@ function ahead(change: (other: Store) => void): Buffer {
   return snapshotOf(other);
 }
 
-describe("a snapshot that is ahead", () => {
-  test("gives watchers what they have missed, and they go on", () => {
+describe("recovering a newer snapshot", () => {
+  test("delivers missed events and keeps watchers open", () => {
     const [stream, once, idle] = [watch("/1/a"), watch("/1/a", { stream: false }), watch("/1/none")];
 
     store.recover(
@@ -243,7 +274,7 @@ describe("a snapshot that is ahead", () => {
     expect(stream.error).toBeNull();
   });
 
-  test("ends those that may have missed what it has forgotten, and keeps those of untouched files", () => {
+  test("fails watchers that may have missed cleared events, except on unchanged files", () => {
     put("/1/untouched");
     put("/1/touched");
     const [untouched, touched, unknown, all] = [
@@ -272,7 +303,7 @@ describe("a snapshot that is ahead", () => {
 });
 
 describe("onReady", () => {
-  test("is called for an event and for the end, after the index has moved", () => {
+  test("is called for each event and on overflow, after the index has advanced", () => {
     const watcher = watch("/1/a");
     const indexes: number[] = [];
     watcher.onReady = () => indexes.push(store.index);
@@ -284,7 +315,7 @@ describe("onReady", () => {
     expect(indexes[0]).toBe(1);
   });
 
-  test("may start the next watch and close others while an event is handed out", () => {
+  test("may start and close watches during a notification", () => {
     const first = watch("/1/a", { stream: false });
     const second = watch("/1/a");
     let next: Watcher | null = null;
@@ -304,7 +335,7 @@ describe("onReady", () => {
 });
 
 describe("the history", () => {
-  test("gives a stream every kept match from an index on, then live ones", () => {
+  test("replays all matching events to a stream before live ones", () => {
     for (const key of ["a", "b", "a", "_h"]) put(`/1/d/${key}`);
     const watcher = watch("/1/d", { recursive: true, since: 2 });
     put("/1/d/b");
@@ -312,14 +343,14 @@ describe("the history", () => {
     expect(drain(watcher)).toEqual(["2 set /1/d/b", "3 set /1/d/a", "5 set /1/d/b"]);
   });
 
-  test("finds later changes of the key itself in a recursive scan", () => {
+  test("includes the watched key itself in a recursive scan", () => {
     put("/1/x");
     put("/1/d");
 
     expect(drain(watch("/1/d", { recursive: true, since: 1 }))).toEqual(["2 set /1/d"]);
   });
 
-  test("does not take a removed /1/d for an ancestor of /1/dother", () => {
+  test("does not treat a removed /1/d as an ancestor of /1/dother", () => {
     put("/1/d/a");
     put("/1/dother");
     remove("/1/d");
@@ -327,7 +358,7 @@ describe("the history", () => {
     expect(drain(watch("/1/dother", { since: 3 }))).toEqual([]);
   });
 
-  test("keeps 1,000 events and refuses older indexes", () => {
+  test("keeps 1,000 events and rejects older indexes", () => {
     for (let i = 0; i < HISTORY_CAPACITY + 5; i++) put("/1/a");
 
     expect(drain(watch("/1/a", { since: 6, stream: false }))).toEqual(["6 set /1/a"]);
@@ -344,7 +375,7 @@ describe("the history", () => {
     }
   });
 
-  test("shows the removal of a directory to all below it once what was there is not known", () => {
+  test("reports a directory removal to all descendants if its content is unknown", () => {
     put("/1/d/a");
     remove("/1/d");
     store.recover(Buffer.concat([...store.freeze().slices()].filter((it) => it !== null)));
@@ -352,7 +383,7 @@ describe("the history", () => {
     expect(drain(watch("/1/d/never", { since: 2 }))).toEqual(["2 delete /1/d"]);
   });
 
-  test("an empty one refuses no index", () => {
+  test("accepts any index while it is empty", () => {
     expect(drain(watch("/1/a", { since: 1 }))).toEqual([]);
   });
 });

@@ -1,5 +1,4 @@
-// Who watches what. An event is offered to the watchers of its key and of every ancestor, found by
-// walking up the path; watchers are never searched. Hot path.
+// Dispatches events to watchers by looking up the event's key and each of its ancestors. Hot path.
 
 import { EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
@@ -7,15 +6,18 @@ import type { StoreNode } from "./node.ts";
 import { isBelow, isHiddenBelow } from "./path.ts";
 import type { QueuedWatcher, WatcherOwner } from "./watcher.ts";
 
-/** From here on the watched paths are gone through instead of the ancestors: looking up each costs its length. */
+/**
+ * For longer keys, scan the watched paths instead. Each ancestor lookup costs time proportional to its
+ * length.
+ */
 const LONG_PATH = 4_096;
 
-/** The registered watchers by path. Each watcher sees each event at most once, in index order. */
+/** Indexes watchers by path. Each watcher receives each event at most once, in index order. */
 export class WatcherHub implements WatcherOwner {
   readonly #byPath = new Map<string, Set<QueuedWatcher>>();
   #count = 0;
 
-  /** Watchers registered now. */
+  /** The number of registered watchers. */
   get count(): number {
     return this.#count;
   }
@@ -27,7 +29,7 @@ export class WatcherHub implements WatcherOwner {
     this.#count++;
   }
 
-  /** Forgets a watcher; nothing happens if it is not registered. */
+  /** Unregisters a watcher, if it is registered. */
   remove(watcher: QueuedWatcher): void {
     const set = this.#byPath.get(watcher.path);
     if (set === undefined || !set.delete(watcher)) return;
@@ -35,7 +37,7 @@ export class WatcherHub implements WatcherOwner {
     if (set.size === 0) this.#byPath.delete(watcher.path);
   }
 
-  /** Gives every watcher what it has missed, or ends it if that is not known. */
+  /** Delivers each watcher's missed events, or fails the watcher if they are unknown. */
   catchUp(missedBy: (watcher: QueuedWatcher) => readonly StoreEvent[] | EtcdError): void {
     const ready: QueuedWatcher[] = [];
     for (const watcher of [...this.#byPath.values()].flatMap((set) => [...set])) {
@@ -48,7 +50,7 @@ export class WatcherHub implements WatcherOwner {
     wake(ready);
   }
 
-  /** The watched paths below a directory that was removed from `path`, those at which it had something. */
+  /** Returns the watched paths that existed under the directory removed from `path`. */
   pathsBelow(path: string, removed: StoreNode): readonly string[] {
     return [...this.#byPath.keys()].filter(
       (watched) => isBelow(watched, path) && hasNode(removed, watched.slice(path.length + 1)),
@@ -56,8 +58,8 @@ export class WatcherHub implements WatcherOwner {
   }
 
   /**
-   * Offers an event to the watchers of its key, of the ancestors, and of `removedPaths`, the nodes that
-   * went away with a directory. Consumers are called after all have been offered the event.
+   * Queues an event for the watchers of its key, its ancestors and `removedPaths`, the descendants of a
+   * removed directory. `onReady` callbacks run only after the event is queued everywhere.
    */
   notify(event: StoreEvent, removedPaths: Iterable<string> | null): void {
     if (this.#count === 0) return;
@@ -79,7 +81,7 @@ export class WatcherHub implements WatcherOwner {
     wake(ready);
   }
 
-  /** Watchers on a node that went away with its directory: all of them, hidden or not. */
+  /** Notifies all watchers of a removed directory's descendant, even a hidden one. */
   #offerRemoval(event: StoreEvent, path: string, ready: QueuedWatcher[]): void {
     const set = this.#byPath.get(path);
     if (set === undefined) return;

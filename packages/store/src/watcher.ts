@@ -1,36 +1,57 @@
-// One watch: a bounded queue between the store, which never waits, and one consumer. Hot path.
+// A watcher is a bounded queue between the store, which never blocks, and one consumer. Hot path.
 
 import type { EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
 
-/** Live events a watcher may fall behind; the next one ends it. etcd's channel has the same size. */
+/**
+ * Live events that a watcher may queue before the next event closes it, unless its consumer calls `setDraining`.
+ * etcd's channel has the same size.
+ */
 export const WATCHER_QUEUE_LIMIT = 100;
 
+/** Bytes by which the queue may grow while its consumer is not draining, before the next event closes the watcher. */
+const STALLED_LIMIT_BYTES = 16 * 1024 * 1024;
+
+/** Bytes of live events that a watcher may queue even if its consumer is draining: about 200,000 small events. */
+const BURST_LIMIT_BYTES = 64 * 1024 * 1024;
+
+/** Estimated size of an event without its key and values. */
+const EVENT_OVERHEAD_BYTES = 256;
+
 /**
- * What a consumer holds. Take events until `take` gives null; then stop if `ended`, else wait for
- * `onReady`. Queued events can still be taken after the end.
+ * The consumer's side of a watch. Call `take` until it returns null, then stop if `ended` is true or wait for
+ * `onReady`. Queued events remain available after the watch ends.
  */
 export interface Watcher {
-  /** Store index when the watch began. */
+  /** The store index when the watch was created. */
   readonly startIndex: number;
-  /** The next queued event in index order; null when there is none now. */
+  /** Returns the next event in index order, or null if the queue is empty. */
   take(): StoreEvent | null;
-  /** No further event will be queued: a one-shot has its event, the queue overflowed, events are missing, or `close` was called. */
+  /**
+   * Whether the watch has ended: a one-shot watch fired, the queue overflowed, events were lost, or `close`
+   * was called.
+   */
   readonly ended: boolean;
-  /** Ended, and all that was queued is taken: `take` gives nothing any more, and there is no `error`. */
+  /** Whether the watch has ended without an `error` and its queue is empty. */
   readonly isOver?: boolean;
-  /** Why events are missing behind those that are queued: the store was replaced by one that does not know them any more. */
+  /** Set if events after the queued ones were lost because the store was restored from a snapshot. */
   readonly error?: EtcdError | null;
   /**
-   * Called when an event was queued or the watcher ended, synchronously from within the write. It must
-   * not throw and must not write to the store; it may take, close and start watches.
+   * Called synchronously during a write when an event is queued or the watch ends. It must not throw or write
+   * to the store. It may take events, and close or start watches.
    */
   onReady: (() => void) | null;
-  /** Ends the watch and drops what is queued. May be called twice. */
+  /**
+   * Reports whether the consumer can pass events on (true) or is blocked by backpressure (false). The first call
+   * replaces `WATCHER_QUEUE_LIMIT` with limits in bytes: the queue may grow by 16 MiB while the consumer is blocked,
+   * and may hold 64 MiB in total. A consumer that keeps up therefore survives bursts.
+   */
+  setDraining?(isDraining: boolean): void;
+  /** Ends the watch and drops queued events. It is safe to call this twice. */
   close(): void;
 }
 
-/** What the hub needs of the one who registered a watcher. */
+/** The registry from which a watcher removes itself when it ends. */
 export interface WatcherOwner {
   remove(watcher: QueuedWatcher): void;
 }
@@ -40,17 +61,23 @@ export class QueuedWatcher implements Watcher {
   readonly path: string;
   readonly recursive: boolean;
   readonly stream: boolean;
-  /** Older events are ignored. */
+  /** Events before this index are ignored. */
   readonly since: number;
   readonly startIndex: number;
   onReady: (() => void) | null = null;
   error: EtcdError | null = null;
   readonly #owner: WatcherOwner;
   #queue: StoreEvent[];
-  /** Position of the next event to take in `#queue`. */
+  /** The position in `#queue` of the next event to take. */
   #taken = 0;
-  /** Events from the history still queued; they do not count against the limit. */
+  /** The number of queued events that came from the history. They do not count against the limit. */
   #backlog: number;
+  /** Estimated size of the queued events after the backlog. */
+  #liveBytes = 0;
+  /** Bytes queued while the consumer was not draining, less what it has taken since. */
+  #stalledBytes = 0;
+  /** Null if the consumer does not report backpressure. */
+  #isDraining: boolean | null = null;
   #ended = false;
 
   constructor(
@@ -83,13 +110,21 @@ export class QueuedWatcher implements Watcher {
     const event = this.#queue[this.#taken];
     if (event === undefined) return null;
     this.#taken++;
+    const sizeBytes = sizeOf(event);
     if (this.#backlog > 0) this.#backlog--;
-    // By halves: what v3 software removes in one revision may be very much, and would be copied for each hundred taken.
+    else this.#liveBytes -= sizeBytes;
+    this.#stalledBytes = Math.max(0, this.#stalledBytes - sizeBytes);
+    // Compact only once half the queue is consumed. One v3 revision can delete very many keys, and copying
+    // the queue every 100 events would be quadratic.
     if (this.#taken >= Math.min(this.#queue.length, Math.max(WATCHER_QUEUE_LIMIT, this.#queue.length / 2))) {
       this.#queue = this.#queue.slice(this.#taken);
       this.#taken = 0;
     }
     return event;
+  }
+
+  setDraining(isDraining: boolean): void {
+    this.#isDraining = isDraining;
   }
 
   close(): void {
@@ -100,37 +135,50 @@ export class QueuedWatcher implements Watcher {
   }
 
   /**
-   * Queues a live event, or ends the watcher when its consumer is too slow. Not between events of one index: who asks on from
-   * behind the last one would never hear of the others.
+   * Queues a live event, or ends the watch if its consumer is too slow. It never ends between events that
+   * share an index, because a client resuming at the next index would miss the rest.
    */
   offer(event: StoreEvent): void {
-    if (this.#queue.length - this.#taken - this.#backlog >= WATCHER_QUEUE_LIMIT) {
-      if (this.#queue.at(-1)?.node.modifiedIndex !== event.node.modifiedIndex) {
-        this.end();
-        return;
-      }
+    if (this.#isFull() && this.#queue.at(-1)?.node.modifiedIndex !== event.node.modifiedIndex) {
+      this.end();
+      return;
     }
+    const sizeBytes = sizeOf(event);
+    this.#liveBytes += sizeBytes;
+    if (this.#isDraining === false) this.#stalledBytes += sizeBytes;
     this.#queue.push(event);
     if (!this.stream) this.end();
   }
 
-  /** Queues what has happened while the store was replaced; it does not count against the limit. */
+  #isFull(): boolean {
+    if (this.#isDraining === null)
+      return this.#queue.length - this.#taken - this.#backlog >= WATCHER_QUEUE_LIMIT;
+    return this.#stalledBytes >= STALLED_LIMIT_BYTES || this.#liveBytes >= BURST_LIMIT_BYTES;
+  }
+
+  /** Queues the events that were missed while the store was replaced. The whole queue becomes backlog. */
   catchUp(events: readonly StoreEvent[]): void {
     for (const event of events) this.#queue.push(event);
-    this.#backlog += events.length;
+    this.#backlog = this.#queue.length - this.#taken;
+    this.#liveBytes = 0;
     if (!this.stream && events.length > 0) this.end();
   }
 
-  /** Ends the watch because events are missing. */
+  /** Ends the watch with an error because events were lost. */
   fail(error: EtcdError): void {
     this.error = error;
     this.end();
   }
 
-  /** No further events: what is queued can still be taken. */
+  /** Stops accepting events. Queued events remain available. */
   end(): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#owner.remove(this);
   }
+}
+
+/** Estimates the size of an event, counting one byte per character. */
+function sizeOf({ node, prevNode }: StoreEvent): number {
+  return EVENT_OVERHEAD_BYTES + node.key.length + (node.value?.length ?? 0) + (prevNode?.value?.length ?? 0);
 }
