@@ -1,40 +1,39 @@
-// Bytes that have arrived but are not yet understood: chunks go in as the network cuts them, whole
-// frames come out. Hot path.
+// Buffers network chunks until the frame decoders can read a whole field. Hot path.
 
 const TWO_32 = 0x1_0000_0000;
 const UINT64_BYTES = 8;
 
 /**
- * A queue of bytes over the chunks of a stream.
+ * A FIFO byte queue backed by the chunks of a stream.
  *
- * Nothing is allocated for bytes that have not come, whatever a length field promises. `take` and `copyInto` copy, so
- * that an entry kept for an hour does not pin the chunk it came in.
+ * It allocates only for bytes that have arrived, whatever a length field claims. `take` and `copyInto` copy,
+ * so that a long-lived entry does not pin the chunk it arrived in.
  */
 export class ByteQueue {
   readonly #chunks: Uint8Array[] = [];
   #headOffset = 0;
   #length = 0;
 
-  /** Bytes that can be taken. */
+  /** The number of buffered bytes. */
   get length(): number {
     return this.#length;
   }
 
-  /** Appends a chunk; it is kept, not copied, until its bytes have been taken. */
+  /** Appends a chunk without copying it. The queue holds it until all its bytes are consumed. */
   push(chunk: Uint8Array): void {
     if (chunk.length === 0) return;
     this.#chunks.push(chunk);
     this.#length += chunk.length;
   }
 
-  /** Drops everything. */
+  /** Discards all buffered bytes. */
   clear(): void {
     this.#chunks.length = 0;
     this.#headOffset = 0;
     this.#length = 0;
   }
 
-  /** The next byte. `length` must be at least 1. */
+  /** Consumes one byte. `length` must be at least 1. */
   takeUint8(): number {
     const head = this.#chunks[0];
     const byte = head?.[this.#headOffset];
@@ -48,7 +47,10 @@ export class ByteQueue {
     return byte;
   }
 
-  /** The next 8 bytes, big-endian. `length` must be at least 8. Above 2^53 the value is only roughly right, and no valid length or index. */
+  /**
+   * Consumes a big-endian uint64. `length` must be at least 8. A value above 2^53 loses precision, but is not
+   * a valid length or index anyway.
+   */
   takeUint64(): number {
     let high = 0;
     let low = 0;
@@ -57,7 +59,7 @@ export class ByteQueue {
     return high * TWO_32 + low;
   }
 
-  /** The next `sizeBytes` bytes as an array of its own. `length` must be at least that. */
+  /** Consumes `sizeBytes` bytes into a new array. `length` must be at least `sizeBytes`. */
   take(sizeBytes: number): Uint8Array {
     if (sizeBytes > this.#length) throw tooMany();
     const bytes = new Uint8Array(sizeBytes);
@@ -65,14 +67,14 @@ export class ByteQueue {
     return bytes;
   }
 
-  /** Takes as many bytes as `bytes` has, into it. `length` must be at least that. */
+  /** Fills `bytes` from the queue. `length` must be at least `bytes.length`. */
   copyInto(bytes: Uint8Array): void {
     const sizeBytes = bytes.length;
     if (sizeBytes > this.#length) throw tooMany();
     let filled = 0;
     let usedChunks = 0;
     while (filled < sizeBytes) {
-      const chunk = this.#chunks[usedChunks]!; // #length says that there are enough
+      const chunk = this.#chunks[usedChunks]!; // guaranteed by the length check above
       const end = Math.min(chunk.length, this.#headOffset + sizeBytes - filled);
       bytes.set(chunk.subarray(this.#headOffset, end), filled);
       filled += end - this.#headOffset;
@@ -89,5 +91,5 @@ export class ByteQueue {
 }
 
 function tooMany(): RangeError {
-  return new RangeError("more bytes are taken than have come");
+  return new RangeError("read past the end of the queue");
 }

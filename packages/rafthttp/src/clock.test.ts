@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { systemClock } from "./clock.ts";
 
-test("a delay may be longer than the platform's timers know", () => {
+test("supports delays above the limit of setTimeout", () => {
   vi.useFakeTimers();
   try {
     const days = 86_400_000;

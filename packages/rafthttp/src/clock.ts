@@ -1,19 +1,19 @@
-// Time, injected, so that tests turn it by hand.
+// The transport's time source. It is injected so that tests can control it.
 
-/** What the transport needs to know about time. */
+/** The time and timers that the transport uses. */
 export interface Clock {
-  /** Milliseconds since some fixed moment, never going back; with fractions. */
+  /** Monotonic time in fractional milliseconds since an arbitrary origin. */
   now(): number;
-  /** Milliseconds since 1970. Only shown to others and compared with theirs. */
+  /** Wall-clock time in Unix milliseconds. Used only to measure clock skew between members. */
   unixMs(): number;
-  /** Calls `callback` once, `delayMs` from now, unless the returned function is called before. */
+  /** Calls `callback` once after `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void;
 }
 
-/** The longest delay that Node's timers know (24.8 days); with a longer one they go off at once. */
+/** The longest delay that Node's timers support (24.8 days). A longer one fires immediately. */
 export const LONGEST_TIMER_MS: number = 2 ** 31 - 1;
 
-/** The machine's clock. Its timers do not keep the process alive, and may be of any length. */
+/** The system clock. Its timers accept any delay and do not keep the process alive. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   unixMs: () => Date.now(),
@@ -30,3 +30,35 @@ export const systemClock: Clock = {
     return () => clearTimeout(timer);
   },
 };
+
+/** Calls back after `limitMs` without progress. Recording progress does not touch the timer. */
+export class IdleTimeout {
+  readonly #clock: Clock;
+  readonly #limitMs: number;
+  readonly #onTimeout: () => void;
+  #touchedAt: number;
+  #cancel: () => void;
+
+  constructor(clock: Clock, limitMs: number, onTimeout: () => void) {
+    this.#clock = clock;
+    this.#limitMs = limitMs;
+    this.#onTimeout = onTimeout;
+    this.#touchedAt = clock.now();
+    this.#cancel = clock.after(limitMs, this.#check);
+  }
+
+  /** Records progress. Safe to call after `end`. */
+  touch(): void {
+    this.#touchedAt = this.#clock.now();
+  }
+
+  end(): void {
+    this.#cancel();
+  }
+
+  readonly #check = (): void => {
+    const leftMs = this.#touchedAt + this.#limitMs - this.#clock.now();
+    if (leftMs > 0) this.#cancel = this.#clock.after(leftMs, this.#check);
+    else this.#onTimeout();
+  };
+}

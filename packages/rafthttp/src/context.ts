@@ -1,16 +1,16 @@
-// What all parts of one transport share: who we are, whom we tell, what time it is.
+// State and dependencies shared by all components of one transport.
 
 import type { NodeId } from "@kv/raft";
-import type { Dispatcher } from "undici";
-import { ANNOUNCEMENT, ANNOUNCEMENT_HEADER } from "./announcement.ts";
+import { CAPABILITY_LEVEL, CAPABILITY_HEADER } from "./capabilities.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./log.ts";
-import { PROCESS_HEADER } from "./processes.ts";
+import type { PeerHttpClient } from "./network.ts";
+import { PROCESS_HEADER } from "./duplicate-member.ts";
 import type { RaftReceiver } from "./receiver.ts";
 import type { PeerStats } from "./stats.ts";
 import type { VersionPair } from "./versions.ts";
 
-/** The local member and its surroundings. */
+/** The local member's identity and the transport's dependencies. */
 export interface TransportContext {
   readonly id: NodeId;
   readonly clusterId: NodeId;
@@ -19,15 +19,15 @@ export interface TransportContext {
   readonly stats: PeerStats;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Whether members that are not kv are etcd 3: they stop for good at a snapshot without a v3 database. */
+  /** Whether non-kv members run etcd 3, which exits if it receives a snapshot without a v3 database. */
   readonly isAmongEtcd3: boolean;
-  /** Makes the requests to other members. */
-  readonly dispatcher: Dispatcher;
-  /** The headers that every request to another member carries: who asks, and what it can work with. */
+  /** The HTTP client for requests to other members. */
+  readonly dispatcher: PeerHttpClient;
+  /** The identity and version headers that are sent with every raft request. */
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** The headers of etcd that are the same in all requests, our announcement, and who this process is. */
+/** Builds the common request headers: etcd's own, the capability header and the process ID. */
 export function requestHeaders(local: {
   readonly id: NodeId;
   readonly clusterId: NodeId;
@@ -42,7 +42,7 @@ export function requestHeaders(local: {
     get "x-peerurls"() {
       return local.peerUrls().join(",");
     },
-    [ANNOUNCEMENT_HEADER]: ANNOUNCEMENT,
+    [CAPABILITY_HEADER]: CAPABILITY_LEVEL,
     [PROCESS_HEADER]: crypto.randomUUID(),
   };
 }

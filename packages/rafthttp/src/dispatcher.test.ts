@@ -2,9 +2,9 @@ import { once } from "node:events";
 import { createServer, Socket } from "node:net";
 import { expect, test, vi } from "vitest";
 import { peerConnector } from "./dispatcher.ts";
-import { systemHosts } from "./host-lookup.ts";
+import { systemHosts } from "./dns-cache.ts";
 
-test("a name at whose address nobody was reached may lead elsewhere by now", async () => {
+test("marks a cached DNS result as suspect if the connection fails", async () => {
   const doubt = vi.spyOn(systemHosts, "doubt");
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -21,7 +21,7 @@ test("a name at whose address nobody was reached may lead elsewhere by now", asy
   expect(doubt).toHaveBeenCalledWith("localhost");
 });
 
-test("a member that needs longer than a moment is reached by a name whose other address leads nowhere", async () => {
+test("connects to a slow host whose name also has an unreachable address", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = server.address();
@@ -31,11 +31,11 @@ test("a member that needs longer than a moment is reached by a name whose other 
     { address: "::1", family: 6 },
   ];
   let lookupCount = 0;
-  using lookup = vi.spyOn(systemHosts, "lookup").mockImplementation((_name, _options, answer) => {
+  using lookup = vi.spyOn(systemHosts, "lookup").mockImplementation((_name, _options, callback) => {
     process.nextTick(() => {
-      answer(null, addresses);
+      callback(null, addresses);
       if (++lookupCount > 1) return;
-      // For who stands still meanwhile, the answer of a neighbour takes as long as that of another continent.
+      // Blocking the event loop makes a loopback connection look like one with high latency.
       const sleeper = new Int32Array(new SharedArrayBuffer(4));
       Atomics.wait(sleeper, 0, 0, 1_000);
     });
@@ -55,7 +55,7 @@ test("a member that needs longer than a moment is reached by a name whose other 
 });
 
 test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
-  "a member that is silent is probed every half minute",
+  "sends TCP keepalive probes every 30 s on an idle connection",
   async () => {
     using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
     const server = createServer().listen(0, "127.0.0.1");

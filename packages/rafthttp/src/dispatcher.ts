@@ -1,42 +1,52 @@
-// The connections to other members: HTTP/1.1, one request at a time on each, kept open for the next
-// one, but closed before the other side's 5 s for idle ones are over.
+// The HTTP client for peers. It uses HTTP/1.1 with keep-alive and no pipelining, and closes an idle
+// connection before the peer's 5 s idle timeout does.
 
 import type { ConnectionOptions } from "node:tls";
 import { Agent, buildConnector } from "undici";
-import { systemHosts } from "./host-lookup.ts";
-import { checkIdentity } from "./identity.ts";
+import { systemHosts } from "./dns-cache.ts";
+import { checkServerIdentity } from "./tls-identity.ts";
 
-/** How to talk to https peers: the pair is shown to them, `ca` verifies them instead of the authorities that Node.js trusts. */
+/**
+ * TLS settings for https peers. `cert` and `key` are the client certificate; `ca` replaces Node's default
+ * CAs.
+ */
 export type PeerTls = Pick<ConnectionOptions, "ca" | "cert" | "key" | "minVersion" | "passphrase">;
 
-/** The same, asked for anew by every connection, so that certificates can be replaced while members run. */
+/**
+ * TLS settings, or a function that returns them for each new connection, which allows certificate rotation.
+ */
 export type PeerTlsSource = PeerTls | (() => PeerTls);
 
-// Well below 5 s: undici looks at such timers about twice a second.
+// Well below 5 s, because undici checks these timers only about twice a second.
 const KEEP_ALIVE_MS = 3_000;
 
 /**
- * For TLS, once there is a connection: that one the peer's system takes by itself, but the handshake needs its process. On
- * machines that start or are busy this takes a while, and who gives up and begins anew keeps them busier. etcd waits for 10 s; a
- * stream is given up after 5 s of silence.
+ * The TLS handshake timeout, counted from the TCP connect. The peer's kernel accepts a connection by itself,
+ * but the handshake needs its process, which can be slow on a starting or busy machine; early retries would
+ * add to the load. etcd waits 10 s, but a stream times out after 5 s of silence anyway.
  */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /**
- * Silence after which a member is probed, and again and again: a watch through a proxy learns so that its member's machine has
- * been started anew. An outage of less than five minutes ends none.
+ * The TCP keepalive idle time and probe interval. Keepalive lets a proxied watch detect that the member's
+ * machine has rebooted. A connection survives an outage of less than five minutes.
  */
 const PROBE_INTERVAL_MS = 30_000;
 const PROBES_MAX = 9;
 
-/** Older releases of Node take no interval and no number, and give a connection up ten seconds after its first probe. */
+/**
+ * Older Node versions cannot set the probe interval or count, and drop a connection 10 s after the first
+ * probe.
+ */
 const FIRST_PROBE_MS = 290_000;
 
-/** For one address of several, and in a second round. A lost packet is sent again after a second. */
+/**
+ * Connect timeouts for each of a host's addresses, in the first and second round. TCP retransmits after 1 s.
+ */
 const ATTEMPT_MS = 500;
-const PATIENT_ATTEMPT_MS = 2_500;
+const SLOW_ATTEMPT_MS = 2_500;
 
-/** Makes the dispatcher of one transport or of one question. Whoever makes it destroys it. */
+/** Creates the HTTP client for a transport or a single query. The caller must destroy it. */
 export function createDispatcher(options: {
   readonly dialTimeoutMs: number;
   readonly tls: PeerTlsSource | null;
@@ -51,8 +61,8 @@ export function createDispatcher(options: {
 }
 
 /**
- * How connections to members are opened. `tls` may change between two of them; open ones stay as they are. Both limits are the
- * same where only one is given.
+ * Creates an undici connector for members. A change of `tls` affects only new connections.
+ * `handshakeTimeoutMs` defaults to `dialTimeoutMs`.
  */
 export function peerConnector(options: {
   readonly dialTimeoutMs: number;
@@ -60,18 +70,17 @@ export function peerConnector(options: {
   readonly tls: PeerTlsSource | null;
 }): buildConnector.connector {
   const { dialTimeoutMs, handshakeTimeoutMs = dialTimeoutMs, tls } = options;
-  const timeouts = { dialTimeoutMs, handshakeTimeoutMs };
   const currentTls = typeof tls === "function" ? tls : () => tls;
   const first = currentTls();
   let used = partsOf(first);
-  let connect = connectorWith(first, timeouts);
+  let connect = connectorWith(first, dialTimeoutMs, handshakeTimeoutMs);
   return (target, callback) => {
     const current = currentTls();
     const parts = partsOf(current);
     if (parts.length !== used.length || parts.some((part, i) => part !== used[i])) {
-      // A new one altogether: the old one remembers TLS sessions, and a resumed one has the old certificate.
+      // Replace the connector: it caches TLS sessions, and a resumed session keeps the old certificate.
       used = parts;
-      connect = connectorWith(current, timeouts);
+      connect = connectorWith(current, dialTimeoutMs, handshakeTimeoutMs);
     }
     connect(target, (...result) => {
       if (result[0] !== null) systemHosts.doubt(target.hostname);
@@ -80,22 +89,23 @@ export function peerConnector(options: {
   };
 }
 
-/** All that is in it, in one list: a program may renew its certificates in the object that it has given before. */
+/**
+ * Flattens the settings for comparison, because the caller may rotate certificates by mutating the same
+ * object.
+ */
 function partsOf(tls: PeerTls | null): readonly unknown[] {
   return Object.entries(tls ?? {}).flat(2);
 }
 
 function connectorWith(
   tls: PeerTls | null,
-  {
-    dialTimeoutMs,
-    handshakeTimeoutMs,
-  }: { readonly dialTimeoutMs: number; readonly handshakeTimeoutMs: number },
+  dialTimeoutMs: number,
+  handshakeTimeoutMs: number,
 ): buildConnector.connector {
   const dial = dialerWith(dialTimeoutMs);
   const secure = buildConnector({
     ...tls,
-    checkServerIdentity: checkIdentity,
+    checkServerIdentity,
     allowH2: false,
     timeout: handshakeTimeoutMs,
   });
@@ -104,7 +114,7 @@ function connectorWith(
       dial(target, callback);
       return;
     }
-    // One after the other, because a connector has one time limit for both.
+    // Connect and handshake in two steps, because an undici connector has a single timeout for both.
     dial({ ...target, protocol: "http:", port: target.port || "443" }, (...result) => {
       if (result[0] !== null) {
         callback(...result);
@@ -113,7 +123,8 @@ function connectorWith(
       try {
         secure({ ...target, httpSocket: result[1] }, callback);
       } catch (error) {
-        // As for a key that is not the certificate's, in the middle of a renewal. No caller is on the stack here.
+        // Thrown if the key does not match the certificate, as in mid-rotation. No caller could catch it
+        // here.
         result[1].destroy();
         callback(error instanceof Error ? error : new Error(String(error)), null);
       }
@@ -122,9 +133,11 @@ function connectorWith(
 }
 
 /**
- * Node gives an address of a name that has several a moment, then it goes on to the next one and does not come back. A member
- * on another continent would be out of reach by its name as soon as that has an address which leads nowhere, say of IPv6 where
- * there is none. So when all have failed, and one was given up, each gets time enough.
+ * Creates a TCP connector that tries a host's addresses in up to two rounds.
+ *
+ * Node gives each address a short time and never returns to one that timed out. A distant member would be
+ * unreachable if its name also had a dead address, such as IPv6 on an IPv4-only network. If all addresses
+ * fail and one of them timed out, the second round uses a longer timeout.
  */
 function dialerWith(timeout: number): buildConnector.connector {
   const options = {
@@ -134,30 +147,30 @@ function dialerWith(timeout: number): buildConnector.connector {
     keepAliveInitialDelay: FIRST_PROBE_MS,
   };
   const dialQuickly = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: ATTEMPT_MS });
-  const dial = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: PATIENT_ATTEMPT_MS });
+  const dial = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: SLOW_ATTEMPT_MS });
   return (target, callback) => {
     const dialed: buildConnector.Callback = (...result) => {
-      if (result[0] === null) probeWhenIdle(result[1]);
+      if (result[0] === null) enableKeepAlive(result[1]);
       callback(...result);
     };
     dialQuickly(target, (...result) => {
-      if (hasGivenUp(result[0])) dial(target, dialed);
+      if (isAttemptTimeout(result[0])) dial(target, dialed);
       else dialed(...result);
     });
   };
 }
 
-/** A socket, as newer releases of Node have it. */
-interface Probing {
+/** The `setKeepAlive` signature of newer Node versions. */
+interface KeepAliveSocket {
   readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
 }
 
-function probeWhenIdle(socket: Probing): void {
+function enableKeepAlive(socket: KeepAliveSocket): void {
   if (socket.setKeepAlive.length >= 4)
     socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
-/** The errors of all addresses come together, and undici tells that one of them was a timeout. */
-function hasGivenUp(error: Error | null): boolean {
+/** Whether all addresses failed and at least one timed out. undici reports this as a connect timeout. */
+function isAttemptTimeout(error: Error | null): boolean {
   return error?.cause instanceof AggregateError && Reflect.get(error, "code") === "UND_ERR_CONNECT_TIMEOUT";
 }

@@ -1,51 +1,55 @@
-// Addresses of host names, asked of the system but not too often: each question occupies one of
-// libuv's four threads until the name server answers, and fsync waits for the same threads.
-// So questions are shared, answers kept for a while, and few run at a time.
+// A DNS cache in front of the system resolver. Each lookup blocks one of libuv's four threads until the name
+// server responds, and fsync needs the same threads. Lookups are therefore coalesced, cached and limited in
+// concurrency.
 
 import { lookup, type LookupAddress } from "node:dns";
 import type { LookupFunction } from "node:net";
 import { systemClock, type Clock } from "./clock.ts";
 
-/** Half of libuv's threads stay free for the disk, whatever the name server does. */
+/** Leaves half of libuv's threads for disk I/O, even if the name server hangs. */
 const LOOKUP_LIMIT = 2;
-/** Long enough for peers that are redialled ten times a second, short enough for one that moves. */
-const ANSWER_AGE_LIMIT_MS = 10_000;
-/** The same for a name at whose address nobody was reached: a container that starts again has another one at once. */
-const DOUBTED_AGE_LIMIT_MS = 1_000;
-const ANSWER_COUNT_LIMIT = 256;
-/** Without an answer for so long a name is taken to be where it was: time is left to connect in the same attempt. */
-const OLD_AFTER_MS = 500;
+/**
+ * The cache TTL: long enough for peers that are redialled ten times a second, short enough to follow a move.
+ */
+const TTL_MS = 10_000;
+/** The TTL after a failed connection. A restarted container gets a new address immediately. */
+const SUSPECT_TTL_MS = 1_000;
+const CACHE_LIMIT = 256;
+/**
+ * How long to wait for a lookup before using the stale addresses. It leaves time to connect in the same dial.
+ */
+const STALE_FALLBACK_MS = 500;
 
-type Answered = (error: NodeJS.ErrnoException | null, addresses: readonly LookupAddress[]) => void;
+type LookupCallback = (error: NodeJS.ErrnoException | null, addresses: readonly LookupAddress[]) => void;
 
-/** Asks the system for all addresses of a name. */
-export type SystemLookup = (hostname: string, answered: Answered) => void;
+/** Resolves all addresses of a host name with the system resolver. */
+export type SystemLookup = (hostname: string, done: LookupCallback) => void;
 
-interface Answer {
+interface CacheEntry {
   readonly addresses: readonly LookupAddress[];
   readonly sinceMs: number;
-  readonly isDoubted: boolean;
+  readonly isSuspect: boolean;
 }
 
-/** Where host names lead, for who opens connections. */
+/** A host name resolver for outgoing connections. */
 export interface Hosts {
-  /** As `dns.lookup`, for `net.connect`. */
+  /** A replacement for `dns.lookup`, to pass to `net.connect`. */
   readonly lookup: LookupFunction;
-  /** Nobody was reached where the name leads: it is soon looked up again. */
+  /** Reports a failed connection to `hostname`, which shortens the TTL of its cached addresses. */
   doubt(hostname: string): void;
 }
 
 /**
- * Looks names up: at most two at a time, each name once at a time, failures not remembered. While no name server answers,
- * a name has the addresses that it had, so that members find each other again in an outage of the DNS.
+ * A caching resolver. It runs at most two lookups at a time, one per name, and does not cache failures.
+ * During a DNS outage it serves stale addresses, so that members can still reconnect.
  */
 export class HostLookup implements Hosts {
   readonly #clock: Clock;
   readonly #system: SystemLookup;
-  readonly #answers = new Map<string, Answer>();
-  /** Who waits, by name. */
-  readonly #waiting = new Map<string, Answered[]>();
-  /** Names that are not being looked up yet. */
+  readonly #cache = new Map<string, CacheEntry>();
+  /** Pending callbacks by host name. */
+  readonly #waiting = new Map<string, LookupCallback[]>();
+  /** Names whose lookup has not started yet. */
   readonly #queue: string[] = [];
   #runningCount = 0;
 
@@ -66,48 +70,50 @@ export class HostLookup implements Hosts {
   };
 
   doubt(hostname: string): void {
-    const known = this.#answers.get(hostname);
-    if (known !== undefined) this.#answers.set(hostname, { ...known, isDoubted: true });
+    const known = this.#cache.get(hostname);
+    if (known !== undefined) this.#cache.set(hostname, { ...known, isSuspect: true });
   }
 
-  #isFresh({ sinceMs, isDoubted }: Answer): boolean {
-    return this.#clock.now() < sinceMs + (isDoubted ? DOUBTED_AGE_LIMIT_MS : ANSWER_AGE_LIMIT_MS);
+  #isFresh({ sinceMs, isSuspect }: CacheEntry): boolean {
+    return this.#clock.now() < sinceMs + (isSuspect ? SUSPECT_TTL_MS : TTL_MS);
   }
 
-  #find(hostname: string, answered: Answered): void {
-    const known = this.#answers.get(hostname);
+  #find(hostname: string, done: LookupCallback): void {
+    const known = this.#cache.get(hostname);
     if (known !== undefined && this.#isFresh(known)) {
-      process.nextTick(answered, null, known.addresses); // sockets expect their answer in a later turn
+      process.nextTick(done, null, known.addresses); // sockets expect an asynchronous callback
       return;
     }
-    const told = known === undefined ? answered : this.#orOld(known.addresses, answered);
+    const waiter = known === undefined ? done : this.#withStaleFallback(known.addresses, done);
     const waiting = this.#waiting.get(hostname);
     if (waiting !== undefined) {
-      waiting.push(told);
+      waiting.push(waiter);
       return;
     }
-    this.#waiting.set(hostname, [told]);
+    this.#waiting.set(hostname, [waiter]);
     this.#queue.push(hostname);
-    this.#askNext();
+    this.#startNext();
   }
 
-  /** Gives `old` to who waits for an answer that does not come. That a name is gone is an answer. */
-  #orOld(old: readonly LookupAddress[], answered: Answered): Answered {
-    let isTold = false;
-    const tell: Answered = (error, addresses) => {
-      if (isTold) return;
-      isTold = true;
+  /**
+   * Wraps a callback to fall back to stale addresses if the lookup is slow or fails. ENOTFOUND is passed on.
+   */
+  #withStaleFallback(stale: readonly LookupAddress[], done: LookupCallback): LookupCallback {
+    let isSettled = false;
+    const settle: LookupCallback = (error, addresses) => {
+      if (isSettled) return;
+      isSettled = true;
       cancel();
-      answered(error, addresses);
+      done(error, addresses);
     };
-    const cancel = this.#clock.after(OLD_AFTER_MS, () => tell(null, old));
+    const cancel = this.#clock.after(STALE_FALLBACK_MS, () => settle(null, stale));
     return (error, addresses) => {
-      if (error === null || error.code === "ENOTFOUND") tell(error, addresses);
-      else tell(null, old);
+      if (error === null || error.code === "ENOTFOUND") settle(error, addresses);
+      else settle(null, stale);
     };
   }
 
-  #askNext(): void {
+  #startNext(): void {
     if (this.#runningCount >= LOOKUP_LIMIT) return;
     const hostname = this.#queue.shift();
     if (hostname === undefined) return;
@@ -117,23 +123,23 @@ export class HostLookup implements Hosts {
       if (error === null) this.#remember(hostname, addresses);
       const waiting = this.#waiting.get(hostname) ?? [];
       this.#waiting.delete(hostname);
-      this.#askNext();
-      for (const answered of waiting) answered(error, addresses);
+      this.#startNext();
+      for (const done of waiting) done(error, addresses);
     });
   }
 
   #remember(hostname: string, addresses: readonly LookupAddress[]): void {
-    if (this.#answers.size >= ANSWER_COUNT_LIMIT) this.#answers.clear();
-    this.#answers.set(hostname, { addresses, sinceMs: this.#clock.now(), isDoubted: false });
+    if (this.#cache.size >= CACHE_LIMIT) this.#cache.clear();
+    this.#cache.set(hostname, { addresses, sinceMs: this.#clock.now(), isSuspect: false });
   }
 }
 
 /**
- * The names of this process, as transports and questions to members find them: one, because libuv's threads are there once.
- * An answer is kept for 10 s, and beyond that serves whoever has waited half a second for a newer one.
+ * The process-wide DNS cache, shared because libuv has one thread pool. It caches a result for 10 s. After
+ * that, it serves the stale result if a new lookup takes more than 500 ms.
  */
-export const systemHosts: Hosts = new HostLookup(systemClock, (hostname, answered) => {
-  lookup(hostname, { all: true }, (error, addresses) => answered(error, addresses ?? []));
+export const systemHosts: Hosts = new HostLookup(systemClock, (hostname, done) => {
+  lookup(hostname, { all: true }, (error, addresses) => done(error, addresses ?? []));
 });
 
 function notFound(hostname: string): NodeJS.ErrnoException {

@@ -1,16 +1,15 @@
-// One error class with a stable code. Network failures of single messages are not thrown at all:
-// they are reported to raft and counted.
+// The package's error class. A failure to send a message is never thrown: it is counted and reported to raft.
 
 /**
- * What went wrong; public API.
+ * The stable code of a {@link TransportError}.
  *
- * - `E_FRAME`: bytes of a stream or a body that are not what the protocol says
- * - `E_TOO_LARGE`: a length above the limit of this package
- * - `E_STATUS`: an answer with an unexpected HTTP status
- * - `E_TIMEOUT`: the other side was silent for too long
- * - `E_URL`: not a URL of a member
- * - `E_VERSION`: not a version number
- * - `E_CLOSED`: the transport was closed
+ * - `E_FRAME`: a malformed stream frame or body
+ * - `E_TOO_LARGE`: a length above this package's limit
+ * - `E_STATUS`: an unexpected HTTP status
+ * - `E_TIMEOUT`: the peer did not respond or read in time
+ * - `E_URL`: an invalid peer URL
+ * - `E_VERSION`: an invalid version string
+ * - `E_CLOSED`: the transport, peer or stream was closed
  */
 export type TransportErrorCode =
   | "E_FRAME"
@@ -21,7 +20,7 @@ export type TransportErrorCode =
   | "E_VERSION"
   | "E_CLOSED";
 
-/** An error of this package. Switch on `code`, never on the message. */
+/** An error thrown by this package. Branch on `code`, not on the message. */
 export class TransportError extends Error {
   override readonly name = "TransportError";
   readonly code: TransportErrorCode;
@@ -30,4 +29,9 @@ export class TransportError extends Error {
     super(message, { cause: options.cause });
     this.code = code;
   }
+}
+
+/** Returns the message of a thrown value. */
+export function reasonOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }

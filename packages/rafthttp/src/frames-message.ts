@@ -1,5 +1,4 @@
-// The message stream: a big-endian length and an encoded message, again and again.
-// Hot path.
+// The codec of the message stream. Each frame is a big-endian uint64 length and an encoded message. Hot path.
 
 import type { Message } from "@kv/raft";
 import { messageSize, writeMessage, type Writer } from "@kv/raft/codec";
@@ -8,6 +7,7 @@ import {
   checkLength,
   decodeFramedMessage,
   LINK_HEARTBEAT,
+  STREAM_LOST_HEARTBEAT,
   writeUint64,
   type FrameDecoder,
   type FrameEncoder,
@@ -16,7 +16,7 @@ import {
 const LENGTH_BYTES = 8;
 const NOT_KNOWN = -1;
 
-/** Reads a message stream. */
+/** Decodes a message stream. */
 export class MessageDecoder implements FrameDecoder {
   frameSizeBytes = 0;
 
@@ -40,9 +40,15 @@ export class MessageDecoder implements FrameDecoder {
   }
 }
 
-/** Writes a message stream. */
+/** Encodes a message stream. */
 export class MessageEncoder implements FrameEncoder {
   readonly sendingType = "message";
+  readonly #isStreamLost: () => boolean;
+
+  /** `isStreamLost` returns whether the next link heartbeat reports the opposite stream as lost. */
+  constructor(isStreamLost: () => boolean = () => false) {
+    this.#isStreamLost = isStreamLost;
+  }
 
   write(writer: Writer, message: Message): void {
     writeUint64(writer, messageSize(message));
@@ -50,6 +56,6 @@ export class MessageEncoder implements FrameEncoder {
   }
 
   writeLinkHeartbeat(writer: Writer): void {
-    this.write(writer, LINK_HEARTBEAT);
+    this.write(writer, this.#isStreamLost() ? STREAM_LOST_HEARTBEAT : LINK_HEARTBEAT);
   }
 }

@@ -1,5 +1,5 @@
-// The append stream. Most appends continue where the last one ended, so their header is left out:
-// both ends remember (term, index) for the life of the stream.
+// The codec of the append stream (etcd's msgappv2). Most appends continue where the previous one ended, so
+// both ends track (term, index) for the lifetime of the stream and omit the message header.
 //
 //   0                                                    link heartbeat
 //   1  u64 n  n × (u64 length, entry)  u64 commit        MsgApp that continues at (term, index)
@@ -31,11 +31,13 @@ import {
 const KIND_LINK_HEARTBEAT = 0;
 const KIND_APPEND = 1;
 const KIND_MESSAGE = 2;
+const APPEND_PREFIX = Uint8Array.of(KIND_APPEND);
+const MESSAGE_PREFIX = Uint8Array.of(KIND_MESSAGE);
 
 const KIND_BYTES = 1;
 const UINT64_BYTES = 8;
 
-// What the decoder is waiting for.
+// The field that the decoder expects next.
 const State = {
   Kind: 0,
   Count: 1,
@@ -48,12 +50,12 @@ const State = {
 type State = (typeof State)[keyof typeof State];
 
 /**
- * For entries only: they leave the log about as they came, and slabs with them. One for all streams: a stream that
- * is cut off again and again leaves no slab behind each time.
+ * Allocates entries only. They leave the raft log in roughly arrival order, so whole slabs are freed. All
+ * streams share it, so that a flapping stream does not leave a partly used slab behind on each reconnect.
  */
 const slab = new Slab();
 
-/** Reads an append stream. */
+/** Decodes an append stream. */
 export class MsgappV2Decoder implements FrameDecoder {
   frameSizeBytes = 0;
 
@@ -68,7 +70,7 @@ export class MsgappV2Decoder implements FrameDecoder {
   #remainingCount = 0;
   #entries: Entry[] = [];
 
-  /** `server` answered the request and sends; `dialler` asked for the stream and receives. */
+  /** `server` is the member that serves the stream and sends. `dialler` requested it and receives. */
   constructor(server: NodeId, dialler: NodeId) {
     this.#server = server;
     this.#dialler = dialler;
@@ -90,24 +92,18 @@ export class MsgappV2Decoder implements FrameDecoder {
     return null;
   }
 
-  // Reads one field, which is there as a whole. Null: the message goes on.
+  // Consumes one fully buffered field. Returns null if the message is still incomplete.
   #step(): Message | null {
     const queue = this.#queue;
     if (this.#state === State.Kind) return this.#readKind(queue.takeUint8());
     if (this.#state === State.Count) return this.#readCount(queue.takeUint64());
     if (this.#state === State.EntryLength)
       return this.#wait(State.Entry, this.#checkSize(queue.takeUint64()));
-    if (this.#state === State.Entry) return this.#readEntry(this.#takeForLong(this.#wantedBytes));
+    if (this.#state === State.Entry) return this.#readEntry();
     if (this.#state === State.Commit) return this.#readAppend(queue.takeUint64());
     if (this.#state === State.MessageLength)
       return this.#wait(State.Message, this.#checkSize(queue.takeUint64()));
     return this.#readMessage(queue.take(this.#wantedBytes));
-  }
-
-  #takeForLong(sizeBytes: number): Uint8Array {
-    const bytes = slab.cut(sizeBytes);
-    this.#queue.copyInto(bytes);
-    return bytes;
   }
 
   #wait(state: State, wantedBytes: number): null {
@@ -120,7 +116,7 @@ export class MsgappV2Decoder implements FrameDecoder {
     return this.#wait(this.#remainingCount > 0 ? State.EntryLength : State.Commit, UINT64_BYTES);
   }
 
-  // The limit holds for the frame as a whole: what has come of it and what is announced.
+  // The limit applies to the whole frame: the bytes read so far plus the announced ones.
   #checkSize(announcedBytes: number): number {
     checkLength(this.#sizeBytes + announcedBytes);
     return announcedBytes;
@@ -135,23 +131,25 @@ export class MsgappV2Decoder implements FrameDecoder {
       case KIND_MESSAGE:
         return this.#wait(State.MessageLength, UINT64_BYTES);
       default:
-        throw new TransportError("E_FRAME", `an append stream has no frames of kind ${kind}`);
+        throw new TransportError("E_FRAME", `unknown append frame kind ${kind}`);
     }
   }
 
   #readCount(count: number): null {
-    checkLength(count * UINT64_BYTES); // each entry takes at least its length field
+    checkLength(count * UINT64_BYTES); // each entry has at least a length field
     this.#remainingCount = count;
     this.#entries = [];
     return this.#waitForEntry();
   }
 
-  #readEntry(bytes: Uint8Array): null {
+  #readEntry(): null {
+    const bytes = slab.cut(this.#wantedBytes);
+    this.#queue.copyInto(bytes);
     const entry = decodeFramedEntry(bytes);
-    // The frame does not say where it belongs: one index off, and the log would be corrupt.
+    // The short form carries no index. If the two ends were out of step, the raft log would be corrupted.
     const expected = this.#index + this.#entries.length + 1;
     if (entry.index !== expected) {
-      throw new TransportError("E_FRAME", `an appended entry has index ${entry.index}, not ${expected}`);
+      throw new TransportError("E_FRAME", `appended entry has index ${entry.index}, expected ${expected}`);
     }
     this.#entries.push(entry);
     this.#remainingCount--;
@@ -159,8 +157,7 @@ export class MsgappV2Decoder implements FrameDecoder {
   }
 
   #readAppend(commit: number): Message {
-    if (this.#term === 0)
-      throw new TransportError("E_FRAME", "an append stream continues before it has begun");
+    if (this.#term === 0) throw new TransportError("E_FRAME", "append stream starts with a short-form frame");
     if (commit > Number.MAX_SAFE_INTEGER)
       throw new TransportError("E_FRAME", `the commit index ${commit} is not below 2^53`);
     const message = new Message(MessageType.App, this.#dialler, this.#server, this.#term);
@@ -177,7 +174,7 @@ export class MsgappV2Decoder implements FrameDecoder {
   #readMessage(bytes: Uint8Array): Message {
     const message = decodeFramedMessage(bytes);
     if (message.type !== MessageType.App) {
-      throw new TransportError("E_FRAME", `an append stream carries no messages of type ${message.type}`);
+      throw new TransportError("E_FRAME", `append stream has unexpected message type ${message.type}`);
     }
     this.#term = message.term;
     this.#index = lastIndexOf(message);
@@ -186,7 +183,7 @@ export class MsgappV2Decoder implements FrameDecoder {
   }
 }
 
-/** Writes an append stream: MsgApp only, in the short form wherever it says the same. */
+/** Encodes an append stream. It accepts only MsgApp and uses the short form whenever that is equivalent. */
 export class MsgappV2Encoder implements FrameEncoder {
   readonly sendingType = "msgappv2";
   #term = 0;
@@ -199,7 +196,7 @@ export class MsgappV2Encoder implements FrameEncoder {
       this.#writeAppend(writer, message);
       return;
     }
-    writeKind(writer, KIND_MESSAGE);
+    writer.raw(MESSAGE_PREFIX);
     writeUint64(writer, messageSize(message));
     writeMessage(writer, message);
     this.#term = message.term;
@@ -207,12 +204,12 @@ export class MsgappV2Encoder implements FrameEncoder {
   }
 
   writeLinkHeartbeat(writer: Writer): void {
-    writeKind(writer, KIND_LINK_HEARTBEAT);
+    writer.raw(Uint8Array.of(KIND_LINK_HEARTBEAT));
   }
 
   #writeAppend(writer: Writer, message: Message): void {
     const { entries } = message;
-    writeKind(writer, KIND_APPEND);
+    writer.raw(APPEND_PREFIX);
     writeUint64(writer, entries.length);
     for (let i = 0; i < entries.length; i++) {
       const entry = entries[i]!;
@@ -224,12 +221,6 @@ export class MsgappV2Encoder implements FrameEncoder {
   }
 }
 
-const kindBytes = [0, 1, 2].map((kind) => Uint8Array.of(kind));
-
-function writeKind(writer: Writer, kind: number): void {
-  writer.raw(kindBytes[kind]!); // the three kinds above
-}
-
 function lastIndexOf(message: Message): number {
   const { entries } = message;
   return entries.length === 0 ? message.index : entries[entries.length - 1]!.index;
@@ -239,6 +230,6 @@ function decodeFramedEntry(bytes: Uint8Array): Entry {
   try {
     return decodeEntry(bytes);
   } catch (cause) {
-    throw new TransportError("E_FRAME", "a frame holds an entry that cannot be read", { cause });
+    throw new TransportError("E_FRAME", "failed to decode entry in frame", { cause });
   }
 }

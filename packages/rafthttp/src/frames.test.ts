@@ -25,7 +25,7 @@ const STREAMS: { kind: string; decoder: () => FrameDecoder; encoder: () => Frame
   },
 ];
 
-// Appends as a leader sends them: mostly one after the other, now and then from somewhere else.
+// Appends like those of a leader: mostly consecutive, with occasional jumps.
 const appends = fc
   .array(
     fc.record({
@@ -56,7 +56,7 @@ const appends = fc
   });
 
 describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newEncoder }) => {
-  test("gives back what was written, however it is cut", () => {
+  test("round-trips messages for any chunking", () => {
     fc.assert(
       fc.property(appends, fc.array(fc.integer({ min: 1, max: 60 }), { minLength: 1 }), (messages, cuts) => {
         const bytes = encodeAll(newEncoder(), messages);
@@ -68,7 +68,7 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("survives any bytes: messages or a TransportError, nothing else", () => {
+  test("decodes arbitrary bytes or throws a TransportError", () => {
     fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 400 }),
@@ -85,12 +85,12 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("survives any one changed byte of a real stream", () => {
+  test("decodes a stream with one corrupt byte or throws a TransportError", () => {
     fc.assert(
-      fc.property(appends, fc.nat(), fc.integer({ min: 1, max: 255 }), (messages, place, change) => {
+      fc.property(appends, fc.nat(), fc.integer({ min: 1, max: 255 }), (messages, offset, change) => {
         const bytes = encodeAll(newEncoder(), messages);
         if (bytes.length === 0) return;
-        bytes[place % bytes.length]! ^= change;
+        bytes[offset % bytes.length]! ^= change;
         try {
           decodeAll(newDecoder(), bytes, [bytes.length]);
         } catch (error) {
@@ -101,11 +101,11 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("a stream that is cut off yields the whole messages before the cut and then waits", () => {
+  test("yields only the complete messages of a truncated stream", () => {
     fc.assert(
-      fc.property(appends, fc.nat(), (messages, place) => {
+      fc.property(appends, fc.nat(), (messages, offset) => {
         const bytes = encodeAll(newEncoder(), messages);
-        const end = bytes.length === 0 ? 0 : place % bytes.length;
+        const end = bytes.length === 0 ? 0 : offset % bytes.length;
 
         const decoded = decodeAll(newDecoder(), bytes.subarray(0, end), [7]);
 
@@ -115,7 +115,7 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("link heartbeats may stand anywhere and change nothing", () => {
+  test("allows link heartbeats between any two messages", () => {
     const encoder = newEncoder();
     const writer = new Writer();
     const messages = [append(3, 1), append(4, 1), append(5, 0)];
@@ -130,7 +130,7 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     expect(decoded.filter((message) => !isLinkHeartbeat(message))).toEqual(messages);
   });
 
-  test("entries do not pin the chunks they came in", () => {
+  test("does not let entries pin the chunks they arrived in", () => {
     const bytes = encodeAll(newEncoder(), [append(1, 2), append(3, 2), append(5, 500)]);
     const chunk = new Uint8Array(1 << 20);
     chunk.set(bytes);
@@ -145,7 +145,7 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
   });
 });
 
-test("the link heartbeat of the message stream has the bytes of 2.3.8", () => {
+test("encodes the link heartbeat exactly as etcd 2.3.8 does", () => {
   const writer = new Writer();
   new MessageEncoder().writeLinkHeartbeat(writer);
 
@@ -154,7 +154,7 @@ test("the link heartbeat of the message stream has the bytes of 2.3.8", () => {
   );
 });
 
-test("a heartbeat of 3.4, which is two bytes longer, is a link heartbeat, too", () => {
+test("recognizes the link heartbeat of etcd 3.4, which is two bytes longer", () => {
   const decoder = new MessageDecoder();
   decoder.push(
     Buffer.from("000000000000001e08081000180020002800300040004a0a12080a0228001000180050005800", "hex"),
@@ -165,7 +165,7 @@ test("a heartbeat of 3.4, which is two bytes longer, is a link heartbeat, too", 
   expect(message !== null && isLinkHeartbeat(message)).toBe(true);
 });
 
-describe("an append stream is written in the short form", () => {
+describe("the append encoder uses the short form", () => {
   const cases = [
     { name: "never as its first frame", messages: [append(1, 1)], kinds: [2] },
     {
@@ -199,7 +199,7 @@ describe("an append stream is written in the short form", () => {
   });
 });
 
-describe("an append stream is broken by", () => {
+describe("the append decoder rejects", () => {
   const started = hexOf(encodeAll(new MsgappV2Encoder(), [append(4, 1)])); // the next index is 6
   const cases = [
     { name: "an unknown kind", hex: "03", code: "E_FRAME" },
@@ -216,11 +216,11 @@ describe("an append stream is broken by", () => {
     },
     { name: "a short frame before any whole one", hex: `01${lengthHex(0)}${lengthHex(0)}`, code: "E_FRAME" },
     {
-      name: "an entry that is not one",
+      name: "a malformed entry",
       hex: `${started}01${lengthHex(1)}${lengthHex(2)}ffff`,
       code: "E_FRAME",
     },
-    { name: "a message that is not one", hex: `02${lengthHex(2)}ffff`, code: "E_FRAME" },
+    { name: "a malformed message", hex: `02${lengthHex(2)}ffff`, code: "E_FRAME" },
     { name: "a message that is not an append", hex: `02${lengthHex(2)}0808`, code: "E_FRAME" },
     {
       name: "a commit index above 2^53",
@@ -244,14 +244,14 @@ describe("an append stream is broken by", () => {
     );
   });
 
-  test("nothing, when the entry is the expected one", () => {
+  test("nothing if the entry has the expected index", () => {
     const bytes = Buffer.from(`${started}01${lengthHex(1)}${entryHex(6)}${lengthHex(6)}`, "hex");
 
     expect(decodeAll(new MsgappV2Decoder(SERVER, DIALLER), bytes, [bytes.length])).toHaveLength(2);
   });
 });
 
-test("a length allocates nothing before its bytes have come", () => {
+test("does not allocate for a frame before its bytes arrive", () => {
   const decoders = Array.from({ length: 200 }, () => new MessageDecoder());
   const before = process.memoryUsage().arrayBuffers;
 
@@ -263,7 +263,7 @@ test("a length allocates nothing before its bytes have come", () => {
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(10 << 20);
 });
 
-test("the link heartbeat is never changed by those who read it", () => {
+test("never mutates the shared link heartbeat", () => {
   expect(LINK_HEARTBEAT).toEqual(new Message(MessageType.Heartbeat));
 });
 
@@ -308,7 +308,7 @@ function lengthHex(value: number | bigint): string {
   return value.toString(16).padStart(16, "0");
 }
 
-// An empty entry of term 3 with an index below 16, and its length.
+// Returns a length-prefixed empty entry of term 3. `index` must be below 16.
 function entryHex(index: number): string {
   return `00000000000000060800100318${index.toString(16).padStart(2, "0")}`;
 }

@@ -1,49 +1,57 @@
-// What both kinds of stream have in common: frames of big-endian lengths and raft records, read as
-// they come and written many at a time.
+// Framing shared by both stream types: big-endian lengths and raft records, decoded incrementally and encoded
+// in batches.
 
 import { Message, MessageType, NONE } from "@kv/raft";
 import { decodeMessage, type Writer } from "@kv/raft/codec";
 import { TransportError } from "./errors.ts";
 import type { SendingType } from "./stats.ts";
 
-/** Most bytes of one message or entry on a stream. A length above the limit is garbage, not a message. */
+/** The maximum size of one message or entry on a stream. A larger length indicates corruption. */
 export const MESSAGE_LIMIT_BYTES: number = 512 * 1024 * 1024;
 
 /**
- * Most bytes of a message that is posted, as snapshots are. These hold all keys, and the last thousand changes with the
- * value before and after each; a member that does not get one never catches up. Node 20 has no larger piece of memory.
+ * The maximum size of a POSTed message. A snapshot holds all keys plus the last 1000 events with their old
+ * and new values, and a member that cannot receive it never catches up. 4 GiB is the largest buffer in Node
+ * 20.
  */
 export const POST_LIMIT_BYTES: number = 4 * 1024 * 1024 * 1024;
 
-/** The two kinds of stream, as their paths name them. */
+/** The two stream types, named as in their URL paths. */
 export type StreamKind = "msgapp" | "message";
 
-/** Turns the bytes of one stream, cut anywhere, into messages. One decoder serves one stream. */
+/** Decodes the bytes of one stream into messages, wherever the chunk boundaries fall. */
 export interface FrameDecoder {
-  /** Takes a chunk; it is kept until its frames have been read. */
+  /** Buffers a chunk without copying it, until its frames have been decoded. */
   push(chunk: Uint8Array): void;
   /**
-   * The next message, link heartbeats included, or null when its bytes have not all come.
-   * Nobody else changes its bytes; those of its entries may share a `buffer` with others.
+   * Returns the next message, which may be a link heartbeat, or null if it has not fully arrived. Its bytes
+   * are never modified afterwards, but its entries may share a `buffer` with other entries.
    *
-   * @throws {TransportError} E_FRAME or E_TOO_LARGE; the stream must then be closed, its rest has no meaning.
+   * @throws {TransportError} E_FRAME or E_TOO_LARGE. The caller must then close the stream.
    */
   next(): Message | null;
-  /** Bytes on the wire of the message that `next` returned last. */
+  /** The wire size of the message that `next` last returned. */
   readonly frameSizeBytes: number;
 }
 
-/** Turns messages into the bytes of one stream. One encoder serves one stream. */
+/** Encodes the messages of one stream. */
 export interface FrameEncoder {
   readonly sendingType: SendingType;
   write(writer: Writer, message: Message): void;
   writeLinkHeartbeat(writer: Writer): void;
 }
 
-/** Keeps a stream alive that has nothing to say; never given to raft. */
+/** Keeps an idle stream alive. It is never passed to raft. */
 export const LINK_HEARTBEAT: Message = new Message(MessageType.Heartbeat);
 
-/** A heartbeat from nobody to nobody, whatever its bytes: 3.4 writes two more than 2.3. */
+/** A link heartbeat that also tells a kv peer that its message stream to this member is not arriving. */
+export const STREAM_LOST_HEARTBEAT: Message = Object.assign(new Message(MessageType.Heartbeat), {
+  reject: true,
+});
+
+/**
+ * Whether a message is a heartbeat without sender or recipient. The encoding varies: etcd 3.4 adds two bytes.
+ */
 export function isLinkHeartbeat(message: Message): boolean {
   return message.type === MessageType.Heartbeat && message.to === NONE && message.from === NONE;
 }
@@ -51,29 +59,37 @@ export function isLinkHeartbeat(message: Message): boolean {
 const uint64Bytes = new Uint8Array(8);
 const uint64View = new DataView(uint64Bytes.buffer);
 
-/** Writes a safe non-negative integer as 8 bytes, big-endian. */
+/** Writes a non-negative safe integer as a big-endian uint64. */
 export function writeUint64(writer: Writer, value: number): void {
   uint64View.setUint32(0, Math.floor(value / 0x1_0000_0000));
   uint64View.setUint32(4, value >>> 0);
   writer.raw(uint64Bytes);
 }
 
-/** @throws {TransportError} E_TOO_LARGE */
+/**
+ * Returns `sizeBytes` if it is within the limit.
+ *
+ * @throws {TransportError} E_TOO_LARGE
+ */
 export function checkLength(sizeBytes: number, limitBytes: number = MESSAGE_LIMIT_BYTES): number {
   if (sizeBytes > limitBytes) {
     throw new TransportError(
       "E_TOO_LARGE",
-      `a frame announces ${sizeBytes} bytes, at most ${limitBytes} are allowed`,
+      `frame length ${sizeBytes} exceeds the limit of ${limitBytes} bytes`,
     );
   }
   return sizeBytes;
 }
 
-/** @throws {TransportError} E_FRAME if the bytes are not a message. */
+/**
+ * Decodes the message in a frame.
+ *
+ * @throws {TransportError} E_FRAME if the bytes are not a valid message.
+ */
 export function decodeFramedMessage(bytes: Uint8Array): Message {
   try {
     return decodeMessage(bytes);
   } catch (cause) {
-    throw new TransportError("E_FRAME", "a frame does not hold a raft message", { cause });
+    throw new TransportError("E_FRAME", "failed to decode raft message in frame", { cause });
   }
 }

@@ -4,13 +4,7 @@ import * as fc from "fast-check";
 import { afterEach, describe, expect, test } from "vitest";
 import { LINK_HEARTBEAT } from "./frames.ts";
 import { HttpBodyError, type HttpRequest, type HttpResponse } from "./http.ts";
-import {
-  CLUSTER,
-  Happenings,
-  ManualClock,
-  RecordingReceiver,
-  recordingLogger,
-} from "./member.test.support.ts";
+import { CLUSTER, EventLog, ManualClock, RecordingReceiver, recordingLogger } from "./member.test.support.ts";
 import { HttpTransport } from "./transport.ts";
 
 const US = parseNodeId("a");
@@ -25,7 +19,7 @@ const SENDER = {
 };
 const DIALLER = { ...SENDER, "x-raft-to": US };
 
-interface Asked {
+interface RequestSpec {
   readonly method?: string;
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
@@ -39,8 +33,8 @@ afterEach(async () => {
   await Promise.all(opened.splice(0).map((transport) => transport.close()));
 });
 
-// In the order of the checks of 2.3.8: each case passes all checks before its own.
-const POSTS: readonly (Asked & { name: string; status: number; text: string })[] = [
+// Listed in the order of etcd 2.3.8's checks. Each case passes all earlier checks.
+const POSTS: readonly (RequestSpec & { name: string; status: number; text: string })[] = [
   { name: "another method", method: "GET", path: "/raft", status: 405, text: "Method Not Allowed\n" },
   {
     name: "an old version",
@@ -50,7 +44,7 @@ const POSTS: readonly (Asked & { name: string; status: number; text: string })[]
     text: "incompatible version\n",
   },
   {
-    name: "a version that is none",
+    name: "an invalid version",
     path: "/raft",
     headers: { ...SENDER, "x-server-version": "x" },
     status: 412,
@@ -78,7 +72,7 @@ const POSTS: readonly (Asked & { name: string; status: number; text: string })[]
     text: "cluster ID mismatch\n",
   },
   {
-    name: "a body that breaks off",
+    name: "an aborted body",
     path: "/raft",
     headers: SENDER,
     bodyError: new HttpBodyError("aborted", ""),
@@ -94,7 +88,7 @@ const POSTS: readonly (Asked & { name: string; status: number; text: string })[]
     text: "error reading raft message\n",
   },
   {
-    name: "a body that is no message",
+    name: "an undecodable body",
     path: "/raft",
     headers: SENDER,
     body: Buffer.from("nonsense"),
@@ -110,7 +104,7 @@ const POSTS: readonly (Asked & { name: string; status: number; text: string })[]
     text: '{"message":"cannot process message from removed member"}',
   },
   {
-    name: "a message for somebody else",
+    name: "a misaddressed message",
     path: "/raft",
     headers: SENDER,
     body: heartbeat(PEER, parseNodeId("c")),
@@ -128,35 +122,35 @@ const POSTS: readonly (Asked & { name: string; status: number; text: string })[]
   { name: "a message", path: "/raft", headers: SENDER, body: heartbeat(PEER, US), status: 204, text: "" },
 ];
 
-describe("POST /raft answers", () => {
-  test.each(POSTS)("$status to $name", async (asked) => {
-    const { transport, happenings } = member();
+describe("POST /raft", () => {
+  test.each(POSTS)("returns $status for $name", async (spec) => {
+    const { transport, events } = member();
 
-    const response = await transport.handler(request({ method: "POST", ...asked }));
+    const response = await transport.handler(request({ method: "POST", ...spec }));
 
-    expect(response.status).toBe(asked.status);
-    expect(response.body ?? "").toBe(asked.text);
-    expect(headerOf(response, "Allow")).toBe(asked.status === 405 ? "POST" : undefined);
-    expect(headerOf(response, "X-Etcd-Cluster-ID")).toBe(asked.status === 405 ? undefined : CLUSTER);
-    expect(happenings.count(/^process/)).toBe(asked.name === "a message" ? 1 : 0);
+    expect(response.status).toBe(spec.status);
+    expect(response.body ?? "").toBe(spec.text);
+    expect(headerOf(response, "Allow")).toBe(spec.status === 405 ? "POST" : undefined);
+    expect(headerOf(response, "X-Etcd-Cluster-ID")).toBe(spec.status === 405 ? undefined : CLUSTER);
+    expect(events.count(/^process/)).toBe(spec.name === "a message" ? 1 : 0);
   });
 
-  test("and takes snapshots that are longer than any string", async () => {
+  test("accepts snapshots larger than the maximum string length", async () => {
     const { transport } = member();
-    const asked = { method: "POST", path: "/raft", headers: SENDER };
+    const spec = { method: "POST", path: "/raft", headers: SENDER };
     const limits: number[] = [];
     const body = (limit: number): Promise<Uint8Array> => {
       limits.push(limit);
       return Promise.resolve(encodeMessage(snapshot()));
     };
 
-    const response = await transport.handler({ ...request(asked), body });
+    const response = await transport.handler({ ...request(spec), body });
 
     expect(response.status).toBe(204);
     expect(limits).toEqual([4 * 1024 ** 3]);
   });
 
-  test("500 when raft cannot take the message", async () => {
+  test("returns 500 if the receiver throws", async () => {
     const { transport, receiver } = member();
     receiver.process = () => {
       throw new Error("stopped");
@@ -169,8 +163,8 @@ describe("POST /raft answers", () => {
     expect(response).toMatchObject({ status: 500, body: "error processing raft message\n" });
   });
 
-  test("no message that a node sends only to itself reaches raft", async () => {
-    const { transport, happenings } = member();
+  test("does not pass local message types to raft", async () => {
+    const { transport, events } = member();
     const internal = [
       MessageType.Hup,
       MessageType.Beat,
@@ -190,11 +184,11 @@ describe("POST /raft answers", () => {
       });
     }
 
-    expect(happenings.count(/^process/)).toBe(0);
+    expect(events.count(/^process/)).toBe(0);
   });
 
-  test("a message that owns its bytes, when the body is part of a large buffer", async () => {
-    const { transport, happenings } = member();
+  test("copies a body that is a view of a larger buffer", async () => {
+    const { transport, events } = member();
     const message = new Message(MessageType.Prop, US, PEER);
     message.entries = [{ term: 0, index: 0, type: 0, data: new Uint8Array(10) }];
     const encoded = encodeMessage(message);
@@ -204,12 +198,12 @@ describe("POST /raft answers", () => {
     const body = slab.subarray(100, 100 + encoded.length);
     await transport.handler(request({ method: "POST", path: "/raft", headers: SENDER, body }));
 
-    const received = (await happenings.until(/^process/)).message;
+    const received = (await events.until(/^process/)).message;
     expect(received?.entries[0]?.data?.buffer.byteLength).toBe(encoded.length);
   });
 });
 
-const STREAMS: readonly (Asked & { name: string; status: number; text: string })[] = [
+const STREAMS: readonly (RequestSpec & { name: string; status: number; text: string })[] = [
   {
     name: "another method",
     method: "POST",
@@ -246,14 +240,14 @@ const STREAMS: readonly (Asked & { name: string; status: number; text: string })
     text: "invalid path\n",
   },
   {
-    name: "the first stream version",
+    name: "the etcd 2.0 stream",
     path: "/raft/stream/b",
     headers: DIALLER,
     status: 404,
     text: "invalid path\n",
   },
   {
-    name: "an id that is none",
+    name: "an invalid ID",
     path: "/raft/stream/msgapp/xyz",
     headers: DIALLER,
     status: 404,
@@ -275,14 +269,14 @@ const STREAMS: readonly (Asked & { name: string; status: number; text: string })
     text: "error sender not found\n",
   },
   {
-    name: "a member looking for somebody else",
+    name: "a wrong X-Raft-To",
     path: "/raft/stream/message/b",
     headers: { ...DIALLER, "x-raft-to": "c" },
     status: 412,
     text: "to field mismatch\n",
   },
   {
-    name: "a member that does not say whom it looks for",
+    name: "a missing X-Raft-To",
     path: "/raft/stream/message/b",
     headers: SENDER,
     status: 412,
@@ -290,33 +284,36 @@ const STREAMS: readonly (Asked & { name: string; status: number; text: string })
   },
 ];
 
-describe("GET /raft/stream answers", () => {
-  test.each(STREAMS)("$status to $name", async (asked) => {
+describe("GET /raft/stream", () => {
+  test.each(STREAMS)("returns $status for $name", async (spec) => {
     const { transport } = member();
 
-    const response = await transport.handler(request({ method: "GET", ...asked }));
+    const response = await transport.handler(request({ method: "GET", ...spec }));
 
-    expect(response.status).toBe(asked.status);
-    expect(response.body).toBe(asked.text);
-    expect(headerOf(response, "Allow")).toBe(asked.status === 405 ? "GET" : undefined);
-    expect(headerOf(response, "X-Server-Version")).toBe(asked.status === 405 ? undefined : "2.3.8");
+    expect(response.status).toBe(spec.status);
+    expect(response.body).toBe(spec.text);
+    expect(headerOf(response, "Allow")).toBe(spec.status === 405 ? "GET" : undefined);
+    expect(headerOf(response, "X-Server-Version")).toBe(spec.status === 405 ? undefined : "2.3.8");
   });
 
-  test.each(["msgapp", "message"])("200 and an open body to a peer's %s stream", async (kind) => {
-    const { transport } = member();
+  test.each(["msgapp", "message"])(
+    "returns 200 and a streaming body for a peer's %s stream",
+    async (kind) => {
+      const { transport } = member();
 
-    const response = await transport.handler(
-      request({ method: "GET", path: `/raft/stream/${kind}/b`, headers: DIALLER }),
-    );
+      const response = await transport.handler(
+        request({ method: "GET", path: `/raft/stream/${kind}/b`, headers: DIALLER }),
+      );
 
-    expect(response.status).toBe(200);
-    expect(headerOf(response, "X-Etcd-Cluster-ID")).toBe(CLUSTER);
-    expect(headerOf(response, "X-Server-Version")).toBe("2.3.8");
-    expect(typeof response.body).toBe("object");
-  });
+      expect(response.status).toBe(200);
+      expect(headerOf(response, "X-Etcd-Cluster-ID")).toBe(CLUSTER);
+      expect(headerOf(response, "X-Server-Version")).toBe("2.3.8");
+      expect(typeof response.body).toBe("object");
+    },
+  );
 
-  test("no flood of strangers makes it remember more than 64 of them", async () => {
-    const { transport, happenings } = member();
+  test("registers at most 64 unknown members as remotes", async () => {
+    const { transport, events } = member();
     for (let i = 0; i < 100; i++) {
       const headers = {
         ...DIALLER,
@@ -329,46 +326,46 @@ describe("GET /raft/stream answers", () => {
       Array.from({ length: 100 }, (_, i) => new Message(MessageType.AppResp, parseNodeId(`f${i}`), US, 1)),
     );
 
-    expect(happenings.count(/^debug message to an unknown member/)).toBe(100 - 64);
+    expect(events.count(/^debug message to an unknown member/)).toBe(100 - 64);
   });
 });
 
-test("two processes that dial as one member by turns are told of", async () => {
-  const { transport, happenings } = member();
+test("warns if two processes alternately dial as the same member", async () => {
+  const { transport, events } = member();
   const dial = async (process: string): Promise<void> => {
     const headers = { ...DIALLER, "x-kv-process": process };
     await transport.handler(request({ method: "GET", path: `/raft/stream/message/${PEER}`, headers }));
   };
 
   for (const process of ["1", "2", "1"]) await dial(process);
-  expect(happenings.count(/^warn two processes run as one member/)).toBe(0);
+  expect(events.count(/^warn .*duplicate-peer-process/)).toBe(0);
   await dial("2");
 
-  expect(happenings.count(/^warn two processes run as one member/)).toBe(1);
+  expect(events.count(/^warn .*duplicate-peer-process/)).toBe(1);
 });
 
-test("only who speaks kv and names no process may take a proposal in a later term than its own", async () => {
+test("assumes that a peer checks a proposal's term unless it is kv and sends no process ID", async () => {
   const { transport } = member();
   const dial = async (headers: Readonly<Record<string, string>>): Promise<boolean> => {
     const path = `/raft/stream/message/${PEER}`;
     await transport.handler(request({ method: "GET", path, headers: { ...DIALLER, ...headers } }));
-    return transport.heedsTerms(PEER);
+    return transport.checksProposalTerm(PEER);
   };
 
-  expect(transport.heedsTerms(PEER)).toBe(true);
+  expect(transport.checksProposalTerm(PEER)).toBe(true);
   expect(await dial({ "x-kv-raft": "1" })).toBe(false);
   expect(await dial({ "x-kv-raft": "1", "x-kv-process": "1" })).toBe(true);
   expect(await dial({ "x-kv-raft": "1" })).toBe(false);
   expect(await dial({})).toBe(true); // etcd
 });
 
-test("a proposal waits a moment for a message stream, where somebody takes it back, and is posted then", async () => {
+test("returns a proposal to the receiver while the message stream may reopen, then POSTs it", async () => {
   const { transport, receiver } = member();
-  const told: string[] = [];
+  const reported: string[] = [];
   Object.assign(receiver, {
-    proposalKept: ({ term }: Message) => told.push(`kept ${term}`),
-    proposalPosted: ({ term }: Message) => told.push(`posted ${term}`),
-    streamOpened: (id: NodeId) => told.push(`opened by ${id}`),
+    proposalKept: ({ term }: Message) => reported.push(`kept ${term}`),
+    proposalPosted: ({ term }: Message) => reported.push(`posted ${term}`),
+    streamOpened: (id: NodeId) => reported.push(`opened by ${id}`),
   });
   const propose = (term: number): void => transport.send([new Message(MessageType.Prop, PEER, US, term)]);
   const path = `/raft/stream/message/${PEER}`;
@@ -376,22 +373,22 @@ test("a proposal waits a moment for a message stream, where somebody takes it ba
   propose(1);
   const { body } = await transport.handler(request({ method: "GET", path, headers: DIALLER }));
   propose(2);
-  await transport.handler(request({ method: "GET", path, headers: DIALLER })); // takes the place of the first
+  await transport.handler(request({ method: "GET", path, headers: DIALLER })); // replaces the first stream
 
-  expect(told).toEqual(["kept 1", `opened by ${PEER}`, "kept 2", `opened by ${PEER}`]);
+  expect(reported).toEqual(["kept 1", `opened by ${PEER}`, "kept 2", `opened by ${PEER}`]);
   expect(body).not.toBeNull();
 
   const other = member();
   Object.assign(other.receiver, {
-    proposalKept: () => told.push("kept"),
-    proposalPosted: () => told.push("posted"),
+    proposalKept: () => reported.push("kept"),
+    proposalPosted: () => reported.push("posted"),
   });
   other.clock.advance(2_000);
   other.transport.send([new Message(MessageType.Prop, PEER, US, 3)]);
-  expect(told.at(-1)).toBe("posted");
+  expect(reported.at(-1)).toBe("posted");
 });
 
-const SNAPSHOTS: readonly (Asked & { name: string; status: number; text: string })[] = [
+const SNAPSHOTS: readonly (RequestSpec & { name: string; status: number; text: string })[] = [
   {
     name: "another method",
     method: "PUT",
@@ -441,18 +438,18 @@ const SNAPSHOTS: readonly (Asked & { name: string; status: number; text: string 
   },
 ];
 
-describe("POST /raft/snapshot answers", () => {
-  test.each(SNAPSHOTS)("$status to $name", async (asked) => {
-    const { transport, happenings } = member();
+describe("POST /raft/snapshot", () => {
+  test.each(SNAPSHOTS)("returns $status for $name", async (spec) => {
+    const { transport, events } = member();
 
-    const response = await transport.handler(request({ method: "POST", ...asked }));
+    const response = await transport.handler(request({ method: "POST", ...spec }));
 
-    expect(response.status).toBe(asked.status);
-    expect(response.body ?? "").toBe(asked.text);
-    expect(happenings.count(/^process 7/)).toBe(asked.status === 204 ? 1 : 0);
+    expect(response.status).toBe(spec.status);
+    expect(response.body ?? "").toBe(spec.text);
+    expect(events.count(/^process 7/)).toBe(spec.status === 204 ? 1 : 0);
   });
 
-  test("400 to a giant length, without waiting for its bytes", async () => {
+  test("returns 400 for an oversized length without reading further", async () => {
     const { transport } = member();
     const chunks = [Buffer.from("7fffffffffffffff", "hex")];
 
@@ -463,7 +460,7 @@ describe("POST /raft/snapshot answers", () => {
     expect(response.status).toBe(400);
   });
 
-  test("500 to a database of more than 8 GiB", async () => {
+  test("returns 500 for a database above 8 GiB", async () => {
     const { transport } = member();
     const large = new Uint8Array(64 << 20);
     const chunks = [framed(snapshot()), ...Array.from({ length: 129 }, () => large)];
@@ -475,17 +472,17 @@ describe("POST /raft/snapshot answers", () => {
     expect(response.status).toBe(500);
   });
 
-  test("500 when the sender breaks off inside its database", async () => {
-    const { transport, happenings } = member();
+  test("returns 500 if the sender disconnects during the database", async () => {
+    const { transport, events } = member();
     const broken = request({ method: "POST", path: "/raft/snapshot", headers: SENDER });
     const response = await transport.handler({ ...broken, chunks: brokenOff() });
 
     expect(response.status).toBe(500);
-    expect(happenings.count(/^process/)).toBe(0);
+    expect(events.count(/^process/)).toBe(0);
   });
 });
 
-test("probing answers everybody, with the time of day", async () => {
+test("responds to any probe with the wall-clock time", async () => {
   const { transport } = member();
 
   const response = await transport.handler(request({ method: "GET", path: "/raft/probing" }));
@@ -495,7 +492,7 @@ test("probing answers everybody, with the time of day", async () => {
 });
 
 test.each(["/", "/members", "/version", "/raft/", "/raft/stream", "/raftx", "/leases", "/v2/keys"])(
-  "%s is not known here",
+  "returns 404 for %s",
   async (path) => {
     const { transport } = member();
 
@@ -506,7 +503,7 @@ test.each(["/", "/members", "/version", "/raft/", "/raft/stream", "/raftx", "/le
   },
 );
 
-test("any bytes in any body are answered, and raft sees only what reads as a message", async () => {
+test("responds to arbitrary request bodies without throwing", async () => {
   const { transport } = member();
   await fc.assert(
     fc.asyncProperty(
@@ -523,7 +520,7 @@ test("any bytes in any body are answered, and raft sees only what reads as a mes
   );
 });
 
-test("any path, method and headers are answered", async () => {
+test("responds to arbitrary paths, methods and headers without throwing", async () => {
   const { transport } = member();
   const text = fc.uint8Array({ maxLength: 20 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
   const someHeaders = fc.record(
@@ -554,35 +551,35 @@ test("any path, method and headers are answered", async () => {
 
 function member(): {
   transport: HttpTransport;
-  happenings: Happenings;
+  events: EventLog;
   receiver: RecordingReceiver;
   clock: ManualClock;
 } {
-  const happenings = new Happenings();
-  const receiver = new RecordingReceiver(happenings);
+  const events = new EventLog();
+  const receiver = new RecordingReceiver(events);
   receiver.removed.add(REMOVED);
-  const clock = new ManualClock(happenings);
+  const clock = new ManualClock(events);
   const transport = new HttpTransport(
     { id: US, clusterId: CLUSTER, peerUrls: [], version: "2.3.8", minClusterVersion: "2.2.0" },
-    { receiver, stats: receiver, clock, logger: recordingLogger(happenings) },
+    { receiver, stats: receiver, clock, logger: recordingLogger(events) },
   );
   transport.addPeer(PEER, ["http://127.0.0.1:1"]);
   opened.push(transport);
-  return { transport, happenings, receiver, clock };
+  return { transport, events, receiver, clock };
 }
 
-function request(asked: Asked): HttpRequest {
-  const { bodyError, body = new Uint8Array(0) } = asked;
+function request(spec: RequestSpec): HttpRequest {
+  const { bodyError, body = new Uint8Array(0) } = spec;
   async function* chunks(): AsyncGenerator<Uint8Array> {
-    yield* asked.chunks ?? [];
+    yield* spec.chunks ?? [];
   }
   return {
-    method: asked.method ?? "GET",
-    path: asked.path,
-    rawPath: asked.path,
+    method: spec.method ?? "GET",
+    path: spec.path,
+    rawPath: spec.path,
     query: "",
-    header: (name) => asked.headers?.[name],
-    headers: Object.entries(asked.headers ?? {}),
+    header: (name) => spec.headers?.[name],
+    headers: Object.entries(spec.headers ?? {}),
     body: () => (bodyError === undefined ? Promise.resolve(body) : Promise.reject(bodyError)),
     latin1: () => Promise.reject(new Error("peers send bytes")),
     chunks: chunks(),

@@ -1,50 +1,58 @@
-// The HTTP seam: handlers are functions from request to response and never see a socket; engines
-// turn bytes into requests and responses into bytes. Types only.
+// The interface between HTTP handlers and engines. A handler maps a request to a response and never sees a
+// socket. An engine parses requests and writes responses.
 
 /**
- * The HTTP seam: what a handler gets and gives, whichever engine carries it.
+ * Request, response and handler types that are independent of the HTTP engine.
  *
  * @module @kv/rafthttp/http
  */
 
-/** One request as a handler sees it. */
+/** An HTTP request as passed to a handler. */
 export interface HttpRequest {
-  /** As received, case-sensitive: `GET`. */
+  /** The method as received, case-sensitive, such as `GET`. */
   readonly method: string;
-  /** Percent-decoded once, without the query. Bytes that are not UTF-8 are lone surrogates U+DC80 to U+DCFF. */
+  /**
+   * The path without the query, percent-decoded once. Invalid UTF-8 bytes become surrogates U+DC80 to U+DCFF.
+   */
   readonly path: string;
-  /** The path as it was sent, still encoded. */
+  /** The path as received, still percent-encoded. */
   readonly rawPath: string;
-  /** Raw, without the question mark; parsed by who needs it. */
+  /** The unparsed query string, without the question mark. */
   readonly query: string;
-  /** The first value of a header; `name` is lower case. */
+  /** Returns the first value of a header. `name` must be lower case. */
   header(name: string): string | undefined;
-  /** All headers in the order and case in which they were sent. Built when asked, for those who pass requests on. */
+  /** All headers in their original order and case. Built lazily, for handlers that proxy requests. */
   readonly headers: HttpHeaders;
   /**
-   * The whole body: returned, not promised, when it is there or there is none.
+   * Reads the whole body. Returns synchronously if the body is empty or has already arrived.
    *
-   * @throws {HttpBodyError} (at once or as a rejection) code `too_large` beyond `limit` bytes, `aborted` when
-   *   the client went away.
+   * @throws {HttpBodyError} Thrown or as a rejection: `too_large` above `limit` bytes, `aborted` if the
+   *   client disconnected.
    */
   body(limit: number): Uint8Array | Promise<Uint8Array>;
-  /** The same as a text of one character per byte; may cost less than a text made of the bytes. Excludes `body`. */
+  /**
+   * Reads the body as a latin1 string, which may be cheaper than decoding `body`. Use only one of the two.
+   */
   latin1(limit: number): string | Promise<string>;
-  /** The body in pieces, for streams. Excludes both. */
+  /** The body as a stream of chunks. It cannot be combined with `body` or `latin1`. */
   readonly chunks: AsyncIterable<Uint8Array>;
   readonly remote: { readonly address: string; readonly commonName?: string };
-  /** Whether the connection itself has TLS. */
+  /** Whether this connection uses TLS. */
   readonly isSecure?: boolean;
-  /** Aborted when the client is gone, or with a `ListenerClosingError` when the listener closes; created on first use. */
+  /**
+   * Aborts when the client disconnects, or with a `ListenerClosingError` when the listener closes. Created
+   * lazily.
+   */
   readonly signal: AbortSignal;
 }
 
-/** Headers in the order in which they are sent. */
+/** Header names and values in wire order. */
 export type HttpHeaders = readonly (readonly [name: string, value: string])[];
 
 /**
- * One response. A list is a body in pieces. A stream body is sent as it comes, its head at once; it is cut (not
- * ended) when the iterator throws.
+ * An HTTP response. An array body is sent as the concatenation of its parts. For an async iterable, the
+ * headers are sent immediately and each chunk as it is produced; if the iterator throws, the connection is
+ * aborted.
  */
 export interface HttpResponse {
   readonly status: number;
@@ -56,17 +64,18 @@ export interface HttpResponse {
     | AsyncIterable<Uint8Array | string>
     | null;
   /**
-   * On the answer to a GET that depends on its head alone: answers another GET with the same head but for this path,
-   * as it was sent, with a short text; null: ask the handler. An engine need not use it. Whoever changes answers on
-   * their way, or refuses some requests, leaves it out.
+   * An optional fast path for a GET whose response depends only on the request line and headers. The engine
+   * may call it for a later GET that differs only in its raw path. It returns a response with a short text
+   * body, or null to fall back to the handler. Middleware that modifies responses or rejects requests must
+   * omit it.
    */
   readonly again?: (rawPath: string) => (HttpResponse & { readonly body: string }) | null;
 }
 
-/** A handler: from request to response, without a socket in sight. An answer that is known at once is returned, not promised. */
+/** Maps a request to a response. It returns synchronously if the response is already known. */
 export type HttpHandler = (request: HttpRequest) => HttpResponse | Promise<HttpResponse>;
 
-/** Why a body could not be read. */
+/** A failure to read a request body. */
 export class HttpBodyError extends Error {
   override readonly name = "HttpBodyError";
   readonly code: "too_large" | "aborted";
@@ -77,7 +86,10 @@ export class HttpBodyError extends Error {
   }
 }
 
-/** The reason of a signal while its client may still wait: it gets an answer that was on its way, but no more of a stream. */
+/**
+ * The abort reason when the listener closes while the client is still connected. A pending response is still
+ * delivered, but a stream stops.
+ */
 export class ListenerClosingError extends HttpBodyError {
   constructor() {
     super("aborted", "listener is closing");

@@ -1,28 +1,29 @@
 /**
- * The transport between members.
+ * An HTTP transport for raft messages, compatible with the peer protocol of etcd 2.3.
  *
  * @module @kv/rafthttp
  */
 
-// The transport
+// Transport
 export { HttpTransport, type HttpTransportDeps, type HttpTransportOptions } from "./transport.ts";
 export type { RaftReceiver } from "./receiver.ts";
-export type { PeerDialect } from "./announcement.ts";
+export type { PeerProtocol } from "./capabilities.ts";
 export type { PeerStats, SendingType } from "./stats.ts";
 export { peerConnector, type PeerTls, type PeerTlsSource } from "./dispatcher.ts";
-export { systemHosts, type Hosts } from "./host-lookup.ts";
-export { checkIdentity } from "./identity.ts";
+export type { PeerHttpClient, PeerNetwork, PeerRequest, PeerResponse } from "./network.ts";
+export { systemHosts, type Hosts } from "./dns-cache.ts";
+export { checkServerIdentity } from "./tls-identity.ts";
 export { systemClock, type Clock } from "./clock.ts";
 export { WarningLimiter, type LogFields, type Logger } from "./log.ts";
 export { TransportError, type TransportErrorCode } from "./errors.ts";
 
-// Questions to other members, and our answers to theirs
+// Peer queries and their encodings
 export {
   fetchMembers,
-  fetchPast,
+  fetchLogDigest,
   fetchStatus,
   fetchVersion,
-  type AskOptions,
+  type FetchOptions,
   type RemoteCluster,
   type RemoteVersions,
 } from "./peer-client.ts";
@@ -30,7 +31,7 @@ export { encodeMembersJson, type MemberInfo } from "./members-json.ts";
 export { compareMinorVersions, parseVersion, type Version } from "./versions.ts";
 export { parsePeerUrl } from "./url-picker.ts";
 
-// The HTTP seam
+// HTTP handler interface
 export {
   HttpBodyError,
   type HttpHandler,
@@ -38,3 +39,6 @@ export {
   type HttpRequest,
   type HttpResponse,
 } from "./http.ts";
+
+// Deprecated aliases
+export { checkIdentity, fetchPast, type AskOptions, type PeerDialect } from "./deprecated.ts";

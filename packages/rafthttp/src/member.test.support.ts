@@ -1,5 +1,4 @@
-// Members for the tests of this package: a clock that is turned by hand, a record of everything that
-// happens, and a minimal engine on node:http.
+// Test fixtures: a manual clock, an event log, and members with a minimal HTTP engine on node:http.
 
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -7,7 +6,7 @@ import type { Server as HttpsServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import type { Message, NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
-import type { PeerDialect } from "./announcement.ts";
+import type { PeerProtocol } from "./capabilities.ts";
 import type { Clock } from "./clock.ts";
 import { HttpBodyError, type HttpHandler, type HttpRequest } from "./http.ts";
 import type { Logger } from "./log.ts";
@@ -17,14 +16,14 @@ import { HttpTransport, type HttpTransportOptions } from "./transport.ts";
 
 export const CLUSTER: NodeId = parseNodeId("c1");
 
-/** Time that passes only in `advance`. */
+/** A clock that moves only in `advance`. */
 export class ManualClock implements Clock {
   #now = 1000;
-  readonly #happenings: Happenings;
+  readonly #events: EventLog;
   #timers: { readonly at: number; readonly callback: () => void }[] = [];
 
-  constructor(happenings: Happenings) {
-    this.#happenings = happenings;
+  constructor(events: EventLog) {
+    this.#events = events;
   }
 
   now(): number {
@@ -42,7 +41,7 @@ export class ManualClock implements Clock {
   after(delayMs: number, callback: () => void): () => void {
     const timer = { at: this.#now + delayMs, callback };
     this.#timers.push(timer);
-    this.#happenings.add(`timer ${delayMs}`);
+    this.#events.add(`timer ${delayMs}`);
     return () => {
       this.#timers = this.#timers.filter((other) => other !== timer);
     };
@@ -61,15 +60,15 @@ export class ManualClock implements Clock {
   }
 }
 
-/** Something that happened, as a line of text; messages beside it. */
-export interface Happening {
+/** A recorded event: a line of text and, for a received message, the message. */
+export interface RecordedEvent {
   readonly what: string;
   readonly message: Message | null;
 }
 
-/** Everything that happened to a member, in order, and a way to wait for more. */
-export class Happenings {
-  readonly list: Happening[] = [];
+/** Records a member's events in order and lets tests wait for them. */
+export class EventLog {
+  readonly list: RecordedEvent[] = [];
   #waiting: (() => void)[] = [];
 
   add(what: string, message: Message | null = null): void {
@@ -83,8 +82,8 @@ export class Happenings {
     return this.list.filter(({ what }) => pattern.test(what)).length;
   }
 
-  /** Resolves when `pattern` has been seen `times` times since the beginning. */
-  async until(pattern: RegExp, times: number = 1): Promise<Happening> {
+  /** Resolves with the nth event that matches `pattern`, counting past events. */
+  async until(pattern: RegExp, times: number = 1): Promise<RecordedEvent> {
     for (;;) {
       const found = this.list.filter(({ what }) => pattern.test(what))[times - 1];
       if (found !== undefined) return found;
@@ -93,17 +92,17 @@ export class Happenings {
   }
 }
 
-/** A receiver that writes down what it is told. */
+/** A receiver that records every call as an event. */
 export class RecordingReceiver implements RaftReceiver, PeerStats {
   readonly removed: Set<NodeId> = new Set();
-  readonly #happenings: Happenings;
+  readonly #events: EventLog;
 
-  constructor(happenings: Happenings) {
-    this.#happenings = happenings;
+  constructor(events: EventLog) {
+    this.#events = events;
   }
 
   process(message: Message): void {
-    this.#happenings.add(`process ${message.type} from ${message.from}`, message);
+    this.#events.add(`process ${message.type} from ${message.from}`, message);
   }
 
   isRemoved(id: NodeId): boolean {
@@ -111,61 +110,61 @@ export class RecordingReceiver implements RaftReceiver, PeerStats {
   }
 
   reportUnreachable(id: NodeId): void {
-    this.#happenings.add(`unreachable ${id}`);
+    this.#events.add(`unreachable ${id}`);
   }
 
   reportSnapshot(id: NodeId, delivered: boolean): void {
-    this.#happenings.add(`snapshot ${id} ${delivered ? "delivered" : "lost"}`);
+    this.#events.add(`snapshot ${id} ${delivered ? "delivered" : "lost"}`);
   }
 
-  peerDialect(id: NodeId, dialect: PeerDialect): void {
-    this.#happenings.add(`${id} reads ${dialect}`);
+  peerDialect(id: NodeId, dialect: PeerProtocol): void {
+    this.#events.add(`${id} reads ${dialect}`);
   }
 
   processEnded(id: NodeId): void {
-    this.#happenings.add(`${id} has ended`);
+    this.#events.add(`${id} has ended`);
   }
 
   removedByCluster(): void {
-    this.#happenings.add("removed by cluster");
+    this.#events.add("removed by cluster");
   }
 
   probed(id: NodeId, roundTripMs: number, clockDifferenceMs: number): void {
-    this.#happenings.add(`probed ${id} in ${roundTripMs} ms, ahead by ${clockDifferenceMs} ms`);
+    this.#events.add(`probed ${id} in ${roundTripMs} ms, ahead by ${clockDifferenceMs} ms`);
   }
 
   sentAppend(to: NodeId, sizeBytes: number): void {
-    this.#happenings.add(`sent append ${to} ${sizeBytes}`);
+    this.#events.add(`sent append ${to} ${sizeBytes}`);
   }
 
   receivedAppend(from: NodeId, sizeBytes: number): void {
-    this.#happenings.add(`received append ${from} ${sizeBytes}`);
+    this.#events.add(`received append ${from} ${sizeBytes}`);
   }
 
   followerSucceeded(id: NodeId, latencyMs: number): void {
-    this.#happenings.add(`succeeded ${id} ${latencyMs}`);
+    this.#events.add(`succeeded ${id} ${latencyMs}`);
   }
 
   followerFailed(id: NodeId): void {
-    this.#happenings.add(`failed ${id}`);
+    this.#events.add(`failed ${id}`);
   }
 }
 
-/** A logger that writes into the same record. */
-export function recordingLogger(happenings: Happenings): Logger {
+/** Returns a logger that records every line as an event. */
+export function recordingLogger(events: EventLog): Logger {
   const at =
     (level: string) =>
     (message: string, fields: object = {}): void =>
-      happenings.add(`${level} ${message} ${JSON.stringify(fields)}`);
+      events.add(`${level} ${message} ${JSON.stringify(fields)}`);
   return { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
 }
 
-/** A whole member but for its raft: transport, listener, clock, record. */
+/** A member without raft: a transport, a listener, a clock and an event log. */
 export class TestMember {
   readonly id: NodeId;
-  readonly happenings: Happenings = new Happenings();
-  readonly clock: ManualClock = new ManualClock(this.happenings);
-  readonly receiver: RecordingReceiver = new RecordingReceiver(this.happenings);
+  readonly events: EventLog = new EventLog();
+  readonly clock: ManualClock = new ManualClock(this.events);
+  readonly receiver: RecordingReceiver = new RecordingReceiver(this.events);
   readonly server: Server;
   readonly transport: HttpTransport;
 
@@ -176,12 +175,12 @@ export class TestMember {
       receiver: this.receiver,
       stats: this.receiver,
       clock: this.clock,
-      logger: recordingLogger(this.happenings),
+      logger: recordingLogger(this.events),
     });
-    serve(server, this.transport.handler, this.happenings);
+    serve(server, this.transport.handler, this.events);
   }
 
-  /** Listens on `port`, or on one that the system chooses. */
+  /** Starts a member on `port`, by default an ephemeral one. */
   static async start(
     id: string,
     port: number = 0,
@@ -217,7 +216,7 @@ export class TestMember {
   }
 }
 
-/** Two members that know each other, with all four streams up. */
+/** Starts two members that are each other's peers, and waits until all four streams are open. */
 export async function connectedPair(): Promise<
   AsyncDisposable & { readonly a: TestMember; readonly b: TestMember }
 > {
@@ -225,10 +224,10 @@ export async function connectedPair(): Promise<
   const b = await TestMember.start("b");
   a.transport.addPeer(b.id, [b.url]);
   b.transport.addPeer(a.id, [a.url]);
-  await a.happenings.until(/^200 GET \/raft\/stream\/msgapp\/b/);
-  await a.happenings.until(/^200 GET \/raft\/stream\/message\/b/);
-  await b.happenings.until(/^200 GET \/raft\/stream\/msgapp\/a/);
-  await b.happenings.until(/^200 GET \/raft\/stream\/message\/a/);
+  await a.events.until(/^200 GET \/raft\/stream\/msgapp\/b/);
+  await a.events.until(/^200 GET \/raft\/stream\/message\/b/);
+  await b.events.until(/^200 GET \/raft\/stream\/msgapp\/a/);
+  await b.events.until(/^200 GET \/raft\/stream\/message\/a/);
   return {
     a,
     b,
@@ -239,7 +238,7 @@ export async function connectedPair(): Promise<
   };
 }
 
-/** Where a server listens. */
+/** Returns the TCP port of a listening server. */
 export function portOf(server: { address(): AddressInfo | string | null }): number {
   const address = server.address();
   if (address === null || typeof address === "string") throw new Error("the server listens on a port");
@@ -250,21 +249,21 @@ function urlOf(server: Server): string {
   return `http://127.0.0.1:${portOf(server)}`;
 }
 
-/** The least that an engine does. Records `<status> <method> <path>` of each answer. */
-export function serve(server: Server | HttpsServer, handler: HttpHandler, happenings: Happenings): void {
+/** A minimal HTTP engine. It records `<status> <method> <path>` for each response. */
+export function serve(server: Server | HttpsServer, handler: HttpHandler, events: EventLog): void {
   server.on("request", (incoming, outgoing) => {
-    void answer(handler, incoming, outgoing, happenings).catch((error: unknown) => {
-      happenings.add(`cut ${incoming.method} ${incoming.url} ${String(error)}`);
+    void respond(handler, incoming, outgoing, events).catch((error: unknown) => {
+      events.add(`cut ${incoming.method} ${incoming.url} ${String(error)}`);
       outgoing.destroy();
     });
   });
 }
 
-async function answer(
+async function respond(
   handler: HttpHandler,
   incoming: IncomingMessage,
   outgoing: ServerResponse,
-  happenings: Happenings,
+  events: EventLog,
 ): Promise<void> {
   const gone = new AbortController();
   outgoing.on("close", () => gone.abort());
@@ -286,7 +285,7 @@ async function answer(
     response.status,
     response.headers.map(([name, value]): [string, string] => [name, value]).flat(),
   );
-  happenings.add(`${response.status} ${request.method} ${request.path}`);
+  events.add(`${response.status} ${request.method} ${request.path}`);
   const { body } = response;
   if (body === null || typeof body === "string" || body instanceof Uint8Array) {
     outgoing.end(body ?? undefined);
@@ -294,9 +293,21 @@ async function answer(
   }
   outgoing.flushHeaders();
   for await (const chunk of body) {
-    if (!outgoing.write(chunk)) await Promise.race([once(outgoing, "drain"), once(outgoing, "close")]);
+    if (gone.signal.aborted) break;
+    if (!outgoing.write(chunk)) await drained(outgoing);
   }
   outgoing.end();
+}
+
+/** Resolves when the response can take more data, or has closed. */
+function drained(outgoing: ServerResponse): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      outgoing.off("drain", done).off("close", done);
+      resolve();
+    };
+    outgoing.on("drain", done).on("close", done);
+  });
 }
 
 async function readBody(incoming: IncomingMessage, limit: number): Promise<Uint8Array> {

@@ -4,12 +4,12 @@ import { expect, test, vi } from "vitest";
 import { TransportError } from "./errors.ts";
 import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
 
-// As 2.3.8 answered.
+// Recorded from etcd 2.3.8.
 const RECORDED =
   '[{"id":3231065500987551409,"peerURLs":["http://127.0.0.1:22212"]},{"id":14926168586145543212,' +
   '"peerURLs":["http://127.0.0.1:22202"],"name":"A","clientURLs":["http://127.0.0.1:22200"]}]\n';
 
-test("ids above 2^53 are read and written exactly", () => {
+test("reads and writes IDs above 2^53 exactly", () => {
   const members = decodeMembersJson(RECORDED);
 
   expect(members).toEqual([
@@ -25,7 +25,7 @@ test("ids above 2^53 are read and written exactly", () => {
   expect(encodeMembersJson(members.toReversed())).toBe(RECORDED);
 });
 
-test("ids are read where JSON.parse tells a reviver no digits, as on Node 20", () => {
+test("reads IDs if JSON.parse gives revivers no source text, as on Node 20", () => {
   const { parse } = JSON;
   const older = vi.spyOn(JSON, "parse").mockImplementation((text, reviver) =>
     parse(
@@ -43,7 +43,7 @@ test("ids are read where JSON.parse tells a reviver no digits, as on Node 20", (
   }
 });
 
-test("any members survive the round trip", () => {
+test("round-trips arbitrary members", () => {
   const id = fc.bigInt({ min: 1n, max: (1n << 64n) - 1n }).map((value) => parseNodeId(value.toString(16)));
   const urls = fc.array(fc.string());
   const member = fc.record({ id, name: fc.string({ unit: "grapheme" }), peerUrls: urls, clientUrls: urls });
@@ -57,7 +57,7 @@ test("any members survive the round trip", () => {
   );
 });
 
-test("names are escaped as Go escapes them", () => {
+test("escapes names as Go does", () => {
   const member = { id: parseNodeId("1"), name: '<&>"\\\u2028\ud800', peerUrls: [], clientUrls: [] };
 
   expect(encodeMembersJson([member])).toBe(
@@ -80,11 +80,11 @@ test.each([
   '[{"id":123456789012345678901}]',
   '[{"id":1,"peerURLs":[2]}]',
   '[{"id":1,"peerURLs":"http://a"}]',
-])("%j is not a member list", (json) => {
+])("rejects %j", (json) => {
   expect(() => decodeMembersJson(json)).toThrow(TransportError);
 });
 
-test("what a newer member adds is ignored", () => {
+test("ignores unknown fields", () => {
   const json = '[{"id":1,"peerURLs":["http://a:1"],"isLearner":false,"more":{"x":[1]}}]';
 
   expect(decodeMembersJson(json)).toEqual([{ id: "1", name: "", peerUrls: ["http://a:1"], clientUrls: [] }]);

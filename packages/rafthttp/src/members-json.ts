@@ -1,11 +1,11 @@
-// The member list as members exchange it: GET /members on a peer URL. Ids are bare 64-bit numbers
-// there, above what a JavaScript number can hold, so they are read and written digit by digit.
+// The JSON codec for GET /members on a peer URL. IDs are bare 64-bit numbers there, which exceed the
+// precision of a JavaScript number, so they are handled as digit strings.
 
 import type { NodeId } from "@kv/raft";
 import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
 import { TransportError } from "./errors.ts";
 
-/** A member as others see it; `name` is "" and `clientUrls` empty until it has published them. */
+/** A member as its peers see it. `name` and `clientUrls` are empty until the member has published them. */
 export interface MemberInfo {
   readonly id: NodeId;
   readonly name: string;
@@ -13,14 +13,14 @@ export interface MemberInfo {
   readonly clientUrls: readonly string[];
 }
 
-/** The body of an answer to GET /members: ascending by id, a newline at the end. */
+/** Encodes the response to GET /members, sorted by ID and with a trailing newline. */
 export function encodeMembersJson(members: readonly MemberInfo[]): string {
   const items = members.toSorted((a, b) => compareNodeIds(a.id, b.id)).map(encodeMember);
   return `[${items.join(",")}]\n`;
 }
 
 /**
- * Reads the answer to GET /members.
+ * Decodes the response to GET /members.
  *
  * @throws {TransportError} E_FRAME if it is not a list of members.
  */
@@ -43,7 +43,7 @@ function quoteList(texts: readonly string[]): string {
 
 const HTML_UNSAFE = /[<>&\u2028\u2029]/g;
 
-// As Go's encoder writes it: HTML characters escaped, what is not Unicode replaced.
+// Quotes a string as Go's encoder does: HTML characters are escaped and invalid Unicode is replaced.
 function quote(text: string): string {
   return JSON.stringify(text.toWellFormed()).replace(
     HTML_UNSAFE,
@@ -51,20 +51,20 @@ function quote(text: string): string {
   );
 }
 
-/** Only a key stands in front of a colon, and the quotes in a text are escaped: this finds ids and nothing else. */
+/** Matches only `id` keys: only a key precedes a colon, and quotes inside strings are escaped. */
 const ID = /"id"\s*:\s*(?:(\d{1,20})(?=\s*[,}])|)/g;
 
-// Numeric ids become texts before they are read as numbers, which would round them. What JSON.parse tells a reviver of
-// the digits would do as well, but Node 20 does not tell it.
+// Quotes numeric IDs before parsing, because JSON.parse would round them. A reviver could read the source
+// text instead, but not on Node 20.
 function parseJson(json: string): unknown {
   const text = json.replace(ID, (_, digits: string | undefined) => {
-    if (digits === undefined) throw new TransportError("E_FRAME", "an id is not a whole number");
+    if (digits === undefined) throw new TransportError("E_FRAME", "member ID is not an integer");
     return `"id":"${digits}"`;
   });
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw new TransportError("E_FRAME", "the member list cannot be read", { cause });
+    throw new TransportError("E_FRAME", "failed to parse the member list", { cause });
   }
 }
 
@@ -84,7 +84,7 @@ function readId(digits: string): NodeId {
   try {
     return nodeIdFromBigInt(BigInt(digits));
   } catch (cause) {
-    throw new TransportError("E_FRAME", `${digits} is no id of a member`, { cause });
+    throw new TransportError("E_FRAME", `invalid member ID ${digits}`, { cause });
   }
 }
 
@@ -95,7 +95,7 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
 function asTexts(value: unknown): readonly string[] {
   if (value === undefined || value === null) return [];
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) {
-    throw new TransportError("E_FRAME", "a list of URLs is not a list of texts");
+    throw new TransportError("E_FRAME", "member URLs are not a list of strings");
   }
   return value;
 }

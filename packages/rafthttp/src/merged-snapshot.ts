@@ -1,5 +1,5 @@
-// The body of POST /raft/snapshot: a big-endian length, an encoded MsgSnap, then the sender's v3
-// database up to the end. The database is read and dropped.
+// Parses the body of POST /raft/snapshot: a big-endian length, an encoded MsgSnap, and the sender's v3
+// database. The database is read and discarded.
 
 import type { Message } from "@kv/raft";
 import { ByteQueue } from "./byte-queue.ts";
@@ -7,33 +7,29 @@ import { TransportError } from "./errors.ts";
 import { checkLength, decodeFramedMessage, POST_LIMIT_BYTES } from "./frames.ts";
 
 const LENGTH_BYTES = 8;
-/** The largest database that etcd 3 supports; more is not a snapshot. */
+/** The largest database that etcd 3 supports. */
 const DATABASE_LIMIT_BYTES: number = 8 * 1024 ** 3;
 
-/** Reads one such body: first `readMessage`, then `skipDatabase`. */
+/** Reads one merged snapshot. Call `readMessage` first, then `skipDatabase`. */
 export class MergedSnapshotReader {
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #queue = new ByteQueue();
-  #messageBytes = 0;
+  /** The size of the encoded message, valid after `readMessage`. */
+  messageBytes = 0;
 
   constructor(chunks: AsyncIterable<Uint8Array>) {
     this.#chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Size of the encoded message, once it has been read. */
-  get messageBytes(): number {
-    return this.#messageBytes;
-  }
-
-  /** @throws {TransportError} E_FRAME or E_TOO_LARGE; or whatever the chunks throw. */
+  /** @throws {TransportError} E_FRAME or E_TOO_LARGE. Errors from the body are passed on. */
   async readMessage(): Promise<Message> {
     await this.#fill(LENGTH_BYTES);
-    this.#messageBytes = checkLength(this.#queue.takeUint64(), POST_LIMIT_BYTES);
-    await this.#fill(this.#messageBytes);
-    return decodeFramedMessage(this.#queue.take(this.#messageBytes));
+    this.messageBytes = checkLength(this.#queue.takeUint64(), POST_LIMIT_BYTES);
+    await this.#fill(this.messageBytes);
+    return decodeFramedMessage(this.#queue.take(this.messageBytes));
   }
 
-  /** @throws {TransportError} E_TOO_LARGE; or whatever the chunks throw. */
+  /** @throws {TransportError} E_TOO_LARGE. Errors from the body are passed on. */
   async skipDatabase(): Promise<void> {
     let skippedBytes = this.#queue.length;
     this.#queue.clear();

@@ -4,16 +4,16 @@ import { expect, test, vi } from "vitest";
 import { portOf } from "./member.test.support.ts";
 import { fetchMembers, fetchVersion } from "./peer-client.ts";
 
-const ASK = { timeoutMs: 2_000 };
+const OPTIONS = { timeoutMs: 2_000 };
 
-test("the member list comes with the id of the cluster", async () => {
-  await using server = await answering((request, response) => {
+test("fetchMembers returns the members and the cluster ID", async () => {
+  await using server = await startServer((request, response) => {
     expect(request.url).toBe("/members");
     response.setHeader("X-Etcd-Cluster-ID", "9310fed51ebd797a");
     response.end('[{"id":14926168586145543212,"peerURLs":["http://127.0.0.1:1"],"name":"A"}]\n');
   });
 
-  expect(await fetchMembers(server.url, ASK)).toEqual({
+  expect(await fetchMembers(server.url, OPTIONS)).toEqual({
     clusterId: "9310fed51ebd797a",
     members: [{ id: "cf24673f32ccb42c", name: "A", peerUrls: ["http://127.0.0.1:1"], clientUrls: [] }],
   });
@@ -25,42 +25,42 @@ test.each([
     body: '{"etcdserver":"2.3.8","etcdcluster":"not_decided"}',
     versions: { server: "2.3.8", cluster: null },
   },
-])("versions are read from $body", async ({ body, versions }) => {
-  await using server = await answering((_, response) => response.end(body));
+])("fetchVersion parses $body", async ({ body, versions }) => {
+  await using server = await startServer((_, response) => response.end(body));
 
-  expect(await fetchVersion(server.url, ASK)).toEqual(versions);
+  expect(await fetchVersion(server.url, OPTIONS)).toEqual(versions);
 });
 
-test("a member without /version is one of 2.0", async () => {
-  await using server = await answering((_, response) => {
+test("treats a member without /version as etcd 2.0", async () => {
+  await using server = await startServer((_, response) => {
     response.statusCode = 404;
     response.end("404 page not found\n");
   });
 
-  expect(await fetchVersion(server.url, ASK)).toEqual({ server: "2.0.0", cluster: "2.0.0" });
+  expect(await fetchVersion(server.url, OPTIONS)).toEqual({ server: "2.0.0", cluster: "2.0.0" });
 });
 
 test.each([
   { name: "another status", status: 500, body: "[]", code: "E_STATUS" },
   { name: "no cluster id", status: 200, body: "[]", code: "E_FRAME" },
-  { name: "an endless answer", status: 200, body: " ".repeat(2 << 20), code: "E_TOO_LARGE" },
-])("$name is an error of code $code", async ({ status, body, code }) => {
-  await using server = await answering((_, response) => {
+  { name: "an oversized response", status: 200, body: " ".repeat(2 << 20), code: "E_TOO_LARGE" },
+])("fails with $code for $name", async ({ status, body, code }) => {
+  await using server = await startServer((_, response) => {
     response.statusCode = status;
     response.end(body);
   });
 
-  await expect(fetchMembers(server.url, ASK)).rejects.toMatchObject({ code });
+  await expect(fetchMembers(server.url, OPTIONS)).rejects.toMatchObject({ code });
 });
 
-test("a version answer that names no version is refused", async () => {
-  await using server = await answering((_, response) => response.end("{}"));
+test("rejects a /version response without versions", async () => {
+  await using server = await startServer((_, response) => response.end("{}"));
 
-  await expect(fetchVersion(server.url, ASK)).rejects.toMatchObject({ code: "E_FRAME" });
+  await expect(fetchVersion(server.url, OPTIONS)).rejects.toMatchObject({ code: "E_FRAME" });
 });
 
-test("a member that hangs is given up in time, or when the caller says so", async () => {
-  await using server = await answering(() => {});
+test("aborts a hung request on timeout or on the caller's signal", async () => {
+  await using server = await startServer(() => {});
   const caller = new AbortController();
   const waiting = fetchMembers(server.url, { timeoutMs: 60_000, signal: caller.signal });
   await once(server.server, "request");
@@ -71,13 +71,15 @@ test("a member that hangs is given up in time, or when the caller says so", asyn
   await expect(fetchMembers(server.url, { timeoutMs: 20 })).rejects.toMatchObject({ name: "TimeoutError" });
 });
 
-test("a question leaves nothing at a signal that lives on", async () => {
-  await using server = await answering((_, response) => response.end('{"etcdserver":"1","etcdcluster":"1"}'));
+test("removes its listener from a long-lived signal", async () => {
+  await using server = await startServer((_, response) =>
+    response.end('{"etcdserver":"1","etcdcluster":"1"}'),
+  );
   const { signal } = new AbortController();
   const added = vi.spyOn(signal, "addEventListener");
   const removed = vi.spyOn(signal, "removeEventListener");
 
-  await fetchVersion(server.url, { ...ASK, signal });
+  await fetchVersion(server.url, { ...OPTIONS, signal });
 
   expect(added).toHaveBeenCalledTimes(1);
   expect(removed.mock.calls.map(([, listener]) => listener)).toEqual(
@@ -85,11 +87,11 @@ test("a question leaves nothing at a signal that lives on", async () => {
   );
 });
 
-test("what is not a peer URL is not asked", async () => {
-  await expect(fetchMembers("ftp://a", ASK)).rejects.toMatchObject({ code: "E_URL" });
+test("rejects an invalid peer URL", async () => {
+  await expect(fetchMembers("ftp://a", OPTIONS)).rejects.toMatchObject({ code: "E_URL" });
 });
 
-async function answering(
+async function startServer(
   listener: RequestListener,
 ): Promise<AsyncDisposable & { readonly url: string; readonly server: Server }> {
   const server = createServer(listener);

@@ -1,131 +1,136 @@
-// Questions to a member that need no transport: who is in the cluster, and which versions run there.
-// Used to join, by the version monitor, and by who wants to know how the members are.
+// One-off queries to a peer URL that need no transport: members, versions, status and log digest. Joining,
+// the version monitor and status polling use them.
 
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { LONGEST_TIMER_MS } from "./clock.ts";
-import { createDispatcher, type PeerTlsSource } from "./dispatcher.ts";
+import type { PeerTlsSource } from "./dispatcher.ts";
 import { TransportError } from "./errors.ts";
 import { decodeMembersJson, type MemberInfo } from "./members-json.ts";
+import { systemNetwork, type PeerNetwork } from "./network.ts";
 import { readText } from "./response-text.ts";
 import { UNANNOUNCED_VERSION } from "./versions.ts";
 import { parsePeerUrl } from "./url-picker.ts";
 
-const ANSWER_LIMIT_BYTES = 1024 * 1024;
+const RESPONSE_LIMIT_BYTES = 1024 * 1024;
 const NOT_DECIDED = "not_decided";
 
-/** How to ask. */
-export interface AskOptions {
-  /** For the whole exchange. */
+/** Options for a peer query. */
+export interface FetchOptions {
+  /** The timeout for the whole request, including connecting and reading the body. */
   readonly timeoutMs: number;
   readonly tls?: PeerTlsSource | null;
   readonly signal?: AbortSignal;
+  /** Default: the operating system's network. */
+  readonly network?: PeerNetwork | null;
 }
 
-/** A cluster as one of its members knows it. */
+/** A cluster as reported by one of its members. */
 export interface RemoteCluster {
   readonly clusterId: NodeId;
-  /** Ascending by id. */
+  /** Sorted by ID. */
   readonly members: readonly MemberInfo[];
 }
 
-/** What a member says about versions; `cluster` is null while none is decided. */
+/** The versions that a member reports. `cluster` is null until the cluster version is decided. */
 export interface RemoteVersions {
   readonly server: string;
   readonly cluster: string | null;
 }
 
 /**
- * Asks the member at `url` for the member list.
+ * Fetches the member list from the member at `url`.
  *
- * @throws {TransportError} E_STATUS, E_FRAME, E_TOO_LARGE or E_URL; network errors and the reason of `signal` as they are.
+ * @throws {TransportError} E_STATUS, E_FRAME, E_TOO_LARGE or E_URL. Network errors and the abort reason of
+ *   `signal` are passed on.
  */
-export async function fetchMembers(url: string, options: AskOptions): Promise<RemoteCluster> {
-  const answer = await ask(url, "/members", options);
-  if (answer.status !== 200) throw unexpected("/members", answer);
-  return { clusterId: readClusterId(answer.clusterId), members: decodeMembersJson(answer.text) };
+export async function fetchMembers(url: string, options: FetchOptions): Promise<RemoteCluster> {
+  const reply = await get(url, "/members", options);
+  if (reply.status !== 200) throw unexpected("/members", reply);
+  return { clusterId: readClusterId(reply.clusterId), members: decodeMembersJson(reply.text) };
 }
 
 /**
- * Asks the member at `url` for its versions. A member that has no `/version` counts as 2.0.0.
+ * Fetches the versions of the member at `url`. A member without `/version` counts as 2.0.0.
  *
- * @throws as `fetchMembers`.
+ * @throws The same errors as {@link fetchMembers}.
  */
-export async function fetchVersion(url: string, options: AskOptions): Promise<RemoteVersions> {
-  const answer = await ask(url, "/version", options);
-  if (answer.status === 404) return { server: UNANNOUNCED_VERSION, cluster: UNANNOUNCED_VERSION };
-  if (answer.status !== 200) throw unexpected("/version", answer);
-  const server = /"etcdserver":"([^"\\]{1,64})"/.exec(answer.text)?.[1];
-  const cluster = /"etcdcluster":"([^"\\]{1,64})"/.exec(answer.text)?.[1];
+export async function fetchVersion(url: string, options: FetchOptions): Promise<RemoteVersions> {
+  const reply = await getOptional(url, "/version", options);
+  if (reply === null) return { server: UNANNOUNCED_VERSION, cluster: UNANNOUNCED_VERSION };
+  const server = /"etcdserver":"([^"\\]{1,64})"/.exec(reply.text)?.[1];
+  const cluster = /"etcdcluster":"([^"\\]{1,64})"/.exec(reply.text)?.[1];
   if (server === undefined || cluster === undefined) {
-    throw new TransportError("E_FRAME", "the answer to /version does not name both versions");
+    throw new TransportError("E_FRAME", "/version response lacks a version");
   }
   return { server, cluster: cluster === NOT_DECIDED ? null : cluster };
 }
 
 /**
- * Asks the member at `url` how it is: JSON text of its own, or null from one that does not tell, as members of etcd.
+ * Fetches the status of the member at `url` as JSON text. Returns null if it has no such route, as with etcd.
  *
- * @throws as `fetchMembers`, and when it is of another cluster than `clusterId`.
+ * @throws The same errors as {@link fetchMembers}, and E_FRAME if its cluster ID differs from `clusterId`.
  */
 export async function fetchStatus(
   url: string,
-  options: AskOptions & { readonly clusterId?: NodeId },
+  options: FetchOptions & { readonly clusterId?: NodeId },
 ): Promise<string | null> {
-  const answer = await fetchOwnWords(url, "/kv/status", options);
-  if (answer === null) return null;
-  const { clusterId = answer.clusterId } = options;
-  if (answer.clusterId === null || answer.clusterId === clusterId) return answer.text;
-  throw new TransportError("E_FRAME", `the answer to /kv/status is of cluster ${answer.clusterId}`);
+  const reply = await getOptional(url, "/kv/status", options);
+  if (reply === null) return null;
+  const { clusterId = reply.clusterId } = options;
+  if (reply.clusterId === null || reply.clusterId === clusterId) return reply.text;
+  throw new TransportError("E_FRAME", `/kv/status response is from cluster ${reply.clusterId}`);
 }
 
 /**
- * Asks the member at `url` what is in some entries of its log, in the same way. Null from one of another cluster than
- * `clusterId`, too: the address may be somebody else's by now.
+ * Fetches the log digest of the member at `url` as JSON text. Returns null if it has no such route, or if its
+ * cluster ID differs from `clusterId`, since the address may have been reassigned.
  *
- * @throws as `fetchMembers`.
+ * @throws The same errors as {@link fetchMembers}.
  */
-export async function fetchPast(
+export async function fetchLogDigest(
   url: string,
-  options: AskOptions & { readonly clusterId: NodeId },
+  options: FetchOptions & { readonly clusterId: NodeId },
 ): Promise<string | null> {
-  const answer = await fetchOwnWords(url, "/kv/past", options);
-  return answer?.clusterId === options.clusterId ? answer.text : null;
+  const reply = await getOptional(url, "/kv/past", options);
+  return reply?.clusterId === options.clusterId ? reply.text : null;
 }
 
-async function fetchOwnWords(url: string, path: string, options: AskOptions): Promise<Answer | null> {
-  const answer = await ask(url, path, options);
-  if (answer.status === 404) return null;
-  if (answer.status !== 200) throw unexpected(path, answer);
-  return answer;
+async function getOptional(url: string, path: string, options: FetchOptions): Promise<Reply | null> {
+  const reply = await get(url, path, options);
+  if (reply.status === 404) return null;
+  if (reply.status !== 200) throw unexpected(path, reply);
+  return reply;
 }
 
-interface Answer {
+interface Reply {
   readonly status: number;
   readonly clusterId: string | null;
   readonly text: string;
 }
 
-async function ask(url: string, path: string, options: AskOptions): Promise<Answer> {
+async function get(url: string, path: string, options: FetchOptions): Promise<Reply> {
   const origin = parsePeerUrl(url);
-  const timeout = AbortSignal.timeout(Math.min(options.timeoutMs, LONGEST_TIMER_MS));
-  // Not AbortSignal.any: Node 22 keeps 200 bytes of each as long as one of its sources lives, and a proxy asks for years.
-  const ends = options.signal === undefined ? [timeout] : [timeout, options.signal];
-  const over = new AbortController();
-  const end = (): void => over.abort(ends.find(({ aborted }) => aborted)?.reason);
-  for (const one of ends) one.addEventListener("abort", end);
-  if (ends.some(({ aborted }) => aborted)) end();
-  const dispatcher = createDispatcher({
+  const network = options.network ?? systemNetwork;
+  const timeout = network.timeout(Math.min(options.timeoutMs, LONGEST_TIMER_MS));
+  // Avoids AbortSignal.any: on Node 22 each call leaks 200 bytes while a source signal lives, and a proxy
+  // polls for years.
+  const signals = options.signal === undefined ? [timeout] : [timeout, options.signal];
+  const controller = new AbortController();
+  const abort = (): void => controller.abort(signals.find(({ aborted }) => aborted)?.reason);
+  for (const signal of signals) signal.addEventListener("abort", abort);
+  if (signals.some(({ aborted }) => aborted)) abort();
+  const dispatcher = network.createClient({
     dialTimeoutMs: options.timeoutMs,
     tls: options.tls ?? null,
   });
   try {
-    const response = await dispatcher.request({ origin, path, method: "GET", signal: over.signal });
-    const text = await readText(response.body, ANSWER_LIMIT_BYTES);
+    const response = await dispatcher.request({ origin, path, method: "GET", signal: controller.signal });
+    const text = await readText(response.body, RESPONSE_LIMIT_BYTES);
     const clusterId = response.headers["x-etcd-cluster-id"];
     return { status: response.statusCode, clusterId: typeof clusterId === "string" ? clusterId : null, text };
   } finally {
-    for (const one of ends) one.removeEventListener("abort", end);
+    for (const signal of signals) signal.removeEventListener("abort", abort);
     await dispatcher.destroy();
   }
 }
@@ -134,13 +139,13 @@ function readClusterId(text: string | null): NodeId {
   try {
     return parseNodeId(text ?? "");
   } catch (cause) {
-    throw new TransportError("E_FRAME", "the answer to /members does not name the cluster", { cause });
+    throw new TransportError("E_FRAME", "/members response has no valid cluster ID", { cause });
   }
 }
 
-function unexpected(path: string, answer: Answer): TransportError {
+function unexpected(path: string, reply: Reply): TransportError {
   return new TransportError(
     "E_STATUS",
-    `${path} was answered with ${answer.status}: ${answer.text.trim().slice(0, 200)}`,
+    `${path} returned ${reply.status}: ${reply.text.trim().slice(0, 200)}`,
   );
 }

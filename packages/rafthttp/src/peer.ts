@@ -1,42 +1,43 @@
-// One other member: dials two streams at it, serves two streams to it, and chooses the channel of
-// each message.
+// The connections to one peer. It dials two streams, serves two streams and picks a channel for each message.
 //
-//   we dial   GET /raft/stream/{msgapp,message}/<us>     readers: what the peer sends us
-//   it dials  GET /raft/stream/{msgapp,message}/<peer>   writers: what we send the peer
-//   else      POST /raft                                 pipeline
+//   we dial     GET /raft/stream/{msgapp,message}/<us>     readers: messages from the peer
+//   peer dials  GET /raft/stream/{msgapp,message}/<peer>   writers: messages to the peer
+//   fallback    POST /raft                                 pipeline
 //
-// What etcd 2.x cannot read goes by the message stream, if who dialled it has announced itself; or not at all.
+// A kv-only message is sent on the message stream if that stream's request had the capability header.
+// Otherwise it is dropped.
 
 import { isKnownToEtcd2, MessageType, type Message, type NodeId } from "@kv/raft";
-import { Announcements, type PeerDialect } from "./announcement.ts";
+import { Capabilities, type PeerProtocol } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import type { StreamKind } from "./frames.ts";
 import { MessageEncoder } from "./frames-message.ts";
 import { MsgappV2Encoder } from "./frames-msgappv2.ts";
-import { Links } from "./links.ts";
+import { PeerStreams } from "./peer-streams.ts";
 import { WarningLimiter } from "./log.ts";
 import { PeerStatus } from "./peer-status.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Prober } from "./probing.ts";
-import type { SendingType } from "./stats.ts";
-import { Processes } from "./processes.ts";
-import { keep, willPost } from "./receiver.ts";
-import { StreamReader } from "./stream-reader.ts";
+import { DuplicateMemberDetector } from "./duplicate-member.ts";
+import { notifyPost, reportLost, returnProposal } from "./receiver.ts";
+import { STREAM_READ_TIMEOUT_MS, StreamReader } from "./stream-reader.ts";
 import { PEER_LEFT, StreamWriter } from "./stream-writer.ts";
 import { UrlPicker } from "./url-picker.ts";
 
-/** A peer dials a stream that has ended again after 100 ms; a busy one takes longer. */
+/** How long to wait for the peer to reopen a stream. It redials after 100 ms, or later if it is busy. */
 const REOPENED_WITHIN_MS = 2_000;
 
-/** What a request for a stream says about who has sent it. */
+const STREAM_LOST = "the peer is not receiving the stream";
+
+/** The sender of a stream request. */
 interface Dialler {
-  /** Its name; empty: it has none. */
+  /** The process ID header, or "" if it is absent. */
   readonly process: string;
-  readonly dialect: PeerDialect;
+  readonly dialect: PeerProtocol;
   readonly address: string;
 }
 
-/** A member of the cluster that is not us. Its connections live from the constructor to `stop`. */
+/** Another member of the cluster. Its connections are maintained from construction until `stop`. */
 export class Peer {
   readonly id: NodeId;
   readonly #context: TransportContext;
@@ -44,18 +45,19 @@ export class Peer {
   readonly #status: PeerStatus;
   readonly #warnings: WarningLimiter;
   readonly #pipeline: Pipeline;
-  readonly #readers: readonly StreamReader[];
+  readonly #readers: readonly [msgapp: StreamReader, message: StreamReader];
   readonly #prober: Prober;
   #msgappWriter: StreamWriter | null = null;
   #messageWriter: StreamWriter | null = null;
-  /** Whether who dialled that stream reads all messages: said in the same request. */
+  /** Whether the request for the current message stream had the capability header. */
   #isMessageWriterForKv = false;
-  readonly #announcements: Announcements;
-  readonly #links: Links;
-  readonly #processes = new Processes();
+  readonly #capabilities: Capabilities;
+  readonly #streams: PeerStreams;
+  readonly #processes = new DuplicateMemberDetector();
   #streamlessSince: number;
+  #attachedAt = 0;
   #droppedCount = 0;
-  #heedsTerms = true;
+  #checksProposalTerm = true;
   #isStopped = false;
 
   /** @throws {TransportError} E_URL */
@@ -66,10 +68,10 @@ export class Peer {
     this.#picker = new UrlPicker(urls);
     this.#status = new PeerStatus(id, context.clock, context.logger);
     this.#warnings = new WarningLimiter(context.logger, context.clock);
-    this.#announcements = new Announcements((dialect) => {
+    this.#capabilities = new Capabilities((dialect) => {
       if (!this.#isStopped) context.receiver.peerDialect(id, dialect);
     });
-    this.#links = new Links(() => {
+    this.#streams = new PeerStreams(() => {
       if (!this.#isStopped) context.receiver.processEnded?.(id);
     });
     const target = {
@@ -77,8 +79,9 @@ export class Peer {
       picker: this.#picker,
       status: this.#status,
       warnings: this.#warnings,
-      announcements: this.#announcements,
-      links: this.#links,
+      capabilities: this.#capabilities,
+      streams: this.#streams,
+      onStreamLost: () => this.#abandonWriters(),
     };
     this.#pipeline = new Pipeline(context, target);
     this.#readers = [
@@ -86,97 +89,105 @@ export class Peer {
       new StreamReader(context, target, "message"),
     ];
     this.#prober = new Prober(context, { id, picker: new UrlPicker(urls), warnings: this.#warnings });
-    for (const reader of this.#readers) reader.start();
+    for (const reader of this.#readers) reader.dial();
     this.#prober.start();
   }
 
-  /** `clock.now()` since when the peer can be talked to; null: it cannot. */
+  /** The `clock.now()` at which the peer became active, or null while it is inactive. */
   get activeSince(): number | null {
     return this.#status.activeSince;
   }
 
-  /** What the peer reads, as far as it was heard; null: it was not. */
-  get dialect(): PeerDialect | null {
-    return this.#announcements.dialect;
+  /** The peer's protocol, or null before first contact. */
+  get dialect(): PeerProtocol | null {
+    return this.#capabilities.dialect;
   }
 
-  /** Whether all messages have a way to the peer, those that etcd 2.x cannot read among them. */
-  get getsAll(): boolean {
+  /** Whether a stream is open that can carry kv-only messages. */
+  get canReceivePreVote(): boolean {
     return this.#messageWriter !== null && this.#isMessageWriterForKv;
   }
 
-  /** The peer has sent a request. */
-  heard(dialect: PeerDialect): void {
-    this.#announcements.heard(dialect);
+  /** Records the protocol of a request from the peer. */
+  observe(dialect: PeerProtocol): void {
+    this.#capabilities.observe(dialect);
   }
 
   /**
-   * Whether the peer takes a proposal in the term that it names or not at all. Members of etcd do, and so does who names
-   * its process; kv before that hands it on to the leader of a later term. True while it has not dialled.
+   * Whether the peer drops a proposal whose term is not the current one. etcd does, and so does every kv that
+   * sends a process ID. Older kv releases forward it to the leader of a later term. True until the peer has
+   * dialled.
    */
-  get heedsTerms(): boolean {
-    return this.#heedsTerms;
+  get checksProposalTerm(): boolean {
+    return this.#checksProposalTerm;
   }
 
-  /** A process has dialled a stream as this peer, from an address. */
+  /** Records the sender of a stream request, and warns if two processes run as this peer. */
   dialled({ process, dialect, address }: Dialler): void {
-    this.#heedsTerms = process !== "" || dialect !== "kv";
-    const otherAddress = this.#processes.heard(process, address);
+    this.#checksProposalTerm = process !== "" || dialect !== "kv";
+    const otherAddress = this.#processes.observe(process, address);
     if (otherAddress === null) return;
-    this.#warnings.warn(
-      "two processes run as one member, which destroys the cluster's data: end one of them, and give it a data directory of its own",
-      { peer: this.id, address, otherAddress },
-    );
+    this.#warnings.warn("two processes are using the same member ID", {
+      code: "duplicate-peer-process",
+      peer: this.id,
+      address,
+      otherAddress,
+    });
   }
 
-  /** Messages that found their queue full, or that no open connection was safe for. */
+  /**
+   * The number of messages dropped because a queue was full or no open connection could safely carry them.
+   */
   get droppedCount(): number {
     return this.#droppedCount;
   }
 
-  /** Whether a snapshot is on its way to it. */
+  /** Whether a snapshot to the peer is queued or in flight. */
   get hasSnapshot(): boolean {
     return this.#pipeline.hasSnapshot;
   }
 
-  /** Queues a message on the best channel there is, or drops it and reports so. Hot path. */
+  /** Queues a message on the best available channel, or drops it and reports the loss. Hot path. */
   send(message: Message): void {
     const channel = this.#channelOf(message);
-    if (!isKnownToEtcd2(message.type) && !this.getsAll) {
+    if (!isKnownToEtcd2(message.type) && !this.canReceivePreVote) {
       this.#droppedCount++;
       this.#context.receiver.reportUnreachable(this.id);
       return;
     }
     if (message.type === MessageType.Snap && this.#context.isAmongEtcd3 && this.dialect !== "kv") {
       this.#droppedCount++;
-      this.#warnings.warn(
-        "a member of etcd 3 needs a snapshot and gets none: ours has no v3 database. It does not count for the majority while kvd leads: change no other members before you have read the manual on moves from etcd 3.4",
-        {
-          peer: this.id,
-        },
-      );
-      this.#reportLost(message, channel.sendingType);
+      this.#warnings.warn("cannot send a snapshot to an etcd 3 member", {
+        code: "etcd3-snapshot-unsupported",
+        peer: this.id,
+      });
+      reportLost(this.#context, this.id, message, channel.sendingType);
       return;
     }
     if (channel === this.#pipeline) {
-      if (this.#mayReopen() && keep(this.#context, message)) return;
-      willPost(this.#context, message);
+      if (this.#mayReopen() && returnProposal(this.#context, message)) return;
+      notifyPost(this.#context, message);
     }
     if (channel.send(message)) return;
     this.#droppedCount++;
-    keep(this.#context, message);
-    this.#warnings.warn("message was dropped because the queue is full", { peer: this.id });
-    this.#reportLost(message, channel.sendingType);
+    returnProposal(this.#context, message);
+    this.#warnings.warn("dropped message because the send queue is full", {
+      code: "peer-queue-full",
+      peer: this.id,
+    });
+    reportLost(this.#context, this.id, message, channel.sendingType);
   }
 
   /**
-   * Makes a new stream the channel for what it can carry; it replaces an older one, which ends.
-   * `dialect` is what the request for it has announced.
+   * Attaches a stream that the peer has requested, and closes the previous one of the same kind. `dialect` is
+   * the protocol that the request announced.
    *
-   * @returns the body of the answer to the peer's request.
+   * @returns The response body for the peer's request.
    */
-  attach(kind: StreamKind, dialect: PeerDialect, signal: AbortSignal): StreamWriter {
-    const encoder = kind === "msgapp" ? new MsgappV2Encoder() : new MessageEncoder();
+  attach(kind: StreamKind, dialect: PeerProtocol, signal: AbortSignal): StreamWriter {
+    const isStreamLost = (): boolean => dialect === "kv" && !this.#readers[1].isOpen;
+    const encoder = kind === "msgapp" ? new MsgappV2Encoder() : new MessageEncoder(isStreamLost);
+    this.#attachedAt = this.#context.clock.now();
     const writer = new StreamWriter(this.#context, this.id, encoder, this.#onWriterEnded);
     const older = kind === "msgapp" ? this.#msgappWriter : this.#messageWriter;
     if (kind === "msgapp") {
@@ -185,9 +196,9 @@ export class Peer {
       this.#messageWriter = writer;
       this.#isMessageWriterForKv = dialect === "kv";
     }
-    this.#links.opened(writer);
+    this.#streams.opened(writer);
     older?.end(null);
-    this.#announcements.opened(writer, dialect);
+    this.#capabilities.opened(writer, dialect);
     if (this.#isStopped) writer.end(null);
     else if (signal.aborted) writer.end(PEER_LEFT);
     else this.#status.activate();
@@ -196,13 +207,17 @@ export class Peer {
     return writer;
   }
 
-  /** @throws {TransportError} E_URL; then nothing has changed. */
+  /**
+   * Replaces the peer's URLs.
+   *
+   * @throws {TransportError} E_URL, in which case nothing changes.
+   */
   update(urls: readonly string[]): void {
     this.#picker.update(urls);
     this.#prober.update(urls);
   }
 
-  /** Closes everything, at once; what is queued is dropped. */
+  /** Closes all connections immediately and drops queued messages. */
   stop(): void {
     this.#isStopped = true;
     for (const reader of this.#readers) reader.stop();
@@ -212,7 +227,19 @@ export class Peer {
     this.#prober.stop();
   }
 
-  /** Whether the peer may still be about to dial again; one that cannot reach us never does. */
+  /**
+   * Falls back to the pipeline because the peer is not receiving our streams. If a firewall drops packets,
+   * writes keep succeeding until the socket buffer is full, which takes minutes.
+   */
+  #abandonWriters(): void {
+    // The peer needs a read timeout to notice a loss, so it cannot be reporting a newer stream.
+    if (this.#context.clock.now() - this.#attachedAt < STREAM_READ_TIMEOUT_MS) return;
+    this.#msgappWriter?.end(STREAM_LOST);
+    this.#messageWriter?.end(STREAM_LOST);
+    this.#streamlessSince = Number.NEGATIVE_INFINITY;
+  }
+
+  /** Whether the peer may still redial soon. A peer that cannot reach us never does. */
   #mayReopen(): boolean {
     return this.#context.clock.now() - this.#streamlessSince < REOPENED_WITHIN_MS;
   }
@@ -224,8 +251,8 @@ export class Peer {
   }
 
   readonly #onWriterEnded = (writer: StreamWriter, reason: string | null, lost: readonly Message[]): void => {
-    this.#announcements.closed(writer);
-    this.#links.closed(writer, reason === PEER_LEFT);
+    this.#capabilities.closed(writer);
+    this.#streams.closed(writer, reason === PEER_LEFT);
     if (this.#msgappWriter === writer) this.#msgappWriter = null;
     if (this.#messageWriter === writer) {
       this.#messageWriter = null;
@@ -235,16 +262,9 @@ export class Peer {
     if (reason !== null) this.#status.deactivate(reason);
     for (const message of lost) {
       if (message.type === MessageType.App) this.#context.stats.followerFailed(this.id, writer.sendingType);
-      keep(this.#context, message);
+      returnProposal(this.#context, message);
     }
-    // Even with an empty queue: what the network has taken last may be lost.
+    // Report even if the queue was empty, because the last bytes written may not have arrived.
     if (reason !== null || lost.length > 0) this.#context.receiver.reportUnreachable(this.id);
   };
-
-  #reportLost(message: Message, sendingType: SendingType): void {
-    const { receiver, stats } = this.#context;
-    if (message.type === MessageType.App) stats.followerFailed(this.id, sendingType);
-    receiver.reportUnreachable(this.id);
-    if (message.type === MessageType.Snap) receiver.reportSnapshot(this.id, false);
-  }
 }

@@ -1,43 +1,45 @@
-// Single messages by POST /raft: the way for snapshots, and for everything while a stream is down.
+// Sends one message per POST /raft. The pipeline carries snapshots, and all messages while a stream is down.
 
 import { Readable } from "node:stream";
 import { isKnownToEtcd2, MessageType, type Message, type NodeId } from "@kv/raft";
 import { encodeMessage, messageSize } from "@kv/raft/codec";
-import { ANNOUNCEMENT_HEADER, dialectOf, type Announcements } from "./announcement.ts";
-import type { Clock } from "./clock.ts";
+import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
+import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
-import { TransportError } from "./errors.ts";
+import { reasonOf, TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";
 import type { PeerStatus } from "./peer-status.ts";
+import { reportLost } from "./receiver.ts";
 import { readText } from "./response-text.ts";
 import { messageSlices } from "./snapshot-body.ts";
 import type { UrlPicker } from "./url-picker.ts";
 
-/** Messages that wait for a free sender. */
+/** The maximum number of queued messages. */
 const QUEUE_LIMIT = 64;
-/** Requests under way at a time. */
+/** The maximum number of concurrent requests. */
 const SENDER_COUNT = 4;
-/** An answer to a small message that takes longer than this comes from a peer that hangs. */
+/** The timeout for a message other than a snapshot. A peer that takes longer is hung. */
 const POST_TIMEOUT_MS = 10_000;
 /**
- * The same for a snapshot, counted from the last piece that the network has taken: a large one over a thin line takes its time.
- * Not longer, because a member that is switched off meanwhile and comes back gets nothing before this is over.
+ * The idle timeout for a snapshot, counted from the last chunk written, since a large snapshot on a slow link
+ * can take any time. It is no longer because a member that loses power during a transfer and comes back
+ * receives nothing until the timeout fires.
  */
 const SNAPSHOT_TIMEOUT_MS = 300_000;
 
-/** What a pipeline needs to know about the member it sends to. */
+/** The member that a pipeline sends to. */
 export interface PipelineTarget {
   readonly id: NodeId;
   readonly picker: UrlPicker;
   readonly status: PeerStatus;
   readonly warnings: WarningLimiter;
-  /** Where to note what the member says of itself in its answers; null if nobody asks. */
-  readonly announcements: Announcements | null;
+  /** Records the protocol of the member's responses. Null if it is not tracked. */
+  readonly capabilities: Capabilities | null;
 }
 
 /**
- * Posts messages to one member: 64 may wait while 4 are under way, so their order is not kept. None
- * is sent twice: raft retries what matters.
+ * POSTs messages to one member, with 4 in flight and up to 64 queued, so order is not preserved. It never
+ * resends a message; raft retries what it needs.
  */
 export class Pipeline {
   readonly sendingType = "pipeline";
@@ -45,7 +47,7 @@ export class Pipeline {
   readonly #target: PipelineTarget;
   readonly #queue: Message[] = [];
   readonly #inFlight = new Set<AbortController>();
-  /** Those that wait or are under way. */
+  /** Snapshots that are queued or in flight. */
   #snapshotCount = 0;
   #isStopped = false;
 
@@ -55,24 +57,25 @@ export class Pipeline {
   }
 
   /**
-   * Takes a message, unless the queue is full or the pipeline stopped. Its fate is reported to the receiver
-   * and the statistics. What etcd 2.x misreads is not taken: who will answer a post is not known before it is sent.
+   * Queues a message and later reports the outcome to the receiver and the stats. Returns false if the queue
+   * is full, the pipeline is stopped, or the message is kv-only: there is no way to know beforehand whether
+   * etcd or kv will receive a POST.
    */
   send(message: Message): boolean {
     if (this.#isStopped || !isKnownToEtcd2(message.type)) return false;
     if (this.#queue.length >= QUEUE_LIMIT) return false;
     if (message.type === MessageType.Snap) this.#snapshotCount++;
-    if (this.#inFlight.size < SENDER_COUNT) this.#start(message);
+    if (this.#inFlight.size < SENDER_COUNT) void this.#post(message);
     else this.#queue.push(message);
     return true;
   }
 
-  /** Whether it has taken a snapshot of which the end was not reported. */
+  /** Whether a snapshot is queued or in flight. */
   get hasSnapshot(): boolean {
     return this.#snapshotCount > 0;
   }
 
-  /** Drops what waits and breaks off what is under way; nothing is reported any more. */
+  /** Drops queued messages and aborts requests in flight, without reporting them. */
   stop(): void {
     this.#isStopped = true;
     this.#queue.length = 0;
@@ -80,27 +83,24 @@ export class Pipeline {
       controller.abort(new TransportError("E_CLOSED", "the peer was stopped"));
   }
 
-  #start(message: Message): void {
+  /** Never rejects. */
+  async #post(message: Message): Promise<void> {
     const controller = new AbortController();
     this.#inFlight.add(controller);
-    void this.#post(message, controller); // handles its own failure
-  }
-
-  async #post(message: Message, controller: AbortController): Promise<void> {
     const { clock } = this.#context;
     const origin = this.#target.picker.pick();
     const timeoutMs = message.type === MessageType.Snap ? SNAPSHOT_TIMEOUT_MS : POST_TIMEOUT_MS;
     const startedAt = clock.now();
-    const patience = new Patience(clock, timeoutMs, () => {
-      controller.abort(new TransportError("E_TIMEOUT", `no answer within ${timeoutMs} ms`));
+    const idleTimeout = new IdleTimeout(clock, timeoutMs, () => {
+      controller.abort(new TransportError("E_TIMEOUT", `no response within ${timeoutMs} ms`));
     });
     let failure: unknown = null;
     try {
-      await this.#request(message, origin, controller.signal, patience);
+      await this.#request(message, origin, controller.signal, idleTimeout);
     } catch (error) {
       failure = error;
     }
-    patience.end();
+    idleTimeout.end();
     this.#inFlight.delete(controller);
     if (this.#isStopped) return;
 
@@ -108,10 +108,15 @@ export class Pipeline {
     if (failure === null) this.#succeeded(message, clock.now() - startedAt);
     else this.#failed(message, origin, failure);
     const next = this.#queue.shift();
-    if (next !== undefined) this.#start(next);
+    if (next !== undefined) void this.#post(next);
   }
 
-  async #request(message: Message, origin: string, signal: AbortSignal, patience: Patience): Promise<void> {
+  async #request(
+    message: Message,
+    origin: string,
+    signal: AbortSignal,
+    idleTimeout: IdleTimeout,
+  ): Promise<void> {
     const sizeBytes = messageSize(message);
     const isSnapshot = message.type === MessageType.Snap;
     if (message.type === MessageType.App) this.#context.stats.sentAppend(this.#target.id, sizeBytes);
@@ -124,25 +129,24 @@ export class Pipeline {
         "content-type": "application/protobuf",
         "content-length": String(sizeBytes),
       },
-      body: isSnapshot ? Readable.from(noting(messageSlices(message), patience)) : encodeMessage(message),
+      body: isSnapshot
+        ? Readable.from(trackProgress(messageSlices(message), idleTimeout))
+        : encodeMessage(message),
       signal,
-      headersTimeout: 0, // the signal is the deadline
+      headersTimeout: 0, // the signal enforces the timeout
       bodyTimeout: 0,
     });
     const { headers } = response;
     const isOfCluster = headers["x-etcd-cluster-id"] === this.#context.clusterId;
     if (isOfCluster && !this.#isStopped) {
-      this.#target.announcements?.heard(dialectOf(headers[ANNOUNCEMENT_HEADER]));
+      this.#target.capabilities?.observe(protocolOf(headers[CAPABILITY_HEADER]));
     }
     const text = await readText(response.body);
     if (response.statusCode === 204) return;
-    // A proxy or a service mesh refuses with 403 as well, and does not know who belongs to the cluster.
+    // A proxy or service mesh can return 403 too, so only a response with our cluster ID means removal.
     if (response.statusCode === 403 && isOfCluster && !this.#isStopped)
       this.#context.receiver.removedByCluster();
-    throw new TransportError(
-      "E_STATUS",
-      `POST /raft was answered with ${response.statusCode}: ${text.trim()}`,
-    );
+    throw new TransportError("E_STATUS", `POST /raft returned ${response.statusCode}: ${text.trim()}`);
   }
 
   #succeeded(message: Message, latencyMs: number): void {
@@ -154,57 +158,30 @@ export class Pipeline {
   }
 
   #failed(message: Message, origin: string, failure: unknown): void {
-    const { receiver, stats } = this.#context;
     const { id, picker, status, warnings } = this.#target;
-    const reason = failure instanceof Error ? failure.message : String(failure);
+    const reason = reasonOf(failure);
     picker.reportFailure(origin);
     status.deactivate(reason);
-    warnings.warn("message could not be posted", { peer: id, url: origin, reason });
-    if (message.type === MessageType.App) stats.followerFailed(id, this.sendingType);
-    receiver.reportUnreachable(id);
-    if (message.type === MessageType.Snap) receiver.reportSnapshot(id, false);
+    warnings.warn("failed to send message to peer", {
+      code: "peer-send-failed",
+      peer: id,
+      url: origin,
+      reason,
+    });
+    reportLost(this.#context, id, message, this.sendingType);
   }
 }
 
-/** Calls back when nothing has moved for `limitMs`, with one timer however often something moves. */
-class Patience {
-  readonly #clock: Clock;
-  readonly #limitMs: number;
-  readonly #onOver: () => void;
-  #movedAt: number;
-  #cancel: () => void;
-
-  constructor(clock: Clock, limitMs: number, onOver: () => void) {
-    this.#clock = clock;
-    this.#limitMs = limitMs;
-    this.#onOver = onOver;
-    this.#movedAt = clock.now();
-    this.#cancel = clock.after(limitMs, this.#look);
-  }
-
-  /** May also be called when it has ended. */
-  moved(): void {
-    this.#movedAt = this.#clock.now();
-  }
-
-  end(): void {
-    this.#cancel();
-  }
-
-  readonly #look = (): void => {
-    const leftMs = this.#movedAt + this.#limitMs - this.#clock.now();
-    if (leftMs > 0) this.#cancel = this.#clock.after(leftMs, this.#look);
-    else this.#onOver();
-  };
-}
-
-/** The same slices. Each is asked for when the network has taken those before, but for a few that wait. */
-async function* noting(
+/**
+ * Passes slices through and records each as progress. Apart from a few buffered ones, a slice is pulled only
+ * after the previous ones were written.
+ */
+async function* trackProgress(
   slices: AsyncIterable<Uint8Array>,
-  patience: Patience,
+  idleTimeout: IdleTimeout,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   for await (const slice of slices) {
-    patience.moved();
+    idleTimeout.touch();
     yield slice;
   }
 }

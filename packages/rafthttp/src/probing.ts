@@ -1,8 +1,8 @@
-// Asks a peer every 4 s how it is and what time it has. Only warnings and figures come of it.
+// Probes a peer every 4 s for health, round-trip time and clock skew. The results go to warnings and stats.
 
 import type { NodeId } from "@kv/raft";
 import type { TransportContext } from "./context.ts";
-import { TransportError } from "./errors.ts";
+import { reasonOf, TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";
 import { readText } from "./response-text.ts";
 import type { UrlPicker } from "./url-picker.ts";
@@ -10,20 +10,20 @@ import type { UrlPicker } from "./url-picker.ts";
 const PROBE_INTERVAL_MS = 4_000;
 const CLOCK_DIFFERENCE_LIMIT_MS = 1_000;
 
-/** What a prober needs to know about the member it asks. */
+/** The member that a prober queries. */
 export interface ProbeTarget {
   readonly id: NodeId;
-  /** Its own picker: a failed probe says nothing about the streams. */
+  /** A separate picker, so that a failed probe does not change the URL of the streams. */
   readonly picker: UrlPicker;
   readonly warnings: WarningLimiter;
 }
 
-/** The answer to a probe. */
-export function probeAnswer(unixMs: number): string {
+/** Returns the response body for a probe. */
+export function probeResponse(unixMs: number): string {
   return `{"OK":true,"Now":"${new Date(unixMs).toISOString()}"}\n`;
 }
 
-/** Probes one peer from `start` to `stop`, one request at a time. */
+/** Probes one peer from `start` until `stop`, one request at a time. */
 export class Prober {
   readonly #context: TransportContext;
   readonly #target: ProbeTarget;
@@ -37,8 +37,8 @@ export class Prober {
   }
 
   /**
-   * The first probe goes out at once: a machine may start with the clock of long ago, and until an answer says so,
-   * whatever is written through this member with a short time to live ends immediately.
+   * Sends the first probe immediately. A machine may boot with its clock far behind, and until the skew is
+   * known, keys with a short TTL that are written through this member expire immediately.
    */
   start(): void {
     this.#onInterval();
@@ -55,11 +55,11 @@ export class Prober {
     this.#running?.abort(new TransportError("E_CLOSED", "the peer was stopped"));
   }
 
-  // A probe that takes a whole interval has failed.
+  // A probe that is still running after a whole interval has failed.
   readonly #onInterval = (): void => {
-    this.#running?.abort(new TransportError("E_TIMEOUT", `no answer within ${PROBE_INTERVAL_MS} ms`));
+    this.#running?.abort(new TransportError("E_TIMEOUT", `no response within ${PROBE_INTERVAL_MS} ms`));
     this.#running = new AbortController();
-    void this.#probe(this.#running.signal); // handles its own failure
+    void this.#probe(this.#running.signal); // never rejects
     this.#cancelNext = this.#context.clock.after(PROBE_INTERVAL_MS, this.#onInterval);
   };
 
@@ -72,13 +72,14 @@ export class Prober {
     try {
       const response = await dispatcher.request({ origin, path: "/raft/probing", method: "GET", signal });
       const text = await readText(response.body);
-      if (response.statusCode === 404) return; // 2.0 and 2.1 have no probing
+      if (response.statusCode === 404) return; // etcd 2.0 and 2.1 lack this route
       const differenceMs = parseProbe(response.statusCode, text) - (sentAt + clock.unixMs()) / 2;
       const roundTripMs = clock.now() - startMs;
       stats.probed?.(id, roundTripMs, differenceMs);
-      // It is known to within half of the way there and back: between busy machines that alone may be a second.
+      // The measurement is accurate to half the round trip, which alone can be a second on busy machines.
       if (Math.abs(differenceMs) - roundTripMs / 2 > CLOCK_DIFFERENCE_LIMIT_MS) {
         warnings.warn("clock difference to peer is too high", {
+          code: "peer-clock-skew",
           peer: id,
           differenceMs: Math.round(differenceMs),
         });
@@ -86,19 +87,19 @@ export class Prober {
     } catch (error) {
       if (this.#isStopped) return;
       picker.reportFailure(origin);
-      const reason = error instanceof Error ? error.message : String(error);
-      warnings.warn("peer is unhealthy", { peer: id, url: origin, reason });
+      const reason = reasonOf(error);
+      warnings.warn("peer is unhealthy", { code: "peer-probe-failed", peer: id, url: origin, reason });
     } finally {
       logger.debug("probed peer", { peer: id, url: origin, elapsedMs: clock.unixMs() - sentAt });
     }
   }
 }
 
-// The peer's clock in Unix milliseconds.
+// Returns the peer's clock in Unix milliseconds.
 function parseProbe(statusCode: number, text: string): number {
   const now = statusCode === 200 ? /"OK":true,"Now":"([^"]{1,64})"/.exec(text)?.[1] : undefined;
   const unixMs = Date.parse(now ?? "");
   if (Number.isNaN(unixMs))
-    throw new TransportError("E_STATUS", `the probe was answered with ${statusCode}: ${text.trim()}`);
+    throw new TransportError("E_STATUS", `probe returned ${statusCode}: ${text.trim()}`);
   return unixMs;
 }

@@ -1,88 +1,102 @@
-// Where received messages go. Everything that comes in over HTTP passes `deliver`, whatever its channel.
+// The interface to raft. Every received message passes through `deliver`, whichever channel it arrived on.
 
 import { MessageType, NONE, type Message, type NodeId } from "@kv/raft";
-import type { PeerDialect } from "./announcement.ts";
-import type { PeerStats } from "./stats.ts";
+import type { PeerProtocol } from "./capabilities.ts";
+import type { PeerStats, SendingType } from "./stats.ts";
 
-/** What the transport needs from above; implemented by the server. */
+/** The callbacks through which the transport delivers messages and events. The server implements them. */
 export interface RaftReceiver {
-  /** Takes a message. Does not wait and does not throw for a bad one: it is dropped and counted. */
+  /** Handles a received message. It must not block, and must drop an invalid message instead of throwing. */
   process(message: Message): void;
-  /** Whether `id` was a member once and may never be one again. */
+  /** Whether `id` has been removed from the cluster. A removed ID is never reused. */
   isRemoved(id: NodeId): boolean;
-  /** A message to `id` was lost. May be called from inside `send`. */
+  /** Reports that a message to `id` was lost. May be called from inside `send`. */
   reportUnreachable(id: NodeId): void;
-  /** A MsgSnap to `id` was taken by it, or was lost. May be called from inside `send` and `removePeer`. */
+  /** Reports whether a MsgSnap reached `id`. May be called from inside `send` and `removePeer`. */
   reportSnapshot(id: NodeId, delivered: boolean): void;
   /**
-   * What peer `id` reads is known now, or has become something else: another program answers in its place.
-   * Until the first call nothing is known of a peer, also of one that was removed and added again.
+   * Reports the protocol of peer `id` on first contact, and again if a different program takes its place. The
+   * protocol is unknown until the first call, also for a peer that was removed and added again.
    */
-  peerDialect(id: NodeId, dialect: PeerDialect): void;
+  peerDialect(id: NodeId, dialect: PeerProtocol): void;
   /**
-   * The process of peer `id` has ended, for all that its connections tell: it has closed the last one. What it has
-   * sent before was processed. It may be back at once, or may have closed them for another reason.
+   * Peer `id` appears to have exited: it closed its last stream and refused a new connection. Every message
+   * that it sent has been processed.
    */
   processEnded?(id: NodeId): void;
   /**
-   * A proposal of this member was dropped that has certainly not left. With this method proposals wait a moment for a
-   * message stream that has ended to be opened again, because streams keep their order. May be called from inside `send`: so
-   * send it again at `streamOpened`, not here.
+   * Returns a local proposal that was dropped before it was sent. If this method exists, proposals are
+   * returned for a short time after the message stream closes instead of being POSTed, because only streams
+   * preserve order. It may be called from inside `send`, so resend in `streamOpened`, not here.
    */
   proposalKept?(message: Message): void;
-  /** A proposal of this member is posted, for want of a stream: what is sent before or later may overtake it. */
+  /** Reports that a local proposal is being POSTed because no stream is open. It may arrive out of order. */
   proposalPosted?(message: Message): void;
-  /** Peer `id` has opened a message stream: what is sent from now on arrives behind all that has come by an older one. */
+  /**
+   * Reports that peer `id` has opened a message stream. New messages arrive after all those of older streams.
+   */
   streamOpened?(id: NodeId): void;
-  /** Another member says that this one was removed from the cluster; it must stop. May be called more than once. */
+  /**
+   * Reports that a peer rejected this member as removed. The member must stop. May be called more than once.
+   */
   removedByCluster(): void;
 }
 
-/** Why a message was not handed to raft. */
-export type Refusal = "removed" | "misaddressed" | "internal";
+/** The local member. */
+interface Local {
+  readonly id: NodeId;
+  readonly receiver: RaftReceiver;
+  readonly stats: PeerStats;
+}
+
+/** The reason why a received message was not passed to raft. */
+export type DropReason = "removed" | "misaddressed" | "internal";
 
 /**
- * Hands a received message to raft, unless its sender was removed, it is for somebody else, or it is
- * of a type that a node only sends to itself. Hot path.
+ * Passes a received message to raft, unless its sender was removed, it is addressed to another member, or it
+ * has a local message type. Hot path.
  *
- * @returns null, or why the message was dropped.
+ * @returns The reason why the message was dropped, or null if it was delivered.
  */
-export function deliver(
-  to: { readonly id: NodeId; readonly receiver: RaftReceiver; readonly stats: PeerStats },
-  message: Message,
-  sizeBytes: number,
-): Refusal | null {
+export function deliver(to: Local, message: Message, sizeBytes: number): DropReason | null {
   if (to.receiver.isRemoved(message.from)) return "removed";
   if (message.to !== to.id && message.to !== NONE) return "misaddressed";
-  if (!TRAVELLING.has(message.type)) return "internal";
+  if (!NETWORK_TYPES.has(message.type)) return "internal";
   if (message.type === MessageType.App) to.stats.receivedAppend(message.from, sizeBytes);
   to.receiver.process(message);
   return null;
 }
 
-interface Sender {
-  readonly id: NodeId;
-  readonly receiver: RaftReceiver;
-}
-
-/** Gives a proposal of our own back that has not left; false: it is none, or nobody takes it back. */
-export function keep(from: Sender, message: Message): boolean {
+/** Returns an unsent local proposal to the receiver. False for other messages, or without `proposalKept`. */
+export function returnProposal(from: Local, message: Message): boolean {
   if (!isOwnProposal(from, message) || from.receiver.proposalKept === undefined) return false;
   from.receiver.proposalKept(message);
   return true;
 }
 
-/** To be called before a message is posted that would rather have gone by a stream. */
-export function willPost(from: Sender, message: Message): void {
+/** Notifies the receiver if a message that is about to be POSTed is a local proposal. */
+export function notifyPost(from: Local, message: Message): void {
   if (isOwnProposal(from, message)) from.receiver.proposalPosted?.(message);
 }
 
-function isOwnProposal({ id }: Sender, { type, from }: Message): boolean {
+/** Reports a message that did not reach `id` to the stats and to raft. */
+export function reportLost(
+  { receiver, stats }: Local,
+  id: NodeId,
+  { type }: Message,
+  via: SendingType,
+): void {
+  if (type === MessageType.App) stats.followerFailed(id, via);
+  receiver.reportUnreachable(id);
+  if (type === MessageType.Snap) receiver.reportSnapshot(id, false);
+}
+
+function isOwnProposal({ id }: Local, { type, from }: Message): boolean {
   return type === MessageType.Prop && from === id;
 }
 
-// Raft tells itself about ticks, lost peers and its disk with messages, too; none of these may come from outside.
-const TRAVELLING: ReadonlySet<MessageType> = new Set([
+// The types that may arrive over the network. Raft uses the others locally, for ticks, reports and storage.
+const NETWORK_TYPES: ReadonlySet<MessageType> = new Set([
   MessageType.Prop,
   MessageType.App,
   MessageType.AppResp,

@@ -1,8 +1,8 @@
-// Traffic between real members, recorded on the wire (conformance/fixtures/README.md): every byte of
-// it is understood as the recording says, and written again as it was.
+// Decodes recorded traffic between etcd members (conformance/fixtures/README.md), compares it with the
+// recording's description, and checks that it re-encodes to the same bytes.
 //
-// Left out, and why: the entry streams of 2.0.13 (a format that 2.3 no longer speaks), and the
-// re-encoding of whole messages of 3.4.23, whose empty ConfState has other bytes.
+// Two things are not covered: the entry streams of 2.0.13, which 2.3 no longer supports, and re-encoding
+// whole messages of 3.4.23, which encodes an empty ConfState differently.
 
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
@@ -17,14 +17,14 @@ import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
 import { MergedSnapshotReader } from "./merged-snapshot.ts";
 import { areCompatible } from "./versions.ts";
 
-// KV_FIXTURES names another folder of recordings.
+// KV_FIXTURES overrides the folder of recordings.
 const ROOT = join(
   process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../conformance/fixtures"),
   "peer",
 );
 const LENGTH_BYTES = 8;
 
-// As the JSON of a recording shows things; only what is compared.
+// The fields of a recording's JSON description that the tests compare.
 interface RecordedMessage {
   readonly type: string;
   readonly to: string;
@@ -94,12 +94,12 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
     /^GET \/raft\/stream\/(msgapp|message)\//.test(exchange.request.line),
   );
 
-  test("holds what this test is about", () => {
+  test("contains the expected number of POSTs and frames", () => {
     expect(posted.length).toBe(posts);
     expect(streams.reduce((sum, stream) => sum + (stream.response?.frames?.length ?? 0), 0)).toBe(frames);
   });
 
-  test("every posted message reads as recorded, and is written as it was", () => {
+  test("decodes and re-encodes every POSTed message", () => {
     for (const { name, request, requestBytes } of posted) {
       const message = decodeMessage(requestBytes);
 
@@ -109,7 +109,7 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
   });
 
   test.each([{ chunkBytes: 1 }, { chunkBytes: 7 }, { chunkBytes: 1_000_000 }])(
-    "every stream frame reads as recorded in chunks of $chunkBytes bytes",
+    "decodes every stream frame from chunks of $chunkBytes bytes",
     ({ chunkBytes }) => {
       for (const stream of streams) {
         const decoder = decoderOf(stream);
@@ -130,7 +130,7 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
     },
   );
 
-  test("every stream is written as it was", () => {
+  test("re-encodes every stream to the same bytes", () => {
     for (const stream of streams) {
       const decoder = decoderOf(stream);
       const encoder = encoderOf(stream);
@@ -145,7 +145,7 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
         const size = isHeartbeat ? linkHeartbeatBytes(stream, start) : decoder.frameSizeBytes;
         const original = stream.responseBytes.subarray(start, start + size);
         start += size;
-        // Whole messages of 3.4 differ in their empty ConfState; the short form of appends does not.
+        // Whole messages of 3.4 differ in their empty ConfState. Short-form appends are identical.
         if (is2x || original[0] === 1)
           expect(written.equals(original), `${stream.name} at ${start}`).toBe(true);
       }
@@ -153,17 +153,17 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
     }
   });
 
-  test("the answers to GET /members read and write back to the same bytes", () => {
+  test("re-encodes GET /members responses to the same bytes", () => {
     for (const { name, request, response, responseBytes } of exchanges) {
       if (!request.line.startsWith("GET /members") || response === undefined) continue;
-      if (responseBytes.includes("isLearner")) continue; // 3.4 knows more about members
+      if (responseBytes.includes("isLearner")) continue; // 3.4 has additional member fields
       const text = responseBytes.toString();
 
       expect(encodeMembersJson(decodeMembersJson(text)), name).toBe(text);
     }
   });
 
-  test("the versions that members announce to each other are compatible", () => {
+  test("accepts the recorded version headers", () => {
     for (const { request } of exchanges) {
       const server = request.headers["X-Server-Version"];
       const minCluster = request.headers["X-Min-Cluster-Version"];
@@ -173,7 +173,7 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
   });
 });
 
-test("the snapshot of 3.4.23 is read from in front of its database, however it is cut", async () => {
+test("reads the message of a 3.4.23 merged snapshot for several chunk sizes", async () => {
   const exchange = readExchanges("peer-v3423-join-snapshot").find(
     ({ request }) => request.snapshotBody !== undefined,
   );
@@ -203,7 +203,7 @@ function encoderOf(stream: Exchange): FrameEncoder {
   return stream.request.line.includes("/msgapp/") ? new MsgappV2Encoder() : new MessageEncoder();
 }
 
-// 1 byte in an append stream; a whole message in the other one, longer from 3.4.
+// A link heartbeat is one byte on an append stream, and a whole message (longer in 3.4) on a message stream.
 function linkHeartbeatBytes(stream: Exchange, offset: number): number {
   if (stream.request.line.includes("/msgapp/")) return 1;
   return LENGTH_BYTES + Number(stream.responseBytes.readBigUInt64BE(offset));
@@ -295,7 +295,7 @@ function readExchanges(folder: string): Exchange[] {
   });
 }
 
-// The bodies of the HTTP messages in one direction of a connection; the last one may be cut off.
+// Returns the HTTP bodies in one direction of a connection. The last one may be truncated.
 function splitHttp(bytes: Buffer): Buffer[] {
   const bodies: Buffer[] = [];
   let at = 0;

@@ -1,20 +1,20 @@
-// A member that must be answered although the local log does not know it yet: one that joins answers
-// its leader so, and the leader's peers help it. No streams.
+// A remote is a member that is not in the local membership yet but must be responded to. For example, a
+// joining member responds to its leader this way while it catches up. A remote has a pipeline and no streams.
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
-import type { PeerDialect } from "./announcement.ts";
+import type { PeerProtocol } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import { WarningLimiter } from "./log.ts";
 import { PeerStatus } from "./peer-status.ts";
 import { Pipeline } from "./pipeline.ts";
-import { willPost } from "./receiver.ts";
+import { notifyPost } from "./receiver.ts";
 import { UrlPicker } from "./url-picker.ts";
 
-/** Somebody to post messages to. */
+/** A member that is reachable only through the pipeline. */
 export class Remote {
   readonly id: NodeId;
-  /** What it reads, as its last post has said; null before the first one. */
-  dialect: PeerDialect | null = null;
+  /** The protocol of the remote's latest POST, or null before the first one. */
+  dialect: PeerProtocol | null = null;
   readonly #context: TransportContext;
   readonly #pipeline: Pipeline;
 
@@ -27,29 +27,29 @@ export class Remote {
       picker: new UrlPicker(urls),
       status: new PeerStatus(id, context.clock, context.logger),
       warnings: new WarningLimiter(context.logger, context.clock),
-      announcements: null, // its answers need not tell: it is only answered
+      capabilities: null, // not needed, because we only respond to a remote
     });
   }
 
-  /** It has posted a message. */
-  heard(dialect: PeerDialect): void {
+  /** Records the protocol of a POST from the remote. */
+  observe(dialect: PeerProtocol): void {
     this.dialect = dialect;
   }
 
-  /** Whether a snapshot is on its way to it. */
+  /** Whether a snapshot to the remote is queued or in flight. */
   get hasSnapshot(): boolean {
     return this.#pipeline.hasSnapshot;
   }
 
-  /** Posts a message, or drops it and reports so. */
+  /** POSTs a message, or drops it and reports the loss. */
   send(message: Message): void {
-    willPost(this.#context, message);
+    notifyPost(this.#context, message);
     if (this.#pipeline.send(message)) return;
     this.#context.receiver.reportUnreachable(this.id);
     if (message.type === MessageType.Snap) this.#context.receiver.reportSnapshot(this.id, false);
   }
 
-  /** Breaks off what is under way. */
+  /** Aborts requests in flight. */
   stop(): void {
     this.#pipeline.stop();
   }

@@ -1,14 +1,14 @@
-// Answers of other members, read up to a limit.
+// Reads response bodies with a size limit.
 
 import { TransportError } from "./errors.ts";
 
-/** What an answer that is only shown to people may have. */
+/** The limit for a body that is used only in an error message. */
 const ERROR_TEXT_LIMIT_BYTES = 4096;
 
 /**
- * The whole body as text.
+ * Reads a whole body as UTF-8 text.
  *
- * @throws {TransportError} E_TOO_LARGE beyond `limitBytes`; the connection is then given up.
+ * @throws {TransportError} E_TOO_LARGE above `limitBytes`, which also closes the connection.
  */
 export async function readText(
   body: AsyncIterable<Uint8Array>,
@@ -19,7 +19,7 @@ export async function readText(
   for await (const chunk of body) {
     sizeBytes += chunk.length;
     if (sizeBytes > limitBytes)
-      throw new TransportError("E_TOO_LARGE", `an answer is larger than ${limitBytes} bytes`);
+      throw new TransportError("E_TOO_LARGE", `response is larger than ${limitBytes} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString();

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { messageSlices } from "./snapshot-body.ts";
 
 test.each([0, 1, 1000, 256 * 1024 - 1, 256 * 1024, 1_000_000])(
-  "a snapshot of %i bytes is sent as the bytes of the whole message",
+  "slices of a %i-byte snapshot add up to the encoded message",
   async (sizeBytes) => {
     const message = snapshot(new Uint8Array(sizeBytes).map((_, i) => i));
 
@@ -15,7 +15,7 @@ test.each([0, 1, 1000, 256 * 1024 - 1, 256 * 1024, 1_000_000])(
   },
 );
 
-test("a state in a file is sent as if it were in memory, each time anew", async () => {
+test("encodes a file-backed snapshot like an in-memory one, repeatedly", async () => {
   const state = new Uint8Array(1_000_000).map((_, i) => i);
   const message = snapshot(state);
   const inMemory = encodeMessage(message);
@@ -36,7 +36,7 @@ test("a state in a file is sent as if it were in memory, each time anew", async 
   expect(() => encodeMessage(message)).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });
 
-test("a large state is not copied, and leaves in slices", async () => {
+test("sends large snapshot data in slices without copying it", async () => {
   const data = new Uint8Array(1_000_000);
 
   const slices = await slicesOf(snapshot(data));

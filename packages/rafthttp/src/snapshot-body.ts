@@ -1,22 +1,22 @@
-// A message as the body of a request without a second copy of what is large in it: a snapshot is sent
-// from where it lies, in memory or in a file, to several followers at a time if need be.
+// Encodes a message as a request body without copying its large fields. A snapshot is streamed from memory or
+// from its file, possibly to several followers concurrently.
 
 import type { Message, SnapshotSource } from "@kv/raft";
 import { writeMessage, Writer } from "@kv/raft/codec";
 
-/** Bytes handed to the network at a time; smaller byte fields are copied together. */
+/** The size of each write. Byte fields smaller than this are copied into a shared buffer. */
 const SLICE_BYTES = 256 * 1024;
 
 /**
- * The bytes of `encodeMessage` in slices; large ones are views of the message's own bytes. It throws before the last
- * slice if a state cannot be read, or not as it was written.
+ * Yields the bytes of `encodeMessage` in slices. Large slices are views of the message's own bytes. If the
+ * snapshot data is unreadable or corrupt, it throws before the last slice.
  */
 export async function* messageSlices(message: Message): AsyncGenerator<Uint8Array, void, undefined> {
-  const writer = new PieceWriter();
+  const writer = new ZeroCopyWriter();
   writeMessage(writer, message);
-  for (const piece of writer.finish()) {
-    if (piece instanceof Uint8Array) yield* slicesOf(piece);
-    else for await (const part of piece.read()) yield* slicesOf(part);
+  for (const segment of writer.finish()) {
+    if (segment instanceof Uint8Array) yield* slicesOf(segment);
+    else for await (const part of segment.read()) yield* slicesOf(part);
   }
 }
 
@@ -25,21 +25,21 @@ function* slicesOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
     yield bytes.subarray(start, start + SLICE_BYTES);
 }
 
-// Whatever writes into it, large bytes and those that are elsewhere are set aside instead of being copied.
-class PieceWriter extends Writer {
-  readonly #pieces: (Uint8Array | SnapshotSource)[] = [];
+// A writer that keeps references to large byte fields and snapshot sources instead of copying them.
+class ZeroCopyWriter extends Writer {
+  readonly #segments: (Uint8Array | SnapshotSource)[] = [];
 
   override raw(value: Uint8Array): void {
     if (value.length < SLICE_BYTES) super.raw(value);
-    else this.#pieces.push(this.take(), value);
+    else this.#segments.push(this.take(), value);
   }
 
   override source(source: SnapshotSource): void {
-    this.#pieces.push(this.take(), source);
+    this.#segments.push(this.take(), source);
   }
 
   finish(): readonly (Uint8Array | SnapshotSource)[] {
-    this.#pieces.push(this.take());
-    return this.#pieces;
+    this.#segments.push(this.take());
+    return this.#segments;
   }
 }

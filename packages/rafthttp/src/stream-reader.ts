@@ -1,12 +1,13 @@
-// The receiving end of a stream: dials the peer, reads frames until the answer ends or falls silent,
-// and dials again, for ever.
+// The receiving end of a stream. It dials the peer, decodes frames until the stream closes or times out, and
+// redials indefinitely.
 
 import type { NodeId } from "@kv/raft";
 import type { Dispatcher } from "undici";
-import { ANNOUNCEMENT_HEADER, dialectOf, type Announcements } from "./announcement.ts";
+import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
+import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { TransportError } from "./errors.ts";
-import { isClosedByPeer, type Links } from "./links.ts";
+import { isClosedByPeer, type PeerStreams } from "./peer-streams.ts";
 import { isLinkHeartbeat, type FrameDecoder, type StreamKind } from "./frames.ts";
 import { MessageDecoder } from "./frames-message.ts";
 import { MsgappV2Decoder } from "./frames-msgappv2.ts";
@@ -15,24 +16,28 @@ import type { PeerStatus } from "./peer-status.ts";
 import { deliver } from "./receiver.ts";
 import type { UrlPicker } from "./url-picker.ts";
 
-/** A stream that says nothing for so long is dead: link heartbeats come three times as often. */
+/** The read timeout of a stream: three link heartbeat intervals. */
 export const STREAM_READ_TIMEOUT_MS: number = 5_000;
-/** Between the end of a stream and the next attempt. */
+/** The delay before redialling a stream. */
 export const REDIAL_MS: number = 100;
-/** Of the text of a refusal. */
-const REFUSAL_LIMIT_BYTES = 4096;
+/** The delay if the peer closed an open stream. It is short because fast failover waits for this dial. */
+export const QUICK_REDIAL_MS: number = 20;
+/** The maximum size of an error response body. */
+const ERROR_BODY_LIMIT_BYTES = 4096;
 
-/** What a reader needs to know about the member it dials. */
+/** The peer that a reader dials. */
 export interface StreamSource {
   readonly id: NodeId;
   readonly picker: UrlPicker;
   readonly status: PeerStatus;
   readonly warnings: WarningLimiter;
-  readonly announcements: Announcements;
-  readonly links: Links;
+  readonly capabilities: Capabilities;
+  readonly streams: PeerStreams;
+  /** Called when the peer reports that it is not receiving our message stream. */
+  readonly onStreamLost: () => void;
 }
 
-/** Keeps one stream from one peer open, from `start` to `stop`. At most one request is under way. */
+/** Keeps one stream from one peer open from `dial` until `stop`, with at most one request in flight. */
 export class StreamReader {
   readonly #context: TransportContext;
   readonly #source: StreamSource;
@@ -47,23 +52,25 @@ export class StreamReader {
     this.#kind = kind;
   }
 
-  /** Dials for the first time. */
-  start(): void {
-    this.#dial();
+  /** Whether the peer has accepted the current request. */
+  get isOpen(): boolean {
+    return this.#call?.isOpen ?? false;
   }
 
-  /** Closes the stream and dials no more. */
+  /** Closes the stream and stops redialling. */
   stop(): void {
     this.#isStopped = true;
     this.#cancelRedial();
     this.#call?.abort(new TransportError("E_CLOSED", "the peer was stopped"));
   }
 
-  #dial(): void {
+  /** Opens the stream, and calls itself again whenever the stream closes. */
+  dial(): void {
     const { dispatcher, headers, id } = this.#context;
     const origin = this.#source.picker.pick();
-    const call = new StreamCall(this.#context, this.#source, this.#decoder(), (error) =>
-      this.#ended(origin, error),
+    const decoder = this.#kind === "msgapp" ? new MsgappV2Decoder(this.#source.id, id) : new MessageDecoder();
+    const call = new StreamCall(this.#context, this.#source, decoder, (error, redialMs) =>
+      this.#ended(origin, error, redialMs),
     );
     this.#call = call;
     dispatcher.dispatch(
@@ -72,75 +79,80 @@ export class StreamReader {
         path: `/raft/stream/${this.#kind}/${id}`,
         method: "GET",
         headers: { ...headers, "x-raft-to": this.#source.id },
-        headersTimeout: 0, // the call watches for silence itself
+        headersTimeout: 0, // StreamCall enforces the read timeout
         bodyTimeout: 0,
       },
       call,
     );
   }
 
-  #decoder(): FrameDecoder {
-    return this.#kind === "msgapp"
-      ? new MsgappV2Decoder(this.#source.id, this.#context.id)
-      : new MessageDecoder();
-  }
-
-  #ended(origin: string, error: Error): void {
+  #ended(origin: string, error: Error, redialMs: number): void {
     this.#call = null;
     if (this.#isStopped) return;
     const { picker, status, warnings, id } = this.#source;
     picker.reportFailure(origin);
-    // It is there: what is posted to it says whether it can be talked to, many times a second while it gets a snapshot.
+    // A peer that does not know us yet is still up, and the POSTs to it determine its status. Deactivating it
+    // here would flip the status many times a second while it receives a snapshot.
     if (!(error instanceof NotKnownYetError)) status.deactivate(error.message);
-    warnings.warn("stream is down", { peer: id, stream: this.#kind, url: origin, reason: error.message });
+    warnings.warn("stream is down", {
+      code: "peer-stream-down",
+      peer: id,
+      stream: this.#kind,
+      url: origin,
+      reason: error.message,
+    });
     if (error instanceof RemovedError) {
       this.stop();
       this.#context.receiver.removedByCluster();
       return;
     }
-    this.#cancelRedial = this.#context.clock.after(REDIAL_MS, () => this.#dial());
+    this.#cancelRedial = this.#context.clock.after(redialMs, () => this.dial());
   }
 }
 
 class RemovedError extends TransportError {}
 
-/** A member that joins, or comes back, has not applied yet that we belong to its cluster. */
+/** The peer is joining or catching up, and has not yet applied the conf change that added this member. */
 class NotKnownYetError extends TransportError {}
 
-// One request: from the dial to the one call of `onEnded`.
+// One stream request, from the dial until the single call of `onEnded`.
 class StreamCall implements Dispatcher.DispatchHandler {
   readonly #context: TransportContext;
   readonly #source: StreamSource;
   readonly #decoder: FrameDecoder;
-  readonly #onEnded: (error: Error) => void;
+  readonly #onEnded: (error: Error, redialMs: number) => void;
   #controller: Dispatcher.DispatchController | null = null;
   #abortedBy: Error | null = null;
   #isEnded = false;
   #statusCode = 0;
-  /** Whether the answer names our cluster. */
+  /** Whether the response carries our cluster ID. */
   #isOfCluster = false;
-  readonly #refusal: Uint8Array[] = [];
-  #refusalBytes = 0;
-  #lastByteAt: number;
-  #cancelWatch: () => void = () => {};
+  readonly #errorBody: Uint8Array[] = [];
+  #errorBodyBytes = 0;
+  readonly #readTimeout: IdleTimeout;
 
   constructor(
     context: TransportContext,
     source: StreamSource,
     decoder: FrameDecoder,
-    onEnded: (error: Error) => void,
+    onEnded: (error: Error, redialMs: number) => void,
   ) {
     this.#context = context;
     this.#source = source;
     this.#decoder = decoder;
     this.#onEnded = onEnded;
-    this.#lastByteAt = context.clock.now();
-    this.#watch(STREAM_READ_TIMEOUT_MS);
+    this.#readTimeout = new IdleTimeout(context.clock, STREAM_READ_TIMEOUT_MS, () => {
+      this.abort(new TransportError("E_TIMEOUT", `stream read timed out after ${STREAM_READ_TIMEOUT_MS} ms`));
+    });
   }
 
-  /** Breaks the request off, as soon as there is one: a dial that is under way ends by its own timeout. */
+  get isOpen(): boolean {
+    return this.#statusCode === 200;
+  }
+
+  /** Aborts the request once it has started. A connection attempt in progress runs until its own timeout. */
   abort(error: Error): void {
-    this.#cancelWatch();
+    this.#readTimeout.end();
     this.#abortedBy ??= error;
     this.#controller?.abort(this.#abortedBy);
   }
@@ -155,34 +167,35 @@ class StreamCall implements Dispatcher.DispatchHandler {
     statusCode: number,
     headers: Readonly<Record<string, string | string[] | undefined>>,
   ): void {
-    this.#lastByteAt = this.#context.clock.now();
+    this.#readTimeout.touch();
     this.#statusCode = statusCode;
     if (statusCode === 200) {
       this.#source.status.activate();
-      this.#source.links.opened(this);
+      this.#source.streams.opened(this);
     }
-    // What stands in front of a member, or in its place, does not name our cluster and says nothing of it.
+    // A response without our cluster ID comes from a proxy or another server, and says nothing about the
+    // peer.
     this.#isOfCluster = headers["x-etcd-cluster-id"] === this.#context.clusterId;
     if (!this.#isOfCluster || this.#abortedBy !== null) return;
-    const dialect = dialectOf(headers[ANNOUNCEMENT_HEADER]);
-    if (statusCode === 200) this.#source.announcements.opened(this, dialect);
-    else this.#source.announcements.heard(dialect);
+    const dialect = protocolOf(headers[CAPABILITY_HEADER]);
+    if (statusCode === 200) this.#source.capabilities.opened(this, dialect);
+    else this.#source.capabilities.observe(dialect);
   }
 
   onResponseData(_controller: Dispatcher.DispatchController, chunk: Uint8Array): void {
     if (this.#abortedBy !== null) return;
-    this.#lastByteAt = this.#context.clock.now();
+    this.#readTimeout.touch();
     if (this.#statusCode !== 200) {
-      this.#refusalBytes += chunk.length;
-      if (this.#refusalBytes <= REFUSAL_LIMIT_BYTES) this.#refusal.push(chunk);
-      else this.abort(this.#refused());
+      this.#errorBodyBytes += chunk.length;
+      if (this.#errorBodyBytes <= ERROR_BODY_LIMIT_BYTES) this.#errorBody.push(chunk);
+      else this.abort(this.#statusError());
       return;
     }
-    this.#source.status.activate(); // whatever else has failed, the peer can be heard
+    this.#source.status.activate(); // receiving data overrides earlier failures
     try {
       this.#deliverAll(chunk);
     } catch (error) {
-      // A broken frame ends this stream only; so does a receiver that fails.
+      // A malformed frame or a throwing receiver closes only this stream.
       this.abort(error instanceof Error ? error : new TransportError("E_FRAME", String(error)));
     }
   }
@@ -191,7 +204,7 @@ class StreamCall implements Dispatcher.DispatchHandler {
     this.#end(
       this.#statusCode === 200
         ? new TransportError("E_CLOSED", "the peer ended the stream")
-        : this.#refused(),
+        : this.#statusError(),
       true,
     );
   }
@@ -204,36 +217,35 @@ class StreamCall implements Dispatcher.DispatchHandler {
     const decoder = this.#decoder;
     decoder.push(chunk);
     for (let message = decoder.next(); message !== null; message = decoder.next()) {
-      if (isLinkHeartbeat(message)) continue;
-      const refusal = deliver(this.#context, message, decoder.frameSizeBytes);
-      if (refusal !== null)
-        this.#source.warnings.warn("message was dropped", { peer: this.#source.id, reason: refusal });
+      if (isLinkHeartbeat(message)) {
+        if (message.reject) this.#source.onStreamLost();
+        continue;
+      }
+      const dropReason = deliver(this.#context, message, decoder.frameSizeBytes);
+      if (dropReason !== null)
+        this.#source.warnings.warn("dropped message from peer", {
+          code: "peer-message-dropped",
+          peer: this.#source.id,
+          reason: dropReason,
+        });
     }
   }
 
-  #refused(): TransportError {
-    const text = Buffer.concat(this.#refusal).toString().trim();
-    const message = `the stream was refused with ${this.#statusCode}: ${text}`;
+  #statusError(): TransportError {
+    const text = Buffer.concat(this.#errorBody).toString().trim();
+    const message = `stream rejected with ${this.#statusCode}: ${text}`;
     if (this.#isOfCluster && this.#statusCode === 410) return new RemovedError("E_STATUS", message);
     if (this.#isOfCluster && this.#statusCode === 404) return new NotKnownYetError("E_STATUS", message);
     return new TransportError("E_STATUS", message);
   }
 
-  #watch(delayMs: number): void {
-    this.#cancelWatch = this.#context.clock.after(delayMs, () => {
-      const leftMs = this.#lastByteAt + STREAM_READ_TIMEOUT_MS - this.#context.clock.now();
-      if (leftMs > 0) this.#watch(leftMs);
-      else
-        this.abort(new TransportError("E_TIMEOUT", `the stream was silent for ${STREAM_READ_TIMEOUT_MS} ms`));
-    });
-  }
-
   #end(error: Error, isByPeer: boolean): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#cancelWatch();
-    this.#source.links.closed(this, isByPeer);
-    this.#source.announcements.closed(this);
-    this.#onEnded(error);
+    this.#readTimeout.end();
+    if (this.isOpen) this.#source.streams.closed(this, isByPeer);
+    else if (isByPeer && !this.#isOfCluster) this.#source.streams.dialRefused();
+    this.#source.capabilities.closed(this);
+    this.#onEnded(error, this.isOpen && isByPeer ? QUICK_REDIAL_MS : REDIAL_MS);
   }
 }

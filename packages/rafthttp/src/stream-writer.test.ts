@@ -5,18 +5,12 @@ import type { TransportContext } from "./context.ts";
 import { createDispatcher } from "./dispatcher.ts";
 import { isLinkHeartbeat } from "./frames.ts";
 import { MessageDecoder, MessageEncoder } from "./frames-message.ts";
-import {
-  CLUSTER,
-  Happenings,
-  ManualClock,
-  RecordingReceiver,
-  recordingLogger,
-} from "./member.test.support.ts";
+import { CLUSTER, EventLog, ManualClock, RecordingReceiver, recordingLogger } from "./member.test.support.ts";
 import { LINK_HEARTBEAT_MS, STREAM_QUEUE_LIMIT, StreamWriter } from "./stream-writer.ts";
 
 const PEER = parseNodeId("b");
 
-test("messages that are sent in one turn leave as one chunk", async () => {
+test("batches messages that are sent synchronously into one chunk", async () => {
   const { writer } = setUp();
   const first = writer.next();
 
@@ -31,20 +25,20 @@ test("messages that are sent in one turn leave as one chunk", async () => {
   expect(indexesOf((await second).value)).toEqual([4]);
 });
 
-test("nothing is encoded before the network has taken the last chunk", async () => {
-  const { writer, happenings } = setUp();
+test("does not encode more until the previous chunk is written", async () => {
+  const { writer, events } = setUp();
   writer.send(append(1));
   await writer.next();
 
   for (let i = 2; i < 100; i++) writer.send(append(i));
   await Promise.resolve();
-  expect(happenings.count(/^sent append/)).toBe(1);
+  expect(events.count(/^sent append/)).toBe(1);
 
   expect(indexesOf((await writer.next()).value)).toEqual(Array.from({ length: 98 }, (_, i) => i + 2));
 });
 
-test("the time that the network took is the latency of the appends in the chunk", async () => {
-  const { writer, clock, happenings } = setUp();
+test("reports a chunk's write time as the latency of its appends", async () => {
+  const { writer, clock, events } = setUp();
   writer.send(append(1));
   writer.send(new Message(MessageType.HeartbeatResp, PEER, parseNodeId("a"), 1));
   await writer.next();
@@ -52,14 +46,14 @@ test("the time that the network took is the latency of the appends in the chunk"
   clock.advance(7);
   const waiting = writer.next();
 
-  expect(happenings.list.map(({ what }) => what).filter((what) => what.startsWith("succeeded"))).toEqual([
+  expect(events.list.map(({ what }) => what).filter((what) => what.startsWith("succeeded"))).toEqual([
     "succeeded b 7",
   ]);
   writer.end(null);
   await waiting;
 });
 
-test("the queue takes 4096 messages; an end loses them and says which", async () => {
+test("queues 4096 messages and reports them as lost when the stream ends", async () => {
   const { writer, ends } = setUp();
   for (let i = 0; i < STREAM_QUEUE_LIMIT; i++) expect(writer.send(append(i))).toBe(true);
   expect(writer.send(append(5000))).toBe(false);
@@ -73,17 +67,17 @@ test("the queue takes 4096 messages; an end loses them and says which", async ()
   expect(await writer.next()).toEqual({ done: true, value: undefined });
 });
 
-test("a long queue is encoded in chunks of about 1 MiB, and leaves in small pieces", async () => {
-  const { writer, happenings } = setUp();
+test("encodes a long queue in chunks of about 1 MiB and writes them in 64 KiB slices", async () => {
+  const { writer, events } = setUp();
   for (let i = 0; i < 40; i++) writer.send(append(i, 100_000));
 
   const [decoder, sizes, encodedCounts] = [new MessageDecoder(), [] as number[], new Set<number>()];
   for (let seen = 0; seen < 40;) {
-    const piece = (await writer.next()).value;
-    if (piece === undefined) throw new Error("the stream has ended");
-    sizes.push(piece.length);
-    encodedCounts.add(happenings.count(/^sent append/));
-    decoder.push(piece);
+    const slice = (await writer.next()).value;
+    if (slice === undefined) throw new Error("the stream has ended");
+    sizes.push(slice.length);
+    encodedCounts.add(events.count(/^sent append/));
+    decoder.push(slice);
     for (let message = decoder.next(); message !== null; message = decoder.next()) {
       expect(message.index).toBe(seen++);
     }
@@ -93,7 +87,7 @@ test("a long queue is encoded in chunks of about 1 MiB, and leaves in small piec
   expect(Math.max(...sizes)).toBe(64 * 1024);
 });
 
-test("of appends from the same place on that wait only the last one leaves", async () => {
+test("keeps only the last of consecutive queued appends with the same index", async () => {
   const { writer } = setUp();
   writer.send(append(1));
   await writer.next();
@@ -108,11 +102,11 @@ test("of appends from the same place on that wait only the last one leaves", asy
   ]);
 });
 
-test("a slow line may take as long as it likes for a long chunk, as long as it takes something", async () => {
+test("does not time out on a slow link while writes make progress", async () => {
   const { writer, clock, ends } = setUp();
   writer.send(append(1, 1_000_000));
 
-  for (let piece = 0; piece < 15; piece++) {
+  for (let slice = 0; slice < 15; slice++) {
     expect((await writer.next()).value).toHaveLength(64 * 1024);
     clock.advance(4_900);
   }
@@ -120,7 +114,7 @@ test("a slow line may take as long as it likes for a long chunk, as long as it t
   expect(ends).toEqual([]);
 });
 
-test("a link heartbeat goes out every 5/3 s, one at a time", async () => {
+test("sends a link heartbeat every 5/3 s and does not accumulate them", async () => {
   const { writer, clock } = setUp();
   const waiting = writer.next();
 
@@ -133,7 +127,7 @@ test("a link heartbeat goes out every 5/3 s, one at a time", async () => {
   expect(heartbeatsOf((await writer.next()).value)).toBe(1);
 });
 
-test("a peer that takes nothing for 5 s has lost the stream, which is then cut and not ended", async () => {
+test("aborts the stream if the peer reads nothing for 5 s", async () => {
   const { writer, clock, ends } = setUp();
   writer.send(append(1));
   await writer.next();
@@ -143,11 +137,11 @@ test("a peer that takes nothing for 5 s has lost the stream, which is then cut a
   expect(ends).toEqual([]);
   clock.advance(2 * LINK_HEARTBEAT_MS);
 
-  expect(ends.map(({ reason }) => reason)).toEqual(["the peer took nothing for 5000 ms"]);
+  expect(ends.map(({ reason }) => reason)).toEqual(["stream write timed out after 5000 ms"]);
   await expect(writer.next()).rejects.toMatchObject({ code: "E_TIMEOUT" });
 });
 
-test("a peer that leaves ends the stream once, and no timer is left", async () => {
+test("ends once and cancels its timer when the peer disconnects", async () => {
   const { writer, clock, ends } = setUp();
   const waiting = writer.next();
 
@@ -164,10 +158,10 @@ interface End {
   readonly lost: readonly Message[];
 }
 
-function setUp(): { writer: StreamWriter; clock: ManualClock; happenings: Happenings; ends: End[] } {
-  const happenings = new Happenings();
-  const clock = new ManualClock(happenings);
-  const receiver = new RecordingReceiver(happenings);
+function setUp(): { writer: StreamWriter; clock: ManualClock; events: EventLog; ends: End[] } {
+  const events = new EventLog();
+  const clock = new ManualClock(events);
+  const receiver = new RecordingReceiver(events);
   const ends: End[] = [];
   const context: TransportContext = {
     id: parseNodeId("a"),
@@ -177,14 +171,14 @@ function setUp(): { writer: StreamWriter; clock: ManualClock; happenings: Happen
     receiver,
     stats: receiver,
     clock,
-    logger: recordingLogger(happenings),
+    logger: recordingLogger(events),
     dispatcher: createDispatcher({ dialTimeoutMs: 1, tls: null }),
     headers: {},
   };
   const writer = new StreamWriter(context, PEER, new MessageEncoder(), (_, reason, lost) =>
     ends.push({ reason, lost }),
   );
-  return { writer, clock, happenings, ends };
+  return { writer, clock, events, ends };
 }
 
 function append(index: number, sizeBytes: number = 1): Message {

@@ -1,5 +1,4 @@
-// The sending end of a stream: the body of an answer that the peer asked for and that never ends by
-// itself. Hot path.
+// The sending end of a stream: the unbounded response body of the peer's stream request. Hot path.
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { Writer } from "@kv/raft/codec";
@@ -8,28 +7,28 @@ import { TransportError } from "./errors.ts";
 import type { FrameEncoder } from "./frames.ts";
 import type { SendingType } from "./stats.ts";
 
-/** Messages that wait for the network. */
+/** The maximum number of queued messages. */
 export const STREAM_QUEUE_LIMIT: number = 4096;
-/** The peer gives up a stream on which it hears nothing for 5 s. */
+/** The link heartbeat interval: a third of the peer's 5 s read timeout. */
 export const LINK_HEARTBEAT_MS: number = 5_000 / 3;
-/** A peer that takes nothing for so long has lost this stream, as with etcd's write timeout. */
+/** The stream is aborted if the peer reads nothing for this long, as with etcd's write timeout. */
 const WRITE_TIMEOUT_MS = 5_000;
-/** A chunk is closed once it has this size, so that a long queue is not encoded all at once. */
+/** The target size of a chunk, so that a long queue is not encoded in one go. */
 const CHUNK_BYTES = 1024 * 1024;
-/** What the network gets at a time: a slow line takes a whole chunk, or one huge entry, in more than the time above. */
-const PIECE_BYTES = 64 * 1024;
+/** The size of each write. On a slow link, a whole chunk or one huge entry could exceed the write timeout. */
+const SLICE_BYTES = 64 * 1024;
 
-/** Why a stream has ended that the other side has closed. */
+/** The end reason of a stream that the peer has closed. */
 export const PEER_LEFT = "the peer closed the stream";
 
-/** Told once, when a stream has ended; `reason` is null if we ended it ourselves. */
+/** Called once when a stream ends. `reason` is null if this member closed it deliberately. */
 export type StreamEnded = (writer: StreamWriter, reason: string | null, lost: readonly Message[]) => void;
 
 /**
- * The body of one stream answer, and the queue in front of it.
+ * The response body of one stream, with its send queue.
  *
- * What is queued in one turn leaves as one chunk. The next chunk is only made when the last one has
- * been taken by the network, so memory is bounded by the queue: at most 4096 messages wait.
+ * Messages that are queued synchronously share a chunk. The next chunk is encoded only after the previous one
+ * is written, so the queue limit of 4096 messages bounds memory.
  */
 export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   readonly #context: TransportContext;
@@ -43,12 +42,12 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   #isFlushScheduled = false;
   #isHeartbeatDue = false;
   #isEnded = false;
-  #cutBy: TransportError | null = null;
-  // The chunk that the network has not taken yet, and what it was not given of it.
+  #abortedBy: TransportError | null = null;
+  // The chunk that is being written, and the part of it that has not been yielded yet.
   #chunkIsOut = false;
   #chunkAt = 0;
   #chunkRest: Uint8Array | null = null;
-  #pieceAt = 0;
+  #sliceAt = 0;
   #chunkAppendCount = 0;
   #cancelHeartbeat: () => void;
 
@@ -68,7 +67,7 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
     return this;
   }
 
-  /** Queues a message; false when the queue is full or the stream has ended. */
+  /** Queues a message. Returns false if the queue is full or the stream has ended. */
   send(message: Message): boolean {
     if (this.#isEnded || this.#queue.length - this.#headOffset >= STREAM_QUEUE_LIMIT) return false;
     if (this.#isRepeated(message)) this.#queue[this.#queue.length - 1] = message;
@@ -78,8 +77,8 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   }
 
   /**
-   * Whether the last message that waits is an append from the same place on. A leader that does not know how far its peer is
-   * sends one with each heartbeat: on a slow line a megabyte each, before which nothing new would get through for minutes.
+   * Whether the last queued message is an append with the same term and index. A leader that is probing a
+   * follower sends one with every heartbeat. At up to 1 MiB each, they would block a slow link for minutes.
    */
   #isRepeated({ type, term, index }: Message): boolean {
     if (type !== MessageType.App || this.#headOffset === this.#queue.length) return false;
@@ -87,12 +86,15 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
     return last.type === type && last.term === term && last.index === index;
   }
 
-  /** The next chunk, or piece of a long one; asking for it says that the network has taken the last one. */
+  /**
+   * Returns the next chunk, or the next slice of a large one. The call signals that the previous one is
+   * written.
+   */
   next(): Promise<IteratorResult<Uint8Array, undefined>> {
     if (this.#chunkRest === null) this.#acknowledgeChunk();
-    if (this.#cutBy !== null) return Promise.reject(this.#cutBy);
+    if (this.#abortedBy !== null) return Promise.reject(this.#abortedBy);
     if (this.#chunkRest !== null) {
-      return Promise.resolve({ done: false, value: this.#nextPiece(this.#chunkRest) });
+      return Promise.resolve({ done: false, value: this.#nextSlice(this.#chunkRest) });
     }
     if (this.#isEnded) return Promise.resolve({ done: true, value: undefined });
     const chunk = this.#encodeChunk();
@@ -102,13 +104,13 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
     });
   }
 
-  /** The peer has left. */
+  /** Called by the engine when the peer disconnects. */
   return(): Promise<IteratorResult<Uint8Array, undefined>> {
     this.end(PEER_LEFT);
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  /** Ends the body properly, after the chunk that is out. What is still queued is lost. */
+  /** Ends the body cleanly after the current chunk. Queued messages are lost. */
   end(reason: string | null): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
@@ -122,7 +124,7 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
     this.#onEnded(this, reason, lost);
   }
 
-  // After the rest of this turn, so that all of its messages share a chunk.
+  // Flushes in a microtask, so that messages that are sent synchronously share a chunk.
   #scheduleFlush(): void {
     if (this.#waiting === null || this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -157,16 +159,17 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
     }
     if (this.#writer.length === 0) return null;
     const chunk = this.#writer.take();
-    if (chunk.length > 2 * CHUNK_BYTES) this.#writer = new Writer(); // one huge entry must not keep its room for ever
+    // release a buffer that a huge entry has grown
+    if (chunk.length > 2 * CHUNK_BYTES) this.#writer = new Writer();
     this.#chunkIsOut = true;
     this.#chunkAt = clock.now();
-    return this.#nextPiece(chunk);
+    return this.#nextSlice(chunk);
   }
 
-  #nextPiece(rest: Uint8Array): Uint8Array {
-    this.#pieceAt = this.#context.clock.now();
-    this.#chunkRest = rest.length > PIECE_BYTES ? rest.subarray(PIECE_BYTES) : null;
-    return this.#chunkRest === null ? rest : rest.subarray(0, PIECE_BYTES);
+  #nextSlice(rest: Uint8Array): Uint8Array {
+    this.#sliceAt = this.#context.clock.now();
+    this.#chunkRest = rest.length > SLICE_BYTES ? rest.subarray(SLICE_BYTES) : null;
+    return this.#chunkRest === null ? rest : rest.subarray(0, SLICE_BYTES);
   }
 
   #acknowledgeChunk(): void {
@@ -180,9 +183,12 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
 
   readonly #onHeartbeat = (): void => {
     const { clock } = this.#context;
-    if (this.#chunkIsOut && clock.now() - this.#pieceAt >= WRITE_TIMEOUT_MS) {
-      this.#cutBy = new TransportError("E_TIMEOUT", `the peer took nothing for ${WRITE_TIMEOUT_MS} ms`);
-      this.end(this.#cutBy.message);
+    if (this.#chunkIsOut && clock.now() - this.#sliceAt >= WRITE_TIMEOUT_MS) {
+      this.#abortedBy = new TransportError(
+        "E_TIMEOUT",
+        `stream write timed out after ${WRITE_TIMEOUT_MS} ms`,
+      );
+      this.end(this.#abortedBy.message);
       return;
     }
     this.#cancelHeartbeat = clock.after(LINK_HEARTBEAT_MS, this.#onHeartbeat);

@@ -1,4 +1,4 @@
-// Peers over https: both sides show the certificate, and each checks the other's.
+// Tests the transport over mTLS.
 
 import { once } from "node:events";
 import { createServer, type Server } from "node:https";
@@ -10,7 +10,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { createDispatcher, type PeerTls } from "./dispatcher.ts";
 import {
   CLUSTER,
-  Happenings,
+  EventLog,
   ManualClock,
   portOf,
   RecordingReceiver,
@@ -21,7 +21,7 @@ import {
 import { fetchMembers } from "./peer-client.ts";
 import { HttpTransport } from "./transport.ts";
 
-// Made for this test, for 127.0.0.1, valid for a hundred years; it protects nothing.
+// A self-signed test certificate for 127.0.0.1, valid for 100 years. Its key protects nothing.
 const CERT = `-----BEGIN CERTIFICATE-----
 MIIBmDCCAUCgAwIBAgIUQZLyj0+Eyi0DKcDq9CisxPhbvGUwCgYIKoZIzj0EAwIw
 GTEXMBUGA1UEAwwOa3YgdGVzdCBtZW1iZXIwIBcNMjYxMTIzMDE1MDExWhgPMjEy
@@ -41,7 +41,7 @@ cK3n9f5tU11jnuhyC/z7nYQpu8+P3+aMEzpoxcqhfdwKT0xU7WsYcC4B
 -----END PRIVATE KEY-----
 `;
 
-// Another one, to take its place.
+// A second certificate, for rotation.
 const NEXT_CERT = `-----BEGIN CERTIFICATE-----
 MIIBljCCATygAwIBAgIUMse6EtxcytztYOcOMUAElKtNAkcwCgYIKoZIzj0EAwIw
 FzEVMBMGA1UEAwwMa3Ygc3VjY2Vzc29yMCAXDTI2MTEyNTIyMTcwNVoYDzIxMjYx
@@ -64,38 +64,38 @@ AfypU9i/dmGqeiHXqUmciRaXXU1DO9w8w/HDuizVjxXrY9kPKKYuNJd2
 const A = parseNodeId("a");
 const B = parseNodeId("b");
 
-test("streams and posts work over https with certificates on both sides", async () => {
+test("streams and POSTs work over mTLS", async () => {
   await using b = await startSecure();
   await using a = await TestMember.start("a", 0, { tls: { ca: CERT, cert: CERT, key: KEY } });
   b.transport.addPeer(A, [a.url]);
   a.transport.addPeer(B, [b.url]);
-  await b.happenings.until(/^200 GET \/raft\/stream\/message\/a/);
+  await b.events.until(/^200 GET \/raft\/stream\/message\/a/);
 
   b.transport.send([new Message(MessageType.Heartbeat, A, B, 1)]);
   a.transport.send([new Message(MessageType.Snap, B, A, 1)]);
 
-  await a.happenings.until(/^process 8/);
-  await a.happenings.until(/^snapshot b delivered/);
-  expect(b.happenings.count(/^204 POST/)).toBe(1);
+  await a.events.until(/^process 8/);
+  await a.events.until(/^snapshot b delivered/);
+  expect(b.events.count(/^204 POST/)).toBe(1);
 });
 
 const UNTRUSTED: readonly { name: string; tls: PeerTls | null }[] = [
   { name: "shows no certificate", tls: { ca: CERT } },
   { name: "does not trust the peer's", tls: null },
 ];
-test.each(UNTRUSTED)("a member that $name gets nothing through", async ({ tls }) => {
+test.each(UNTRUSTED)("a member that $name cannot connect", async ({ tls }) => {
   await using b = await startSecure();
   await using a = await TestMember.start("a", 0, { tls });
   a.transport.addRemote(B, [b.url]);
 
   a.transport.send([new Message(MessageType.Heartbeat, B, A, 1)]);
 
-  await a.happenings.until(/^unreachable b/);
-  expect(b.happenings.count(/^process/)).toBe(0);
+  await a.events.until(/^unreachable b/);
+  expect(b.events.count(/^process/)).toBe(0);
   await expect(fetchMembers(b.url, { timeoutMs: 2_000, tls })).rejects.toThrow();
 });
 
-test("certificates that change are used by the next connection", async () => {
+test("uses rotated certificates for the next connection", async () => {
   const server = createServer(
     { cert: CERT, key: KEY, requestCert: true, rejectUnauthorized: false },
     ({ socket }, response) => {
@@ -110,32 +110,32 @@ test("certificates that change are used by the next connection", async () => {
     await dispatcher.destroy();
     server.close();
   });
-  const shown = async (): Promise<string> => {
+  const presentedName = async (): Promise<string> => {
     const origin = `https://127.0.0.1:${portOf(server)}`;
     const { body } = await dispatcher.request({ origin, path: "/", method: "GET" });
     return body.text();
   };
 
-  expect(await shown()).toBe("kv test member");
-  tls = { ca: CERT, cert: NEXT_CERT, key: KEY }; // one file is renewed, the other not yet
-  await expect(shown()).rejects.toThrow(/key values mismatch/);
+  expect(await presentedName()).toBe("kv test member");
+  tls = { ca: CERT, cert: NEXT_CERT, key: KEY }; // mid-rotation: new certificate, old key
+  await expect(presentedName()).rejects.toThrow(/key values mismatch/);
   tls = { ca: CERT, cert: NEXT_CERT, key: NEXT_KEY };
-  expect(await shown()).toBe("kv successor");
+  expect(await presentedName()).toBe("kv successor");
   Object.assign(tls, { cert: CERT, key: KEY });
-  expect(await shown()).toBe("kv test member");
-  const authorities = [CERT];
-  tls = { ca: authorities, cert: NEXT_CERT, key: NEXT_KEY };
-  expect(await shown()).toBe("kv successor");
-  authorities[0] = NEXT_CERT;
-  await expect(shown()).rejects.toThrow(/self-signed certificate/);
+  expect(await presentedName()).toBe("kv test member");
+  const cas = [CERT];
+  tls = { ca: cas, cert: NEXT_CERT, key: NEXT_KEY };
+  expect(await presentedName()).toBe("kv successor");
+  cas[0] = NEXT_CERT;
+  await expect(presentedName()).rejects.toThrow(/self-signed certificate/);
 });
 
-test("a busy member may take longer for the first answer than for the connection", async () => {
+test("allows the TLS handshake to take longer than the dial timeout", async () => {
   const server = createServer({ cert: CERT, key: KEY }, (_, response) => response.end("there"));
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   const busy = createTcpServer((socket) => {
-    // The system has taken the connection by itself.
+    // The kernel has already accepted the TCP connection.
     setTimeout(() => server.emit("connection", socket), 3_000);
   }).listen(0, "127.0.0.1");
   await once(busy, "listening");
@@ -155,22 +155,22 @@ test("a busy member may take longer for the first answer than for the connection
 interface SecureMember extends AsyncDisposable {
   readonly url: string;
   readonly transport: HttpTransport;
-  readonly happenings: Happenings;
+  readonly events: EventLog;
 }
 
 async function startSecure(): Promise<SecureMember> {
-  const happenings = new Happenings();
-  const receiver = new RecordingReceiver(happenings);
+  const events = new EventLog();
+  const receiver = new RecordingReceiver(events);
   const server: Server = createServer({ cert: CERT, key: KEY, ca: CERT, requestCert: true });
   const transport = new HttpTransport(
     { id: B, clusterId: CLUSTER, peerUrls: [], version: "2.3.8", minClusterVersion: "2.2.0" },
-    { receiver, stats: receiver, clock: new ManualClock(happenings), logger: recordingLogger(happenings) },
+    { receiver, stats: receiver, clock: new ManualClock(events), logger: recordingLogger(events) },
   );
-  serve(server, transport.handler, happenings);
+  serve(server, transport.handler, events);
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   return {
-    happenings,
+    events,
     transport,
     url: `https://127.0.0.1:${portOf(server)}`,
     async [Symbol.asyncDispose]() {

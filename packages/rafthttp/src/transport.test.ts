@@ -3,8 +3,8 @@ import { connect, createServer, type Socket } from "node:net";
 import { EntryType, Message, MessageType, type NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { describe, expect, test } from "vitest";
-import { connectedPair, Happenings, portOf, TestMember } from "./member.test.support.ts";
-import { REDIAL_MS, STREAM_READ_TIMEOUT_MS } from "./stream-reader.ts";
+import { connectedPair, EventLog, portOf, TestMember } from "./member.test.support.ts";
+import { QUICK_REDIAL_MS, REDIAL_MS, STREAM_READ_TIMEOUT_MS } from "./stream-reader.ts";
 import { LINK_HEARTBEAT_MS, STREAM_QUEUE_LIMIT } from "./stream-writer.ts";
 
 const A = parseNodeId("a");
@@ -12,40 +12,40 @@ const B = parseNodeId("b");
 const C = parseNodeId("c");
 
 describe("between two connected members", () => {
-  test("appends use the append stream, all else the message stream, nothing is posted", async () => {
+  test("sends appends on the append stream and other messages on the message stream", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
     const sent = [append(A, B, 4, 2), append(A, B, 6, 1), append(A, B, 7, 0), heartbeat(A, B, 7)];
 
     a.transport.send(sent);
-    await b.happenings.until(/^process 3/, 3);
-    await b.happenings.until(/^process 8/);
+    await b.events.until(/^process 3/, 3);
+    await b.events.until(/^process 8/);
 
-    const appends = b.happenings.list.filter(({ what }) => what.startsWith("process 3"));
+    const appends = b.events.list.filter(({ what }) => what.startsWith("process 3"));
     expect(appends.map(({ message }) => message)).toEqual(sent.slice(0, 3));
-    expect((await b.happenings.until(/^process 8/)).message).toEqual(sent[3]);
-    expect(b.happenings.count(/POST/)).toBe(0);
-    expect(a.happenings.count(/^sent append b/)).toBe(3);
-    expect(b.happenings.count(/^received append a/)).toBe(3);
+    expect((await b.events.until(/^process 8/)).message).toEqual(sent[3]);
+    expect(b.events.count(/POST/)).toBe(0);
+    expect(a.events.count(/^sent append b/)).toBe(3);
+    expect(b.events.count(/^received append a/)).toBe(3);
     expect(a.transport.activeSince(B)).not.toBeNull();
   });
 
-  test("both directions carry messages, whoever sends more", async () => {
+  test("delivers messages in both directions and in order", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
 
     for (let i = 0; i < 50; i++) a.transport.send([append(A, B, i, 1)]);
     b.transport.send([new Message(MessageType.HeartbeatResp, A, B, 5)]);
 
-    await b.happenings.until(/^process 3 from a/, 50);
-    await a.happenings.until(/^process 9 from b/);
-    const indexes = b.happenings.list
+    await b.events.until(/^process 3 from a/, 50);
+    await a.events.until(/^process 9 from b/);
+    const indexes = b.events.list
       .filter(({ message }) => message !== null)
       .map(({ message }) => message?.index);
     expect(indexes).toEqual(Array.from({ length: 50 }, (_, i) => i));
   });
 
-  test("an entry of 3 MiB passes the append stream", async () => {
+  test("delivers a 3 MiB entry on the append stream", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
     const message = append(A, B, 1, 0);
@@ -53,133 +53,174 @@ describe("between two connected members", () => {
 
     a.transport.send([message]);
 
-    const received = (await b.happenings.until(/^process 3/)).message;
+    const received = (await b.events.until(/^process 3/)).message;
     expect(received?.entries[0]?.data?.length).toBe(3 << 20);
     expect(received?.entries[0]?.data?.every((byte) => byte === 7)).toBe(true);
   });
 
-  test("a snapshot is posted, and its delivery reported", async () => {
+  test("POSTs a snapshot and reports its delivery", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
 
     a.transport.send([snapshot(A, B)]);
 
-    await a.happenings.until(/^snapshot b delivered/);
-    expect(b.happenings.count(/^204 POST \/raft$/)).toBe(1);
-    expect((await b.happenings.until(/^process 7/)).message?.snapshot.data).toEqual(
+    await a.events.until(/^snapshot b delivered/);
+    expect(b.events.count(/^204 POST \/raft$/)).toBe(1);
+    expect((await b.events.until(/^process 7/)).message?.snapshot.data).toEqual(
       new Uint8Array(100_000).fill(1),
     );
   });
 
-  test("a peer that restarts is redialled after 100 ms and gets messages again", async () => {
+  test("reconnects to a restarted peer", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
     const port = b.port;
     await b[Symbol.asyncDispose]();
-    await a.happenings.until(/^timer 100$/, 2);
-    expect(a.happenings.count(/^warn stream is down/)).toBe(1); // of the two, one is held back for a minute
+    await a.events.until(/^timer 20$/, 2);
+    expect(a.events.count(/^warn stream is down/)).toBe(1); // the second warning is rate-limited
     expect(a.transport.activeSince(B)).toBeNull();
 
     await using again = await TestMember.start("b", port);
     again.transport.addPeer(A, [a.url]);
     a.clock.advance(REDIAL_MS);
-    await again.happenings.until(/^200 GET \/raft\/stream\/message\/a/);
-    await a.happenings.until(/^200 GET \/raft\/stream\/message\/b/, 2);
+    await again.events.until(/^200 GET \/raft\/stream\/message\/a/);
+    await a.events.until(/^200 GET \/raft\/stream\/message\/b/, 2);
     a.transport.send([heartbeat(A, B, 3)]);
     again.transport.send([heartbeat(B, A, 4)]);
 
-    await again.happenings.until(/^process 8 from a/);
-    await a.happenings.until(/^process 8 from b/);
+    await again.events.until(/^process 8 from a/);
+    await a.events.until(/^process 8 from b/);
   });
 
-  test("the end of a peer's process is told once, when its last connection has gone and all it sent is processed", async () => {
+  test("a peer is reported down once, after it closed its last stream and refused a new connection", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
     b.transport.send([heartbeat(B, A, 1), append(B, A, 1, 1)]);
-    await a.happenings.until(/^process \d from b/, 2);
+    await a.events.until(/^process \d from b/, 2);
 
-    b.server.closeAllConnections(); // what it serves; what it has dialled stays for now
-    await a.happenings.until(/^timer 100$/, 2);
-    expect(a.happenings.count(/^b has ended/)).toBe(0);
+    b.server.close();
+    b.server.closeAllConnections(); // the streams that b dialled stay open
+    await a.events.until(/^timer 20$/, 2);
+    a.clock.advance(QUICK_REDIAL_MS);
+    await a.events.until(/^timer 100$/, 2);
     await b.transport.close();
+    await a.events.until(/^unreachable b/, 2);
+    expect(a.events.count(/^b has ended/)).toBe(0);
 
-    await a.happenings.until(/^b has ended/);
     a.clock.advance(REDIAL_MS);
-    await a.happenings.until(/^timer 100$/, 4);
-    expect(a.happenings.count(/^b has ended/)).toBe(1);
+    await a.events.until(/^timer 100$/, 4);
+    expect(a.events.count(/^b has ended/)).toBe(1);
   });
 
-  test("a peer that has only fallen silent is not taken for dead", async () => {
+  test("a peer is not reported down if all connections are reset and it accepts new ones", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
-    b.clock.advance(STREAM_READ_TIMEOUT_MS); // so it leaves what it dialled
-    await a.happenings.until(/^info peer became inactive/);
+
+    for (const { server } of [a, b]) server.closeAllConnections();
+    await a.events.until(/^timer 20$/, 2);
+    await a.events.until(/^unreachable b/, 2);
+    a.clock.advance(QUICK_REDIAL_MS);
+
+    await a.events.until(/^info peer became active/, 2);
+    expect(a.events.count(/^b has ended/)).toBe(0);
+  });
+
+  test("messages fall back to the pipeline if the peer reports that our stream is not arriving", async () => {
+    await using a = await TestMember.start("a");
+    await using b = await TestMember.start("b");
+    await using firewall = await HangingServer.start();
+    b.transport.addPeer(A, [firewall.url]);
+    a.transport.addPeer(B, [b.url]);
+    await b.events.until(/^200 GET \/raft\/stream/, 2);
+    // A stream that stays open at a's end, but that b does not read.
+    using _ = await openStream(a, B, "message");
+    const exchangeLinkHeartbeat = async (round: number): Promise<void> => {
+      a.clock.advance(LINK_HEARTBEAT_MS + 1);
+      b.clock.advance(LINK_HEARTBEAT_MS + 1);
+      b.transport.send([heartbeat(B, A, round)]);
+      await a.events.until(/^process 8 from b/, round);
+    };
+
+    for (const round of [1, 2]) await exchangeLinkHeartbeat(round);
+    expect(a.events.count(/not receiving/)).toBe(0); // the report may predate the stream
+    await exchangeLinkHeartbeat(3);
+    expect(a.events.count(/not receiving/)).toBe(1);
+    a.transport.send([new Message(MessageType.HeartbeatResp, B, A, 3)]);
+
+    await b.events.until(/^204 POST \/raft$/);
+  });
+
+  test("does not report a peer as down if its streams only time out", async () => {
+    await using pair = await connectedPair();
+    const { a, b } = pair;
+    b.clock.advance(STREAM_READ_TIMEOUT_MS); // b's readers time out
+    await a.events.until(/^info peer became inactive/);
 
     a.clock.advance(STREAM_READ_TIMEOUT_MS);
-    await a.happenings.until(/^timer 100$/, 2);
+    await a.events.until(/^timer 100$/, 2);
 
-    expect(a.happenings.count(/^b has ended/)).toBe(0);
+    expect(a.events.count(/^b has ended/)).toBe(0);
   });
 
-  test("a stream that is silent for 5 s is given up and dialled again", async () => {
+  test("redials a stream after 5 s without data", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
 
-    a.clock.advance(STREAM_READ_TIMEOUT_MS); // b's clock stands still, so no link heartbeats come
-    await a.happenings.until(/^warn stream is down .*silent for 5000 ms/);
-    await a.happenings.until(/^timer 100$/, 2);
-    await b.happenings.until(/^info peer became inactive/);
+    a.clock.advance(STREAM_READ_TIMEOUT_MS); // b's clock is paused, so it sends no link heartbeats
+    await a.events.until(/^warn stream is down .*read timed out after 5000 ms/);
+    await a.events.until(/^timer 100$/, 2);
+    await b.events.until(/^info peer became inactive/);
     a.clock.advance(REDIAL_MS);
 
-    await b.happenings.until(/^200 GET \/raft\/stream\/message\/a/, 2);
+    await b.events.until(/^200 GET \/raft\/stream\/message\/a/, 2);
   });
 
-  test("link heartbeats keep a stream open, and raft never sees them", async () => {
+  test("keeps a stream open with link heartbeats and does not pass them to raft", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
 
     for (let i = 1; i <= 6; i++) {
       b.clock.advance(LINK_HEARTBEAT_MS);
-      // What b sends after its link heartbeat arrives after it.
+      // These messages arrive after b's link heartbeats.
       b.transport.send([heartbeat(B, A, i), append(B, A, i, 1)]);
-      await a.happenings.until(/^process 8 from b/, i);
-      await a.happenings.until(/^process 3 from b/, i);
+      await a.events.until(/^process 8 from b/, i);
+      await a.events.until(/^process 3 from b/, i);
       a.clock.advance(LINK_HEARTBEAT_MS);
     }
 
-    expect(a.happenings.count(/stream is down/)).toBe(0);
-    expect(a.happenings.count(/^process/)).toBe(12);
+    expect(a.events.count(/stream is down/)).toBe(0);
+    expect(a.events.count(/^process/)).toBe(12);
   });
 
-  test("a removed peer is disconnected, its messages dropped, and its dial refused", async () => {
+  test("disconnects a removed peer, drops messages to it and rejects its streams", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
 
     a.receiver.removed.add(B);
     a.transport.removePeer(B);
     a.transport.send([heartbeat(A, B, 1)]);
-    await b.happenings.until(/^timer 100$/, 2);
+    await b.events.until(/^timer 20$/, 2);
     b.clock.advance(REDIAL_MS);
 
-    await b.happenings.until(/^removed by cluster/);
-    expect(a.happenings.count(/^410 GET/)).toBeGreaterThan(0);
-    expect(b.happenings.count(/^process/)).toBe(0);
+    await b.events.until(/^removed by cluster/);
+    expect(a.events.count(/^410 GET/)).toBeGreaterThan(0);
+    expect(b.events.count(/^process/)).toBe(0);
     expect(a.transport.activeSince(B)).toBeNull();
   });
 
-  test("a member that was never added is told of when its vote is wanted", async () => {
+  test("warns about a vote request to a member that was never added", async () => {
     await using pair = await connectedPair();
     const { a } = pair;
 
     a.transport.send([heartbeat(A, C, 7)]);
-    expect(a.happenings.count(/^warn/)).toBe(0);
+    expect(a.events.count(/^warn/)).toBe(0);
     for (const type of [MessageType.PreVote, MessageType.Vote])
       a.transport.send([new Message(type, C, A, 5)]);
 
-    expect(a.happenings.count(/^warn cannot ask a member for its vote/)).toBe(1);
+    expect(a.events.count(/^warn .*unknown-vote-recipient/)).toBe(1);
   });
 
-  test("after close no timer and no connection is left", async () => {
+  test("leaves no timers or connections after close", async () => {
     await using pair = await connectedPair();
     const { a, b } = pair;
     await a.transport.close();
@@ -195,49 +236,49 @@ describe("between two connected members", () => {
 });
 
 describe("without streams", () => {
-  test("messages are posted to a peer that does not know us", async () => {
+  test("POSTs messages to a peer that does not know this member", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addPeer(B, [b.url]);
 
     a.transport.send([heartbeat(A, B, 1), append(A, B, 1, 1)]);
 
-    await b.happenings.until(/^process 8/);
-    await b.happenings.until(/^process 3/);
-    await a.happenings.until(/^succeeded b/);
-    expect(b.happenings.count(/^204 POST \/raft$/)).toBe(2);
-    expect(b.happenings.count(/^404 GET \/raft\/stream/)).toBe(2);
+    await b.events.until(/^process 8/);
+    await b.events.until(/^process 3/);
+    await a.events.until(/^succeeded b/);
+    expect(b.events.count(/^204 POST \/raft$/)).toBe(2);
+    expect(b.events.count(/^404 GET \/raft\/stream/)).toBe(2);
   });
 
-  test("a peer that does not know us yet is there all the time", async () => {
+  test("keeps a peer active while it rejects streams with 404", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addPeer(B, [b.url]);
 
     for (let round = 1; round <= 3; round++) {
-      await a.happenings.until(/^timer 100$/, 2 * round); // both dials were refused
+      await a.events.until(/^timer 100$/, 2 * round); // both dials were rejected
       a.transport.send([append(A, B, round, 0)]);
-      await a.happenings.until(/^succeeded b/, round);
+      await a.events.until(/^succeeded b/, round);
       a.clock.advance(REDIAL_MS);
     }
 
-    await a.happenings.until(/^timer 100$/, 8);
-    expect(b.happenings.count(/^404 GET/)).toBe(8);
-    expect(a.happenings.count(/^info peer became inactive/)).toBe(0);
+    await a.events.until(/^timer 100$/, 8);
+    expect(b.events.count(/^404 GET/)).toBe(8);
+    expect(a.events.count(/^info peer became inactive/)).toBe(0);
   });
 
-  test("a dialler that names its URLs can be answered by post", async () => {
+  test("POSTs to an unknown member at the URLs from its stream request", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addPeer(B, [b.url]);
-    await b.happenings.until(/^404 GET \/raft\/stream/);
+    await b.events.until(/^404 GET \/raft\/stream/);
 
     b.transport.send([new Message(MessageType.AppResp, A, B, 2)]);
 
-    await a.happenings.until(/^process 4 from b/);
+    await a.events.until(/^process 4 from b/);
   });
 
-  test("a remote is posted to, and a peer of the same id takes precedence", async () => {
+  test("prefers a peer to a remote with the same ID", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addRemote(B, ["http://127.0.0.1:1"]);
@@ -245,81 +286,81 @@ describe("without streams", () => {
 
     a.transport.send([heartbeat(A, B, 1)]);
 
-    await b.happenings.until(/^process 8/);
+    await b.events.until(/^process 8/);
   });
 
-  test("the next URL is used when one fails", async () => {
+  test("fails over to the next URL", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addRemote(B, [await closedUrl(), b.url].toSorted());
 
     do a.transport.send([heartbeat(A, B, 1)]);
-    while (await firstOf(a.happenings.until(/^unreachable/, 1), b.happenings.until(/^process 8/)));
+    while (await firstOf(a.events.until(/^unreachable/, 1), b.events.until(/^process 8/)));
     a.transport.send([heartbeat(A, B, 1)]);
 
-    await b.happenings.until(/^process 8/);
+    await b.events.until(/^process 8/);
   });
 
-  test("a peer may be given by its host name", async () => {
+  test("resolves a host name in a peer URL", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addRemote(B, [`http://localhost:${b.port}`]);
 
     a.transport.send([heartbeat(A, B, 1)]);
 
-    await b.happenings.until(/^process 8/);
+    await b.events.until(/^process 8/);
   });
 
-  test("a snapshot that cannot be delivered is reported so", async () => {
+  test("reports an undeliverable snapshot as lost", async () => {
     await using a = await TestMember.start("a");
     a.transport.addRemote(B, [await closedUrl()]);
 
     a.transport.send([snapshot(A, B)]);
 
-    await a.happenings.until(/^snapshot b lost/);
-    expect(a.happenings.count(/^unreachable b/)).toBe(1);
+    await a.events.until(/^snapshot b lost/);
+    expect(a.events.count(/^unreachable b/)).toBe(1);
   });
 
-  test("a snapshot for an unknown member is reported as lost", async () => {
+  test("reports a snapshot for an unknown member as lost", async () => {
     await using a = await TestMember.start("a");
 
     a.transport.send([snapshot(A, B)]);
 
-    expect(a.happenings.count(/^snapshot b lost/)).toBe(1);
+    expect(a.events.count(/^snapshot b lost/)).toBe(1);
   });
 
   test.each(["addPeer", "addRemote"] as const)(
-    "so is one for a member that is removed after %s, unless it has ended",
+    "reports a snapshot in flight as lost if the member is removed after %s",
     async (add) => {
       await using a = await TestMember.start("a");
       await using b = await TestMember.start("b");
       await using hung = await HangingServer.start();
       a.transport[add](B, [b.url]);
       a.transport.send([snapshot(A, B)]);
-      await a.happenings.until(/^snapshot b delivered/);
+      await a.events.until(/^snapshot b delivered/);
       a.transport.removePeer(B);
-      expect(a.happenings.count(/^snapshot b lost/)).toBe(0);
+      expect(a.events.count(/^snapshot b lost/)).toBe(0);
       a.transport[add](B, [hung.url]);
       a.transport.send([snapshot(A, B)]);
 
       a.transport.removePeer(B);
 
-      expect(a.happenings.count(/^snapshot b lost/)).toBe(1);
+      expect(a.events.count(/^snapshot b lost/)).toBe(1);
     },
   );
 
-  test("a snapshot has time for a slow line, as long as pieces of it are taken", async () => {
+  test("does not time out a slow snapshot that makes progress", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addRemote(B, [b.url]);
 
     a.transport.send([snapshotOf(3, async () => a.clock.advance(299_000))]);
 
-    await a.happenings.until(/^snapshot b/);
-    expect(a.happenings.count(/^snapshot b delivered/)).toBe(1);
+    await a.events.until(/^snapshot b/);
+    expect(a.events.count(/^snapshot b delivered/)).toBe(1);
   });
 
-  test("a 403 tells that we were removed", async () => {
+  test("reports removal from the cluster on a 403", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     b.receiver.removed.add(A);
@@ -327,12 +368,12 @@ describe("without streams", () => {
 
     a.transport.send([heartbeat(A, B, 1)]);
 
-    await a.happenings.until(/^removed by cluster/);
-    expect(b.happenings.count(/^403 POST \/raft$/)).toBe(1);
-    expect(b.happenings.count(/^process/)).toBe(0);
+    await a.events.until(/^removed by cluster/);
+    expect(b.events.count(/^403 POST \/raft$/)).toBe(1);
+    expect(b.events.count(/^process/)).toBe(0);
   });
 
-  test("who does not name our cluster cannot tell that we were removed", async () => {
+  test("ignores a 403 or 410 without our cluster ID", async () => {
     await using a = await TestMember.start("a");
     await using proxy = await HangingServer.start((line) => {
       const status = line.startsWith("POST") ? "403 Forbidden" : line.startsWith("GET") ? "410 Gone" : null;
@@ -342,12 +383,12 @@ describe("without streams", () => {
 
     a.transport.send([heartbeat(A, B, 1)]);
 
-    await a.happenings.until(/^unreachable b/);
-    await a.happenings.until(/^timer 100$/, 2); // both streams will be dialled again
-    expect(a.happenings.count(/^removed by cluster/)).toBe(0);
+    await a.events.until(/^unreachable b/);
+    await a.events.until(/^timer 100$/, 2); // both streams are redialled
+    expect(a.events.count(/^removed by cluster/)).toBe(0);
   });
 
-  test("connections are used again", async () => {
+  test("reuses connections", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     let connectionCount = 0;
@@ -356,15 +397,15 @@ describe("without streams", () => {
 
     for (let i = 1; i <= 5; i++) {
       a.transport.send([append(A, B, i, 0)]);
-      await a.happenings.until(/^succeeded b/, i);
+      await a.events.until(/^succeeded b/, i);
     }
 
-    expect(connectionCount).toBeLessThanOrEqual(2); // the first may not be free yet when its answer is reported
+    expect(connectionCount).toBeLessThanOrEqual(2); // the first may still be busy when success is reported
   });
 });
 
-describe("a peer that hangs", () => {
-  test("does not block send: 68 posts are taken, the rest dropped and reported, all fail in time", async () => {
+describe("a hung peer", () => {
+  test("does not block send: 68 POSTs are accepted and time out, and the rest are reported as dropped", async () => {
     await using a = await TestMember.start("a");
     await using hung = await HangingServer.start();
     a.transport.addPeer(B, [hung.url]);
@@ -372,23 +413,23 @@ describe("a peer that hangs", () => {
     a.transport.send(Array.from({ length: 100 }, (_, i) => append(A, B, i, 0)));
     a.transport.send([snapshot(A, B)]);
 
-    expect(a.happenings.count(/^unreachable b/)).toBe(100 - 68 + 1);
-    expect(a.happenings.count(/^snapshot b lost/)).toBe(1);
+    expect(a.events.count(/^unreachable b/)).toBe(100 - 68 + 1);
+    expect(a.events.count(/^snapshot b lost/)).toBe(1);
     expect(a.transport.droppedCount(B)).toBe(100 - 68 + 1);
 
-    await hung.happenings.until(/^POST/, 4);
+    await hung.events.until(/^POST/, 4);
     a.clock.advance(10_000);
-    await a.happenings.until(/^unreachable b/, 33 + 4);
-    await hung.happenings.until(/^POST/, 8); // the next four go their way
+    await a.events.until(/^unreachable b/, 33 + 4);
+    await hung.events.until(/^POST/, 8); // the next four start
   });
 
-  test("is given up five minutes after it has taken the last piece of a snapshot, however large that is", async () => {
+  test("fails a snapshot after five minutes without progress, whatever its size", async () => {
     await using a = await TestMember.start("a");
     await using hung = await HangingServer.start();
     a.transport.addRemote(B, [hung.url]);
     const [stuck, over] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-    const message = snapshotOf(2_000, async (piece) => {
-      if (piece === 0) return;
+    const message = snapshotOf(2_000, async (chunk) => {
+      if (chunk === 0) return;
       stuck.resolve();
       await over.promise;
     });
@@ -397,15 +438,15 @@ describe("a peer that hangs", () => {
     await stuck.promise;
     a.clock.advance(300_000);
 
-    await a.happenings.until(/^snapshot b lost/);
+    await a.events.until(/^snapshot b lost/);
     over.resolve();
   });
 
-  test("loses its stream when it takes nothing for 5 s; memory is bounded by the queue", async () => {
+  test("loses its stream after not reading for 5 s, and the queue bounds memory", async () => {
     await using a = await TestMember.start("a");
     await using b = await TestMember.start("b");
     a.transport.addPeer(B, [b.url]);
-    await b.happenings.until(/^404 GET/, 2); // b does not dial a, the test does
+    await b.events.until(/^404 GET/, 2); // the test dials a in place of b
     using socket = await openStream(a, B);
     socket.pause();
     const data = new Uint8Array(8 << 20);
@@ -416,20 +457,20 @@ describe("a peer that hangs", () => {
     });
 
     a.transport.send(large);
-    expect(a.happenings.count(/^unreachable b/)).toBe(10);
-    await a.happenings.until(/^sent append b/);
-    // The system takes some pieces of the first one, until its own buffers are full.
-    while (a.happenings.count(/^info peer became inactive .*took nothing for 5000 ms/) === 0) {
+    expect(a.events.count(/^unreachable b/)).toBe(10);
+    await a.events.until(/^sent append b/);
+    // The kernel accepts part of the first message, until the socket buffers are full.
+    while (a.events.count(/^info peer became inactive .*write timed out after 5000 ms/) === 0) {
       await new Promise(setImmediate);
       a.clock.advance(LINK_HEARTBEAT_MS);
     }
 
-    expect(a.happenings.count(/^unreachable b/)).toBe(11);
-    expect(a.happenings.count(/^sent append b/)).toBeLessThan(20);
+    expect(a.events.count(/^unreachable b/)).toBe(11);
+    expect(a.events.count(/^sent append b/)).toBeLessThan(20);
   });
 });
 
-test("a newer stream of the same kind replaces the older one, which ends properly", async () => {
+test("a new stream replaces the previous one of the same kind, which ends cleanly", async () => {
   await using a = await TestMember.start("a");
   await using b = await TestMember.start("b");
   a.transport.addPeer(B, [b.url]);
@@ -444,21 +485,22 @@ test("a newer stream of the same kind replaces the older one, which ends properl
   expect(String(chunk)).toContain("\x02");
 });
 
-test("what comes over a broken stream is dropped with the stream, and the peer dialled again", async () => {
+test("closes and redials a stream that carries a malformed frame", async () => {
   await using a = await TestMember.start("a");
-  await using liar = await HangingServer.start((line) =>
+  await using faulty = await HangingServer.start((line) =>
     line.startsWith("GET /raft/stream/msgapp")
       ? "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\n\x01\xff\xff\xff\xff\xff\xff\xff\xff\r\n"
       : "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n\x00\x00\x00\x00\x7f\xff\xff\xff\r\n",
   );
 
-  a.transport.addPeer(B, [liar.url]);
-  await a.happenings.until(/^timer 100$/, 2);
+  a.transport.addPeer(B, [faulty.url]);
+  await a.events.until(/^timer 100$/, 2);
   a.clock.advance(REDIAL_MS);
 
-  await liar.happenings.until(/^GET \/raft\/stream/, 4);
-  expect(a.happenings.count(/^process/)).toBe(0);
-  expect(a.happenings.count(/^warn stream is down .*a frame announces/)).toBe(1); // the second is held back for a minute
+  await faulty.events.until(/^GET \/raft\/stream/, 4);
+  expect(a.events.count(/^process/)).toBe(0);
+  // the second is rate-limited
+  expect(a.events.count(/^warn stream is down .*exceeds the limit/)).toBe(1);
 });
 
 function append(from: NodeId, to: NodeId, index: number, entryCount: number): Message {
@@ -475,21 +517,21 @@ function append(from: NodeId, to: NodeId, index: number, entryCount: number): Me
   return message;
 }
 
-test("among members of etcd 3 only one that has announced itself as kv is sent a snapshot", async () => {
+test("in an etcd 3 cluster, sends snapshots only to members that are known to be kv", async () => {
   const release = { version: "3.4.23", minClusterVersion: "3.0.0" };
   await using a = await TestMember.start("a", 0, release);
   await using b = await TestMember.start("b", 0, release);
-  await using silent = await TestMember.start("c", 0, release); // it never dials, so nothing was heard of it
+  await using silent = await TestMember.start("c", 0, release); // never dials, so its protocol is unknown
   a.transport.addPeer(B, [b.url]);
   a.transport.addPeer(C, [silent.url]);
   b.transport.addPeer(A, [a.url]);
-  await a.happenings.until(/^b reads kv/);
+  await a.events.until(/^b reads kv/);
 
   a.transport.send([snapshot(A, C), snapshot(A, B)]);
 
-  await a.happenings.until(/^snapshot b delivered/);
-  expect(a.happenings.count(/^snapshot c lost/)).toBe(1);
-  expect(silent.happenings.count(/POST/)).toBe(0);
+  await a.events.until(/^snapshot b delivered/);
+  expect(a.events.count(/^snapshot c lost/)).toBe(1);
+  expect(silent.events.count(/POST/)).toBe(0);
 });
 
 function heartbeat(from: NodeId, to: NodeId, commit: number): Message {
@@ -511,16 +553,16 @@ function snapshot(from: NodeId, to: NodeId): Message {
   return message;
 }
 
-/** Its state comes in pieces of 1 MB; `before` each of them. */
-function snapshotOf(pieceCount: number, before: (piece: number) => Promise<void>): Message {
+/** Returns a snapshot whose data is read in 1 MB chunks. `before` is awaited before each chunk. */
+function snapshotOf(chunkCount: number, before: (chunk: number) => Promise<void>): Message {
   const message = snapshot(A, B);
-  const piece = new Uint8Array(1_000_000);
+  const chunk = new Uint8Array(1_000_000);
   const source = {
-    sizeBytes: pieceCount * piece.length,
+    sizeBytes: chunkCount * chunk.length,
     read: async function* () {
-      for (let i = 0; i < pieceCount; i++) {
+      for (let i = 0; i < chunkCount; i++) {
         await before(i);
-        yield piece;
+        yield chunk;
       }
     },
   };
@@ -532,7 +574,7 @@ async function firstOf(lost: Promise<unknown>, arrived: Promise<unknown>): Promi
   return Promise.race([lost.then(() => false), arrived.then(() => false)]);
 }
 
-// A URL at which nobody listens any more.
+// Returns the URL of a port that was just closed.
 async function closedUrl(): Promise<string> {
   const server = createServer();
   server.listen(0, "127.0.0.1");
@@ -543,11 +585,11 @@ async function closedUrl(): Promise<string> {
   return `http://127.0.0.1:${port}`;
 }
 
-// Dials an append stream by hand and returns once the head has come.
-async function openStream(member: TestMember, from: NodeId): Promise<Socket & Disposable> {
+// Requests a stream on a raw socket and returns once the response headers arrive.
+async function openStream(member: TestMember, from: NodeId, kind = "msgapp"): Promise<Socket & Disposable> {
   const socket = connect(member.port, "127.0.0.1");
   const head = [
-    `GET /raft/stream/msgapp/${from} HTTP/1.1`,
+    `GET /raft/stream/${kind}/${from} HTTP/1.1`,
     "Host: test",
     "X-Etcd-Cluster-ID: c1",
     "X-Server-Version: 2.3.8",
@@ -555,8 +597,8 @@ async function openStream(member: TestMember, from: NodeId): Promise<Socket & Di
     `X-Raft-To: ${member.id}`,
   ];
   socket.write(`${head.join("\r\n")}\r\n\r\n`);
-  const [answer] = await once(socket, "data");
-  expect(String(answer)).toMatch(/^HTTP\/1\.1 200 /);
+  const [response] = await once(socket, "data");
+  expect(String(response)).toMatch(/^HTTP\/1\.1 200 /);
   return Object.assign(socket, { [Symbol.dispose]: () => void socket.destroy() });
 }
 
@@ -572,22 +614,22 @@ async function readAll(socket: Socket): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-// A server that reads, and answers nothing, or always the same.
+// A TCP server that reads requests and sends a canned response, by default none.
 class HangingServer {
-  readonly happenings = new Happenings();
+  readonly events = new EventLog();
   readonly #sockets = new Set<Socket>();
   readonly #server = createServer();
 
-  static async start(answer: (line: string) => string = () => ""): Promise<HangingServer> {
+  static async start(response: (line: string) => string = () => ""): Promise<HangingServer> {
     const self = new HangingServer();
     self.#server.on("connection", (socket) => {
       self.#sockets.add(socket);
-      socket.on("error", () => {}); // the other side breaks off
-      socket.on("close", () => self.happenings.add("closed"));
+      socket.on("error", () => {}); // the client resets the connection
+      socket.on("close", () => self.events.add("closed"));
       socket.on("data", (data) => {
         const line = data.toString("latin1").split("\r\n")[0] ?? "";
-        self.happenings.add(line);
-        socket.write(answer(line), "latin1");
+        self.events.add(line);
+        socket.write(response(line), "latin1");
       });
     });
     self.#server.listen(0, "127.0.0.1");

@@ -1,66 +1,71 @@
-// Carries raft messages between the members of one cluster over HTTP, as etcd 2.3 does.
+// Sends raft messages between the members of a cluster over HTTP, using the peer protocol of etcd 2.3.
 //
 //   send ─► Peer ─┬─ append stream ──┐            ┌─► handler  POST /raft ──┐
 //                 ├─ message stream ─┼── network ─┤                         ├─► deliver ─► RaftReceiver
 //                 └─ POST /raft ─────┘            └─► StreamReader ─────────┘
 
 import { MessageType, NONE, type Message, type NodeId } from "@kv/raft";
-import type { Agent } from "undici";
-import type { PeerDialect } from "./announcement.ts";
+import type { PeerProtocol } from "./capabilities.ts";
 import type { Clock } from "./clock.ts";
 import { requestHeaders, type TransportContext } from "./context.ts";
-import { createDispatcher, type PeerTlsSource } from "./dispatcher.ts";
+import type { PeerTlsSource } from "./dispatcher.ts";
 import { TransportError } from "./errors.ts";
 import { raftHandler } from "./handler.ts";
 import type { HttpHandler } from "./http.ts";
 import { WarningLimiter, type Logger } from "./log.ts";
+import { systemNetwork, type PeerHttpClient, type PeerNetwork } from "./network.ts";
 import { Peer } from "./peer.ts";
 import type { RaftReceiver } from "./receiver.ts";
 import { Remote } from "./remote.ts";
 import type { PeerStats } from "./stats.ts";
 import { parseVersion } from "./versions.ts";
 
-/** As etcd: 1 s plus a fifth of the default election timeout. */
+/** As in etcd: 1 s plus a fifth of the default election timeout. */
 const DIAL_TIMEOUT_MS = 1_200;
-/** Strangers may name themselves in a header: there is room for a large cluster, not for a flood. */
+/** Caps the remotes that unknown members can register through a header. It is ample for a large cluster. */
 const REMOTE_LIMIT = 64;
 
-/** Who we are and whom we serve. */
+/** The local member's identity and connection settings. */
 export interface HttpTransportOptions {
   readonly id: NodeId;
   readonly clusterId: NodeId;
-  /** Our own advertised peer URLs. They are read for each request, so a getter may change them. */
+  /** This member's advertised peer URLs. They are read for each request, so a getter can change them. */
   readonly peerUrls: readonly string[];
-  /** Our version, for example `2.3.8`. */
+  /** The server version to announce, for example `2.3.8`. */
   readonly version: string;
-  /** The lowest cluster version we can work with, for example `2.2.0`. */
+  /** The lowest cluster version that this member supports, for example `2.2.0`. */
   readonly minClusterVersion: string;
-  /** null: https peers are verified by the authorities that Node.js trusts and shown nothing. */
+  /** TLS settings for https peers. Default: Node's default CAs and no client certificate. */
   readonly tls?: PeerTlsSource | null;
-  /** For one attempt to connect. */
+  /** The TCP connect timeout. Default: 1200 ms. */
   readonly dialTimeoutMs?: number;
 }
 
-/** What the transport calls. */
+/** The transport's dependencies. */
 export interface HttpTransportDeps {
   readonly receiver: RaftReceiver;
   readonly stats: PeerStats;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Default: the operating system's network. */
+  readonly network?: PeerNetwork | null;
 }
 
 /**
- * The network of one member.
+ * The raft transport of one member.
  *
- * Concurrency per peer: two streams each way and at most four posts. Queues are bounded (4096
- * messages per stream, 64 per pipeline); what does not fit is dropped and reported.
+ * Each peer has two streams in each direction and at most four concurrent POSTs. A stream queues 4096
+ * messages and a pipeline 64. Messages beyond that are dropped and reported.
  */
 export class HttpTransport implements AsyncDisposable {
-  /** To be mounted on the peer listeners: /raft and below; 404 for everything else. */
+  /**
+   * The handler to mount on the peer listeners. It serves /raft and the paths below, and returns 404
+   * otherwise.
+   */
   readonly handler: HttpHandler;
 
   readonly #context: TransportContext;
-  readonly #dispatcher: Agent;
+  readonly #dispatcher: PeerHttpClient;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #remotes = new Map<NodeId, Remote>();
   readonly #warnings: WarningLimiter;
@@ -72,7 +77,7 @@ export class HttpTransport implements AsyncDisposable {
     const versions = { server: options.version, minCluster: options.minClusterVersion };
     const isAmongEtcd3 = parseVersion(versions.server).major >= 3;
     parseVersion(versions.minCluster);
-    this.#dispatcher = createDispatcher({
+    this.#dispatcher = (deps.network ?? systemNetwork).createClient({
       dialTimeoutMs: options.dialTimeoutMs ?? DIAL_TIMEOUT_MS,
       tls: options.tls ?? null,
     });
@@ -94,14 +99,15 @@ export class HttpTransport implements AsyncDisposable {
       addRemote: (remoteId: NodeId, urls: readonly string[]) => this.#addUnknown(remoteId, urls),
     };
     this.#warnings = new WarningLimiter(deps.logger, deps.clock);
-    this.handler = raftHandler(this.#context, directory, this.#warnings);
+    this.handler = raftHandler({ ...this.#context, directory, warnings: this.#warnings });
   }
 
   /**
-   * Hands messages over and returns; never blocks, waits or throws. A message to nobody, to a removed
-   * member or to one that is not known is dropped, and reported if it is a snapshot; one that finds its queue full is dropped and
-   * reported, and so is one that etcd 2.x cannot read while no message stream is open to a member that has
-   * announced on it that it can. Hot path.
+   * Queues messages for sending. It never blocks or throws. Hot path.
+   *
+   * A message without a known recipient is dropped, and reported only if it is a snapshot. A message is
+   * dropped and reported if its queue is full, or if it is kv-only and the peer has no kv message stream
+   * open.
    */
   send(messages: readonly Message[]): void {
     if (this.#closing !== null) return;
@@ -114,18 +120,23 @@ export class HttpTransport implements AsyncDisposable {
     }
   }
 
-  /** Raft asks only members for votes: one of those that nobody has added here may cost the cluster its leader. */
+  /**
+   * Handles a message to an unknown member. A dropped vote request warns, because it can prevent an election.
+   */
   #dropped({ to, type }: Message): void {
     if (type === MessageType.Vote || type === MessageType.PreVote) {
-      this.#warnings.warn("cannot ask a member for its vote: addPeer was not called for it", { to });
+      this.#warnings.warn("dropped vote request to an unknown member", {
+        code: "unknown-vote-recipient",
+        to,
+      });
     } else this.#context.logger.debug("message to an unknown member was dropped", { to });
     if (type === MessageType.Snap) this.#context.receiver.reportSnapshot(to, false);
   }
 
   /**
-   * Connects to a member. Does nothing if it is a peer already.
+   * Adds a peer and starts dialling it. Does nothing if it is already a peer.
    *
-   * @throws {TransportError} E_URL; E_CLOSED after `close`.
+   * @throws {TransportError} E_URL, or E_CLOSED after `close`.
    */
   addPeer(id: NodeId, urls: readonly string[]): void {
     this.#assertOpen();
@@ -135,7 +146,7 @@ export class HttpTransport implements AsyncDisposable {
   }
 
   /**
-   * Uses other URLs for a peer from now on; open streams stay. Does nothing if it is not a peer.
+   * Changes a peer's URLs for new connections. Open streams are kept. Does nothing if `id` is not a peer.
    *
    * @throws {TransportError} E_URL
    */
@@ -143,7 +154,7 @@ export class HttpTransport implements AsyncDisposable {
     this.#peers.get(id)?.update(urls);
   }
 
-  /** Closes all connections to a member and forgets it. A snapshot that is on its way there is reported as lost. */
+  /** Removes a peer or remote and closes its connections. A snapshot in flight is reported as lost. */
   removePeer(id: NodeId): void {
     const remote = this.#remotes.get(id);
     const peer = this.#peers.get(id);
@@ -152,16 +163,16 @@ export class HttpTransport implements AsyncDisposable {
     this.#remotes.delete(id);
     this.#peers.delete(id);
     if (peer !== undefined) this.#context.logger.info("removed peer", { peer: id });
-    // It may be added again, and raft sends it nothing until it knows.
+    // The member may be added again, and raft sends it nothing until the snapshot's outcome is reported.
     if (remote?.hasSnapshot === true || peer?.hasSnapshot === true)
       this.#context.receiver.reportSnapshot(id, false);
   }
 
   /**
-   * Makes a member reachable that is not known to be a peer yet. A peer with this id, now or later,
-   * takes precedence.
+   * Adds a remote: a member that is not a peer yet and is reached only by POST. A peer with the same ID,
+   * added before or after, takes precedence.
    *
-   * @throws {TransportError} E_URL; E_CLOSED after `close`.
+   * @throws {TransportError} E_URL, or E_CLOSED after `close`.
    */
   addRemote(id: NodeId, urls: readonly string[]): void {
     this.#assertOpen();
@@ -169,49 +180,65 @@ export class HttpTransport implements AsyncDisposable {
     this.#remotes.set(id, new Remote(this.#context, id, urls));
   }
 
-  /** `clock.now()` since when a peer can be talked to; null if it cannot, or is not a peer. */
+  /** Returns the `clock.now()` at which a peer became active, or null if it is inactive or not a peer. */
   activeSince(id: NodeId): number | null {
     return this.#peers.get(id)?.activeSince ?? null;
   }
 
-  /** What a peer reads, as it said last; null while nothing was heard of it, or if it is not a peer. */
-  dialect(id: NodeId): PeerDialect | null {
+  /** Returns a peer's last known protocol, or null before first contact or if `id` is not a peer. */
+  dialect(id: NodeId): PeerProtocol | null {
     return this.#peers.get(id)?.dialect ?? null;
   }
 
-  /** The same of a remote that is no peer, by its last post: a leader that joined while this member was away. */
-  remoteDialect(id: NodeId): PeerDialect | null {
+  /**
+   * Returns the protocol of a remote that is not a peer, such as a leader that joined while this member was
+   * down.
+   */
+  remoteDialect(id: NodeId): PeerProtocol | null {
     return this.#peers.has(id) ? null : (this.#remotes.get(id)?.dialect ?? null);
   }
 
   /**
-   * Whether all messages have a way to a peer: it has opened a stream and announced on it that it reads what etcd 2.x cannot.
-   * False if it is not a peer. Without such a stream it gets no pre-votes.
+   * Whether a peer has opened a message stream that can carry kv-only messages, such as pre-votes. False if
+   * `id` is not a peer.
    */
-  getsAll(id: NodeId): boolean {
-    return this.#peers.get(id)?.getsAll ?? false;
+  canReceivePreVote(id: NodeId): boolean {
+    return this.#peers.get(id)?.canReceivePreVote ?? false;
   }
 
   /**
-   * Whether a peer takes a proposal in the term that it names or not at all, so that one that was lost can be repeated.
-   * False for early releases of kv alone.
+   * Whether a peer drops a proposal whose term is not the current one, which makes it safe to resend a lost
+   * proposal. False only for early kv releases.
    */
-  heedsTerms(id: NodeId): boolean {
-    return this.#peers.get(id)?.heedsTerms ?? true;
+  checksProposalTerm(id: NodeId): boolean {
+    return this.#peers.get(id)?.checksProposalTerm ?? true;
   }
 
-  /** Messages to a peer that found its queue full, or no connection that was safe for them; 0 if it is not a peer. */
+  /** @deprecated Use `canReceivePreVote`. */
+  getsAll(id: NodeId): boolean {
+    return this.canReceivePreVote(id);
+  }
+
+  /** @deprecated Use `checksProposalTerm`. */
+  heedsTerms(id: NodeId): boolean {
+    return this.checksProposalTerm(id);
+  }
+
+  /**
+   * Counts messages to a peer that were dropped for a full queue or lack of a safe connection. 0 for a
+   * non-peer.
+   */
   droppedCount(id: NodeId): number {
     return this.#peers.get(id)?.droppedCount ?? 0;
   }
 
-  /** Ends all streams and requests. Resolves when our connections are closed; may be called twice. */
+  /** Closes all streams and requests, and resolves when the outgoing connections are closed. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -224,14 +251,14 @@ export class HttpTransport implements AsyncDisposable {
     await this.#dispatcher.destroy();
   }
 
-  // A dialler that we do not know and that names its URLs: it knows more than we do.
+  // Registers an unknown member that sent its URLs with a stream request. Its membership is newer than ours.
   #addUnknown(id: NodeId, urls: readonly string[]): void {
     if (this.#closing !== null || this.#remotes.size >= REMOTE_LIMIT) return;
     try {
       this.addRemote(id, urls);
     } catch (error) {
       if (!(error instanceof TransportError && error.code === "E_URL")) throw error;
-      this.#context.logger.debug("unknown member named bad URLs", { from: id });
+      this.#context.logger.debug("unknown member sent invalid URLs", { from: id });
     }
   }
 

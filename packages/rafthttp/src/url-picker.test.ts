@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { TransportError } from "./errors.ts";
 import { parsePeerUrl, UrlPicker } from "./url-picker.ts";
 
-test("a URL is used until it fails, then the next one in sorted order, round and round", () => {
+test("keeps a URL until it fails, then cycles through the others in sorted order", () => {
   const picker = new UrlPicker(["http://c:2380", "http://a:2380", "http://b:2380"]);
 
   const picked = [];
@@ -16,7 +16,7 @@ test("a URL is used until it fails, then the next one in sorted order, round and
   expect(picked).toEqual(["http://a:2380", "http://b:2380", "http://c:2380", "http://a:2380"]);
 });
 
-test("two users that see the same URL fail advance it only once", () => {
+test("advances only once if the same failure is reported twice", () => {
   const picker = new UrlPicker(["http://a:1", "http://b:1", "http://c:1"]);
   const used = picker.pick();
 
@@ -26,7 +26,7 @@ test("two users that see the same URL fail advance it only once", () => {
   expect(picker.pick()).toBe("http://b:1");
 });
 
-test("an update with the same URLs does not go back to one that has failed", () => {
+test("keeps its position after an update with the same URLs", () => {
   const picker = new UrlPicker(["http://a:1", "http://b:1"]);
   picker.reportFailure("http://a:1");
 
@@ -35,7 +35,7 @@ test("an update with the same URLs does not go back to one that has failed", () 
   expect(picker.pick()).toBe("http://b:1");
 });
 
-test("an update starts again at the first URL", () => {
+test("restarts at the first URL after an update with new URLs", () => {
   const picker = new UrlPicker(["http://a:1", "http://b:1"]);
   picker.reportFailure("http://a:1");
 
@@ -53,11 +53,11 @@ test.each([
   "http://a:1#f",
   "http://u@a:1",
   "http://:1",
-])("%j is not a peer URL", (text) => {
+])("rejects %j as a peer URL", (text) => {
   expect(() => parsePeerUrl(text)).toThrow(expect.objectContaining({ code: "E_URL" }));
 });
 
-test("a list that cannot be read changes nothing", () => {
+test("keeps its URLs if an update is invalid", () => {
   const picker = new UrlPicker(["http://a:1"]);
 
   expect(() => picker.update(["http://b:1", "nonsense"])).toThrow(expect.objectContaining({ code: "E_URL" }));
@@ -66,7 +66,7 @@ test("a list that cannot be read changes nothing", () => {
   expect(picker.pick()).toBe("http://a:1");
 });
 
-test("any text is an origin, which stays as it is, or refused", () => {
+test("parsePeerUrl is idempotent or throws a TransportError for any input", () => {
   const part = fc.constantFrom(
     "http://",
     "https:",

@@ -1,9 +1,9 @@
-// Which of a member's URLs to use: the current one until it fails, then the next.
+// Selects one of a member's peer URLs, and fails over to the next one on an error.
 
 import { TransportError } from "./errors.ts";
 
 /**
- * Reads a peer URL and returns its origin: scheme, host and port.
+ * Parses a peer URL and returns its origin: scheme, host and port.
  *
  * @throws {TransportError} E_URL unless it is an http or https URL without a path.
  */
@@ -17,20 +17,20 @@ export function parsePeerUrl(text: string): string {
   return url.origin;
 }
 
-/** The URLs of one member, tried in turn. */
+/** Cycles through the URLs of one member. */
 export class UrlPicker {
   #origins: readonly string[];
   #currentOffset = 0;
 
-  /** @throws {TransportError} E_URL for a bad URL or an empty list. */
+  /** @throws {TransportError} E_URL for an invalid URL or an empty list. */
   constructor(urls: readonly string[]) {
     this.#origins = parseUrls(urls);
   }
 
   /**
-   * Replaces the list and starts again at its first URL, unless it is the same.
+   * Replaces the URLs. If they have changed, the picker restarts at the first one.
    *
-   * @throws {TransportError} E_URL; then nothing has changed.
+   * @throws {TransportError} E_URL, in which case nothing changes.
    */
   update(urls: readonly string[]): void {
     const origins = parseUrls(urls);
@@ -38,22 +38,18 @@ export class UrlPicker {
     this.#origins = origins;
   }
 
-  /** The origin to use now. */
+  /** Returns the current origin. */
   pick(): string {
-    const origin = this.#origins[this.#currentOffset];
-    if (origin === undefined) throw new RangeError("the offset lies inside the list");
-    return origin;
+    return this.#origins[this.#currentOffset]!; // `parseUrls` rejects an empty list
   }
 
-  /** Moves on, if `origin` is still the current one: several users of one broken URL move on once. */
+  /** Advances if `origin` is still current, so that concurrent failures of one URL advance only once. */
   reportFailure(origin: string): void {
-    if (origin === this.#origins[this.#currentOffset]) {
-      this.#currentOffset = (this.#currentOffset + 1) % this.#origins.length;
-    }
+    if (origin === this.pick()) this.#currentOffset = (this.#currentOffset + 1) % this.#origins.length;
   }
 }
 
 function parseUrls(urls: readonly string[]): readonly string[] {
-  if (urls.length === 0) throw new TransportError("E_URL", "a member has at least one peer URL");
+  if (urls.length === 0) throw new TransportError("E_URL", "at least one peer URL is required");
   return urls.map(parsePeerUrl).toSorted();
 }

@@ -1,28 +1,27 @@
-// Which members can work with each other. Only major and minor count; a missing header means 2.0.0,
-// the last version that sent none.
+// Version compatibility between members. Only the major and minor numbers are compared.
 
 import { TransportError } from "./errors.ts";
 
-/** A version of a server or of a cluster. */
+/** A server or cluster version. */
 export interface Version {
   readonly major: number;
   readonly minor: number;
   readonly patch: number;
 }
 
-/** What a member announces: its own version and the lowest cluster version it can work with. */
+/** The versions that a member announces: its own, and the lowest cluster version that it supports. */
 export interface VersionPair {
   readonly server: string;
   readonly minCluster: string;
 }
 
-/** The version of members that do not tell theirs. */
+/** The version assumed for a member that sends no version header. 2.0 was the last release without one. */
 export const UNANNOUNCED_VERSION = "2.0.0";
 
 const VERSION = /^(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:[-+][0-9A-Za-z.+-]*)?$/;
 
 /**
- * Reads `2.3.8` or `2.3.0-alpha.1+git`; what follows the patch level is dropped.
+ * Parses a version such as `2.3.8` or `2.3.0-alpha.1+git`, and discards the suffix.
  *
  * @throws {TransportError} E_VERSION
  */
@@ -32,12 +31,12 @@ export function parseVersion(text: string): Version {
   return { major: Number(match[1]), minor: Number(match[2]), patch: Number(match[3]) };
 }
 
-/** Negative, 0 or positive, by major and minor only. */
+/** Compares two versions by major and minor number. Returns a negative number, zero or a positive number. */
 export function compareMinorVersions(a: Version, b: Version): number {
   return a.major - b.major || a.minor - b.minor;
 }
 
-/** Whether two members may talk: neither is older than the other one can bear. A version that cannot be read is incompatible. */
+/** Whether each member's version is at least the other's minimum. An invalid version is incompatible. */
 export function areCompatible(local: VersionPair, remote: VersionPair): boolean {
   try {
     return (
