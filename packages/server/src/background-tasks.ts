@@ -1,10 +1,11 @@
-// What a member does on its own accord while it runs: publish itself, and as leader propose the
-// clock and agree on the cluster's version; sweep timeouts and purge old files.
+// A member's timers. Every member publishes its attributes, times out proposals, purges old files and runs
+// diagnostics. The leader also proposes SYNC entries and the cluster version.
 
 import type { NodeId } from "@kv/raft";
-import { fetchVersion, type AskOptions } from "@kv/rafthttp";
+import { fetchVersion, type FetchOptions } from "@kv/rafthttp";
 import { every, type Clock } from "./clock.ts";
 import {
+  dialOptions,
   PURGE_INTERVAL_MS,
   releaseOf,
   requestTimeoutMs,
@@ -12,43 +13,47 @@ import {
   VERSION_CHECK_INTERVAL_MS,
 } from "./config.ts";
 import type { ServerConfig } from "./config.ts";
+import type { HealthMonitor } from "./diagnostics/health-monitor.ts";
 import type { Logger } from "./logger.ts";
 import { attributesJson } from "./cluster/member.ts";
-import { publishedUrls } from "./cluster/placeholders.ts";
+import { publishedUrls } from "./cluster/placeholder-urls.ts";
 import { publish } from "./cluster/publish.ts";
 import type { Replica } from "./replica/replica.ts";
 import { encodeRequest } from "./requests/request-codec.ts";
 import { newRequest } from "./requests/request.ts";
 import type { Member } from "./server-api.ts";
 import { VersionMonitor } from "./cluster/version-monitor.ts";
+import { reasonOf } from "./errors.ts";
 
 const SWEEP_INTERVAL_MS = 100;
 const PUBLISH_RETRY_MS = 500;
-/** So seldom because two processes with one id would do nothing else. */
+const HEALTH_INTERVAL_MS = 1_000;
+/** Long, because two processes with one member ID keep overwriting each other's attributes. */
 const REPUBLISH_INTERVAL_MS = 30_000;
 
-export interface DutiesDeps {
+export interface BackgroundTasksDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly replica: Replica;
-  /** The first proposal of this start has been applied. */
+  readonly health: HealthMonitor;
+  /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;
 }
 
-/** Timers and background work of one member, from construction until `stop`. */
-export class Duties {
-  readonly #deps: DutiesDeps;
+/** Runs a member's timers and background work from construction until `stop`. */
+export class BackgroundTasks {
+  readonly #deps: BackgroundTasksDeps;
   readonly #monitor: VersionMonitor;
   readonly #cancels: readonly (() => void)[];
   #isStopped = false;
   #isPurging = false;
   #isPublishing = true;
-  /** Members of which it was told that they do not answer: they are asked every few seconds, for days if need be. */
-  readonly #silent = new Set<NodeId>();
+  /** Members whose failed version request was logged. They are polled every few seconds, possibly for days. */
+  readonly #unreachable = new Set<NodeId>();
 
-  constructor(deps: DutiesDeps) {
-    const { clock, logger, config, replica } = deps;
+  constructor(deps: BackgroundTasksDeps) {
+    const { clock, logger, config, replica, health } = deps;
     this.#deps = deps;
     this.#monitor = new VersionMonitor({
       id: replica.id,
@@ -61,19 +66,26 @@ export class Duties {
     });
     this.#cancels = [
       every(clock, SWEEP_INTERVAL_MS, () => replica.proposals.sweep()),
-      every(clock, SWEEP_INTERVAL_MS, () => replica.heap.look()),
+      every(clock, SWEEP_INTERVAL_MS, () => replica.memory.tick()),
       every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
-      every(clock, SYNC_INTERVAL_MS, () => void replica.disk.leadOnlyWithDisk()),
-      every(clock, SYNC_INTERVAL_MS, () => replica.profile.changed()),
+      every(clock, SYNC_INTERVAL_MS, () => replica.compatMode.changed()),
       every(clock, VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()),
       every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
       every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
+      every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
     ];
+    health.run("start");
     void this.#purge();
-    void this.#publish(() => replica.cluster.member(replica.id), deps.onPublished);
+    void this.#publish(
+      () => replica.cluster.member(replica.id),
+      () => {
+        deps.onPublished();
+        health.run("ready");
+      },
+    );
   }
 
-  /** A new leader looks at the versions at once. */
+  /** Checks the member versions immediately after an election win. */
   becameLeader(): void {
     void this.#monitor.check();
   }
@@ -94,7 +106,7 @@ export class Duties {
       proposals: replica.proposals,
       logger,
       isStopped: () => this.#isStopped,
-      whenLeaderKnown: () => replica.leadership.whenKnown(),
+      whenLeaderKnown: () => replica.leadership.waitUntilReady(),
       whenRestored: () => replica.whenRestored(),
       onPublished,
       known,
@@ -104,8 +116,9 @@ export class Duties {
   }
 
   /**
-   * A process that was started with a copy of this member's data has told the cluster its own name and URLs, and these stay when
-   * it has ended: checks of health would ask the wrong member, and find this one well when it is down.
+   * Republishes this member's name and client URLs if they were overwritten, which a process started from a
+   * copy of its data directory does. Otherwise health checks would query the wrong URL, and could report this
+   * member as healthy while it is down.
    */
   #correctAttributes(): void {
     const { config, replica } = this.#deps;
@@ -114,18 +127,21 @@ export class Duties {
     const known = attributesJson(member.name, member.clientUrls);
     if (known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls))) return;
     void this.#publish(
-      () => null, // the name that it has now is nobody's former one
+      () => null, // not a rename, so do not warn
       () => undefined,
     );
   }
 
-  /** Expiry is driven by the leader's clock alone, so that all members expire the same keys at the same index. */
+  /**
+   * Proposes the leader's time. It alone drives expiry, so all members expire the same keys at the same
+   * index.
+   */
   #sync(): void {
     const { replica, clock } = this.#deps;
     if (!replica.leadership.isOwn) return;
     const request = newRequest("SYNC", "");
     request.time = clock.unixNanos();
-    // Nobody waits for it: a lost one is made up for by the next.
+    // Fire and forget: the next SYNC makes up for a lost one.
     replica.node.submit(encodeRequest(request));
   }
 
@@ -134,11 +150,15 @@ export class Duties {
     this.#isPurging = true;
     try {
       await this.#deps.replica.purge(this.#deps.config);
-      if (!this.#isStopped) await this.#deps.replica.lookAfterLog();
+      if (!this.#isStopped) await this.#deps.replica.checkWalOnDisk();
     } catch (error) {
-      // Old files harm nobody; the next round tries again. Whoever writes notices a disk that fails.
-      const reason = error instanceof Error ? error.message : String(error);
-      if (!this.#isStopped) this.#deps.logger.warn("old files of the log cannot be removed", { reason });
+      // Old files are harmless, and the next round retries. A failing disk is detected by WAL writes.
+      const reason = reasonOf(error);
+      if (!this.#isStopped)
+        this.#deps.logger.warn("failed to purge old WAL and snapshot files", {
+          code: "purge-failed",
+          reason,
+        });
     } finally {
       this.#isPurging = false;
     }
@@ -146,23 +166,27 @@ export class Duties {
 
   async #serverVersionOf(member: Member): Promise<string | null> {
     const { logger, config } = this.#deps;
-    const ask: AskOptions = { timeoutMs: requestTimeoutMs(config), tls: config.peerTls ?? null };
+    const options: FetchOptions = { timeoutMs: requestTimeoutMs(config), ...dialOptions(config) };
     for (const url of member.peerUrls) {
       try {
-        const { server } = await fetchVersion(url, ask);
-        this.#silent.delete(member.id);
+        const { server } = await fetchVersion(url, options);
+        this.#unreachable.delete(member.id);
         return server;
       } catch (error) {
         logger.debug("cannot get the version of a member", {
           member: member.id,
           url,
-          reason: error instanceof Error ? error.message : String(error),
+          reason: reasonOf(error),
         });
       }
     }
-    if (!this.#silent.has(member.id))
-      logger.warn("cannot get the version of a member", { member: member.id, name: member.name });
-    this.#silent.add(member.id);
+    if (!this.#unreachable.has(member.id))
+      logger.warn("cannot get the version of a member", {
+        code: "member-version-unavailable",
+        member: member.id,
+        name: member.name,
+      });
+    this.#unreachable.add(member.id);
     return null;
   }
 }

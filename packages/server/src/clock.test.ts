@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { every, systemClock } from "./clock.ts";
 import { ManualClock } from "./server.test.support.ts";
 
-test("wall-clock nanoseconds never repeat within a millisecond, and stay with the machine's clock", () => {
+test("unixNanos is strictly increasing and follows the system clock", () => {
   const before = BigInt(Date.now()) * 1_000_000n;
 
   const seen = Array.from({ length: 1_000 }, () => systemClock.unixNanos());
@@ -13,7 +13,7 @@ test("wall-clock nanoseconds never repeat within a millisecond, and stay with th
   expect(seen.at(-1)! < BigInt(Date.now() + 1) * 1_000_000n).toBe(true);
 });
 
-test("an interval goes on until it is cancelled, also from within", () => {
+test("`every` repeats until it is cancelled, including from its own callback", () => {
   const clock = new ManualClock();
   let count = 0;
   const cancel = every(clock, 100, () => {

@@ -1,19 +1,22 @@
-// Time as the server sees it: monotonic for deadlines, wall-clock only where it enters an entry
-// (TTLs, SYNC) or is printed.
+// The server's time source. Deadlines use monotonic time. Wall-clock time is used only in entries (TTLs,
+// SYNC) and in output.
 
 import type { Clock as DriverClock } from "@kv/raft/node";
 import { systemClock as transportClock, type Clock as TransportClock } from "@kv/rafthttp";
 
-/** Monotonic and wall-clock time, and timers. Serves the driver and the transport too. */
+/** Monotonic time, wall-clock time and timers. The raft driver and the transport use it too. */
 export interface Clock extends DriverClock, TransportClock {
-  /** Nanoseconds since 1970; no two calls within a millisecond give the same, so keys expire in the order in which they were written. */
+  /**
+   * Unix time in nanoseconds. Calls within one millisecond return increasing values, so that keys with equal
+   * TTLs expire in the order in which they were written.
+   */
   unixNanos(): bigint;
 }
 
 const NANOS_PER_MS = 1_000_000n;
 let lastNanos = 0n;
 
-/** The machine's clock. Timers do not keep the process alive: listeners do. */
+/** The system clock. Its timers do not keep the process alive; the listeners do. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   unixMs: () => Date.now(),
@@ -28,7 +31,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Calls back every `intervalMs` until the returned function is called. */
+/** Calls `callback` every `intervalMs`. Returns a function that cancels it. */
 export function every(clock: Clock, intervalMs: number, callback: () => void): () => void {
   let cancel = clock.after(intervalMs, tick);
   function tick(): void {

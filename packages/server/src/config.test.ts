@@ -2,23 +2,23 @@ import { expect, test } from "vitest";
 import { createServer } from "./server.ts";
 import type { ServerOptions } from "./config.ts";
 
-const LONE = { name: "a", dataDir: "/nowhere/data" };
+const MINIMAL = { name: "a", dataDir: "/nowhere/data" };
 
 test.each<[object, string]>([
   [{ name: "a" }, "the option dataDir is missing"],
   [{ dataDir: "/nowhere/data" }, "the option name is missing"],
-  [{ ...LONE, advertiseClientUrls: "http://a:1" }, "the option advertiseClientUrls has to be a list"],
+  [{ ...MINIMAL, advertiseClientUrls: "http://a:1" }, "the option advertiseClientUrls must be a list"],
   [
-    { ...LONE, initialAdvertisePeerUrls: [undefined] },
-    "the option initialAdvertisePeerUrls has to be a list",
+    { ...MINIMAL, initialAdvertisePeerUrls: [undefined] },
+    "the option initialAdvertisePeerUrls must be a list",
   ],
-  [{ ...LONE, forceNewCluster: "false" }, "the option forceNewCluster has to be true or false"],
-  [{ ...LONE, electionMs: "1000" }, "the option electionMs has to be a number"],
-  [{ ...LONE, snapshotCount: Number.NaN }, "the option snapshotCount has to be a number"],
-  [{ ...LONE, maxWals: -1 }, "the option maxWals has to be a number, and not negative"],
-  [{ ...LONE, heartbeatMs: 0 }, "the option heartbeatMs has to be above 0"],
-  [{ ...LONE, electionMs: 100 }, "the option electionMs has to be at least twice"],
-  [{ ...LONE, initialClusterState: "New" }, "the option initialClusterState has to be"],
-])("what JavaScript leaves out or gets wrong is named: %j", async (options, message) => {
+  [{ ...MINIMAL, forceNewCluster: "false" }, "the option forceNewCluster must be true or false"],
+  [{ ...MINIMAL, electionMs: "1000" }, "the option electionMs must be a number"],
+  [{ ...MINIMAL, snapshotCount: Number.NaN }, "the option snapshotCount must be a non-negative number"],
+  [{ ...MINIMAL, maxWals: -1 }, "the option maxWals must be a non-negative number"],
+  [{ ...MINIMAL, heartbeatMs: 0 }, "the option heartbeatMs must be above 0"],
+  [{ ...MINIMAL, electionMs: 100 }, "the option electionMs must be at least twice"],
+  [{ ...MINIMAL, initialClusterState: "New" }, "the option initialClusterState must be"],
+])("names a missing or invalid option: %j", async (options, message) => {
   await expect(createServer(options as ServerOptions)).rejects.toThrow(message);
 });

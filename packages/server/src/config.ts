@@ -1,54 +1,73 @@
-// Everything a member needs to know before it starts. kvd makes it from flags and environment, and validates more than here.
+// The configuration of a member. kvd builds it from flags and environment variables, with stricter
+// validation.
 
-import type { PeerTlsSource } from "@kv/rafthttp";
-import { NO_PEER_URLS } from "./cluster/placeholders.ts";
+import type { FetchOptions, PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
+import { NO_PEER_URLS } from "./cluster/placeholder-urls.ts";
 
-/** How to run one member. Times are milliseconds. Names and defaults follow etcd's flags. */
+/** The settings of one member. Durations are in milliseconds. Names and defaults follow etcd's flags. */
 export interface ServerConfig {
   readonly name: string;
   readonly dataDir: string;
-  /** null: `<dataDir>/member/wal`. */
+  /** The WAL directory. Default: null, which means `<dataDir>/member/wal`. */
   readonly walDir: string | null;
-  /** Applied entries between snapshots; at least 1. */
+  /** The number of applied entries that triggers a snapshot; at least 1. Default: 10,000. */
   readonly snapshotCount: number;
+  /**
+   * The number of entries that stay in memory after a snapshot, so that a slow follower can catch up without
+   * it. Default: 5,000.
+   */
+  readonly snapshotCatchUpEntries?: number;
+  /** The size at which the WAL starts a new segment. Default: 64 MB, or less if memory is limited. */
+  readonly walSegmentBytes?: number | null;
   readonly heartbeatMs: number;
   readonly electionMs: number;
-  /** Snapshot files kept; 0 keeps all. */
+  /** The number of snapshot files to retain; 0 retains all. Default: 5. */
   readonly maxSnapshots: number;
-  /** Log segments kept; 0 keeps all. Segments still needed are never removed. */
+  /**
+   * The number of WAL segments to retain; 0 retains all. A segment that is still needed is kept. Default: 5.
+   */
   readonly maxWals: number;
-  /** `name=url,name=url`; used only while there is no log yet. */
+  /**
+   * The initial members, as `name=url,name=url`. Used only if there is no WAL yet. Default: this member
+   * alone.
+   */
   readonly initialCluster: string;
   readonly initialClusterState: "new" | "existing";
   readonly initialClusterToken: string;
   readonly initialAdvertisePeerUrls: readonly string[];
-  /** Published to the cluster on every start. */
+  /** The client URLs that are published to the cluster at every start. */
   readonly advertiseClientUrls: readonly string[];
-  /** For connections to other members; without it https ones must be known to the system's authorities. */
+  /** TLS settings for connections to peers. Default: Node's default CAs and no client certificate. */
   readonly peerTls?: PeerTlsSource | null;
-  /** Refuse membership changes after which the started members are no quorum. */
+  /** Carries all outgoing peer traffic, for example in a simulation. Default: the operating system's network. */
+  readonly peerNetwork?: PeerNetwork | null;
+  /** Rejects membership changes that would leave fewer started members than a quorum. Default: false. */
   readonly strictReconfigCheck: boolean;
-  /** Drop all other members from the log before it is started from: recovery only. */
+  /** Removes all other members at startup. For disaster recovery only. Default: false. */
   readonly forceNewCluster: boolean;
-  /** Start from a directory that holds v3 data, which is neither served nor changed. */
+  /** Allows a data directory with v3 data, which is neither served nor modified. Default: false. */
   readonly takeOverV3Data: boolean;
-  /** Be a member of a cluster of etcd 3, for v2 data: announce a release of it. */
+  /**
+   * Announces an etcd 3 version, so that the member can serve v2 data in an etcd 3 cluster. Default: false.
+   */
   readonly etcd3Peers: boolean;
 }
 
-/** What a member has to be told; for the rest there are defaults. */
+/** The options of `createServer`. Only `name` and `dataDir` are required. */
 export type ServerOptions = Partial<ServerConfig> & Pick<ServerConfig, "name" | "dataDir">;
 
 /**
- * etcd's defaults, and a cluster of one.
+ * Validates the options and fills in etcd's defaults, which describe a single-member cluster.
  *
- * @throws {TypeError} without a name or a data directory, and for an option that cannot be used
+ * @throws {TypeError} If `name` or `dataDir` is missing or an option is invalid.
  */
 export function withDefaults({
   name,
   dataDir,
   walDir = null,
   snapshotCount = 10_000,
+  snapshotCatchUpEntries = CATCH_UP.keepEntries,
+  walSegmentBytes = null,
   heartbeatMs = 100,
   electionMs = 1_000,
   maxSnapshots = 5,
@@ -59,42 +78,48 @@ export function withDefaults({
   initialClusterToken = "etcd-cluster",
   advertiseClientUrls = [],
   peerTls = null,
+  peerNetwork = null,
   strictReconfigCheck = false,
   forceNewCluster = false,
   takeOverV3Data = false,
   etcd3Peers = false,
 }: ServerOptions): ServerConfig {
-  // In JavaScript nothing else names what was left out.
+  // JavaScript callers have no compiler to catch these.
   for (const [option, value] of Object.entries({ name, dataDir })) {
     if (typeof value !== "string") throw new TypeError(`the option ${option} is missing`);
   }
   for (const [option, urls] of Object.entries({ initialAdvertisePeerUrls, advertiseClientUrls })) {
     const isList = Array.isArray(urls) && urls.every((url) => typeof url === "string");
-    check(isList, `${option} has to be a list of strings`);
+    check(isList, `${option} must be a list of strings`);
   }
-  // "false" from the environment would be true.
+  // The string "false" from an environment variable would be truthy.
   for (const [option, value] of Object.entries({
     strictReconfigCheck,
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
   }))
-    check(typeof value === "boolean", `${option} has to be true or false`);
+    check(typeof value === "boolean", `${option} must be true or false`);
   for (const [option, value] of Object.entries({ heartbeatMs, electionMs }))
-    check(Number.isFinite(value), `${option} has to be a number`);
-  for (const [option, value] of Object.entries({ snapshotCount, maxSnapshots, maxWals }))
-    check(value >= 0, `${option} has to be a number, and not negative`);
-  check(heartbeatMs > 0, "heartbeatMs has to be above 0");
-  check(electionMs >= 2 * heartbeatMs, "electionMs has to be at least twice heartbeatMs");
-  check(
-    ["new", "existing"].includes(initialClusterState),
-    'initialClusterState has to be "new" or "existing"',
-  );
+    check(Number.isFinite(value), `${option} must be a number`);
+  for (const [option, value] of Object.entries({
+    snapshotCount,
+    snapshotCatchUpEntries,
+    maxSnapshots,
+    maxWals,
+  }))
+    check(value >= 0, `${option} must be a non-negative number`);
+  check(walSegmentBytes === null || walSegmentBytes > 0, "walSegmentBytes must be above 0");
+  check(heartbeatMs > 0, "heartbeatMs must be above 0");
+  check(electionMs >= 2 * heartbeatMs, "electionMs must be at least twice heartbeatMs");
+  check(["new", "existing"].includes(initialClusterState), 'initialClusterState must be "new" or "existing"');
   return {
     name,
     dataDir,
     walDir,
     snapshotCount,
+    snapshotCatchUpEntries,
+    walSegmentBytes,
     heartbeatMs,
     electionMs,
     maxSnapshots,
@@ -105,6 +130,7 @@ export function withDefaults({
     initialAdvertisePeerUrls,
     advertiseClientUrls,
     peerTls,
+    peerNetwork,
     strictReconfigCheck,
     forceNewCluster,
     takeOverV3Data,
@@ -116,51 +142,61 @@ function check(isUsable: boolean, rule: string): void {
   if (!isUsable) throw new TypeError(`the option ${rule}`);
 }
 
-/** The release a member says it is, and the oldest cluster version it can live with: who may be in one cluster depends on it. */
+/** The version that a member announces and the oldest cluster version it supports. Peers check both. */
 export interface Release {
   readonly version: string;
   readonly minCluster: string;
 }
 
 /**
- * The log kept in memory before a snapshot, so that a slow follower needs no snapshot: fewer entries when they are
- * large, more behind a snapshot that a follower is being sent.
+ * How much of the raft log stays in memory after a snapshot, so that a slow follower can catch up without
+ * one. The byte limit applies to large entries. More is kept while a snapshot is being sent to a follower.
  */
 export const CATCH_UP: { readonly keepEntries: number; readonly keepBytes: number } = {
   keepEntries: 5_000,
   keepBytes: 128 * 1024 * 1024,
 };
 
-/** Log after which a snapshot is taken before `snapshotCount`, unless the state itself is larger. */
+/**
+ * The raft log size that triggers a snapshot before `snapshotCount` is reached, unless the store is larger.
+ */
 export const SNAPSHOT_LOG_BYTES: number = 64 * 1024 * 1024;
 
-/** How often the leader proposes its clock, which is what expires keys. */
+/** How often the leader proposes a SYNC entry with its time, which expires keys. */
 export const SYNC_INTERVAL_MS = 500;
 
-/** How often the leader looks at the versions of all members. */
+/** How often the leader checks the versions of all members. */
 export const VERSION_CHECK_INTERVAL_MS = 4_000;
 
-/** How often old segments and snapshots are looked for. */
+/** How often old WAL segments and snapshots are purged. */
 export const PURGE_INTERVAL_MS = 30_000;
 
-/** How long a removed member still answers reads before it stops. */
+/** How long a removed member keeps serving reads before it stops. */
 export const REMOVED_STOP_DELAY_MS = 1_000;
 
-/** Appends a follower may have unacknowledged. */
+/** The maximum number of unacknowledged appends per follower. */
 export const MAX_INFLIGHT_APPENDS = 512;
 
 /** The release announced to clients and peers. */
 export const RELEASE: Release = { version: "2.3.8", minCluster: "2.2.0" };
 
-/** Instead of it, among members of etcd 3: the release that this was tried with. */
+/** The release announced with `etcd3Peers`: the etcd version that this mode was tested against. */
 const ETCD3_RELEASE: Release = { version: "3.4.23", minCluster: "3.0.0" };
 
-/** What this member announces. */
+/** Returns the release that this member announces. */
 export function releaseOf(config: Pick<ServerConfig, "etcd3Peers">): Release {
   return config.etcd3Peers ? ETCD3_RELEASE : RELEASE;
 }
 
-/** How long a proposal may take: 5 s and two elections. */
+/** The settings that determine how a member connects to its peers. */
+export type DialConfig = Pick<ServerConfig, "peerTls" | "peerNetwork">;
+
+/** Returns the connection options that every peer query needs. */
+export function dialOptions(config: DialConfig): Pick<FetchOptions, "tls" | "network"> {
+  return { tls: config.peerTls ?? null, network: config.peerNetwork ?? null };
+}
+
+/** Returns the proposal timeout: 5 s plus two election timeouts. */
 export function requestTimeoutMs(config: Pick<ServerConfig, "electionMs">): number {
   return 5_000 + 2 * config.electionMs;
 }

@@ -1,6 +1,8 @@
-// Errors of the server that are neither a client's (EtcdError) nor a membership change's (MemberError).
+// Errors that stop a member. Client errors are `EtcdError`; rejected membership changes are `MemberError`.
 
-/** Why a member cannot start; public API. */
+import type { LogFields } from "./logger.ts";
+
+/** The category of a {@link StartError}. Its `fields.code` names the exact cause. */
 export type StartErrorCode =
   | "E_CLUSTER_CONFIG"
   | "E_DATA_DIR"
@@ -11,20 +13,48 @@ export type StartErrorCode =
   | "E_SNAPSHOT"
   | "E_VERSION";
 
-/** A member that cannot start. The message is the text etcd prints for the same situation. */
+/** The details of an error, to be logged with its message. The troubleshooting page explains each `code`. */
+export type ErrorFields = LogFields & { readonly code: string };
+
+/** The member cannot start. If etcd rejects the same situation, the message is etcd's. */
 export class StartError extends Error {
   override readonly name = "StartError";
   readonly code: StartErrorCode;
+  /** For example `{ code: "wal-left-behind", walDir: "/wal", found: "/data/member/wal" }`. */
+  readonly fields: ErrorFields;
 
-  constructor(code: StartErrorCode, message: string, options: { cause?: unknown } = {}) {
+  constructor(
+    code: StartErrorCode,
+    message: string,
+    options: { cause?: unknown; fields?: ErrorFields } = {},
+  ) {
     super(message, options);
     this.code = code;
+    this.fields = options.fields ?? { code: "start-failed" };
   }
 }
 
-/** The cluster has agreed on something that this member cannot follow: fatal, the replicas would diverge. */
+/** The cluster has committed state that this member cannot follow. Fatal, because the replicas would diverge. */
 export class ClusterDataError extends Error {
   override readonly name = "ClusterDataError";
-  /** Says to the program that this is no bug. */
+  /** Marks the error as expected, so that kvd prints no stack trace. */
   readonly code = "E_CLUSTER_DATA";
+  readonly fields: ErrorFields;
+
+  constructor(message: string, fields: ErrorFields) {
+    super(message);
+    this.fields = fields;
+  }
+}
+
+/** Joins the messages of an error and its causes, outermost first. Skips a cause that is already quoted. */
+export function reasonOf(error: unknown): string {
+  const chain = new Set<unknown>([error]);
+  let reason = "";
+  for (const link of chain) {
+    const text = link instanceof Error ? link.message : String(link);
+    if (!reason.includes(text)) reason += reason === "" ? text : `: ${text}`;
+    if (link instanceof Error && link.cause !== undefined) chain.add(link.cause);
+  }
+  return reason;
 }

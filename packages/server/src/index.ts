@@ -1,26 +1,31 @@
-// The server
+// Server
 export { createMemoryServer, createServer, EtcdServer, type ServerDeps, type StopReason } from "./server.ts";
 export { RELEASE, type Release, type ServerConfig, type ServerOptions } from "./config.ts";
-export type { MemoryServerConfig } from "./start/memory.ts";
+export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./logger.ts";
 export type { LogFields, Logger } from "./logger.ts";
 export { systemClock, type Clock } from "./clock.ts";
-export { checkedRequest } from "./requests/checked-request.ts";
-export { whenKnown } from "./when-known.ts";
-export { heapRoomBytes, heapShare } from "./requests/heap-guard.ts";
+export { validateRequest } from "./requests/validate-request.ts";
+export { waitUntilReady } from "./wait-ready.ts";
+export { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
+export type { MemoryAreas } from "./memory/allocation.ts";
+export type { MemoryMetrics } from "./memory/budget.ts";
 export type { DurationHistogram, PeerMetrics, ServerMetrics } from "./stats/metrics.ts";
-export type { PeerFigures } from "./stats/peers.ts";
-export type { SentAppends } from "./stats/sent-appends.ts";
-export { StartError, type StartErrorCode } from "./errors.ts";
+export type { PeerLinkStats, SentAppends } from "./stats/metrics.ts";
+export { StartError, type ErrorFields, type StartErrorCode } from "./errors.ts";
 
-// What may be asked of it
+// Diagnostics
+export { Diagnostics, type Check, type CheckPhase } from "./diagnostics/runner.ts";
+export type { MemberState } from "./diagnostics/checks.ts";
+
+// Server API
 export type {
-  Asker,
+  RequestContext,
   FollowerStats,
   Member,
-  MemberAnswer,
+  MemberProbeResult,
   MemberErrorCode,
-  Need,
+  ReadinessLevel,
   RaftStatus,
   Readiness,
   Result,
@@ -36,13 +41,13 @@ export {
   type Uint64,
 } from "./requests/request.ts";
 
-// Its HTTP face
+// HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
 export { requestListener, type RequestListener } from "./http/request-listener.ts";
 export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
-export type { ProcessView } from "./http/process-view.ts";
-export { withBrowserChecks, type BrowserChecks } from "./http/browser-checks.ts";
+export type { AdminHooks } from "./http/process-view.ts";
+export { withBrowserChecks, type BrowserChecks } from "./http/origin-checks.ts";
 export { withCors } from "./http/cors.ts";
 export type { Bcrypt } from "./auth/passwords.ts";
 export { setRootPassword } from "./auth/root-password.ts";
@@ -53,9 +58,12 @@ export type { Engine, Listener, ListenOptions } from "./http/engine/engine.ts";
 
 export type { FollowerStatus, MemberStatus } from "./cluster/member-status.ts";
 
-// Lists of URLs as etcd reads them, and the ids that are made from them
+// URL parsing and member IDs, compatible with etcd
 export { memberId } from "./cluster/member.ts";
 export { parseInitialCluster, parseUrls, UrlError } from "./cluster/urls.ts";
 
-// The disk it runs on
+// File system
 export { nodeFileSystem, type FileSystem } from "@kv/wal";
+
+// Deprecated aliases
+export * from "./deprecated.ts";

@@ -1,11 +1,12 @@
-// What the log says of a member's life, in etcd's words where it has some: scripts wait for them.
+// Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
 
 import { NONE, type NodeId } from "@kv/raft";
 import type { Logger } from "./logger.ts";
 import type { Bootstrapped } from "./start/bootstrap.ts";
+import { reasonOf } from "./errors.ts";
 
-/** Writes them. */
-export class Announcements {
+/** The lifecycle messages of one member. */
+export class LifecycleLog {
   readonly #logger: Logger;
   readonly #raftLogger: Logger;
 
@@ -24,7 +25,7 @@ export class Announcements {
     this.#logger.info(`starting server... [version: ${version}, cluster version: to_be_decided]`);
   }
 
-  /** `NONE` for `leader`: there is none. */
+  /** Logs a leader change. `leader` is `NONE` if the leader was lost. */
   leaderChanged(id: NodeId, change: { previous: NodeId; leader: NodeId; term: number }): void {
     const { previous, leader, term } = change;
     if (previous !== NONE) this.#raftLogger.info(`raft.node: ${id} lost leader ${previous} at term ${term}`);
@@ -38,37 +39,35 @@ export class Announcements {
     else this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
   }
 
-  /** `by`: who says so, its own log or another member. */
+  /** `by` is the source: this member's raft log, or a peer that rejected its connection. */
   removed(by: "log" | "peers", isLast: boolean): void {
-    this.#logger.error("the member has been permanently removed from the cluster");
+    this.#logger.error("the member has been permanently removed from the cluster", {
+      code: "member-removed",
+    });
     if (isLast) {
       this.#logger.error(
-        "it was the last member: keep its data-dir, nothing else has the keys. To go on with them, start a copy that kvctl backup makes of it with --force-new-cluster",
+        "the last member was removed; keep its data-dir, which has the only copy of the keys",
+        { code: "last-member-removed" },
       );
       return;
     }
     this.#logger.info("the data-dir used by this member must be removed.");
-    // A majority on the other side of a broken network has gone on meanwhile, and ends when that is whole again. The last word
-    // counts: `systemctl status` shows few lines.
+    // The peers may have been restored during a partition while this side kept accepting writes. This line comes
+    // last because `systemctl status` shows only a few.
     if (by === "peers") {
       this.#logger.notice(
-        "but if nobody has removed this member, another one was started with --force-new-cluster while it did not reach this one: then keep the data-dir, which may have writes that are nowhere else",
+        "if the removal is unexpected, keep the data-dir: a peer may have used --force-new-cluster",
+        { code: "removed-by-peers" },
       );
     }
   }
 
-  cannotGoOn(error: unknown): void {
-    this.#logger.error("stopping: this member cannot go on", {
+  fatal(error: unknown): void {
+    this.#logger.error("stopping after a fatal error", {
+      code: "member-failed",
       reason: reasonOf(error),
     });
   }
-}
-
-/** The outermost error says only that the node has failed, and a program may end without a look at the rest. */
-function reasonOf(error: unknown): string {
-  const chain = new Set<unknown>([error]);
-  for (const link of chain) if (link instanceof Error && link.cause !== undefined) chain.add(link.cause);
-  return [...chain].map((link) => (link instanceof Error ? link.message : String(link))).join(": ");
 }
 
 function release(version: string): string {

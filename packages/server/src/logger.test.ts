@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 
 const SOURCE = stripTypeScriptTypes(readFileSync(join(import.meta.dirname, "logger.ts"), "utf8"));
 
-test("a program outlives a warning that nobody can read any more", async () => {
+test("logging a warning does not crash the process if stderr is closed", async () => {
   const program = `${SOURCE}; process.stdin.resume().once("end", () => warningsOnly.warn("the disk is slow"));`;
   const child = spawn(process.execPath, ["--input-type=module", "--eval", program], {
     stdio: ["pipe", "ignore", "pipe"],

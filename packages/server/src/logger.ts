@@ -1,27 +1,26 @@
-// What this package says about itself. kvd passes an implementation that prints etcd's line format;
-// tests pass one that remembers. Constant messages, data as fields; lines that operators'
-// scripts wait for keep etcd's exact text.
+// The logger interface of this package. kvd's implementation prints etcd's line format. Messages are constant
+// and carry their data in fields, except for the lines that scripts wait for, which keep etcd's exact text.
 
-/** Data beside a message. Never a key's value, never a credential. */
+/** Structured data attached to a log message. It never includes a key's value or a credential. */
 export type LogFields = Readonly<Record<string, string | number | boolean | null>>;
 
-/** A structured log. `pkg` among the fields of a child names the part that speaks, as etcd prints it. */
+/** A structured logger. A child's `pkg` field names the component, as in etcd's log output. */
 export interface Logger {
-  /** What only helps who reads the source beside it. */
+  /** Details for developers. */
   debug(message: string, fields?: LogFields): void;
-  /** A change of state that an operator cares about. */
+  /** A state change that is of interest to operators. */
   info(message: string, fields?: LogFields): void;
-  /** An event that an operator waits for: readiness, a new leader. */
+  /** An event that operators wait for, such as readiness or a new leader. */
   notice(message: string, fields?: LogFields): void;
-  /** Someone should look if it repeats. */
+  /** A problem to investigate if it repeats. */
   warn(message: string, fields?: LogFields): void;
-  /** Someone must act. */
+  /** A problem that requires operator action. */
   error(message: string, fields?: LogFields): void;
-  /** A log whose lines all carry these fields too. */
+  /** Returns a logger that adds `fields` to every message. */
   child(fields: LogFields): Logger;
 }
 
-/** For programs that bring no log of their own: what somebody should look at goes to standard error. */
+/** The default logger. It writes warnings and errors to stderr and discards everything else. */
 export const warningsOnly: Logger = {
   debug() {},
   info() {},
@@ -33,7 +32,8 @@ export const warningsOnly: Logger = {
 
 function toStandardError(message: string, fields: LogFields = {}): void {
   const pairs = Object.entries(fields).map(([name, value]) => ` ${name}=${JSON.stringify(value)}`);
-  // The stream of standard error would end the program when its reader or terminal has gone; the console passes over that.
+  // A write to process.stderr would crash the process if the reader has gone. The console ignores such
+  // errors.
   // oxlint-disable-next-line no-console -- see above
   console.error(`kv: ${message}${pairs.join("")}`);
 }

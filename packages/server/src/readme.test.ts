@@ -1,5 +1,5 @@
 // The README's example with its imports replaced by what they import; the consumer project
-// (scripts/test-consumer.mjs) runs it as it stands.
+// (scripts/e2e/test-consumer.mjs) runs it as it stands.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -7,13 +7,13 @@ import { createServer as createHttpServer } from "node:http";
 import { stripTypeScriptTypes } from "node:module";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freePort } from "../../../scripts/free-port.mjs";
+import { freePort } from "../../../scripts/support/free-port.mjs";
 import { createServer, requestListener } from "./index.ts";
 import { temporaryDirectory } from "./server.test.support.ts";
 
 const EXPORTED = { createServer, requestListener };
 
-test("the example of the README runs and prints what a reader expects", async () => {
+test("runs the README example and checks its output", async () => {
   await using directory = await temporaryDirectory();
   const readme = readFileSync(join(import.meta.dirname, "../README.md"), "utf8");
   const example = (/```ts\n(import [\s\S]*?)```/.exec(readme)?.[1] ?? "")

@@ -1,12 +1,11 @@
-// What the HTTP face may ask of a member. Everything that crosses is plain data, so that the face
-// can later run in other threads.
+// The interface between the HTTP layer and a member.
 
 import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats, type Watcher } from "@kv/store";
 import type { MemberStatus } from "./cluster/member-status.ts";
 import type { Request } from "./requests/request.ts";
 
-/** A member as clients see it. URL lists are sorted and never missing; `name` is "" until it has started. */
+/** A member as clients see it. The URL lists are sorted. `name` is empty until the member has started. */
 export interface Member {
   readonly id: NodeId;
   readonly name: string;
@@ -14,20 +13,23 @@ export interface Member {
   readonly clientUrls: readonly string[];
 }
 
-/** The answer to a request: what happened, a large directory (to be walked or closed), or a watcher that will tell. */
+/**
+ * The result of a request: an event, a large directory listing (which must be consumed or closed), or a
+ * watcher.
+ */
 export type Result =
   | { readonly event: StoreEvent; readonly listing: null; readonly watcher: null }
   | { readonly event: null; readonly listing: Listing; readonly watcher: null }
   | { readonly event: null; readonly listing: null; readonly watcher: Watcher };
 
-/** What the store has done or read, as an answer. */
+/** Wraps a store event or listing in a `Result`. */
 export function resultOf(done: StoreEvent | Listing): Result {
   return done instanceof Listing
     ? { event: null, listing: done, watcher: null }
     : { event: done, listing: null, watcher: null };
 }
 
-/** Why a membership change was refused. */
+/** The reason why a membership change failed. */
 export type MemberErrorCode =
   | "E_ID_EXISTS"
   | "E_PEER_URL_EXISTS"
@@ -41,7 +43,7 @@ export type MemberErrorCode =
   | "E_ELSEWHERE"
   | "E_STOPPED";
 
-/** A refused or unfinished membership change. The message is what etcd prints. */
+/** A rejected or incomplete membership change. The message is etcd's text. */
 export class MemberError extends Error {
   override readonly name = "MemberError";
   readonly code: MemberErrorCode;
@@ -52,7 +54,7 @@ export class MemberError extends Error {
   }
 }
 
-/** Figures of `/v2/stats/self`; rates are per second and 0 when idle. Times are Unix milliseconds. */
+/** The data of `/v2/stats/self`. Rates are per second and 0 when idle. Times are Unix milliseconds. */
 export interface SelfStats {
   readonly name: string;
   readonly id: NodeId;
@@ -68,7 +70,7 @@ export interface SelfStats {
   readonly sendBandwidthRate: number;
 }
 
-/** One follower in `/v2/stats/leader`; latencies in milliseconds. */
+/** One follower in `/v2/stats/leader`. Latencies are in milliseconds. */
 export interface FollowerStats {
   readonly latency: {
     readonly current: number;
@@ -79,133 +81,136 @@ export interface FollowerStats {
   };
   readonly fail: number;
   readonly success: number;
-  /** How long it took to answer the last probe, in milliseconds; null or left out: none yet. */
+  /** The round-trip time of the last probe. Null or absent before the first one. */
   readonly roundTripMs?: number | null;
 }
 
-/** Where this member's raft stands. `progress` is null elsewhere than on the leader. */
+/** The state of the local raft node. `progress` is null except on the leader. */
 export type RaftStatus = Pick<Status, "id" | "term" | "vote" | "commit" | "lead" | "role" | "progress">;
 
-/** What a request takes: what this member has (`state`), or the agreement of the others as well (`log`). */
-export type Need = "state" | "log";
+/** What a request requires: only the local store (`state`), or also consensus through the raft log (`log`). */
+export type ReadinessLevel = "state" | "log";
 
-/** Who waits for an answer, as an HTTP request is. */
-export interface Asker {
-  /** Aborted when nobody does any more. Made on first use. */
+/** The caller of a request. An `HttpRequest` implements it. */
+export interface RequestContext {
+  /** Aborted when the caller stops waiting for the response. Created on first access. */
   readonly signal: AbortSignal;
 }
 
-/** Whether a member that has started knows already what its cluster has agreed on. */
+/** Tracks whether a member has caught up with its cluster after starting. */
 export interface Readiness {
-  /** True for good as soon as it does. */
+  /** Whether the member has caught up. Once true, it stays true. */
   readonly isReady: boolean;
   /**
-   * Resolves when a request may be carried out, with null, or else with the reason why it cannot be; ends with the
-   * signal as well. While nobody leads, what needs only the state goes first.
+   * Resolves with null when a request can be served, or with the reason why it cannot. It also resolves if
+   * the signal aborts. While there is no leader, `state` requests are released first.
    */
-  wait(need: Need, signal: AbortSignal): Promise<string | null>;
+  wait(need: ReadinessLevel, signal: AbortSignal): Promise<string | null>;
 }
 
-/** What came of asking a member how it is. */
-export interface MemberAnswer {
+/** The result of probing a member for its status. */
+export interface MemberProbeResult {
   readonly isReachable: boolean;
-  /** Null when it does not answer, and from members of etcd, which do not tell. */
+  /** Null if the member is unreachable or runs etcd, which reports no status. */
   readonly status: MemberStatus | null;
 }
 
-/** What the HTTP face sees of a running member. */
+/** A running member, as the HTTP layer sees it. */
 export interface Server {
   readonly id: NodeId;
-  /** Lower-case hex without leading zeros. */
+  /** The cluster ID, in lower-case hex without leading zeros. */
   readonly clusterId: string;
-  /** "0" while none is known. */
+  /** The leader's ID, or "0" if none is known. */
   readonly leader: NodeId;
-  /** Store index: `X-Etcd-Index`. */
+  /** The store index, sent as `X-Etcd-Index`. */
   readonly etcdIndex: number;
-  /** Index of the last applied entry: `X-Raft-Index`. */
+  /** The index of the last applied entry, sent as `X-Raft-Index`. */
   readonly raftIndex: number;
-  /** Term of the last applied entry: `X-Raft-Term`. */
+  /** The term of the last applied entry, sent as `X-Raft-Term`. */
   readonly raftTerm: number;
-  /** The release that is announced: `2.3.8`. */
+  /** The announced server version, such as `2.3.8`. */
   readonly version: string;
-  /** `2.3.0`, or null while undecided. */
+  /** The cluster version, such as `2.3.0`, or null while it is undecided. */
   readonly clusterVersion: string | null;
   /**
-   * How often all keys were read anew from elsewhere, perhaps as they were earlier: the same indexes may mean something
-   * else since. A server without it only goes on from what it has.
+   * How often all keys have been reloaded from an external source. A reload may restore an earlier state,
+   * after which indexes can be reused. Absent if the server never reloads.
    */
   readonly reloadCount?: number;
   /**
-   * Who answers others asks this first, and so does who calls `peek`, `names`, `file` or `members`: right after a start they
-   * miss what is still in the log. A server without it always knows.
+   * Wait for this before serving requests or calling `peek`, `names`, `file` or `members`, which miss
+   * unapplied entries just after a start. Absent if the server is always ready.
    */
   readonly readiness?: Readiness;
-  /** Ascending by numeric id. */
+  /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 
   /**
-   * Carries out a request. A plain GET or a watch is answered at once, from memory; the rest goes through the log.
-   * Right after a start all of them wait until the server knows its keys. The object may be used again. Of writes that are under
-   * way together any may come first.
+   * Executes a request. A plain GET or a watch is served synchronously from memory; everything else goes
+   * through raft. Just after a start, all requests wait until the server is ready. The caller may reuse the
+   * request object. Concurrent writes may be applied in any order.
    *
-   * A server that keeps writes while it cannot carry them out asks `asker` whether somebody still waits.
+   * If the server has to delay a write, it checks the request context's signal for whether the caller still
+   * waits.
    *
-   * @throws {EtcdError} what the store refused (thrown at once or as a rejection), or 300 on timeout and shutdown.
-   * @throws {TypeError} for a field of which the log cannot keep the value.
+   * @throws {EtcdError} A store error (thrown or as a rejection), or code 300 on timeout or shutdown.
+   * @throws {TypeError} If a field has a value that cannot be encoded in an entry.
    */
-  do(request: Request, asker?: Asker): Result | Promise<Result>;
+  do(request: Request, context?: RequestContext): Result | Promise<Result>;
 
   /**
-   * The file at a clean store path, as this member has it: a read like any other, only quicker. null, and no read: there is
-   * none, or one with a TTL or a longer value.
+   * A fast path for reading a file at a normalized store path from the local store. Returns null, without
+   * counting a read, if the file is missing, has a TTL, or has a value longer than `valueUnitsMax`.
    */
   file?(path: string, valueUnitsMax: number): NodeFields | null;
 
   /**
-   * The value that this member has for a file, by its store path (`/2/enabled`); null when there is none, or none yet:
-   * see `readiness`.
+   * Returns a file's value from the local store by its store path, such as `/2/enabled`. Returns null if the
+   * file is missing or not loaded yet; see `readiness`.
    */
   peek(path: string): string | null;
 
   /**
-   * The names in a directory, hidden ones excepted, as this member has them; a read like any other.
+   * Returns the names in a directory of the local store, except hidden ones. It counts as a read.
    *
-   * @throws {EtcdError} what the store refused.
+   * @throws {EtcdError} A store error.
    */
   names(path: string): readonly string[];
 
-  /** Whether there is a leader and the log moves. */
+  /** Whether there is a leader and entries are being applied. */
   isHealthy(): boolean;
 
   /**
-   * Adds a member that has not started yet; resolves when this member has applied the change.
+   * Adds a member that has not started yet. Resolves when this member has applied the change.
    *
    * @throws {MemberError}
    */
   addMember(peerUrls: readonly string[]): Promise<Member>;
   /**
-   * Removes a member for good; resolves when this member has applied the change.
+   * Permanently removes a member. Resolves when this member has applied the change.
    *
    * @throws {MemberError}
    */
   removeMember(id: NodeId): Promise<void>;
   /**
-   * Gives a member other peer URLs; resolves when this member has applied the change.
+   * Changes a member's peer URLs. Resolves when this member has applied the change.
    *
    * @throws {MemberError}
    */
   updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void>;
 
-  /** What `/v2/stats/self` tells; a copy. */
+  /** Returns a copy of the data of `/v2/stats/self`. */
   selfStats(): SelfStats;
-  /** null when this member is not the leader. Keys are member ids. */
+  /** Returns the follower stats by member ID, or null if this member is not the leader. */
   leaderStats(): ReadonlyMap<NodeId, FollowerStats> | null;
-  /** What the store has counted since it was new, over restarts; a copy. */
+  /** Returns a copy of the store's counters, which persist across restarts. */
   storeStats(): StoreStats;
-  /** Where this member's raft stands now; a copy. */
+  /** Returns a copy of the local raft node's state. */
   raftStatus(): RaftStatus;
-  /** The members without a vote, which a cluster may have brought from etcd 3. */
+  /** Returns the non-voting members, which a cluster can inherit from etcd 3. */
   learners?(): readonly NodeId[];
-  /** How each member is, by id; at most a second old. A server without it knows of itself only. */
-  askMembers?(): Promise<ReadonlyMap<NodeId, MemberAnswer>>;
+  /** Returns each member's status by ID, at most a second old. Without it, the console shows only this member's. */
+  memberStatuses?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
+  /** @deprecated Use `memberStatuses`. Called only if that method is missing. */
+  askMembers?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
 }

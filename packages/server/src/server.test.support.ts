@@ -1,17 +1,17 @@
-// A member in a temporary directory, on a clock that the test turns and a disk that the test can stop.
+// Test fixtures: a member in a temporary directory, with a manual clock and a disk that can stall or fail.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { nodeFileSystem, type FileHandle, type FileSystem } from "@kv/wal";
 import type { ServerConfig } from "./config.ts";
-import type { Logger } from "./logger.ts";
+import type { LogFields, Logger } from "./logger.ts";
 import { createServer, type EtcdServer } from "./server.ts";
 import { ManualClock } from "./testing/manual-clock.ts";
 
 export { ManualClock };
 
-/** A real disk whose syncs wait while `hold` is set, and fail once `break` was called. */
+/** A real file system whose fsyncs block after `hold` and fail after `break`. */
 export class StoppableDisk {
   readonly fileSystem: FileSystem;
   #held: (() => void)[] | null = null;
@@ -29,7 +29,7 @@ export class StoppableDisk {
     return this.#held?.length ?? 0;
   }
 
-  /** Resolves when no sync is under way but those that are held. */
+  /** Resolves when every fsync that is not held has finished. */
   async idle(): Promise<void> {
     do await new Promise((resolve) => setImmediate(resolve));
     while (this.#syncCount > this.waitingSyncs);
@@ -78,10 +78,11 @@ export class StoppableDisk {
   }
 }
 
-/** A logger that remembers its lines, the package in front. */
+/** Records lines as `pkg: message`. A message that has a code is followed by `[code=… field=…]`. */
 export function rememberingLogger(lines: string[], pkg = ""): Logger {
-  const log = (message: string): void => {
-    lines.push(`${pkg}: ${message}`);
+  const log = (message: string, fields: LogFields = {}): void => {
+    const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+    lines.push(`${pkg}: ${message}${"code" in fields ? ` [${pairs.join(" ")}]` : ""}`);
   };
   return {
     debug: log,
@@ -93,7 +94,7 @@ export function rememberingLogger(lines: string[], pkg = ""): Logger {
   };
 }
 
-/** A member and everything a test may do to it. */
+/** A member with its test controls. */
 export interface TestMember {
   readonly server: EtcdServer;
   readonly clock: ManualClock;
@@ -102,10 +103,10 @@ export interface TestMember {
   readonly config: ServerConfig;
 }
 
-/** The configuration of a lone member; nothing listens on its peer URL. */
-export function loneConfig(dataDir: string, options: Partial<ServerConfig> = {}): ServerConfig {
+/** Returns the configuration of a single-member cluster. Nothing listens on its peer URL. */
+export function memberConfig(dataDir: string, options: Partial<ServerConfig> = {}): ServerConfig {
   return {
-    name: "lone",
+    name: "main",
     dataDir,
     walDir: null,
     snapshotCount: 10_000,
@@ -113,7 +114,7 @@ export function loneConfig(dataDir: string, options: Partial<ServerConfig> = {})
     electionMs: 1_000,
     maxSnapshots: 5,
     maxWals: 5,
-    initialCluster: "lone=http://127.0.0.1:1",
+    initialCluster: "main=http://127.0.0.1:1",
     initialClusterState: "new",
     initialClusterToken: "etcd-cluster",
     initialAdvertisePeerUrls: ["http://127.0.0.1:1"],
@@ -126,8 +127,8 @@ export function loneConfig(dataDir: string, options: Partial<ServerConfig> = {})
   };
 }
 
-/** Starts a lone member and turns its clock until it leads and is published. */
-export async function startLone(
+/** Starts a single member and advances its clock until it is the leader and has published its attributes. */
+export async function startSingle(
   config: ServerConfig,
   clock: ManualClock = new ManualClock(),
 ): Promise<TestMember> {
@@ -138,15 +139,17 @@ export async function startLone(
     clock,
     fileSystem: disk.fileSystem,
   });
-  await turnUntil(
+  await advanceUntil(
     { clock, disk },
     () => server.clusterVersion !== null && lines.some((line) => line.includes("published")),
   );
   return { server, clock, disk, lines, config };
 }
 
-/** Turns the clock by heartbeats until `condition` holds. The disk is real, so time waits for it. */
-export async function turnUntil(
+/**
+ * Advances the clock one heartbeat at a time until `condition` holds, waiting for the real disk at each step.
+ */
+export async function advanceUntil(
   { clock, disk }: Pick<TestMember, "clock" | "disk">,
   condition: () => boolean,
 ): Promise<void> {
@@ -156,7 +159,7 @@ export async function turnUntil(
   }
 }
 
-/** A directory that is gone when the test is over. */
+/** Creates a directory that is removed on disposal. */
 export async function temporaryDirectory(): Promise<AsyncDisposable & { readonly path: string }> {
   const path = await mkdtemp(join(tmpdir(), "kv-server-"));
   return {

@@ -13,13 +13,13 @@ import { bodyOf, fakeRequest } from "./http/testing/fake-request.ts";
 import { Leadership } from "./replica/leadership.ts";
 import { createServer } from "./server.ts";
 import {
-  loneConfig,
+  memberConfig,
   ManualClock,
   rememberingLogger,
-  startLone,
+  startSingle,
   StoppableDisk,
   temporaryDirectory,
-  turnUntil,
+  advanceUntil,
 } from "./server.test.support.ts";
 import { Stats } from "./stats/stats.ts";
 
@@ -39,7 +39,7 @@ function valueOf(result: Result): string | null | undefined {
   return result.event?.node.value;
 }
 
-/** Whether a promise has settled by the time everything that is ready has run. */
+/** Whether a promise settles within a few event-loop iterations. */
 async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   let settled = false;
   const note = (): void => {
@@ -50,46 +50,46 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   return settled;
 }
 
-test("the first user write of a new member has etcd's store index, and survives a restart", async () => {
+test("gives the first write the same store index as etcd, and keeps it across a restart", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
+  const config = memberConfig(directory.path);
   {
-    const { server } = await startLone(config);
+    const { server } = await startSingle(config);
     const { event } = await server.do(put("/a", "1"));
-    expect(event?.node.modifiedIndex).toBe(4); // member, attributes and version come first
+    expect(event?.node.modifiedIndex).toBe(4); // after the member, its attributes and the version
     expect(valueOf(await server.do(get("/a", true)))).toBe("1");
     await server.close();
     expect(await server.stopped).toBe("closed");
   }
 
-  const { server } = await startLone(config);
+  const { server } = await startSingle(config);
 
   expect(valueOf(await server.do(get("/a")))).toBe("1");
   expect(server.etcdIndex).toBe(5); // the attributes are published on every start
-  expect(server.members()).toMatchObject([{ name: "lone", clientUrls: ["http://127.0.0.1:2"] }]);
+  expect(server.members()).toMatchObject([{ name: "main", clientUrls: ["http://127.0.0.1:2"] }]);
   await server.close();
 });
 
-test("what a process with a copy of its data has told of itself does not stay", async () => {
+test("republishes its attributes after another process has overwritten them", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk } = await startLone(loneConfig(directory.path));
-  const told = newRequest("PUT", `/0/members/${server.id}/attributes`);
-  told.val = '{"name":"copy","clientURLs":["http://127.0.0.1:3"]}';
-  await server.do(told);
+  const { server, clock, disk } = await startSingle(memberConfig(directory.path));
+  const overwrite = newRequest("PUT", `/0/members/${server.id}/attributes`);
+  overwrite.val = '{"name":"copy","clientURLs":["http://127.0.0.1:3"]}';
+  await server.do(overwrite);
   expect(server.members()).toMatchObject([{ name: "copy", clientUrls: ["http://127.0.0.1:3"] }]);
 
   const later = clock.now() + 40_000;
-  await turnUntil({ clock, disk }, () => clock.now() > later);
+  await advanceUntil({ clock, disk }, () => clock.now() > later);
 
-  expect(server.members()).toMatchObject([{ name: "lone", clientUrls: ["http://127.0.0.1:2"] }]);
+  expect(server.members()).toMatchObject([{ name: "main", clientUrls: ["http://127.0.0.1:2"] }]);
   await server.close();
 });
 
-test("a restarted member answers with what is in its log, however early it is asked", async () => {
+test("delays requests after a restart until the WAL is replayed", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
+  const config = memberConfig(directory.path);
   {
-    const { server } = await startLone(config);
+    const { server } = await startSingle(config);
     await Promise.all(
       Array.from({ length: 500 }, async (_, i) => {
         await server.do(put(`/k${i}`, String(i)));
@@ -111,13 +111,13 @@ test("a restarted member answers with what is in its log, however early it is as
   expect(server.isHealthy()).toBe(false);
   expect(await bodyOf(await early)).toContain('"value":"499"');
   expect(valueOf(await direct)).toBe("498");
-  expect(await bodyOf(await members)).toContain('"name":"lone"');
+  expect(await bodyOf(await members)).toContain('"name":"main"');
   expect(server.isHealthy()).toBe(true);
 });
 
-test("a watch that is asked for right after the start sees a write that is asked for behind it", async () => {
+test("keeps a watch ahead of a later write during startup", async () => {
   await using directory = await temporaryDirectory();
-  await using server = await createServer(loneConfig(directory.path), { logger: rememberingLogger([]) });
+  await using server = await createServer(memberConfig(directory.path), { logger: rememberingLogger([]) });
 
   const [{ watcher }] = await Promise.all([
     server.do({ ...get("/a"), wait: true }),
@@ -127,22 +127,22 @@ test("a watch that is asked for right after the start sees a write that is asked
   expect(watcher?.take()?.node.value).toBe("1");
 });
 
-test("a read that waits for the start is refused when the member is closed", async () => {
+test("rejects a read that waits for readiness when the member closes", async () => {
   await using directory = await temporaryDirectory();
   const deps = { logger: rememberingLogger([]), clock: new ManualClock() };
-  const server = await createServer(loneConfig(directory.path), deps);
+  const server = await createServer(memberConfig(directory.path), deps);
 
-  const refused = expect(server.do(get("/a"))).rejects.toMatchObject({ errorCode: 300 });
+  const rejected = expect(server.do(get("/a"))).rejects.toMatchObject({ errorCode: 300 });
   await server.close();
 
-  await refused;
+  await rejected;
 });
 
-test("what a program has written is the same after a restart, and what is refused leaves nobody waiting", async () => {
+test("replays API writes identically after a restart, and leaves no waiter for an invalid request", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
+  const config = memberConfig(directory.path);
   {
-    const { server } = await startLone(config);
+    const { server } = await startSingle(config);
     const { event } = await server.do(put("/a", "old"));
     await server.do({ ...put("/a", "swapped"), prevIndex: BigInt(event!.node.modifiedIndex) });
     await server.do(put("/b", "old"));
@@ -152,17 +152,17 @@ test("what a program has written is the same after a restart, and what is refuse
     await server.close();
   }
 
-  const { server } = await startLone(config);
+  const { server } = await startSingle(config);
 
   expect([server.peek("/1/a"), server.peek("/1/b"), server.peek("/1/c")]).toEqual(["swapped", "new", null]);
   await server.close();
 });
 
-test("a removed member that a snapshot still counts as a voter is not waited for", async () => {
+test("drops a removed member that a snapshot still lists as a voter", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path, { snapshotCount: 10 });
+  const config = memberConfig(directory.path, { snapshotCount: 10 });
   {
-    const { server } = await startLone(config);
+    const { server } = await startSingle(config);
     for (let i = 0; i < 20; i++) await server.do(put("/a", String(i)));
     await server.close();
   }
@@ -177,39 +177,39 @@ test("a removed member that a snapshot still counts as a voter is not waited for
   const voters = [...confState.voters, parseNodeId("99")];
   await snapshotter.save({ ...snapshot!.meta, confState: { ...confState, voters } }, data);
 
-  const { server, lines } = await startLone(config);
+  const { server, lines } = await startSingle(config);
 
   expect(Object.keys(server.raftStatus().progress ?? {})).toEqual([server.id]);
-  expect(lines).toContain("etcdserver: removed members still counted as voters; they do not any more");
+  expect(lines).toContainEqual(expect.stringContaining("code=removed-voters-repaired"));
   await server.close();
 });
 
-test("a lone member that was to get a second one, and was restarted before that came, is read from", async () => {
+test("serves reads after a restart while an added second member has never started", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk, config } = await startLone(loneConfig(directory.path));
+  const { server, clock, disk, config } = await startSingle(memberConfig(directory.path));
   await server.do(put("/a", "1"));
   await server.addMember(["http://127.0.0.1:3"]);
-  // The next entry takes along that the change is committed, and is not committed itself.
+  // The next entry, which stays uncommitted, persists the commit index of the conf change.
   const added = server.raftIndex;
-  await turnUntil({ clock, disk }, () => server.metrics().savedIndex > added);
+  await advanceUntil({ clock, disk }, () => server.metrics().savedIndex > added);
   await server.close();
 
   const again = await createServer(config, { logger: rememberingLogger([]), clock });
-  let refusal: string | null | undefined;
-  void again.readiness.wait("state", new AbortController().signal).then((why) => (refusal = why));
-  await turnUntil({ clock, disk }, () => refusal !== undefined);
+  let reason: string | null | undefined;
+  void again.readiness.wait("state", new AbortController().signal).then((why) => (reason = why));
+  await advanceUntil({ clock, disk }, () => reason !== undefined);
 
-  expect(refusal).toBeNull();
+  expect(reason).toBeNull();
   expect(valueOf(await again.do(get("/a")))).toBe("1");
   await again.close();
 });
 
-test("a member that was cut off from its cluster has nothing to do with it, however often it starts", async () => {
+test("never talks to its old peers after --force-new-cluster, also on later restarts", async () => {
   await using directory = await temporaryDirectory();
   let connectionCount = 0;
   const other = createTcpServer((socket) => {
     socket.once("data", (head: Buffer) => {
-      // Whether it runs is asked, for the operator to be told.
+      // The split-brain check queries the status, which does not count.
       if (!head.toString("latin1").startsWith("GET /kv/status ")) connectionCount++;
       socket.destroy();
     });
@@ -217,21 +217,21 @@ test("a member that was cut off from its cluster has nothing to do with it, howe
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   const { port } = other.address() as AddressInfo;
   const timing = { heartbeatMs: 100, electionMs: 300 };
-  const { server, clock, disk, config } = await startLone(loneConfig(directory.path, timing));
+  const { server, clock, disk, config } = await startSingle(memberConfig(directory.path, timing));
   const { id } = await server.addMember([`http://127.0.0.1:${port}`]);
-  await turnUntil({ clock, disk }, () => connectionCount > 0);
+  await advanceUntil({ clock, disk }, () => connectionCount > 0);
   await server.close();
 
-  // With the flag, and then without: its log still has both the addition and the removal.
+  // Start with the flag and then without. The WAL still has both the addition and the removal.
   for (const forceNewCluster of [true, false]) {
     const deps = { logger: rememberingLogger([]), clock, fileSystem: disk.fileSystem };
     const alone = await createServer({ ...config, forceNewCluster }, deps);
     connectionCount = 0;
-    // That one may follow a leader, and this one must not.
+    // The old peer may still follow a leader, so its stream must be rejected.
     const headers = { "x-etcd-cluster-id": alone.clusterId, "x-server-version": "2.3.8" };
     const dialled = await alone.peerHandler(fakeRequest("GET", `/raft/stream/message/${id}`, { headers }));
     expect(await bodyOf(dialled)).toBe("removed member\n");
-    await turnUntil({ clock, disk }, () => alone.readiness.isReady);
+    await advanceUntil({ clock, disk }, () => alone.readiness.isReady);
 
     expect(alone.members()).toHaveLength(1);
     expect(connectionCount).toBe(0);
@@ -240,54 +240,54 @@ test("a member that was cut off from its cluster has nothing to do with it, howe
   other.close();
 });
 
-test("whether a member is there to be updated is decided in the log", async () => {
+test("checks that an updated member exists when the change is applied", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk } = await startLone(loneConfig(directory.path));
+  const { server, clock, disk } = await startSingle(memberConfig(directory.path));
   const before = server.raftIndex;
 
-  const refused = expect(server.updateMember(parseNodeId("99"), ["http://a:1"])).rejects.toMatchObject({
+  const rejected = expect(server.updateMember(parseNodeId("99"), ["http://a:1"])).rejects.toMatchObject({
     code: "E_ID_NOT_FOUND",
   });
-  await turnUntil({ clock, disk }, () => server.raftIndex > before);
+  await advanceUntil({ clock, disk }, () => server.raftIndex > before);
 
-  await refused;
+  await rejected;
   await server.close();
 });
 
-test("a write is answered only after the log was synced, and reads do not show it before", async () => {
+test("acknowledges a write and makes it visible only after fsync", async () => {
   await using directory = await temporaryDirectory();
-  const { server, disk } = await startLone(loneConfig(directory.path));
+  const { server, disk } = await startSingle(memberConfig(directory.path));
   disk.hold();
 
-  const answer = Promise.resolve(server.do(put("/a", "1")));
+  const response = Promise.resolve(server.do(put("/a", "1")));
 
-  expect(await isSettled(answer)).toBe(false);
+  expect(await isSettled(response)).toBe(false);
   expect(disk.waitingSyncs).toBe(1);
   expect(() => server.do(get("/a"))).toThrow("Key not found");
   disk.release();
-  expect(valueOf(await answer)).toBe("1");
+  expect(valueOf(await response)).toBe("1");
   await server.close();
 });
 
-test("when the log cannot be synced the member stops and acknowledges nothing", async () => {
+test("stops without acknowledging a write if fsync fails", async () => {
   await using directory = await temporaryDirectory();
-  const { server, disk, lines } = await startLone(loneConfig(directory.path));
+  const { server, disk, lines } = await startSingle(memberConfig(directory.path));
   disk.hold();
-  const answer = Promise.resolve(server.do(put("/a", "1")));
-  expect(await isSettled(answer)).toBe(false);
+  const response = Promise.resolve(server.do(put("/a", "1")));
+  expect(await isSettled(response)).toBe(false);
 
   disk.break();
 
   await expect(server.stopped).rejects.toThrow();
-  expect(await isSettled(answer)).toBe(false);
+  expect(await isSettled(response)).toBe(false);
   expect(() => server.do(get("/a"))).toThrow("Key not found");
   await expect(server.do(put("/b", "2"))).rejects.toThrow(EtcdError);
-  expect(lines.some((line) => line.includes("this member cannot go on"))).toBe(true);
+  expect(lines.some((line) => line.includes("code=member-failed"))).toBe(true);
 });
 
-test("all writes that wait for one sync share the next", async () => {
+test("group-commits the writes that arrive during an fsync", async () => {
   await using directory = await temporaryDirectory();
-  const { server, disk } = await startLone(loneConfig(directory.path));
+  const { server, disk } = await startSingle(memberConfig(directory.path));
   disk.hold();
   const first = Promise.resolve(server.do(put("/first", "x")));
   expect(await isSettled(first)).toBe(false);
@@ -305,9 +305,9 @@ test("all writes that wait for one sync share the next", async () => {
   await server.close();
 });
 
-test("a request object that is used again does not change what was asked with it before", async () => {
+test("allows a request object to be reused while it is pending", async () => {
   await using directory = await temporaryDirectory();
-  const { server } = await startLone(loneConfig(directory.path));
+  const { server } = await startSingle(memberConfig(directory.path));
   const request = put("/a", "1");
 
   const first = server.do(request);
@@ -318,110 +318,113 @@ test("a request object that is used again does not change what was asked with it
   await server.close();
 });
 
-test("a write that cannot be applied in time ends with error 300 and an unknown outcome", async () => {
+test("fails a write with error 300 on timeout, although it may still be applied", async () => {
   await using directory = await temporaryDirectory();
-  const { server, disk, clock } = await startLone(loneConfig(directory.path));
+  const { server, disk, clock } = await startSingle(memberConfig(directory.path));
   disk.hold();
-  const answer = Promise.resolve(server.do(put("/a", "1")));
+  const response = Promise.resolve(server.do(put("/a", "1")));
 
   clock.advance(6_900);
-  expect(await isSettled(answer)).toBe(false);
+  expect(await isSettled(response)).toBe(false);
   clock.advance(300);
 
-  await expect(answer).rejects.toMatchObject({
+  await expect(response).rejects.toMatchObject({
     errorCode: 300,
     etcdCause: "etcdserver: request timed out",
     index: 0,
   });
   disk.release();
-  await turnUntil({ clock, disk }, () => server.etcdIndex === 4);
+  await advanceUntil({ clock, disk }, () => server.etcdIndex === 4);
   expect(valueOf(await server.do(get("/a")))).toBe("1");
   await server.close();
 });
 
-test("closing waits for the answers that are on their way, also when no time passes", async () => {
+test("waits for pending requests on close, even if the clock does not advance", async () => {
   await using directory = await temporaryDirectory();
-  const { server, disk } = await startLone(loneConfig(directory.path));
+  const { server, disk } = await startSingle(memberConfig(directory.path));
   disk.hold();
-  const answer = Promise.resolve(server.do(put("/a", "1")));
-  expect(await isSettled(answer)).toBe(false);
+  const response = Promise.resolve(server.do(put("/a", "1")));
+  expect(await isSettled(response)).toBe(false);
 
   const closed = server.close();
   disk.release();
 
-  expect(valueOf(await answer)).toBe("1");
+  expect(valueOf(await response)).toBe("1");
   await closed;
 });
 
-test("closing waits no longer than a request does, gives the directory back and refuses later writes", async () => {
+test("waits at most the request timeout on close, releases the directory and rejects later writes", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
-  const { server, disk, clock } = await startLone(config);
+  const config = memberConfig(directory.path);
+  const { server, disk, clock } = await startSingle(config);
   disk.hold();
-  const answer = Promise.resolve(server.do(put("/a", "1")));
-  expect(await isSettled(answer)).toBe(false);
+  const response = Promise.resolve(server.do(put("/a", "1")));
+  expect(await isSettled(response)).toBe(false);
 
   const closed = server.close();
-  expect(await isSettled(answer)).toBe(false);
+  expect(await isSettled(response)).toBe(false);
   clock.advance(5_000 + 2 * config.electionMs);
-  await expect(answer).rejects.toMatchObject({ errorCode: 300, etcdCause: "etcdserver: request timed out" });
+  await expect(response).rejects.toMatchObject({
+    errorCode: 300,
+    etcdCause: "etcdserver: request timed out",
+  });
   disk.release();
   await closed;
 
   await expect(server.do(put("/b", "1"))).rejects.toMatchObject({ etcdCause: "etcdserver: server stopped" });
-  const again = await startLone(config);
+  const again = await startSingle(config);
   await again.server.close();
 });
 
-test("a second member in the same directory is refused, and the first goes on", async () => {
+test("rejects a second member in the same directory without disturbing the first", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
-  const { server } = await startLone(config);
+  const config = memberConfig(directory.path);
+  const { server } = await startSingle(config);
 
-  await expect(startLone(config)).rejects.toThrow("open wal error: file already locked");
+  await expect(startSingle(config)).rejects.toThrow("open wal error: file already locked");
 
   await server.do(put("/a", "1"));
   await server.close();
 });
 
-test("a log that --wal-dir puts into the data directory is found again", async () => {
+test("restarts with a --wal-dir inside the data directory", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path, { walDir: join(directory.path, "wal") });
-  const before = await startLone(config);
+  const config = memberConfig(directory.path, { walDir: join(directory.path, "wal") });
+  const before = await startSingle(config);
   await before.server.do(put("/a", "1"));
   await before.server.close();
 
-  const { server } = await startLone(config);
+  const { server } = await startSingle(config);
 
   expect(valueOf(await server.do(get("/a")))).toBe("1");
   await server.close();
 });
 
-test("snapshots are taken, old ones purged, and a restart from one shows everything", async () => {
+test("takes and purges snapshots, and restarts from one", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path, { snapshotCount: 20, maxSnapshots: 2 });
+  const config = memberConfig(directory.path, { snapshotCount: 20, maxSnapshots: 2 });
   const snapshots = async (): Promise<string[]> =>
     (await readdir(join(directory.path, "member", "snap"))).filter((name) => name.endsWith(".snap"));
   {
-    const { server, clock, disk, lines } = await startLone(config);
+    const { server, clock, disk, lines } = await startSingle(config);
     for (let i = 0; i < 100; i++) await server.do(put(`/k${i}`, String(i)));
-    await turnUntil(
+    await advanceUntil(
       { clock, disk },
       () => lines.filter((line) => line.includes("saved snapshot")).length >= 3,
     );
     await server.close();
   }
 
-  const { server, clock, disk, lines } = await startLone(config);
+  const { server, clock, disk, lines } = await startSingle(config);
 
   expect(lines).toContain("etcdserver: recovered store from snapshot");
   for (let i = 0; i < 100; i++) expect(valueOf(await server.do(get(`/k${i}`)))).toBe(String(i));
-  await turnUntil({ clock, disk }, () => lines.some((line) => line.includes("purged file")));
+  await advanceUntil({ clock, disk }, () => lines.some((line) => line.includes("purged file")));
   expect((await snapshots()).length).toBeLessThanOrEqual(3);
   await server.close();
 });
 
-test("a member goes on when it cannot look for old files, as without a free file descriptor", async () => {
+test("keeps running if purging fails with EMFILE", async () => {
   await using directory = await temporaryDirectory();
   const clock = new ManualClock();
   const disk = new StoppableDisk();
@@ -431,49 +434,47 @@ test("a member goes on when it cannot look for old files, as without a free file
     isShort
       ? Promise.reject(Object.assign(new Error("EMFILE: too many open files, scandir"), { code: "EMFILE" }))
       : nodeFileSystem.list(path);
-  await using server = await createServer(loneConfig(directory.path), {
+  await using server = await createServer(memberConfig(directory.path), {
     logger: rememberingLogger(lines),
     clock,
     fileSystem: { ...disk.fileSystem, list },
   });
 
   isShort = true;
-  await turnUntil({ clock, disk }, () =>
-    lines.some((line) => line.includes("old files of the log cannot be removed")),
-  );
+  await advanceUntil({ clock, disk }, () => lines.some((line) => line.includes("code=purge-failed")));
 
   expect(valueOf(await server.do(put("/a", "1")))).toBe("1");
 });
 
-test("a start takes no snapshot before it has applied its whole log", async () => {
+test("takes no snapshot during WAL replay", async () => {
   await using directory = await temporaryDirectory();
-  const first = await startLone(loneConfig(directory.path));
+  const first = await startSingle(memberConfig(directory.path));
   await Promise.all(Array.from({ length: 300 }, async (_, i) => first.server.do(put(`/k${i}`, String(i)))));
   const { raftIndex } = first.server;
   await first.server.close();
 
-  const { server } = await startLone(loneConfig(directory.path, { snapshotCount: 10 }));
-  await server.close(); // waits for the one that is being taken
+  const { server } = await startSingle(memberConfig(directory.path, { snapshotCount: 10 }));
+  await server.close(); // waits for the snapshot in progress
 
   const [name = ""] = (await readdir(join(directory.path, "member", "snap"))).toSorted();
   expect(Number.parseInt(name.slice(17, 33), 16)).toBeGreaterThanOrEqual(raftIndex);
 });
 
-test("keys expire by the leader's clock alone", async () => {
+test("expires keys only through the leader's SYNC entries", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk } = await startLone(loneConfig(directory.path));
+  const { server, clock, disk } = await startSingle(memberConfig(directory.path));
   const request = put("/gone", "1");
   request.expiration = clock.unixNanos() + 2_000_000_000n;
   await server.do(request);
   clock.advance(1_500);
   expect(valueOf(await server.do(get("/gone", true)))).toBe("1");
 
-  await turnUntil({ clock, disk }, () => {
+  await advanceUntil({ clock, disk }, () => {
     try {
       void server.do(get("/gone"));
       return false;
     } catch {
-      return true; // error 100: it has expired
+      return true; // error 100: the key has expired
     }
   });
 
@@ -481,9 +482,9 @@ test("keys expire by the leader's clock alone", async () => {
   await server.close();
 });
 
-test("a key that is written back with the time that it had left gets no more of it where the clock is behind", async () => {
+test("reports the TTL that was written on a follower whose clock is behind", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock } = await startLone(loneConfig(directory.path));
+  const { server, clock } = await startSingle(memberConfig(directory.path));
   const follows = vi.spyOn(Leadership.prototype, "isOwn", "get").mockReturnValue(false);
   const isBehind = vi.spyOn(Stats.prototype, "clockBehindMs", "get").mockReturnValue(300_000);
   const request = put("/a", "1");
@@ -498,9 +499,9 @@ test("a key that is written back with the time that it had left gets no more of 
   await server.close();
 });
 
-test("a leader goes by its own clock for what expires: it is the one that ends it", async () => {
+test("does not adjust expirations for clock skew on the leader", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock } = await startLone(loneConfig(directory.path));
+  const { server, clock } = await startSingle(memberConfig(directory.path));
   using _ = vi.spyOn(Stats.prototype, "clockBehindMs", "get").mockReturnValue(300_000);
   const request = put("/a", "1");
   request.expiration = clock.unixNanos() + 60_000_000_000n;
@@ -511,52 +512,54 @@ test("a leader goes by its own clock for what expires: it is the one that ends i
   await server.close();
 });
 
-test("the only member can remove itself, stops as removed, and tells nobody to delete the last copy of the keys", async () => {
+test("lets the last member remove itself, and does not advise deleting its data", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, lines } = await startLone(loneConfig(directory.path));
+  const { server, clock, lines } = await startSingle(memberConfig(directory.path));
 
   await server.removeMember(server.id);
 
   expect(server.members()).toEqual([]);
   clock.advance(1_000);
   expect(await server.stopped).toBe("removed");
-  expect(lines).toContain("etcdserver: the member has been permanently removed from the cluster");
+  expect(lines).toContain(
+    "etcdserver: the member has been permanently removed from the cluster [code=member-removed]",
+  );
   expect(lines.filter((line) => line.includes("data-dir"))).toEqual([
-    expect.stringContaining("it was the last member: keep its data-dir"),
+    expect.stringContaining("code=last-member-removed"),
   ]);
 });
 
-test("a member whose files are deleted while it runs goes on, and says what that means", async () => {
+test("logs an error and keeps running if its WAL is deleted", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk, lines } = await startLone(loneConfig(directory.path));
+  const { server, clock, disk, lines } = await startSingle(memberConfig(directory.path));
   await server.do(put("/a", "1"));
-  const isTold = (): boolean => lines.some((line) => line.includes("is gone from its directory"));
+  const isLogged = (): boolean => lines.some((line) => line.includes("code=wal-deleted"));
   clock.advance(30_000);
   await disk.idle();
-  expect(isTold()).toBe(false);
+  expect(isLogged()).toBe(false);
 
   await rm(join(directory.path, "member"), { recursive: true });
-  await turnUntil({ clock, disk }, isTold);
+  await advanceUntil({ clock, disk }, isLogged);
 
   expect(valueOf(await server.do(get("/a")))).toBe("1");
   await server.close();
 });
 
-test("a member whose directory is hidden by another one, as by a disk that is mounted late, says so", async () => {
+test("logs an error if a late mount hides its directory", async () => {
   await using directory = await temporaryDirectory();
-  const { server, clock, disk, lines } = await startLone(loneConfig(directory.path));
+  const { server, clock, disk, lines } = await startSingle(memberConfig(directory.path));
   const member = join(directory.path, "member");
 
   await rename(member, `${member}.hidden`);
   await cp(`${member}.hidden`, member, { recursive: true });
 
-  await turnUntil({ clock, disk }, () => lines.some((line) => line.includes("is gone from its directory")));
+  await advanceUntil({ clock, disk }, () => lines.some((line) => line.includes("code=wal-deleted")));
   await server.close();
 });
 
-test("membership changes are checked against who is there", async () => {
+test("validates membership changes against the current members", async () => {
   await using directory = await temporaryDirectory();
-  const { server } = await startLone(loneConfig(directory.path));
+  const { server } = await startSingle(memberConfig(directory.path));
 
   await expect(server.addMember(["http://127.0.0.1:1"])).rejects.toMatchObject({ code: "E_PEER_URL_EXISTS" });
   await expect(server.removeMember("abc" as typeof server.id)).rejects.toMatchObject({
@@ -570,18 +573,18 @@ test("membership changes are checked against who is there", async () => {
   await server.close();
 });
 
-test("data that was written under another name is told", async () => {
+test("warns if the data directory was last used under another name", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
-  await (await startLone(config)).server.close();
-  const again = await startLone(config);
+  const config = memberConfig(directory.path);
+  await (await startSingle(config)).server.close();
+  const again = await startSingle(config);
   await again.server.close();
-  expect(again.lines.join("\n")).not.toContain("is started as");
+  expect(again.lines.join("\n")).not.toContain("code=member-name-changed");
 
-  const { server, lines } = await startLone({ ...config, name: "d2" });
+  const { server, lines } = await startSingle({ ...config, name: "d2" });
   await server.close();
 
   expect(lines).toContainEqual(
-    expect.stringMatching(/the data of member lone \([0-9a-f]+\) is started as d2/),
+    expect.stringMatching(/code=member-name-changed member=[0-9a-f]+ previousName=main name=d2/),
   );
 });

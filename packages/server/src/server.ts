@@ -1,18 +1,19 @@
-// One member of a cluster: what clients and operators may ask of it, and when it stops.
-// Open this file first; replica.ts connects the parts below it.
+// One member of a cluster: its API for clients and operators, and its lifecycle. Start reading here;
+// replica/replica.ts wires up the components below it.
 
+import { randomInt } from "node:crypto";
 import { ConfChangeType, NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
 import { nodeFileSystem, type FileSystem } from "@kv/wal";
-import { whyAlone, whyMissed, whyOutside } from "./start/alone.ts";
-import { whatRunsBeside } from "./start/beside.ts";
+import { detectSplitBrain } from "./checks/force-new-cluster.ts";
 import { bootstrap, type Bootstrapped } from "./start/bootstrap.ts";
-import { findMembers, knowsNobody } from "./start/find-members.ts";
-import { bootstrapInMemory, memoryServerConfig, type MemoryServerConfig } from "./start/memory.ts";
+import { knowsNoMembers, pollMembers } from "./start/fetch-members.ts";
+import { bootstrapInMemory, memoryServerConfig, type MemoryServerConfig } from "./start/in-memory.ts";
+import type { ProbeContext } from "./start/probe-peers.ts";
 import { StartReadiness } from "./start/readiness.ts";
-import { whenKnown } from "./when-known.ts";
-import { Announcements } from "./announcements.ts";
+import { waitUntilReady } from "./wait-ready.ts";
+import { LifecycleLog } from "./lifecycle-log.ts";
 import { systemClock, type Clock } from "./clock.ts";
 import {
   releaseOf,
@@ -22,16 +23,19 @@ import {
   type ServerConfig,
   type ServerOptions,
 } from "./config.ts";
-import { Duties } from "./duties.ts";
+import { BackgroundTasks } from "./background-tasks.ts";
+import type { MemberState } from "./diagnostics/checks.ts";
+import { HealthMonitor } from "./diagnostics/health-monitor.ts";
+import type { Check } from "./diagnostics/runner.ts";
 import { peerHandler } from "./http/peer-handler.ts";
 import { warningsOnly, type Logger } from "./logger.ts";
 import { memberId, newMember } from "./cluster/member.ts";
 import { collectMetrics, type Counts } from "./stats/collect.ts";
 import type { ServerMetrics } from "./stats/metrics.ts";
 import { memberStatus } from "./cluster/member-status.ts";
-import { MemberStatuses } from "./cluster/member-statuses.ts";
-import { shownToClients, urlsBeforeGrowing } from "./cluster/placeholders.ts";
-import { comparePasts, pastOf, type Past } from "./cluster/past.ts";
+import { statusPoller } from "./cluster/status-poller.ts";
+import { shownToClients, urlsBeforeGrowing } from "./cluster/placeholder-urls.ts";
+import { checkDivergence, digestLog, type LogDigest } from "./checks/log-divergence.ts";
 import {
   checkMemberId,
   checkQuorumAfterAdd,
@@ -39,15 +43,15 @@ import {
   checkVoterAfterRemove,
 } from "./cluster/reconfig-check.ts";
 import { Replica } from "./replica/replica.ts";
-import { checkedRequest } from "./requests/checked-request.ts";
+import { validateRequest } from "./requests/validate-request.ts";
 import type { Request } from "./requests/request.ts";
 import {
-  type Asker,
+  type RequestContext,
   MemberError,
   resultOf,
   type FollowerStats,
   type Member,
-  type MemberAnswer,
+  type MemberProbeResult,
   type RaftStatus,
   type Readiness,
   type Result,
@@ -57,28 +61,38 @@ import {
 import { Stats } from "./stats/stats.ts";
 import { parsePeerUrls } from "./cluster/urls.ts";
 
-/** Why a member has stopped: it was asked to, or the cluster has removed it. */
+/** Why a member stopped: it was closed, or it was removed from the cluster. */
 export type StopReason = "closed" | "removed";
 
-/** What a server is given from outside. */
+/** The server's injectable dependencies. */
 export interface ServerDeps {
   readonly logger: Logger;
-  /** The machine's clock unless a test brings its own; `clientHandler` needs the same as its `now`, or TTLs are wrong. */
+  /**
+   * Default: the system clock. Pass the same time source to `clientHandler` as `now`, or TTLs will be wrong.
+   */
   readonly clock?: Clock;
-  /** The machine's disk unless a test brings its own. */
+  /** Default: the real file system. */
   readonly fileSystem?: FileSystem;
-  /** The program says by itself when this member is not where the others look for it, or is none of them, as kvd does. */
+  /** Returns a random integer in [0, n), for election timeouts and request IDs. Default: `crypto.randomInt`. */
+  readonly random?: (n: number) => number;
+  /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
+  readonly checks?: readonly Check<MemberState>[];
+  /**
+   * Turns off the warnings `peer-url-mismatch` and `not-a-member`.
+   *
+   * @deprecated Pass `checks` with these codes instead.
+   */
   readonly isWatched?: boolean;
 }
 
-// A healthy cluster applies the leader's clock every 500 ms; three of them missed is not healthy.
+// A healthy cluster applies a SYNC entry every 500 ms. Missing three of them counts as unhealthy.
 const HEALTHY_WITHIN_MS = 1_500;
 
 /**
- * Starts a member: new, joining, or from its disk. A name and a directory are enough for a cluster of one; without a
- * logger, warnings and errors go to standard error.
+ * Starts a member: it bootstraps a cluster, joins one, or restarts from its data directory. `name` and
+ * `dataDir` are enough for a single-member cluster. By default, warnings and errors are logged to stderr.
  *
- * @throws {StartError} why it cannot; nothing runs then.
+ * @throws {StartError} If the member cannot start. Nothing is left running.
  */
 export async function createServer(
   options: ServerOptions,
@@ -91,17 +105,17 @@ export async function createServer(
     logger: logger.child({ pkg: "etcdserver" }),
     fileSystem,
     now: () => server?.expiryNanos() ?? clock.unixNanos(),
+    yieldLoop: () => new Promise((resolve) => clock.defer(resolve)),
   });
   server = new EtcdServer(config, started, { ...deps, logger, clock });
   return server;
 }
 
 /**
- * Starts the only member of a cluster that is kept in memory and forgotten with it: for tests of programs
- * that talk to a server.
+ * Starts a single-member cluster that keeps its data only in memory, for testing clients.
  *
- * Everything but the disk is that of `createServer`. It leads after a few turns of the event loop, has no
- * peers and needs no peer URL.
+ * Apart from storage it behaves like `createServer`. It becomes the leader within a few event-loop iterations
+ * and needs no peer URL.
  */
 export function createMemoryServer(
   config: MemoryServerConfig,
@@ -116,22 +130,22 @@ export function createMemoryServer(
 export class EtcdServer implements Server, AsyncDisposable {
   readonly id: NodeId;
   readonly clusterId: NodeId;
-  /** To be mounted on the peer listeners. */
+  /** The handler to mount on the peer listeners. */
   readonly peerHandler: HttpHandler;
-  /** Resolves when the member has stopped; rejects with what made it impossible to go on. */
+  /** Resolves when the member has stopped, or rejects with the fatal error that stopped it. */
   readonly stopped: Promise<StopReason>;
   readonly readiness: Readiness;
 
   readonly #config: ServerConfig;
   readonly #clock: Clock;
-  readonly #logger: Logger;
-  readonly #announce: Announcements;
+  readonly #lifecycle: LifecycleLog;
   readonly #stats: Stats;
   readonly #replica: Replica;
-  readonly #duties: Duties;
+  readonly #tasks: BackgroundTasks;
   readonly #readiness: StartReadiness;
-  readonly #statuses: MemberStatuses;
-  readonly #past: () => Past;
+  readonly #pollStatuses: ReturnType<typeof statusPoller>;
+  readonly #digest: () => LogDigest;
+  readonly #probeContext: ProbeContext;
   readonly #stop: PromiseWithResolvers<StopReason> = Promise.withResolvers();
   #closing: Promise<void> | null = null;
   #isRemoved = false;
@@ -148,64 +162,62 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.id = started.id;
     this.clusterId = started.clusterId;
     this.stopped = this.#stop.promise;
-    this.stopped.catch(() => {}); // logged when it happens; whoever awaits `stopped` gets it as well
+    this.stopped.catch(() => {}); // already logged; callers that await `stopped` still get the error
     this.#config = config;
     this.#clock = clock;
-    this.#logger = logger;
-    this.#announce = new Announcements(deps.logger);
+    this.#lifecycle = new LifecycleLog(deps.logger);
     this.#stats = new Stats(config.name, this.id, clock);
-    this.#announce.started(started, this.version);
+    this.#lifecycle.started(started, this.version);
     this.#replica = new Replica(config, started, {
       logger,
       rootLogger: deps.logger,
       clock,
+      random: deps.random ?? ((n) => randomInt(n)),
       stats: this.#stats,
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       events: {
         onFatal: (error) => this.#fatal(error),
         onRemoved: (by) => this.#removed(by),
         onLeader: (leader, term) => this.#leaderChanged(leader, term),
-        onVersion: (version, previous) => this.#announce.versionSet(version, previous),
+        onVersion: (version, previous) => this.#lifecycle.versionSet(version, previous),
       },
     });
-    const warn = (text: string | null): void => {
-      if (text !== null) logger.warn(text);
-    };
     this.#readiness = new StartReadiness({
       clock,
       timeoutMs: requestTimeoutMs(config),
-      patienceMs: 2 * config.electionMs,
+      leaderlessTimeoutMs: 2 * config.electionMs,
       hasLeader: () => this.leader !== NONE,
       hasOwnState: () => this.#replica.hasOwnState,
-      onLeftAlone: () => {
-        if (deps.isWatched !== true && this.leader === NONE) warn(whyOutside(this.id, this.members()));
-      },
     });
     this.readiness = this.#readiness;
-    this.#past = () => pastOf(started.memory);
+    this.#digest = () => digestLog(started.memory);
     this.peerHandler = peerHandler(this, this.#replica.transport.handler, {
-      // The first members of a new cluster ask each other before any of them leads; they all have the same list.
+      // The initial members of a new cluster query each other before there is a leader, and all have the same
+      // member list, so they need not wait for readiness.
       readiness: started.peers === null ? this.#readiness : null,
-      status: () => memberStatus(this, clock.unixMs()),
-      past: this.#past,
+      status: () => ({
+        ...memberStatus(this, clock.unixMs()),
+        memoryBudgetBytes: this.#replica.memory.budget.advertisedBytes,
+      }),
+      past: this.#digest,
       members: () => this.#replica.cluster.members(),
     });
-    this.#statuses = new MemberStatuses(this, { clock, logger, tls: config.peerTls });
-    this.#duties = new Duties({
+    this.#pollStatuses = statusPoller(this, { clock, logger, config });
+    this.#tasks = new BackgroundTasks({
       config,
       clock,
       logger,
       replica: this.#replica,
-      onPublished: () => {
-        this.#readiness.becomeReady();
-        warn(whyAlone(this.members().length, config));
-        if (deps.isWatched !== true) warn(whyMissed(this.id, this.members(), config));
-      },
+      health: new HealthMonitor({ server: this, config }, { ...deps, logger }),
+      onPublished: () => this.#readiness.becomeReady(),
     });
-    // Before anybody can elect it.
-    if (started.isRestart) void this.#comparePasts();
-    void this.#lookBeside(started.formerOthers ?? []);
-    if (knowsNobody(started)) void this.#meetOthers();
+    const isCancelled = (): boolean => this.#closing !== null;
+    this.#probeContext = { id: this.id, clusterId: this.clusterId, config, clock, isCancelled };
+    // Runs concurrently with raft, so a diverged member can vote or be elected before the check stops it.
+    // Awaiting it would not close that gap: peers that restart together do not respond until they have started.
+    if (started.isRestart) void this.#checkDivergence();
+    void detectSplitBrain(started.previousPeers ?? [], this.#probeContext, logger);
+    if (knowsNoMembers(started)) void this.#discoverMembers();
   }
 
   get leader(): NodeId {
@@ -236,26 +248,26 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#replica.cluster.members().map(shownToClients);
   }
 
-  /** The members without a vote, which a cluster may have brought from etcd 3. */
+  /** Returns the non-voting members, which a cluster can inherit from etcd 3. */
   learners(): readonly NodeId[] {
     return this.#replica.node.appliedConfState.learners;
   }
 
   /**
-   * The time by which a `ttl` is printed: the same by which one is taken. Clients read a key, change its value and write it back
-   * with what was left of its time; by two clocks it would get more with each change, and never end.
+   * Returns the skew-adjusted time that is used to compute a `ttl` in responses, the same as for requests.
+   * Clients write a key back with its remaining TTL. With two different clocks, each update would extend it.
    *
    * @internal
    */
   expiryNanos(): bigint {
-    return this.#replica.proposals.inTime(this.#clock.unixNanos());
+    return this.#replica.proposals.adjustForClockSkew(this.#clock.unixNanos());
   }
 
-  do(request: Request, asker?: Asker): Result | Promise<Result> {
-    // Writes wait as well, or they would overtake a watch that was asked for before them.
+  do(request: Request, context?: RequestContext): Result | Promise<Result> {
+    // Writes wait too, or they would overtake an earlier watch request.
     if (!this.#readiness.mayRead) {
-      const own = checkedRequest(request);
-      return whenKnown(this.#readiness, asker).then(() => this.do(own, asker));
+      const own = validateRequest(request);
+      return waitUntilReady(this.#readiness, context).then(() => this.do(own, context));
     }
     const { proposals } = this.#replica;
     switch (request.method) {
@@ -271,11 +283,11 @@ export class EtcdServer implements Server, AsyncDisposable {
       case "PUT":
       case "POST":
       case "DELETE":
-        return proposals.propose(request, asker);
+        return proposals.propose(request, context);
       case "SYNC":
         break;
     }
-    throw new EtcdError(ErrorCode.InvalidField, "SYNC is no request of a client", 0);
+    throw new EtcdError(ErrorCode.InvalidField, "clients cannot send SYNC", 0);
   }
 
   names(path: string): readonly string[] {
@@ -295,8 +307,11 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   isHealthy(): boolean {
     if (!this.#readiness.isReady || this.leader === NONE) return false;
+    // A follower may receive the leader's entries while its own proposals are lost.
+    if (this.#replica.proposals.stalledMs >= HEALTHY_WITHIN_MS) return false;
     if (this.#clock.now() - this.#replica.appliedAtMs < HEALTHY_WITHIN_MS) return true;
-    // A leader of etcd 3 proposes its clock only while there are keys with a TTL: nothing to apply is no standstill then.
+    // An etcd 3 leader proposes SYNC only while keys have TTLs, so an idle raft log does not indicate a
+    // stall.
     const isLedByEtcd = this.leader !== this.id && this.#replica.transport.dialect(this.leader) !== "kv";
     return this.#config.etcd3Peers && isLedByEtcd && this.#replica.hasOwnState;
   }
@@ -322,14 +337,14 @@ export class EtcdServer implements Server, AsyncDisposable {
     try {
       await this.#replica.membership.change(ConfChangeType.RemoveNode, id, null);
     } catch (error) {
-      // Its own removal a member learns from the others, who have carried it out, and seldom from its log.
+      // A member usually learns of its own removal from its peers, before it can apply the entry.
       if (id !== this.id || !this.#isRemoved) throw error;
     }
   }
 
   async updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void> {
     checkMemberId(id);
-    // Whether there is such a member is decided where the change is applied: this one may be behind.
+    // Existence is checked when the change is applied, because the local membership may be stale.
     const member = newMember(id, parsePeerUrls(peerUrls));
     await this.#replica.membership.change(ConfChangeType.UpdateNode, id, member);
   }
@@ -350,26 +365,32 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#replica.node.status();
   }
 
-  askMembers(): Promise<ReadonlyMap<NodeId, MemberAnswer>> {
-    return this.#statuses.ask();
+  memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
+    return this.#pollStatuses();
   }
 
-  /** What was counted since the start. The histograms go on counting; the rest is of now. */
+  /** @deprecated Use `memberStatuses`. */
+  askMembers(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
+    return this.memberStatuses();
+  }
+
+  /** Returns the metrics since the start. The histograms are live objects; the other values are copies. */
   metrics(): ServerMetrics {
     return collectMetrics(this.#replica, this.#stats, this.#counts);
   }
 
   /**
-   * Hands leadership over, answers who waits, finishes the save in flight and gives the directory back.
+   * Shuts down gracefully: transfers leadership, waits for pending requests, finishes the WAL write in
+   * progress and releases the data directory. Idempotent.
    *
-   * Until leadership is handed over and everyone has an answer, requests are served as ever; whoever listens for clients
-   * lets no new ones in before. Without the other members that ends at once. May be called twice.
+   * Requests are still served during the first two steps, so stop accepting clients first. Both steps end
+   * early if the peers are disconnected.
    */
   close(): Promise<void> {
     return this.#shutDown("closed");
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -380,8 +401,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   async #whenMembersKnown(): Promise<void> {
-    const refusal = await this.#readiness.wait("state", new AbortController().signal);
-    if (refusal !== null) throw new MemberError(this.#closing === null ? "E_TIMEOUT" : "E_STOPPED", refusal);
+    const reason = await this.#readiness.wait("state", new AbortController().signal);
+    if (reason !== null) throw new MemberError(this.#closing === null ? "E_TIMEOUT" : "E_STOPPED", reason);
   }
 
   #get(request: Request): Result {
@@ -398,65 +419,49 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   #leaderChanged(leader: NodeId, term: number): void {
-    this.#announce.leaderChanged(this.id, { previous: this.leader, leader, term });
+    this.#lifecycle.leaderChanged(this.id, { previous: this.leader, leader, term });
     if (leader === NONE) return;
     this.#counts.leaderChanges++;
-    this.#clock.defer(() => void this.#comparePasts());
+    this.#clock.defer(() => void this.#checkDivergence());
     if (leader !== this.id) return;
     this.#stats.becameLeader();
-    // The node calls from inside its loop, where a proposal would come too early.
-    this.#clock.defer(() => this.#duties.becameLeader());
+    // This callback runs inside raft's loop, where nothing can be proposed.
+    this.#clock.defer(() => this.#tasks.becameLeader());
   }
 
-  /** Until then it has no connection of its own, and the others may not be able to elect anybody. */
-  async #meetOthers(): Promise<void> {
-    const isOver = (): boolean => this.#closing !== null || this.members().length > 0;
-    const { clusterId } = this;
-    const found = await findMembers({ clusterId, config: this.#config, clock: this.#clock, isOver });
-    if (found.length > 0 && !isOver()) this.#replica.meet(found);
+  async #discoverMembers(): Promise<void> {
+    const isCancelled = (): boolean => this.#closing !== null || this.members().length > 0;
+    const members = await pollMembers({ ...this.#probeContext, isCancelled });
+    if (members !== null && !isCancelled()) this.#replica.meet(members);
   }
 
-  async #lookBeside(others: readonly Member[]): Promise<void> {
-    const isClosing = (): boolean => this.#closing !== null;
-    const found = await whatRunsBeside({
-      id: this.id,
-      others,
-      config: this.#config,
-      clock: this.#clock,
-      isClosing,
-    });
-    if (found !== null && !isClosing()) this.#logger.error(found);
-  }
-
-  #comparePasts(): Promise<void> {
-    return comparePasts({
-      id: this.id,
-      clusterId: this.clusterId,
-      clock: this.#clock,
-      tls: this.#config.peerTls ?? null,
-      own: this.#past,
+  async #checkDivergence(): Promise<void> {
+    const error = await checkDivergence({
+      ...this.#probeContext,
+      digest: this.#digest,
       leader: () => this.leader,
       members: () => this.members().filter(({ id }) => !this.#replica.isRemoved(id)),
-      isClosing: () => this.#closing !== null,
-      onFatal: (error) => {
-        this.#fatal(error);
-        void this.#shutDown("closed"); // unlike elsewhere, the replica still takes part
-      },
     });
+    if (error === null || this.#closing !== null) return;
+    this.#fatal(error);
+    void this.#shutDown("closed"); // unlike after other fatal errors, the replica is still running
   }
 
-  /** A member that finds its own removal in its log answers reads a little longer; one that others refuse stops at once. */
+  /**
+   * Stops after a removal: immediately if peers reported it, or after a delay for reads if it was applied
+   * locally.
+   */
   #removed(by: "log" | "peers"): void {
-    // Each stream that is refused says it again.
-    if (!this.#isRemoved) this.#announce.removed(by, by === "log" && this.members().length === 0);
+    // Every rejected stream reports the removal again.
+    if (!this.#isRemoved) this.#lifecycle.removed(by, by === "log" && this.members().length === 0);
     this.#isRemoved = true;
     this.#clock.after(by === "log" ? REMOVED_STOP_DELAY_MS : 0, () => void this.#shutDown("removed"));
   }
 
-  /** The replica has stopped taking part already; nobody who waits gets an answer, because none is known. */
+  /** Handles a fatal error. Pending requests get no response, because their outcome is unknown. */
   #fatal(error: unknown): void {
-    this.#announce.cannotGoOn(error);
-    this.#duties.stop();
+    this.#lifecycle.fatal(error);
+    this.#tasks.stop();
     this.#stop.reject(error);
   }
 
@@ -466,8 +471,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   async #end(reason: StopReason): Promise<void> {
-    if (reason === "closed") await this.#replica.leave();
-    this.#duties.stop();
+    if (reason === "closed") await this.#replica.prepareShutdown();
+    this.#tasks.stop();
     this.#readiness.stop();
     this.#replica.proposals.stop();
     this.#replica.membership.stop();

@@ -1,9 +1,9 @@
-// Why a change of users, roles or the switch is refused.
+// Errors from changing users, roles or the auth setting.
 
-/** What kind of refusal it is; each has its HTTP status. */
+/** The kind of error. Each maps to an HTTP status. */
 export type AuthErrorCode = "E_AUTH_INVALID" | "E_AUTH_FORBIDDEN" | "E_AUTH_NOT_FOUND" | "E_AUTH_CONFLICT";
 
-/** A refused change or a missing user or role. The message is what etcd prints. */
+/** A rejected change, or a missing user or role. The message matches etcd's. */
 export class AuthError extends Error {
   override readonly name = "AuthError";
   readonly code: AuthErrorCode;

@@ -9,7 +9,7 @@ import { Passwords } from "./passwords.ts";
 import { roleSchema, type Role } from "./role.ts";
 import { userChangeSchema, type UserChange } from "./user.ts";
 
-/** A member that remembers what was to be changed: the entries of its log, but for reads. */
+/** A member that records its write requests. */
 class RecordingServer extends MemoryServer {
   readonly log: string[] = [];
 
@@ -20,8 +20,8 @@ class RecordingServer extends MemoryServer {
   }
 }
 
-/** A member that learns what others have changed when it asks for something through the log. */
-class MemberBehind extends MemoryServer {
+/** A lagging member that catches up on its next write or quorum read. */
+class LaggingMember extends MemoryServer {
   readonly missed: (() => void)[] = [];
 
   override do(request: Request): Result | Promise<Result> {
@@ -51,7 +51,7 @@ const DIRECTORIES = [
   "PUT /2/enabled false dir=false prevExist=false",
 ];
 
-test("the log changes what that of etcd 2.3.8 changes, entry by entry", async () => {
+test("proposes the same writes as etcd 2.3.8, in order", async () => {
   const { server, store } = setUp();
 
   await store.createUser(user({ user: "root", password: "rootpw" }));
@@ -71,8 +71,8 @@ test("the log changes what that of etcd 2.3.8 changes, entry by entry", async ()
   ]);
 });
 
-// Observed in the log of 3.4.23.
-test("a deletion says that its key exists, and makes the directories even when it does not", async () => {
+// Observed in the raft log of etcd 3.4.23.
+test("a delete sets prevExist and creates the directories even if the user is missing", async () => {
   const { server, store } = setUp();
 
   await expect(store.deleteUser("nobody")).rejects.toThrow("auth: User nobody does not exist");
@@ -81,7 +81,7 @@ test("a deletion says that its key exists, and makes the directories even when i
   expect(server.etcdIndex).toBe(4);
 });
 
-test("what is refused changes nothing, and makes no directories", async () => {
+test("a rejected change writes nothing and creates no directories", async () => {
   const { server, store } = setUp();
 
   await expect(store.updateUser(user({ user: "a", password: "p" }))).rejects.toThrow(/does not exist/);
@@ -95,7 +95,7 @@ test("what is refused changes nothing, and makes no directories", async () => {
   expect(server.log).toEqual([]);
 });
 
-test("a new start asks for the directories again, in vain and once", async () => {
+test("tries to create the directories once after a restart", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "a", password: "p" }));
   const restarted = new AuthStore(server, new Passwords({ hash: async () => "h", verify: async () => true }));
@@ -110,7 +110,7 @@ test("a new start asks for the directories again, in vain and once", async () =>
   expect(server.etcdIndex).toBe(before + 2);
 });
 
-test("a role with empty lists to grant and revoke is stored with them, as etcd does", async () => {
+test("stores empty grant and revoke lists with a new role, as etcd does", async () => {
   const { server, store } = setUp();
 
   await store.createRole(role({ role: "r", grant: { kv: {} }, revoke: {} }));
@@ -126,7 +126,7 @@ test.each([
   { role: "r", permissions: { kv: { read: ["/a", ""] } } },
   { role: "r", permissions: { kv: { write: [""] } } },
   { role: "r", grant: { kv: { write: [""] } } },
-])("no role gets an empty pattern: %j", async (change) => {
+])("rejects an empty pattern: %j", async (change) => {
   const { server, store } = setUp();
   await store.createRole(role({ role: "there" }));
   server.log.length = 0;
@@ -151,7 +151,7 @@ test("an empty pattern that etcd has stored can be revoked", async () => {
   expect(changed.permissions).toEqual({ read: ["/a"], write: [] });
 });
 
-test("what happens while the directories are made is not overwritten", async () => {
+test("does not overwrite a change made while the directories are created", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "a", password: "p" }));
   const other = new AuthStore(server, new Passwords({ hash: async () => "h", verify: async () => true }));
@@ -162,8 +162,8 @@ test("what happens while the directories are made is not overwritten", async () 
   expect((await late).roles).toEqual(["early", "late"]);
 });
 
-describe("changes at the same time, at two members", () => {
-  /** As with a log, all have looked at a record before the first request is carried out. */
+describe("concurrent changes on two members", () => {
+  /** Delays requests as raft would, so that all callers read a record before the first write is applied. */
   class LateServer extends MemoryServer {
     override async do(request: Request): Promise<Result> {
       await setImmediate();
@@ -176,7 +176,7 @@ describe("changes at the same time, at two members", () => {
     return [new AuthStore(server, passwords), new AuthStore(server, passwords)] as const;
   }
 
-  test("of a user all hold", async () => {
+  test("to a user all take effect", async () => {
     const [a, b] = members();
     await a.createUser(user({ user: "ann", password: "old", roles: ["secret"] }));
     await b.createRole(role({ role: "web" }));
@@ -191,7 +191,7 @@ describe("changes at the same time, at two members", () => {
     expect(a.user("ann")).toEqual({ name: "ann", password: "hash(new)", roles: ["db", "web"] });
   });
 
-  test("of a role all hold", async () => {
+  test("to a role all take effect", async () => {
     const [a, b] = members();
     await a.createRole(role({ role: "web", permissions: { kv: { read: ["/secret/*"] } } }));
     await b.createRole(role({ role: "other" }));
@@ -208,14 +208,14 @@ describe("changes at the same time, at two members", () => {
   });
 });
 
-describe("a member that is behind", () => {
-  const server = new MemberBehind(() => 0n);
+describe("a lagging member", () => {
+  const server = new LaggingMember(() => 0n);
   const store = new AuthStore(server, passwords);
   const changeElsewhere = (path: string, value: string): void => {
     server.missed.push(() => void server.store.update(path, { value, expiration: null, refresh: false }));
   };
 
-  test("brings back neither a password nor a role that was taken away", async () => {
+  test("does not restore an old password or a revoked role", async () => {
     await store.createUser(user({ user: "ann", password: "old", roles: ["secret"] }));
     changeElsewhere("/2/users/ann", '{"user":"ann","password":"hash(new)","roles":[]}');
 
@@ -224,7 +224,7 @@ describe("a member that is behind", () => {
     expect(store.user("ann")).toEqual({ name: "ann", password: "hash(new)", roles: ["web"] });
   });
 
-  test("brings back no right that was taken away", async () => {
+  test("does not restore a revoked permission", async () => {
     await store.createRole(role({ role: "web", permissions: { kv: { read: ["/secret/*"] } } }));
     changeElsewhere("/2/roles/web", '{"role":"web","permissions":{"kv":{"read":[],"write":[]}}}');
 
@@ -233,7 +233,7 @@ describe("a member that is behind", () => {
     expect(store.role("web")?.permissions.read).toEqual(["/web/*"]);
   });
 
-  test("knows whom others have created, and whether authentication is on", async () => {
+  test("sees users and auth changes from other members", async () => {
     await store.createUser(user({ user: "root", password: "p" }));
     const value = '{"user":"new","password":"hash(p)","roles":[]}';
     const options = { dir: false, value, unique: false, expiration: null };
@@ -249,15 +249,15 @@ describe("a member that is behind", () => {
   });
 });
 
-test("a user who is removed while he is changed is not there, and who changes him hears that", async () => {
+test("reports not found if a user is deleted during an update", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "ann", password: "p" }));
-  const carryOut = server.do.bind(server);
+  const execute = server.do.bind(server);
   server.do = (request) => {
     const isThere = server.peek("/2/users/ann") !== null;
     if (request.method === "PUT" && isThere)
       server.store.delete("/2/users/ann", { dir: false, recursive: false });
-    return carryOut(request);
+    return execute(request);
   };
 
   await expect(store.updateUser(user({ user: "ann", grant: ["web"] }))).rejects.toThrow(
@@ -265,8 +265,8 @@ test("a user who is removed while he is changed is not there, and who changes hi
   );
 });
 
-// A gateway goes on when its etcd is restored from a snapshot.
-test("authentication is switched on although its switch has gone meanwhile", async () => {
+// A gateway keeps running when its etcd is restored from a snapshot.
+test("enables auth even if the auth directories have disappeared", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "root", password: "p" }));
   server.store.delete("/2", { dir: true, recursive: true });
@@ -277,7 +277,7 @@ test("authentication is switched on although its switch has gone meanwhile", asy
   expect(store.isEnabled).toBe(true);
 });
 
-test("roles of a user are a set: duplicates that were created go with the first change", async () => {
+test("removes duplicate roles on the first update", async () => {
   const { store } = setUp();
   await store.createUser(user({ user: "e", password: "p", roles: ["b", "a", "b"] }));
 
@@ -286,7 +286,7 @@ test("roles of a user are a set: duplicates that were created go with the first 
   expect(changed).toEqual({ name: "e", password: "hash(p)", roles: ["a", "b", "c"] });
 });
 
-test("hidden names are stored but not listed; what is not readable is not there", async () => {
+test("does not list hidden users, and treats unparsable records as missing", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "_h", password: "p" }));
   await store.createUser(user({ user: "bad", password: "p" }));
@@ -297,7 +297,7 @@ test("hidden names are stored but not listed; what is not readable is not there"
   expect(store.user("bad")).toBeNull();
 });
 
-test("the switch counts as no read of clients", async () => {
+test("checking whether auth is enabled does not count as a client read", async () => {
   const { server, store } = setUp();
 
   expect(store.isEnabled).toBe(false);
@@ -307,25 +307,25 @@ test("the switch counts as no read of clients", async () => {
   expect(server.storeStats()).toMatchObject({ getsSuccess: 0, getsFail: 0 });
 });
 
-test("the switch is looked at again after the server was set back, also at the same index", () => {
+test("rechecks whether auth is enabled after a rollback to the same index", () => {
   const { server, store } = setUp();
   const written = { dir: false, expiration: null, refresh: false };
   server.store.set("/2/enabled", { ...written, value: "false" });
   expect(store.isEnabled).toBe(false);
 
-  server.setBack();
+  server.rollBack();
   server.store.set("/2/enabled", { ...written, value: "true" });
 
   expect(store.isEnabled).toBe(true);
 });
 
-test("a log that does not answer is told to who asked, and the directories are tried again", async () => {
+test("propagates a timeout and retries creating the directories", async () => {
   const { server, store } = setUp();
-  const answer = server.do.bind(server);
+  const response = server.do.bind(server);
   server.do = () => Promise.reject(new EtcdError(300, "etcdserver: request timed out", 0));
 
   await expect(store.createRole(role({ role: "r" }))).rejects.toMatchObject({ errorCode: 300 });
-  server.do = answer;
+  server.do = response;
   await store.createRole(role({ role: "r" }));
 
   expect(server.log.slice(0, 4)).toEqual(DIRECTORIES);

@@ -1,7 +1,8 @@
-// Users, roles and the switch, in the replicated store below /2.
-// Reads are local and at once; each change is one request through the log, and stores what etcd would store, to the bit.
-// What it starts from is read through the log, too, and is its condition: a member that is behind, or the second of two
-// changes at the same time, would write back what others have just taken away.
+// Stores users, roles and the enabled flag under /2 in the replicated store. Reads are local and synchronous.
+// Each change is one proposal and stores exactly the bytes that etcd would.
+//
+// An update starts with a quorum read and is a compare-and-swap. Otherwise a lagging member or a concurrent
+// change could restore what was just revoked.
 
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../requests/request.ts";
@@ -35,28 +36,28 @@ const SWITCH = "/2/enabled";
 const USERS = "/2/users";
 const ROLES = "/2/roles";
 
-/** Directories as etcd asks for them, trailing slashes included: they are in the log. */
+/** The directories as etcd requests them. The trailing slashes appear in the raft log. */
 const DIRECTORIES = [ROOT, "/2/users/", "/2/roles/"];
 
-/** What of a member the users and roles live in. */
+/** The part of a server that the auth store needs. */
 export type AuthServer = Pick<Server, "peek" | "names" | "do" | "etcdIndex" | "reloadCount">;
 
 /**
- * The users, the roles and the switch of a cluster, seen from one member.
+ * One member's view of the cluster's users, roles and enabled flag.
  *
- * Changes of one user or role at the same time, at any members, are carried out one after the other.
- * All changes reject with `EtcdError` 300 when the log does not answer.
+ * Concurrent changes to a user or role are serialized across members. Changes reject with `EtcdError` 300 if
+ * the proposal times out.
  */
 export class AuthStore {
   readonly #server: AuthServer;
   readonly #passwords: Passwords;
   readonly #userDecoder = new RecordDecoder(userSchema);
   readonly #roleDecoder = new RecordDecoder(roleSchema);
-  /** Whether this member knows that the directories exist. etcd asks for them once after each start. */
+  /** Whether the directories are known to exist. etcd tries to create them once per start. */
   #hasDirectories = false;
-  /** The store index at which the switch was looked at. */
+  /** The store index at which the enabled flag was last read. */
   #switchSeenAt = -1;
-  /** That of the server then: after a reload the same index may be another state. */
+  /** The reload count at that read. After a reload, the same index may denote another state. */
   #reloadCount: number | undefined;
   #isSwitchedOn = false;
 
@@ -65,7 +66,7 @@ export class AuthStore {
     this.#passwords = passwords;
   }
 
-  /** Whether requests need permission. Hot path: once per request, so the store is asked once per state of it. */
+  /** Whether auth is enabled. Called for every request, so it is cached per store index. */
   get isEnabled(): boolean {
     const { etcdIndex, reloadCount } = this.#server;
     if (etcdIndex !== this.#switchSeenAt || reloadCount !== this.#reloadCount) {
@@ -76,37 +77,37 @@ export class AuthStore {
     return this.#isSwitchedOn;
   }
 
-  /** A user; null when there is none, or what is stored is none. */
+  /** Returns a user, or null if it is missing or unparsable. */
   user(name: string): User | null {
     const user = this.#read(USERS, name, this.#userDecoder);
     return user === null ? null : withRootRole(user);
   }
 
-  /** A role; null when there is none, or what is stored is none. */
+  /** Returns a role, or null if it is missing or unparsable. */
   role(name: string): Role | null {
     return name === ROOT_ROLE_NAME ? ROOT_ROLE : this.#read(ROLES, name, this.#roleDecoder);
   }
 
-  /** All users but hidden ones, by name. */
+  /** Lists the non-hidden users, sorted by name. */
   async users(): Promise<User[]> {
     const names = this.#names(USERS);
     return names.map((name) => this.user(name)).filter((user) => user !== null);
   }
 
-  /** All roles but hidden ones, by name. */
+  /** Lists the non-hidden roles, sorted by name. */
   async roles(): Promise<Role[]> {
     const names = [ROOT_ROLE_NAME, ...this.#names(ROLES)].toSorted(compareText);
     return names.map((name) => this.role(name)).filter((role) => role !== null);
   }
 
   /**
-   * Requires permission from now on; guests keep all of it until their role is changed.
+   * Enables auth. A newly created guest role has full access until it is changed.
    *
    * @throws {AuthError}
    */
   async enable(): Promise<void> {
-    const asked = [SWITCH, `${USERS}/${ROOT_USER_NAME}`, `${ROLES}/${GUEST_ROLE_NAME}`];
-    await Promise.all(asked.map((path) => this.#catchUp(path)));
+    const paths = [SWITCH, `${USERS}/${ROOT_USER_NAME}`, `${ROLES}/${GUEST_ROLE_NAME}`];
+    await Promise.all(paths.map((path) => this.#catchUp(path)));
     if (this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already enabled");
     if (this.user(ROOT_USER_NAME) === null) {
       throw new AuthError("E_AUTH_CONFLICT", "No root user available, please create one");
@@ -122,7 +123,7 @@ export class AuthStore {
     await this.#setSwitch("false");
   }
 
-  /** Whether there is a user now, as the cluster has agreed. */
+  /** Checks with a quorum read whether a user exists. */
   async hasUser(name: string): Promise<boolean> {
     await this.#catchUp(`${USERS}/${name}`);
     return this.user(name) !== null;
@@ -160,7 +161,7 @@ export class AuthStore {
         throw new AuthError("E_AUTH_FORBIDDEN", "Cannot delete root user while auth is enabled.");
     }
     const wasThere = await this.#delete(`${USERS}/${name}`);
-    // 2.3.8 ends this text without the full stop that the same text has elsewhere.
+    // etcd 2.3.8 omits the full stop here, unlike elsewhere.
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `User ${name} does not exist`);
   }
 
@@ -192,8 +193,8 @@ export class AuthStore {
   }
 
   /**
-   * Credentials and lists of roles may hold any name. One with a slash is nobody's: it must not be taken for a path to
-   * other records.
+   * Reads a record. Credentials and role lists can contain any name, so a name with a slash is treated as
+   * missing to prevent path traversal.
    */
   #read<T>(directory: string, name: string, decoder: RecordDecoder<T>): T | null {
     const text = name.includes("/") ? null : this.#server.peek(`${directory}/${name}`);
@@ -209,86 +210,83 @@ export class AuthStore {
     }
   }
 
-  /** `change` is asked twice: what it refuses must not create directories, and they take time. */
+  /**
+   * Updates a record with compare-and-swap. `change` runs first as validation, so that a rejected change
+   * creates no directories, and again afterwards on the current state.
+   */
   async #replace<T>(path: string, json: (value: T) => string, change: () => T): Promise<T> {
     await this.#catchUp(path);
     change();
     await this.#ensureDirectories();
     for (;;) {
       const changed = change();
-      const request = newRequest("PUT", path);
-      request.val = json(changed);
-      request.prevExist = true;
-      request.prevValue = this.#server.peek(path) ?? "";
-      if (await this.#succeeds(request, ErrorCode.CompareFailed, ErrorCode.KeyNotFound)) return changed;
-      // Another change came first. If it was a removal, the next `change` refuses.
+      const swap = { val: json(changed), prevExist: true, prevValue: this.#server.peek(path) ?? "" };
+      if (await this.#succeeds("PUT", path, swap, ErrorCode.CompareFailed, ErrorCode.KeyNotFound))
+        return changed;
+      // A concurrent change won. If it was a delete, the next `change` throws.
       await this.#catchUp(path);
     }
   }
 
-  /** A gateway goes on when its etcd is set back to a time before the first user: the directories are gone with the switch. */
+  /**
+   * Writes the enabled flag. Recreates the directories if needed, because a gateway's etcd may have been
+   * restored to before they existed.
+   */
   async #setSwitch(value: "true" | "false"): Promise<void> {
     while (!(await this.#put(SWITCH, value, { exists: true }))) this.#hasDirectories = false;
   }
 
-  /** Resolves when this member knows what the cluster had agreed on about a record, or later. */
+  /** Performs a quorum read, after which the local record is up to date. */
   async #catchUp(path: string): Promise<void> {
-    const request = newRequest("GET", path);
-    request.quorum = true;
-    await this.#succeeds(request, ErrorCode.KeyNotFound);
+    await this.#succeeds("GET", path, { quorum: true }, ErrorCode.KeyNotFound);
   }
 
-  /** @returns false when `exists` is wrong. */
+  /** Returns false if the `exists` precondition fails. */
   async #put(path: string, value: string, { exists }: { readonly exists: boolean }): Promise<boolean> {
     await this.#ensureDirectories();
-    const request = newRequest("PUT", path);
-    request.val = value;
-    request.prevExist = exists;
-    return this.#succeeds(request, exists ? ErrorCode.KeyNotFound : ErrorCode.KeyExists);
+    const failure = exists ? ErrorCode.KeyNotFound : ErrorCode.KeyExists;
+    return this.#succeeds("PUT", path, { val: value, prevExist: exists }, failure);
   }
 
-  /** @returns false when there was nothing. */
+  /** Returns false if the record did not exist. */
   async #delete(path: string): Promise<boolean> {
     await this.#ensureDirectories();
-    const request = newRequest("DELETE", path);
-    request.prevExist = true; // it has no effect, but etcd's log has it
-    return this.#succeeds(request, ErrorCode.KeyNotFound);
+    // `prevExist` has no effect, but matches etcd's entry.
+    return this.#succeeds("DELETE", path, { prevExist: true }, ErrorCode.KeyNotFound);
   }
 
   async #ensureDirectories(): Promise<void> {
     if (this.#hasDirectories) return;
-    for (const path of DIRECTORIES) {
-      const request = newRequest("PUT", path);
-      request.dir = true;
-      request.prevExist = false;
-      // One after the other: each needs the one before.
-      await this.#succeeds(request, ErrorCode.KeyExists);
-    }
-    const request = newRequest("PUT", SWITCH);
-    request.val = "false";
-    request.prevExist = false;
-    await this.#succeeds(request, ErrorCode.KeyExists);
+    // Sequential, because the parent must exist first.
+    for (const path of DIRECTORIES)
+      await this.#succeeds("PUT", path, { dir: true, prevExist: false }, ErrorCode.KeyExists);
+    await this.#succeeds("PUT", SWITCH, { val: "false", prevExist: false }, ErrorCode.KeyExists);
     this.#hasDirectories = true;
   }
 
-  /** Whether a request was carried out; false when it was refused with one of `refusals`. */
-  async #succeeds(request: Request, ...refusals: ErrorCode[]): Promise<boolean> {
+  /** Executes a request. Returns false if it fails with one of the given error codes. */
+  async #succeeds(
+    method: Request["method"],
+    path: string,
+    fields: Partial<Request>,
+    ...expectedErrors: ErrorCode[]
+  ): Promise<boolean> {
     try {
-      await this.#server.do(request);
+      await this.#server.do(Object.assign(newRequest(method, path), fields));
       return true;
     } catch (error) {
-      if (error instanceof EtcdError && refusals.includes(error.errorCode)) return false;
+      if (error instanceof EtcdError && expectedErrors.includes(error.errorCode)) return false;
       throw error;
     }
   }
 }
 
-/** The answer to who asks for a user that is not there. */
+/** Returns the error for a missing user. */
 export function userNotFound(name: string): AuthError {
   return new AuthError("E_AUTH_NOT_FOUND", `User ${name} does not exist.`);
 }
 
-/** The answer to who asks for a role that is not there. */
+/** Returns the error for a missing role. */
 export function roleNotFound(name: string): AuthError {
   return new AuthError("E_AUTH_NOT_FOUND", `Role ${name} does not exist.`);
 }

@@ -2,8 +2,8 @@ import { expect, test, vi } from "vitest";
 import { MemoryServer } from "../http/testing/memory-server.ts";
 import { rememberingLogger } from "../server.test.support.ts";
 import { AuthStore } from "./auth-store.ts";
-import { Refusals } from "./refusals.ts";
-import { Guard } from "./guard.ts";
+import { AuthFailureLog } from "./failure-log.ts";
+import { Guard } from "./authorizer.ts";
 import { Passwords } from "./passwords.ts";
 import { roleSchema } from "./role.ts";
 import { userChangeSchema } from "./user.ts";
@@ -26,7 +26,7 @@ async function setUp() {
 
 const as = (name: string, password = "pw"): string => `Basic ${btoa(`${name}:${password}`)}`;
 
-test("while authentication is off nobody is asked for anything", async () => {
+test("allows everything while auth is disabled", async () => {
   const { guard, verify } = await setUp();
 
   expect(guard.isEnabled).toBe(false);
@@ -35,7 +35,7 @@ test("while authentication is off nobody is asked for anything", async () => {
   expect(verify).not.toHaveBeenCalled();
 });
 
-test("guests and known credentials are answered without a promise", async () => {
+test("decides synchronously for guests and cached credentials", async () => {
   const { guard, store, verify } = await setUp();
   await store.enable();
 
@@ -50,7 +50,7 @@ test("guests and known credentials are answered without a promise", async () => 
   expect(verify).toHaveBeenCalledTimes(1);
 });
 
-// As in 2.3.8 guests are compared plainly even with recursive=true, users are not.
+// As in etcd 2.3.8, recursive=true is ignored for guests but not for users.
 test.each([
   ["guest", "/p", READ_P, true],
   ["guest", "/p", { ...READ_P, recursive: true }, true],
@@ -60,7 +60,7 @@ test.each([
   ["bob", "/p*", { ...READ_P, recursive: true }, true],
   ["bob", "/p*", { ...READ_P, key: "/q" }, false],
   ["bob", "", { ...READ_P, key: "" }, false],
-])("%s with read %j asks for %j: %s", async (who, pattern, access, isAllowed) => {
+])("%s with read %j requests %j: %s", async (who, pattern, access, isAllowed) => {
   const { guard, server, store, addUser, addRole } = await setUp();
   await addRole("r", { read: ["/unused"] });
   await addRole("guest", {});
@@ -75,7 +75,7 @@ test.each([
   expect(await guard.mayAccess(who === "guest" ? undefined : as(who), access)).toBe(isAllowed);
 });
 
-test("users do not have what guests have, and guests have nothing without their role", async () => {
+test("users do not inherit guest permissions, and guests have none without their role", async () => {
   const { guard, store, addUser } = await setUp();
   await addUser("bob", []);
   await store.enable();
@@ -88,35 +88,35 @@ test("users do not have what guests have, and guests have nothing without their 
 test.each([
   ["has another password now", { user: "bob", password: "new" }],
   ["is no longer root", { user: "bob", revoke: ["root"] }],
-])("who %s while the password is checked is refused", async (_, change) => {
+])("denies a user who %s during the password check", async (_, change) => {
   const { guard, store, addUser, verify } = await setUp();
   await addUser("bob", ["root"]);
   await store.enable();
   const finish = Promise.withResolvers<boolean>();
   verify.mockReturnValueOnce(finish.promise);
 
-  const answer = guard.isRoot(as("bob"));
+  const response = guard.isRoot(as("bob"));
   await store.updateUser(userChangeSchema.parse(change));
   finish.resolve(true);
 
-  expect(await answer).toBe(false);
+  expect(await response).toBe(false);
 });
 
 test.each([
   ["sets the same password anew", "pw"],
   ["gets the password that he has sent", "new"],
-])("who %s while it is checked gets in", async (_, password) => {
+])("admits a user who %s during the password check", async (_, password) => {
   const { guard, store, addUser, verify } = await setUp();
   await addUser("bob", ["root"]);
   await store.enable();
   const finish = Promise.withResolvers<boolean>();
   verify.mockReturnValueOnce(finish.promise);
 
-  const answer = guard.isRoot(as("bob", password));
+  const response = guard.isRoot(as("bob", password));
   await store.updateUser(userChangeSchema.parse({ user: "bob", password }));
   finish.resolve(password === "pw");
 
-  expect(await answer).toBe(true);
+  expect(await response).toBe(true);
 });
 
 test.each([
@@ -131,7 +131,7 @@ test.each([
   "..",
   "b%6fb",
   "bob\0",
-])("who calls himself %j is nobody", async (name) => {
+])("treats the user name %j as unknown", async (name) => {
   const { guard, server, store, addUser } = await setUp();
   await addUser("bob", ["root"]);
   const own = '{"user":"root","password":"hash(pw)","roles":["root"]}';
@@ -144,7 +144,7 @@ test.each([
 });
 
 test.each(["r/x", "r/", "../roles/r", "", "..", "\u0001", "x".repeat(1_000_000)])(
-  "a role %.20j beside r locks nobody out, and gives nothing",
+  "an invalid role %.20j grants nothing and does not affect other roles",
   async (role) => {
     const { guard, store, addUser, addRole } = await setUp();
     await addRole("r", { read: ["/p"] });
@@ -160,7 +160,7 @@ test.each(["r/x", "r/", "../roles/r", "", "..", "\u0001", "x".repeat(1_000_000)]
   },
 );
 
-test("the log tells a right that is missing from a wrong password, which clients cannot", async () => {
+test("logs missing permissions and wrong passwords differently", async () => {
   const { store, verify, addUser, addRole } = await setUp();
   await addRole("guest", {});
   await addRole("web", { read: ["/web/*"] });
@@ -168,7 +168,7 @@ test("the log tells a right that is missing from a wrong password, which clients
   await store.enable();
   const lines: string[] = [];
   const passwords = new Passwords({ hash: async () => "", verify });
-  const guard = new Guard(store, passwords, new Refusals(rememberingLogger(lines), () => 0));
+  const guard = new Guard(store, passwords, new AuthFailureLog(rememberingLogger(lines), () => 0));
 
   expect(await guard.mayAccess(as("bob"), { key: "/web/a", isWrite: false, recursive: true })).toBe(true);
   expect(lines).toStrictEqual([]);
@@ -176,8 +176,8 @@ test("the log tells a right that is missing from a wrong password, which clients
   expect(await guard.mayAccess(as("bob", "old"), READ_P)).toBe(false);
   expect(guard.mayAccess(undefined, READ_P)).toBe(false);
   expect(lines).toStrictEqual([
-    expect.stringContaining("a user lacks a right"),
-    expect.stringContaining("login failed"),
-    expect.stringContaining("guests lack a right"),
+    expect.stringContaining("code=permission-denied"),
+    expect.stringContaining("code=login-failed"),
+    expect.stringContaining("code=guest-permission-denied"),
   ]);
 });

@@ -1,59 +1,58 @@
-// Who may do what: a request's credentials against users and roles.
-// Hot path: with authentication off one look at the switch; with it on no promise but for a password
-// that is seen for the first time.
+// Authenticates and authorizes requests. Hot path: with auth disabled it checks one flag, and with auth
+// enabled it is synchronous for cached passwords.
 
-import { givenUpError, hasGone } from "../requests/given-up.ts";
-import type { Asker } from "../server-api.ts";
+import { cancelledError, isCancelled } from "../requests/cancellation.ts";
+import type { RequestContext } from "../server-api.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { parseCredentials } from "./credentials.ts";
-import type { Refusals, Origin } from "./refusals.ts";
+import type { AuthFailureLog, Origin } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
 import type { User } from "./user.ts";
 
-/** Who sent a request, and what he may do. */
+/** The caller of a request and its permissions. */
 export interface Identity {
-  /** `open`: nobody needs permission; `guest`: without credentials; `refused`: with wrong ones. */
+  /** `open`: auth is disabled. `guest`: no credentials. `refused`: invalid credentials. */
   readonly kind: "open" | "guest" | "user" | "refused";
   readonly name: string | null;
   readonly isRoot: boolean;
-  /** Patterns of keys. */
+  /** Key patterns. */
   readonly read: readonly string[];
   readonly write: readonly string[];
 }
 
-/** What a guard looks at of a request, beside its credentials. */
-interface Sender extends Origin, Asker {
+/** The parts of a request that authorization needs besides the credentials. */
+interface Sender extends Origin, RequestContext {
   readonly method: string;
 }
 
-/** Ten checks of a password. After a start all users are new, and the last of them waits for seconds. */
+/** The time of ten password checks. After a restart the cache is empty, so waits can reach seconds. */
 const USUAL_WAIT_MS = 500;
 
 const EVERYTHING_OPEN = { kind: "open", name: null, isRoot: true } as const;
-const REFUSED: Identity = { kind: "refused", name: null, isRoot: false, read: [], write: [] };
+const DENIED: Identity = { kind: "refused", name: null, isRoot: false, read: [], write: [] };
 
 /**
- * Decides about requests. Its promises reject with `EtcdError` 300 when too many passwords wait to be checked, or when a change has
- * waited for so long that its client has gone.
+ * Authorizes requests. Its promises reject with `EtcdError` 300 if the password queue is full, or if the
+ * client of a delayed write has disconnected.
  */
 export class Guard {
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
-  readonly #refusals: Refusals | null;
+  readonly #failures: AuthFailureLog | null;
 
-  constructor(store: AuthStore, passwords: Passwords, refusals: Refusals | null = null) {
-    this.#refusals = refusals;
+  constructor(store: AuthStore, passwords: Passwords, failures: AuthFailureLog | null = null) {
+    this.#failures = failures;
     this.#store = store;
     this.#passwords = passwords;
   }
 
-  /** Whether requests need permission at all; while they do not, nothing else need be asked. */
+  /** Whether auth is enabled. If not, all requests are allowed. */
   get isEnabled(): boolean {
     return this.#store.isEnabled;
   }
 
-  /** Whether the one who sent `authorization` may do something to a key. Without the header the guest role decides. */
+  /** Checks access to a key. Without credentials, the guest role applies. */
   mayAccess(
     authorization: string | undefined,
     access: KeyAccess,
@@ -62,19 +61,19 @@ export class Guard {
     if (!this.isEnabled) return true;
     if (authorization === undefined || authorization === "") {
       const guest = this.#store.role(GUEST_ROLE_NAME);
-      // Guests need no pattern with a star for a recursive request: 2.3.8 never asks for one.
+      // As in etcd 2.3.8, guests need no prefix pattern for a recursive request.
       if (guest !== null && allows(guest, { ...access, recursive: false })) return true;
-      this.#refusals?.missingRight(null, access, from);
+      this.#failures?.permissionDenied(null, access, from);
       return false;
     }
     return this.#authenticated(authorization, from, (user) => {
       const isAllowed = this.#mayAccess(user, access);
-      if (!isAllowed) this.#refusals?.missingRight(user.name, access, from);
+      if (!isAllowed) this.#failures?.permissionDenied(user.name, access, from);
       return isAllowed;
     });
   }
 
-  /** Whether the one who sent `authorization` has the role `root`. */
+  /** Checks whether the caller has the role `root`. */
   isRoot(authorization: string | undefined, from: Sender | null = null): boolean | Promise<boolean> {
     if (!this.isEnabled) return true;
     return this.#authenticated(
@@ -84,7 +83,10 @@ export class Guard {
     );
   }
 
-  /** Tells wrong credentials from missing rights, which the answers to other requests do not. */
+  /**
+   * Returns the caller's identity. Unlike other responses, it distinguishes bad credentials from missing
+   * permissions.
+   */
   async identify(authorization: string | undefined, from: Sender | null = null): Promise<Identity> {
     if (!this.isEnabled) return { ...EVERYTHING_OPEN, ...this.#patternsOf([ROOT_ROLE_NAME]) };
     if (authorization === undefined || authorization === "") {
@@ -93,7 +95,7 @@ export class Guard {
     const users: User[] = [];
     const isKnown = await this.#authenticated(authorization, from, (user) => users.push(user) > 0);
     const [user] = users;
-    if (!isKnown || user === undefined) return REFUSED;
+    if (!isKnown || user === undefined) return DENIED;
     const roles = user.roles ?? [];
     return {
       kind: "user",
@@ -120,20 +122,20 @@ export class Guard {
     if (credentials === null) return false;
     const user = this.#store.user(credentials.name);
     if (user === null) {
-      this.#refusals?.failedLogin(credentials.name, "no such user", from);
+      this.#failures?.failedLogin(credentials.name, "no such user", from);
       return false;
     }
-    const isRight = this.#passwords.verify(credentials.password, user.password);
-    if (isRight === true) return isAllowed(user);
-    const askedMs = performance.now();
-    return isRight.then((wasRight) => {
-      if (wasRight && from !== null && isGivenUp(from, askedMs)) throw givenUpError();
+    const isValid = this.#passwords.verify(credentials.password, user.password);
+    if (isValid === true) return isAllowed(user);
+    const startMs = performance.now();
+    return isValid.then((wasValid) => {
+      if (wasValid && from !== null && isAbandoned(from, startMs)) throw cancelledError();
       const now = this.#store.user(user.name);
-      // The password was changed, or the same one set anew, while it was checked: only the new hash tells.
+      // The password was set again during the check, so verify against the new hash.
       if (now !== null && now.password !== user.password)
         return this.#authenticated(authorization, from, isAllowed);
-      if (!wasRight) {
-        this.#refusals?.failedLogin(user.name, "wrong password", from);
+      if (!wasValid) {
+        this.#failures?.failedLogin(user.name, "wrong password", from);
         return false;
       }
       return now !== null && isAllowed(now);
@@ -149,7 +151,7 @@ export class Guard {
   }
 }
 
-function isGivenUp(sender: Sender, askedMs: number): boolean {
+function isAbandoned(sender: Sender, startMs: number): boolean {
   const isRead = sender.method === "GET" || sender.method === "HEAD";
-  return !isRead && performance.now() - askedMs > USUAL_WAIT_MS && hasGone(sender);
+  return !isRead && performance.now() - startMs > USUAL_WAIT_MS && isCancelled(sender);
 }

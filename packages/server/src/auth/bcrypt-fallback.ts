@@ -1,17 +1,19 @@
-// The bcrypt that there is. npm leaves the native one out without a word when it cannot get it, as behind a firewall, and
-// a cluster whose users cannot be told apart lets nobody in. Then one in JavaScript takes its place: the same hashes, a few
-// times slower, and on the event loop, in pieces of at most 100 ms.
+// Falls back to a JavaScript bcrypt if the native one is missing. npm silently skips the native package if it
+// cannot download it, and without bcrypt no user could log in. The fallback produces the same hashes but is
+// several times slower and runs on the event loop, in slices of up to 100 ms.
 
 import { COST, nativeBcrypt, type Bcrypt } from "./passwords.ts";
+import { reasonOf } from "../errors.ts";
 
 const HASH = /^\$2[aby]\$\d\d\$[./0-9A-Za-z]{53}$/;
 
-/** In JavaScript. It reads passwords as texts: bytes that are none do not match. */
+/** The JavaScript implementation. Passwords that are not valid UTF-8 never match. */
 export const plainBcrypt: Bcrypt = {
   hash: async (password) => {
     const { genSalt, hash } = await import("bcryptjs");
     const salt = await genSalt(COST);
-    return hash(password, salt.replace(/^\$2b/, "$2a")); // the letter that etcd knows; the rest is the same
+    // etcd's version prefix; the hash is otherwise identical
+    return hash(password, salt.replace(/^\$2b/, "$2a"));
   },
   verify: async (password, hash) => {
     if (!HASH.test(hash)) return false;
@@ -20,7 +22,9 @@ export const plainBcrypt: Bcrypt = {
   },
 };
 
-/** The native one if it can be loaded, which is found out with the first password; `onMissing` hears once why not. */
+/**
+ * Uses the native bcrypt if it loads on first use. Otherwise calls `onMissing` once and uses the fallback.
+ */
 export function installedBcrypt(
   onMissing: (reason: string) => void = () => {},
   native: Bcrypt = nativeBcrypt,
@@ -31,7 +35,7 @@ export function installedBcrypt(
       await native.verify("", "");
       return native;
     } catch (error) {
-      onMissing(error instanceof Error ? error.message : String(error));
+      onMissing(reasonOf(error));
       return plainBcrypt;
     }
   };

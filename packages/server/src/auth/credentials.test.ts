@@ -25,7 +25,7 @@ test.each([
   expect(parseCredentials(authorization)).toEqual(credentials);
 });
 
-test("a name without a colon and any password come back", () => {
+test("round-trips any password and any name without a colon", () => {
   assert(
     property(string({ unit: "grapheme" }), string({ unit: "grapheme" }), (name, password) => {
       const plain = name.replaceAll(":", "");

@@ -1,18 +1,18 @@
-// The credentials of a request: HTTP Basic, as etcd reads them. Hot path.
+// Parses HTTP Basic credentials as etcd does. Hot path.
 
 import { bytesToText } from "@kv/store";
 
-/** A name and a password in the clear. */
+/** A user name and plaintext password. */
 export interface Credentials {
   readonly name: string;
   readonly password: string;
 }
 
 const SCHEME = "basic ";
-/** With a length of whole groups of four. A header may have a million characters: nothing here looks back. */
+/** The length is checked separately, so that this pattern stays cheap on a 1 MB header. */
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
-/** Reads an `Authorization` header; null when it holds anything but a name and a password. */
+/** Parses an `Authorization` header. Returns null unless it holds valid Basic credentials. */
 export function parseCredentials(authorization: string): Credentials | null {
   if (authorization.slice(0, SCHEME.length).toLowerCase() !== SCHEME) return null;
   const encoded = authorization.slice(SCHEME.length);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { Turns } from "./turns.ts";
+import { FairQueue } from "./fair-queue.ts";
 
-/** Work that lasts until it is told to end. */
+/** Tasks that run until `finish` is called. */
 class Work {
   readonly begun: string[] = [];
   readonly #ends: (() => void)[] = [];
@@ -19,29 +19,29 @@ class Work {
   }
 }
 
-test("who asks once does not wait behind all of who asks often", async () => {
-  const [turns, work] = [new Turns(), new Work()];
-  const asked = Array.from({ length: 100 }, () => turns.take("often", work.on("often")));
-  asked.push(turns.take("once", work.on("once")));
+test("an occasional caller does not wait for a frequent caller's backlog", async () => {
+  const [queue, work] = [new FairQueue(), new Work()];
+  const requested = Array.from({ length: 100 }, () => queue.take("often", work.on("often")));
+  requested.push(queue.take("once", work.on("once")));
 
   for (let i = 0; i < 3; i++) await work.finish();
 
   expect(work.begun).toContain("once");
-  while (work.begun.length < asked.length) await work.finish();
+  while (work.begun.length < requested.length) await work.finish();
   await work.finish();
   await work.finish();
-  await Promise.all(asked);
+  await Promise.all(requested);
 });
 
-test("when too many wait, the last of the longest queue gives way to another name", async () => {
-  const [turns, work] = [new Turns(), new Work()];
-  const often = Array.from({ length: 258 }, () => turns.take("often", work.on("often")));
-  const refused = expect(often.at(-1)).rejects.toMatchObject({ errorCode: 300 });
+test("when full, evicts the newest task of the longest queue for another name", async () => {
+  const [queue, work] = [new FairQueue(), new Work()];
+  const often = Array.from({ length: 258 }, () => queue.take("often", work.on("often")));
+  const rejected = expect(often.at(-1)).rejects.toMatchObject({ errorCode: 300 });
 
-  await expect(turns.take("often", work.on("often"))).rejects.toMatchObject({ errorCode: 300 });
-  await expect(turns.take(null, work.on("nobody"))).rejects.toMatchObject({ errorCode: 300 });
-  const once = turns.take("once", work.on("once"));
-  await refused;
+  await expect(queue.take("often", work.on("often"))).rejects.toMatchObject({ errorCode: 300 });
+  await expect(queue.take(null, work.on("nobody"))).rejects.toMatchObject({ errorCode: 300 });
+  const once = queue.take("once", work.on("once"));
+  await rejected;
   while (work.begun.length < 258) await work.finish();
   await work.finish();
   await work.finish();

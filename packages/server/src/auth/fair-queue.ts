@@ -1,33 +1,33 @@
-// Slow work in turns: few at once, the others wait. Each name has a queue of its own and the queues take turns, so
-// that who tries a thousand passwords of one user keeps nobody else out for long.
+// A fair queue with limited concurrency. Each name has its own queue and the queues are served round-robin,
+// so a brute-force attack on one user does not lock out the others.
 
 import { ErrorCode, EtcdError } from "@kv/store";
 
-/** Two of the four threads of the pool: syncs of the log never find all of them taken. */
+/** Two of the thread pool's four threads, so that WAL fsyncs always find a free one. */
 const RUNNING_LIMIT = 2;
 
-/** One that comes last waits about as long as any request may: 256 checks of 50 ms, two at a time. */
+/** 256 checks of 50 ms, two at a time, take about as long as the request timeout. */
 const WAITING_LIMIT = 256;
 
 interface Waiting {
   readonly begin: () => void;
-  readonly refuse: (reason: EtcdError) => void;
+  readonly reject: (reason: EtcdError) => void;
 }
 
-/** Work that waits for its turn. */
-export class Turns {
-  /** By name, the one whose turn is next first. None is empty. */
+/** Schedules slow tasks fairly by name. */
+export class FairQueue {
+  /** Non-empty queues by name, in round-robin order. */
   readonly #queues = new Map<string, Waiting[]>();
   #waitingCount = 0;
   #runningCount = 0;
 
   /**
-   * Does `work` when it is the turn of `name`; null: of nobody in particular.
+   * Runs `work` in the queue of `name`, or in a shared queue if it is null.
    *
-   * @throws {EtcdError} 300, as a rejection, when too many wait.
+   * @throws {EtcdError} 300, as a rejection, if the queue is full.
    */
   async take<T>(name: string | null, work: () => Promise<T>): Promise<T> {
-    // Whoever finishes hands its place over.
+    // A finishing task passes its slot directly to the next one.
     if (this.#runningCount < RUNNING_LIMIT) this.#runningCount++;
     else await this.#wait(name);
     try {
@@ -38,9 +38,9 @@ export class Turns {
   }
 
   #wait(name: string | null): Promise<void> {
-    if (this.#waitingCount >= WAITING_LIMIT && (name === null || !this.#makeRoom(name))) throw overloaded();
+    if (this.#waitingCount >= WAITING_LIMIT && (name === null || !this.#evict(name))) throw overloaded();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const waiting = { begin: resolve, refuse: reject };
+    const waiting = { begin: resolve, reject };
     const queue = this.#queues.get(name ?? "");
     if (queue === undefined) this.#queues.set(name ?? "", [waiting]);
     else queue.push(waiting);
@@ -48,13 +48,13 @@ export class Turns {
     return promise;
   }
 
-  /** The last in the longest queue gives way to a name with fewer. */
-  #makeRoom(name: string): boolean {
+  /** Evicts the newest task of the longest queue in favour of a name with fewer tasks. */
+  #evict(name: string): boolean {
     const ownCount = this.#queues.get(name)?.length ?? 0;
     let longest: Waiting[] = [];
     for (const queue of this.#queues.values()) if (queue.length > longest.length) longest = queue;
     if (longest.length <= ownCount + 1) return false;
-    longest.pop()?.refuse(overloaded());
+    longest.pop()?.reject(overloaded());
     this.#waitingCount--;
     return true;
   }

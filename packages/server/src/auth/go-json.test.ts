@@ -13,11 +13,11 @@ test.each([
   ['{"a":{"b":{}}}{"c":1}', { a: { b: {} } }],
   ["null", null],
   ["[1]", [1]],
-])("the first value of %j", (text, value) => {
+])("decodes the first value of %j", (text, value) => {
   expect(decodeJson(text, z.unknown())).toEqual(value);
 });
 
-test("whatever follows an object changes nothing", () => {
+test("ignores input after an object", () => {
   assert(
     property(anything({ maxDepth: 3 }), string(), (value, rest) => {
       const json = JSON.stringify({ value });
@@ -26,7 +26,8 @@ test("whatever follows an object changes nothing", () => {
   );
 });
 
-// Observed on 3.4.23: names in any case, null as nothing, unknown members ignored, wrong types refused.
+// Observed on etcd 3.4.23: names are case-insensitive, null means absent, unknown fields are ignored and
+// wrong types are rejected.
 test.each([
   ['{"user":"a","password":"p","roles":["r"]}', { name: "a", password: "p", roles: ["r"] }],
   ['{"USER":"a","Password":"p","Roles":[]}', { name: "a", password: "p", roles: [] }],
@@ -36,7 +37,7 @@ test.each([
   ["null", { name: "", password: "", roles: null, grant: [], revoke: [] }],
   ['{"user":"\\ud800"}', { name: "\ufffd" }],
   ['{"__proto__":{"user":"a"}}', { name: "" }],
-])("a user in %s", (json, user) => {
+])("decodes the user %s", (json, user) => {
   expect(decodeJson(json, userChangeSchema)).toMatchObject(user);
 });
 
@@ -53,7 +54,7 @@ test.each([
   "x",
   '{"a',
   '{"user":"a"',
-])("no user in %s", (json) => {
+])("rejects the user %s", (json) => {
   expect(decodeJson(json, userChangeSchema)).toBeNull();
 });
 
@@ -70,12 +71,12 @@ test.each([
     '{"Role":"r","PERMISSIONS":{"KV":{"Read":["/a"],"write":[]}}}',
     { permissions: { read: ["/a"], write: [] } },
   ],
-])("a role in %s", (json, role) => {
+])("decodes the role %s", (json, role) => {
   expect(decodeJson(json, roleSchema)).toMatchObject(role);
 });
 
 test.each(['{"role":"r","permissions":[]}', '{"grant":{"kv":{"read":"x"}}}', '{"role":{}}'])(
-  "no role in %s",
+  "rejects the role %s",
   (json) => {
     expect(decodeJson(json, roleSchema)).toBeNull();
   },
@@ -86,7 +87,7 @@ test.each([
   '{"role":"reader","permissions":{"kv":{"read":["/pub/*"],"write":[]}}}',
   '{"role":"r","permissions":{"kv":{"read":null,"write":null}},"grant":{"kv":{"read":null,"write":null}},"revoke":{"kv":{"read":null,"write":null}}}',
   '{"role":"a\\u003cb","permissions":{"kv":{"read":["/*"],"write":["/*"]}}}',
-])("%s is read and written without a change", (json) => {
+])("round-trips %s", (json) => {
   expect(roleJson(roleSchema.parse(JSON.parse(json)))).toBe(json);
 });
 
@@ -94,6 +95,6 @@ test.each([
   '{"user":"root","password":"$2a$10$RRfS.FAIrIwoaVtITRusR.1rzvpSORY2AaHxMV.JJskZcgsSTZsvm","roles":["root"]}',
   '{"user":"żółw","password":"x","roles":null}',
   '{"user":"a","roles":[]}',
-])("%s is read and written without a change", (json) => {
+])("round-trips %s", (json) => {
   expect(userJson(userSchema.parse(JSON.parse(json)))).toBe(json);
 });

@@ -1,21 +1,24 @@
-// What JSON means to Go's decoder, as far as users and roles need it: names of members in any case, the
-// last one of a name wins, unknown ones are ignored, null is the same as nothing, and text is Unicode.
+// Emulates Go's JSON decoder for users and roles: field names are case-insensitive, the last duplicate wins,
+// unknown fields are ignored, null means absent, and strings are valid Unicode.
 
 import { z } from "zod";
 
-/** A text; null is the empty one. Lone surrogates become U+FFFD, as Go reads them. */
+/** A string, with null read as "". Lone surrogates become U+FFFD, as in Go. */
 export const goText: z.ZodType<string> = z
   .string()
   .nullish()
   .transform((text) => (text ?? "").toWellFormed());
 
-/** A list of texts, or null when it was not given: Go prints the two differently. */
+/** A list of strings, or null if absent. Go encodes nil and empty slices differently. */
 export const goTexts: z.ZodType<readonly string[] | null> = z
   .array(goText)
   .nullish()
   .transform((texts) => texts ?? null);
 
-/** An object with the members of `schema`, whose names are lower case; null has none of them. */
+/**
+ * An object with case-insensitive fields, which `schema` names in lower case. null is read as an empty
+ * object.
+ */
 export function goObject<T>(schema: z.ZodType<T>): z.ZodType<T> {
   return z.preprocess(foldNames, schema);
 }
@@ -27,9 +30,9 @@ function foldNames(value: unknown): unknown {
 }
 
 /**
- * What the first JSON value of a text means to `schema`; what follows it is not looked at.
+ * Decodes the first JSON value with `schema` and ignores the rest of the text.
  *
- * @returns null when there is no such value.
+ * @returns null if the value is invalid.
  */
 export function decodeJson<T>(text: string, schema: z.ZodType<T>): T | null {
   let value: unknown;
@@ -43,7 +46,7 @@ export function decodeJson<T>(text: string, schema: z.ZodType<T>): T | null {
   return decoded.success ? decoded.data : null;
 }
 
-/** Where an object ends that may be followed by more; the end of the text for everything else. */
+/** Returns the end of the leading object, or the end of the text for other values. */
 function endOfFirstValue(text: string): number {
   let depth = 0;
   for (let at = 0; at < text.length; at++) {
@@ -55,7 +58,7 @@ function endOfFirstValue(text: string): number {
   return text.length;
 }
 
-/** The offset of the closing quote, or of the last character when there is none. */
+/** Returns the offset of the closing quote, or the end of the text if there is none. */
 function endOfString(text: string, open: number): number {
   let at = open + 1;
   while (at < text.length && text[at] !== '"') at += text[at] === "\\" ? 2 : 1;

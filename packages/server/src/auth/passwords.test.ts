@@ -1,11 +1,11 @@
 import { assert, asyncProperty, constantFrom, pre, string } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { installedBcrypt, plainBcrypt } from "./installed-bcrypt.ts";
+import { installedBcrypt, plainBcrypt } from "./bcrypt-fallback.ts";
 import { nativeBcrypt, Passwords, type Bcrypt } from "./passwords.ts";
 
-/** A bcrypt that ends its work when it is told to; `right` is the only right password. */
+/** A fake bcrypt that completes on demand and accepts only the password `right`. */
 class SteppedBcrypt implements Bcrypt {
-  readonly asked: string[] = [];
+  readonly requested: string[] = [];
   readonly #finish: (() => void)[] = [];
 
   readonly hash = async (password: string): Promise<string> => {
@@ -30,12 +30,12 @@ class SteppedBcrypt implements Bcrypt {
   }
 
   #step(password: string): Promise<void> {
-    this.asked.push(password);
+    this.requested.push(password);
     return new Promise((resolve) => this.#finish.push(resolve));
   }
 }
 
-/** As where npm has left it out. */
+/** Simulates a missing native package. */
 const MISSING: Bcrypt = {
   hash: () => Promise.reject(new Error("Cannot find package")),
   verify: () => Promise.reject(new Error("Cannot find package")),
@@ -53,11 +53,11 @@ describe.each([
     ["", "", false],
     ["x", "no hash", false],
     ["x", "$2a$10$short", false],
-  ])("%j against %j: %s", async (password, hash, isRight) => {
-    expect(await new Passwords(bcrypt).verify(password, hash)).toBe(isRight);
+  ])("%j against %j: %s", async (password, hash, isValid) => {
+    expect(await new Passwords(bcrypt).verify(password, hash)).toBe(isValid);
   });
 
-  test("a new hash has etcd's form and is checked", async () => {
+  test("creates a verifiable hash in etcd's format", async () => {
     const passwords = new Passwords(bcrypt);
 
     const hash = await passwords.hash("p:ä☃\0");
@@ -68,7 +68,7 @@ describe.each([
   });
 });
 
-test("who has a password gets in where the native bcrypt is not installed", async () => {
+test("falls back if the native bcrypt is not installed", async () => {
   const reasons: string[] = [];
   const passwords = new Passwords(installedBcrypt((reason) => reasons.push(reason), MISSING));
 
@@ -80,7 +80,7 @@ test("who has a password gets in where the native bcrypt is not installed", asyn
   expect(reasons).toEqual(["Cannot find package"]);
 });
 
-test("what was right is known at once, and only with the hash that it was checked against", async () => {
+test("caches a correct password per hash", async () => {
   const bcrypt = new SteppedBcrypt();
   const passwords = new Passwords(bcrypt);
 
@@ -93,7 +93,7 @@ test("what was right is known at once, and only with the hash that it was checke
   await bcrypt.finishAll();
 });
 
-test("a program that goes on with an old password costs one check, until there is another hash", async () => {
+test("caches a wrong password per hash", async () => {
   const bcrypt = new SteppedBcrypt();
   const passwords = new Passwords(bcrypt);
 
@@ -104,35 +104,35 @@ test("a program that goes on with an old password costs one check, until there i
   await bcrypt.finishAll();
 
   expect([await first, await second, await third]).toEqual([false, false, false]);
-  expect(bcrypt.asked).toEqual(["wrong", "wrong"]);
+  expect(bcrypt.requested).toEqual(["wrong", "wrong"]);
 });
 
 test("clients with the same credentials share a check", async () => {
   const bcrypt = new SteppedBcrypt();
   const passwords = new Passwords(bcrypt);
 
-  const answers = Promise.all(Array.from({ length: 5 }, async () => passwords.verify("right", "hash")));
+  const responses = Promise.all(Array.from({ length: 5 }, async () => passwords.verify("right", "hash")));
   await bcrypt.finishAll();
 
-  expect(await answers).toEqual([true, true, true, true, true]);
-  expect(bcrypt.asked).toEqual(["right"]);
+  expect(await responses).toEqual([true, true, true, true, true]);
+  expect(bcrypt.requested).toEqual(["right"]);
 });
 
-test("two run at a time, 256 wait, and one more is refused", async () => {
+test("runs two checks, queues 256 and rejects the next", async () => {
   const bcrypt = new SteppedBcrypt();
   const passwords = new Passwords(bcrypt);
 
-  const answers = Array.from({ length: 258 }, async (_, i) => passwords.verify(`wrong ${i}`, "hash"));
+  const responses = Array.from({ length: 258 }, async (_, i) => passwords.verify(`wrong ${i}`, "hash"));
   expect(bcrypt.runningCount).toBe(2);
   await expect(passwords.verify("one more", "hash")).rejects.toMatchObject({ errorCode: 300 });
   await expect(passwords.hash("one more")).rejects.toMatchObject({ errorCode: 300 });
 
   await bcrypt.finishAll();
-  expect(new Set(await Promise.all(answers))).toEqual(new Set([false]));
-  expect(bcrypt.asked).toHaveLength(258);
+  expect(new Set(await Promise.all(responses))).toEqual(new Set([false]));
+  expect(bcrypt.requested).toHaveLength(258);
 });
 
-test("a failure is told to those who wait for it, and gives its place back", async () => {
+test("propagates a failure and frees its slot", async () => {
   let failures = 3;
   const passwords = new Passwords({
     hash: () => Promise.reject(new Error("unused")),
@@ -144,16 +144,16 @@ test("a failure is told to those who wait for it, and gives its place back", asy
   expect(await passwords.verify("p", "h")).toBe(true);
 });
 
-test("the oldest of 1,024 remembered ones is forgotten first", async () => {
-  const asked: string[] = [];
+test("evicts the least recently used of 1,024 cached passwords", async () => {
+  const requested: string[] = [];
   const passwords = new Passwords({
     hash: () => Promise.reject(new Error("unused")),
-    verify: async (password) => asked.push(password) > 0,
+    verify: async (password) => requested.push(password) > 0,
   });
   const isKnown = (password: string): boolean => passwords.verify(password, "hash") === true;
 
   for (let i = 0; i < 1_024; i++) await passwords.verify(String(i), "hash");
-  expect(isKnown("0")).toBe(true); // and now it is the one used last
+  expect(isKnown("0")).toBe(true); // marks it as most recently used
   await passwords.verify("1024", "hash");
 
   expect(isKnown("0")).toBe(true);
@@ -161,7 +161,7 @@ test("the oldest of 1,024 remembered ones is forgotten first", async () => {
   expect(isKnown("1024")).toBe(true);
 });
 
-test("a password and a hash do not run into each other", async () => {
+test("different password and hash pairs have different cache keys", async () => {
   const text = string({ unit: constantFrom("a", "\0", "$") });
   const hash = string({ unit: constantFrom("a", "$") });
   await assert(

@@ -1,29 +1,29 @@
-// Passwords as etcd stores them: bcrypt, `$2a$`, cost 10. One check takes 50 ms, so it runs on the thread
-// pool, which the log needs too: few at once, and what came of it is remembered.
+// Password hashing in etcd's format: bcrypt, `$2a$`, cost 10. A check takes 50 ms on the thread pool, which
+// the WAL also uses, so concurrency is limited and results are cached.
 
 import { createHmac, randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { textToBytes } from "@kv/store";
-import { Turns } from "./turns.ts";
+import { FairQueue } from "./fair-queue.ts";
 
-/** What makes and checks hashes. Neither blocks the event loop. */
+/** An asynchronous bcrypt implementation. */
 export interface Bcrypt {
-  /** A hash with a salt of its own. */
+  /** Hashes a password with a new salt. */
   readonly hash: (password: string) => Promise<string>;
-  /** False for a text that is no hash, too. */
+  /** Verifies a password. Returns false for a malformed hash. */
   readonly verify: (password: string, hash: string) => Promise<boolean>;
 }
 
-/** etcd's cost; each step more doubles the time. */
+/** etcd's bcrypt cost. Each increment doubles the time. */
 export const COST = 10;
 
-/** Credentials known to be right, and as many known to be wrong; a digest of 43 characters each. */
+/** Size of each of the two caches (correct and wrong passwords). An entry is a 43-character digest. */
 const REMEMBERED_LIMIT = 1_024;
 
-/** As long as a check takes: who tries the same again without a pause gets no more answers than before. */
-const REFUSAL_MS = 50;
+/** Delay for a cached wrong password. It equals one check, so caching does not speed up a retry loop. */
+const CACHED_REJECTION_DELAY_MS = 50;
 
-/** The native implementation, loaded with the first password: a member without users does without it. */
+/** The native implementation. It is loaded on first use, so a member without users does not need it. */
 export const nativeBcrypt: Bcrypt = {
   hash: async (password) => {
     const { hash } = await import("@node-rs/bcrypt");
@@ -31,71 +31,71 @@ export const nativeBcrypt: Bcrypt = {
   },
   verify: async (password, hash) => {
     const { verify } = await import("@node-rs/bcrypt");
-    return verify(textToBytes(password), hash); // as they came: half a character is no other one
+    // pass the raw bytes, so that invalid UTF-8 sequences stay distinct
+    return verify(textToBytes(password), hash);
   },
 };
 
 /**
- * Makes and checks password hashes: at most two at a time, at most 256 waiting, by turns of the users.
+ * Hashes and verifies passwords, two at a time with up to 256 queued, fairly across users.
  *
- * A password that was right is remembered by a keyed digest of it and its hash, so that a client pays
- * once. A changed password has another hash, hence nothing needs to be forgotten. A wrong password is remembered in
- * the same way: programs that nobody told of a new one go on with the old one, many times a second, and where the native
- * bcrypt is missing nothing else runs during a check.
+ * Results are cached under an HMAC of the password and hash, so a client pays for one check. A changed
+ * password has a new hash, so no invalidation is needed. Wrong passwords are cached too: clients with a stale
+ * password retry many times per second, and the JavaScript fallback blocks the event loop during a check.
  */
 export class Passwords {
   readonly #bcrypt: Bcrypt;
   readonly #key = randomBytes(32);
-  /** Digests, the one used last at the end. */
+  /** Digests of correct passwords, in LRU order. */
   readonly #verified = new Set<string>();
-  /** The same for wrong ones. Apart: who guesses must not push out those that are right. */
-  readonly #refused = new Set<string>();
-  /** Checks under way, by digest: clients that start together with the same credentials share one. */
+  /** Digests of wrong passwords. Kept separately, so that guessing cannot evict correct ones. */
+  readonly #rejected = new Set<string>();
+  /** Checks in progress by digest, shared by concurrent requests with the same credentials. */
   readonly #checking = new Map<string, Promise<boolean>>();
-  readonly #turns = new Turns();
+  readonly #queue = new FairQueue();
 
   constructor(bcrypt: Bcrypt) {
     this.#bcrypt = bcrypt;
   }
 
   /**
-   * Whether `password` belongs to `hash`: at once when it is known to.
+   * Verifies `password` against `hash`. Returns synchronously for a cached correct password.
    *
-   * @throws {EtcdError} 300, as a rejection, when too many wait.
+   * @throws {EtcdError} 300, as a rejection, if the queue is full.
    */
   verify(password: string, hash: string): true | Promise<boolean> {
     const digest = this.#digest(password, hash);
     if (isKnown(this.#verified, digest)) return true;
-    if (isKnown(this.#refused, digest)) return delay(REFUSAL_MS, false);
-    const underWay = this.#checking.get(digest);
-    if (underWay !== undefined) return underWay;
+    if (isKnown(this.#rejected, digest)) return delay(CACHED_REJECTION_DELAY_MS, false);
+    const inflight = this.#checking.get(digest);
+    if (inflight !== undefined) return inflight;
     const checking = this.#check(password, hash, digest);
     this.#checking.set(digest, checking);
     return checking;
   }
 
-  /** @throws {EtcdError} 300, as a rejection, when too many wait. */
+  /** @throws {EtcdError} 300, as a rejection, if the queue is full. */
   hash(password: string): Promise<string> {
-    return this.#turns.take(null, () => this.#bcrypt.hash(password));
+    return this.#queue.take(null, () => this.#bcrypt.hash(password));
   }
 
   async #check(password: string, hash: string, digest: string): Promise<boolean> {
     try {
-      const isRight = await this.#turns.take(hash, () => this.#bcrypt.verify(password, hash));
-      remember(isRight ? this.#verified : this.#refused, digest);
-      return isRight;
+      const isValid = await this.#queue.take(hash, () => this.#bcrypt.verify(password, hash));
+      remember(isValid ? this.#verified : this.#rejected, digest);
+      return isValid;
     } finally {
       this.#checking.delete(digest);
     }
   }
 
-  /** A hash has no NUL, so the two texts cannot run into each other. */
+  /** A hash contains no NUL, so the concatenation is unambiguous. */
   #digest(password: string, hash: string): string {
     return createHmac("sha256", this.#key).update(`${hash}\0${password}`).digest("base64url");
   }
 }
 
-/** Whether a digest is among those; then it is the one used last. */
+/** Reports whether `digest` is cached, and marks it as most recently used. */
 function isKnown(digests: Set<string>, digest: string): boolean {
   if (!digests.delete(digest)) return false;
   digests.add(digest);
@@ -105,8 +105,6 @@ function isKnown(digests: Set<string>, digest: string): boolean {
 function remember(digests: Set<string>, digest: string): void {
   digests.add(digest);
   if (digests.size <= REMEMBERED_LIMIT) return;
-  for (const oldest of digests) {
-    digests.delete(oldest);
-    return;
-  }
+  const [oldest = digest] = digests;
+  digests.delete(oldest);
 }

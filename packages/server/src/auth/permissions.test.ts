@@ -31,7 +31,7 @@ describe("patterns", () => {
 
   const text = string({ unit: constantFrom("/", "a", "b", "*", "\udc80", "ü") });
 
-  test("a star covers what begins with the rest, and nothing else", () => {
+  test("a trailing star matches exactly the keys with that prefix", () => {
     assert(
       property(text, text, boolean(), (prefix, key, recursive) => {
         expect(covers(`${prefix}*`, prefix + key, { recursive })).toBe(true);
@@ -40,7 +40,7 @@ describe("patterns", () => {
     );
   });
 
-  test("what covers a recursive request covers a plain one; without a star only the key itself", () => {
+  test("a recursive match implies a plain match, and a pattern without a star matches only itself", () => {
     assert(
       property(text, text, (pattern, key) => {
         const recursive = covers(pattern, key, { recursive: true });
@@ -57,7 +57,7 @@ describe("patterns", () => {
 describe("grant and revoke", () => {
   const some: Permissions = { read: ["/b"], write: null };
 
-  test("what is granted is added in byte order; null lists become lists", () => {
+  test("grant sorts patterns bytewise and turns null into a list", () => {
     expect(grant(some, { read: ["/c", "/a"], write: null })).toEqual({ read: ["/a", "/b", "/c"], write: [] });
   });
 
@@ -65,17 +65,17 @@ describe("grant and revoke", () => {
     [{ read: ["/b"], write: null }, "auth: Granting duplicate read permission /b"],
     [{ read: ["/x", "/x"], write: null }, "auth: Granting duplicate read permission /x"],
     [{ read: null, write: ["/w", "/w"] }, "auth: Granting duplicate write permission /w"],
-  ])("granting twice is refused: %j", (added, message) => {
+  ])("rejects a duplicate grant: %j", (added, message) => {
     expect(() => grant(some, added)).toThrow(
       expect.objectContaining({ code: "E_AUTH_CONFLICT", message }) as Error,
     );
   });
 
-  test("what was not granted is revoked without a word", () => {
+  test("ignores revoking a pattern that was not granted", () => {
     expect(revoke(some, { read: ["/b", "/zz"], write: ["/w"] })).toEqual({ read: [], write: [] });
   });
 
-  test("revoking what was granted gives back what was there", () => {
+  test("revoke undoes grant", () => {
     const patterns = array(string({ minLength: 1, maxLength: 3 }), { maxLength: 6 });
     assert(
       property(patterns, patterns, (old, more) => {

@@ -1,14 +1,14 @@
-// What a role allows: patterns of keys to read and to write.
+// Role permissions: key patterns for reading and writing.
 
 import { compareText, quoteJson } from "@kv/store";
 import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
 import { goObject, goTexts } from "./go-json.ts";
 
-/** Patterns of one kind; null when none were ever given, which etcd prints otherwise than an empty list. */
+/** A list of patterns, or null if never set. etcd encodes null and an empty list differently. */
 export type Patterns = readonly string[] | null;
 
-/** What may be read and what may be written. */
+/** Read and write patterns. */
 export interface Permissions {
   readonly read: Patterns;
   readonly write: Patterns;
@@ -19,29 +19,29 @@ export const permissionsSchema: z.ZodType<Permissions> = goObject(
   z.object({ kv: goObject(z.object({ read: goTexts, write: goTexts })) }).transform(({ kv }) => kv),
 );
 
-/** As etcd prints it. */
+/** Serializes permissions as etcd does. */
 export function permissionsJson({ read, write }: Permissions): string {
   return `{"kv":{"read":${textsJson(read)},"write":${textsJson(write)}}}`;
 }
 
-/** A list of texts, or `null`. */
+/** Serializes a list of strings, or `null`. */
 export function textsJson(texts: readonly string[] | null): string {
   return texts === null ? "null" : `[${texts.map(quoteJson).join(",")}]`;
 }
 
-/** Whether there is no pattern in it. */
+/** Reports whether there are no patterns. */
 export function isEmpty({ read, write }: Permissions): boolean {
   return (read ?? []).length === 0 && (write ?? []).length === 0;
 }
 
-/** Whether one of the patterns is the empty text, which no key can match. */
+/** Reports whether any pattern is empty. An empty pattern matches no key. */
 export function hasEmptyPattern({ read, write }: Permissions): boolean {
   return (read ?? []).includes("") || (write ?? []).includes("");
 }
 
 /**
- * Whether a pattern covers a key. One that ends in `*` covers all keys that begin with the rest, any
- * other only itself. For a recursive request only the former count.
+ * Reports whether a pattern matches a key. A trailing `*` matches by prefix, and other patterns match
+ * exactly. Only prefix patterns satisfy a recursive request.
  */
 export function covers(
   pattern: string,
@@ -49,11 +49,15 @@ export function covers(
   { recursive }: { readonly recursive: boolean },
 ): boolean {
   if (pattern.endsWith("*")) return key.startsWith(pattern.slice(0, -1));
-  // An empty pattern covers nothing, not even the root, whose key may be empty.
+  // An empty pattern matches nothing, not even the root's empty key.
   return !recursive && pattern !== "" && key === pattern;
 }
 
-/** @throws {AuthError} when something is there already. */
+/**
+ * Adds patterns.
+ *
+ * @throws {AuthError} if one is already granted.
+ */
 export function grant(permissions: Permissions, added: Permissions): Permissions {
   return {
     read: withAdded(permissions.read, added.read, "read"),
@@ -61,7 +65,7 @@ export function grant(permissions: Permissions, added: Permissions): Permissions
   };
 }
 
-/** What is not there is ignored. */
+/** Removes patterns, ignoring those that were not granted. */
 export function revoke(permissions: Permissions, removed: Permissions): Permissions {
   return {
     read: withRemoved(permissions.read, removed.read),

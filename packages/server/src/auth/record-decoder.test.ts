@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { z } from "zod";
 import { RecordDecoder } from "./record-decoder.ts";
 
-test("a text is decoded once, one that does not fit too, until there are too many", () => {
+test("caches valid and invalid records until the cache is full", () => {
   const decoded: string[] = [];
   const decoder = new RecordDecoder(z.string().transform((text) => decoded.push(text)));
 

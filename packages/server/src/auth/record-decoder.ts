@@ -1,12 +1,12 @@
-// Stored users and roles, decoded once: with authentication on every request needs some. Hot path.
+// Caches decoded users and roles, which every request needs when auth is enabled. Hot path.
 
 import type { z } from "zod";
 import { decodeJson } from "./go-json.ts";
 
-/** More users or roles than this are decoded anew now and then. */
+/** The cache is cleared when it reaches this size. */
 const KEPT_LIMIT = 1_024;
 
-/** Decodes texts of one kind, and remembers what they mean. */
+/** A caching JSON decoder for one schema. */
 export class RecordDecoder<T> {
   readonly #schema: z.ZodType<T>;
   readonly #byText = new Map<string, T | null>();
@@ -15,7 +15,7 @@ export class RecordDecoder<T> {
     this.#schema = schema;
   }
 
-  /** The same object for the same text, null when it does not fit. */
+  /** Returns the decoded record, or null if it is invalid. Equal inputs share one object. */
   read(text: string): T | null {
     const known = this.#byText.get(text);
     if (known !== undefined) return known;

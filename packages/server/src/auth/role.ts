@@ -1,4 +1,4 @@
-// A role: a name and what it allows, stored as JSON.
+// Roles: named sets of permissions, stored as JSON.
 
 import { quoteJson } from "@kv/store";
 import { z } from "zod";
@@ -14,24 +14,24 @@ import {
   type Permissions,
 } from "./permissions.ts";
 
-/** The role that allows everything. It is always there and cannot be changed. */
+/** The built-in role with full access. It cannot be changed. */
 export const ROOT_ROLE_NAME = "root";
 
-/** The role of those who bring no credentials. */
+/** The role for requests without credentials. */
 export const GUEST_ROLE_NAME = "guest";
 
 /** A role as stored, or as a client sends it. */
 export interface Role {
   readonly name: string;
   readonly permissions: Permissions;
-  /** What a client wants to add and to take away. Empty ones that came with a new role are stored with it. */
+  /** Permissions to grant and revoke. Empty ones that are sent with a new role are stored with it. */
   readonly grant: Permissions | null;
   readonly revoke: Permissions | null;
 }
 
-/** A request that a role has to allow. */
+/** An access to be authorized. */
 export interface KeyAccess {
-  /** The decoded path behind `/v2/keys` as it was sent. */
+  /** The decoded path after `/v2/keys`, as sent. */
   readonly key: string;
   readonly isWrite: boolean;
   readonly recursive: boolean;
@@ -42,29 +42,24 @@ const EVERYTHING: Permissions = { read: ["/*"], write: ["/*"] };
 /** The role `root`. */
 export const ROOT_ROLE: Role = { name: ROOT_ROLE_NAME, permissions: EVERYTHING, grant: null, revoke: null };
 
-/** What guests may do when authentication is switched on for the first time: everything. */
-export const NEW_GUEST_ROLE: Role = {
-  name: GUEST_ROLE_NAME,
-  permissions: EVERYTHING,
-  grant: null,
-  revoke: null,
-};
+/** The default guest role, created when auth is first enabled. It has full access. */
+export const NEW_GUEST_ROLE: Role = { ...ROOT_ROLE, name: GUEST_ROLE_NAME };
 
-const optionalPermissions = permissionsSchema.nullable();
+const optionalPermissions = z.preprocess((value) => value ?? null, permissionsSchema.nullable());
 
-/** A role in JSON as Go decodes it. */
+/** Decodes a role as Go does. */
 export const roleSchema: z.ZodType<Role> = goObject(
   z
     .object({
       role: goText,
       permissions: permissionsSchema,
-      grant: z.preprocess((value) => value ?? null, optionalPermissions),
-      revoke: z.preprocess((value) => value ?? null, optionalPermissions),
+      grant: optionalPermissions,
+      revoke: optionalPermissions,
     })
     .transform(({ role, ...rest }) => ({ name: role, ...rest })),
 );
 
-/** As etcd stores and prints it. */
+/** Serializes a role as etcd does. */
 export function roleJson(role: Role): string {
   const granted = role.grant === null ? "" : `,"grant":${permissionsJson(role.grant)}`;
   const revoked = role.revoke === null ? "" : `,"revoke":${permissionsJson(role.revoke)}`;
@@ -72,7 +67,7 @@ export function roleJson(role: Role): string {
   return `{"role":${quoteJson(role.name)},"permissions":${permissions}${granted}${revoked}}`;
 }
 
-/** Whether a role allows a request. Hot path. */
+/** Reports whether a role allows an access. Hot path. */
 export function allows(role: Role, access: KeyAccess): boolean {
   if (role.name === ROOT_ROLE_NAME) return true;
   const patterns = access.isWrite ? role.permissions.write : role.permissions.read;
@@ -82,9 +77,9 @@ export function allows(role: Role, access: KeyAccess): boolean {
 }
 
 /**
- * A role after a change: grants first, then revokes.
+ * Applies grants and then revocations to a role.
  *
- * @throws {AuthError} when a grant is there already, or nothing changes.
+ * @throws {AuthError} if a grant is a duplicate or nothing changes.
  */
 export function changedRole(old: Role, change: Role): Role {
   let { permissions } = old;
@@ -98,8 +93,8 @@ export function changedRole(old: Role, change: Role): Role {
 }
 
 /**
- * Refuses what may not become part of a role: etcd 2.3.8 stores an empty pattern, and then drops the
- * connection of every request that is compared with it.
+ * Rejects empty patterns. etcd 2.3.8 stores them and then drops the connection of every request that is
+ * checked against one.
  *
  * @throws {AuthError}
  */

@@ -1,4 +1,4 @@
-// A user: a name, a password hash and names of roles, stored as JSON.
+// Users: a name, a password hash and role names, stored as JSON.
 
 import { compareText, quoteJson } from "@kv/store";
 import { z } from "zod";
@@ -7,19 +7,19 @@ import { goObject, goText, goTexts } from "./go-json.ts";
 import { textsJson } from "./permissions.ts";
 import { ROOT_ROLE_NAME } from "./role.ts";
 
-/** The user that must exist before authentication can be switched on, and that always has the role `root`. */
+/** The user that must exist before auth can be enabled. It always has the role `root`. */
 export const ROOT_USER_NAME = "root";
 
 /** A user as stored. */
 export interface User {
   readonly name: string;
-  /** bcrypt hash; "" only in the hands of those who may not see it. */
+  /** The bcrypt hash, or "" if redacted. */
   readonly password: string;
-  /** Names; null when none were ever given, which etcd prints otherwise than an empty list. */
+  /** Role names, or null if never set. etcd encodes null and an empty list differently. */
   readonly roles: readonly string[] | null;
 }
 
-/** A user as a client sends it; the password is in the clear, "" when not given. */
+/** A user as sent by a client. The password is plaintext, or "" if omitted. */
 export interface UserChange extends User {
   readonly grant: readonly string[];
   readonly revoke: readonly string[];
@@ -27,12 +27,12 @@ export interface UserChange extends User {
 
 const shape = { user: goText, password: goText, roles: goTexts };
 
-/** A stored user in JSON as Go decodes it. */
+/** Decodes a stored user as Go does. */
 export const userSchema: z.ZodType<User> = goObject(
   z.object(shape).transform(({ user, password, roles }) => ({ name: user, password, roles })),
 );
 
-/** What a client sends, as Go decodes it. */
+/** Decodes a client's user change as Go does. */
 export const userChangeSchema: z.ZodType<UserChange> = goObject(
   z
     .object({ ...shape, grant: goTexts, revoke: goTexts })
@@ -45,13 +45,13 @@ export const userChangeSchema: z.ZodType<UserChange> = goObject(
     })),
 );
 
-/** As etcd stores it. */
+/** Serializes a user as etcd stores it. */
 export function userJson({ name, password, roles }: User): string {
   const passwordMember = password === "" ? "" : `,"password":${quoteJson(password)}`;
   return `{"user":${quoteJson(name)}${passwordMember},"roles":${textsJson(roles)}}`;
 }
 
-/** The user, with the role `root` if it is `root`. */
+/** Adds the role `root` if the user is `root`. */
 export function withRootRole(user: User): User {
   const roles = user.roles ?? [];
   if (user.name !== ROOT_USER_NAME || roles.includes(ROOT_ROLE_NAME)) return user;
@@ -59,9 +59,9 @@ export function withRootRole(user: User): User {
 }
 
 /**
- * A user after a change: grants first, then revokes; `password` is the new hash, or null to keep the old.
+ * Applies grants and then revocations to a user. `password` is the new hash, or null to keep the old one.
  *
- * @throws {AuthError} when a role is granted twice or revoked without being granted, or nothing changes.
+ * @throws {AuthError} if a grant is a duplicate, a revoked role was not granted, or nothing changes.
  */
 export function changedUser(old: User, change: UserChange, password: string | null): User {
   const roles = new Set(old.roles);

@@ -1,6 +1,6 @@
 import { posix, win32 } from "node:path";
 import { expect, test } from "vitest";
-import { isInside } from "./is-inside.ts";
+import { isInside } from "./data-dir.ts";
 
 test.each([
   [posix, "/srv", "/srv", true],
@@ -8,6 +8,6 @@ test.each([
   [posix, "/srv/log", "/srv/kv/member", false],
   [win32, "D:\\log", "D:\\log\\kv\\member", true],
   [win32, "D:\\log", "C:\\kv\\member", false],
-])("%# $1 holds $2: $3", (system, directory, path, isIn) => {
+])("%# $1 contains $2: $3", (system, directory, path, isIn) => {
   expect(isInside(directory, path, system)).toBe(isIn);
 });

@@ -2,8 +2,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId, RawNode } from "@kv/raft";
 import type { Entry } from "@kv/raft";
-import { expect, onTestFinished, test, vi } from "vitest";
-import { comparePasts, firstDifference, pastOf, whoContradicts } from "./past.ts";
+import { expect, onTestFinished, test } from "vitest";
+import { memberConfig } from "../server.test.support.ts";
+import { checkDivergence, firstDifference, digestLog, findConflict } from "./log-divergence.ts";
 
 function logOf(length: number, commit: number, text: (index: number) => string): MemoryStorage {
   const log = new MemoryStorage();
@@ -15,10 +16,10 @@ function logOf(length: number, commit: number, text: (index: number) => string):
   return log;
 }
 
-test("two logs with equal terms differ where what is in them does, and nowhere else", () => {
-  const own = pastOf(logOf(20, 20, (index) => `request ${index}`));
-  const same = pastOf(logOf(30, 25, (index) => `request ${index}`));
-  const other = pastOf(logOf(30, 30, (index) => (index < 5 ? `request ${index}` : `another ${index}`)));
+test("logs with equal terms differ exactly where their payloads differ", () => {
+  const own = digestLog(logOf(20, 20, (index) => `request ${index}`));
+  const same = digestLog(logOf(30, 25, (index) => `request ${index}`));
+  const other = digestLog(logOf(30, 30, (index) => (index < 5 ? `request ${index}` : `another ${index}`)));
 
   expect(firstDifference(own, same)).toBeNull();
   expect(firstDifference(same, own)).toBeNull();
@@ -37,15 +38,15 @@ function startedWith(names: string): MemoryStorage {
   return log;
 }
 
-test("members that were given other names for each other at their first start are of one cluster", () => {
-  expect(firstDifference(pastOf(startedWith("s1, 1")), pastOf(startedWith("0, s2")))).toBeNull();
+test("different member names in the bootstrap entries are not a divergence", () => {
+  expect(firstDifference(digestLog(startedWith("s1, 1")), digestLog(startedWith("0, s2")))).toBeNull();
 });
 
-test("only what is committed counts: the rest may be replaced", () => {
-  expect(Object.keys(pastOf(logOf(9, 3, String)))).toStrictEqual(["1", "2", "3"]);
+test("the digest omits uncommitted entries, which a leader may replace", () => {
+  expect(Object.keys(digestLog(logOf(9, 3, String)))).toStrictEqual(["1", "2", "3"]);
 });
 
-test("a leader that stood still does not count what it had left in its log when the next one has committed more", () => {
+test("the digest of a paused leader omits its stale entries after it learns a higher commit index", () => {
   const log = logOf(9, 3, String);
   const id = parseNodeId("a");
   const node = new RawNode({ id, storage: log, random: () => 0 });
@@ -55,15 +56,15 @@ test("a leader that stood still does not count what it had left in its log when 
   node.step(Object.assign(append, { index: 3, logTerm: 2, entries, commit: 6 }));
 
   expect(node.status().commit).toBe(6);
-  expect(Object.keys(pastOf(log))).toStrictEqual(["1", "2", "3"]);
+  expect(Object.keys(digestLog(log))).toStrictEqual(["1", "2", "3"]);
 });
 
-test("logs that were shortened at different places are compared at the same entries", () => {
+test("logs compacted at different indexes are sampled at the same indexes", () => {
   const [short, long] = [logOf(3_000, 3_000, String), logOf(3_000, 3_000, String)];
   short.compact(700);
 
-  expect(Object.keys(pastOf(short))).toStrictEqual(["701", "1024", "1536", "2048", "2560"]);
-  expect(Object.keys(pastOf(long)).slice(62)).toStrictEqual([
+  expect(Object.keys(digestLog(short))).toStrictEqual(["701", "1024", "1536", "2048", "2560"]);
+  expect(Object.keys(digestLog(long)).slice(62)).toStrictEqual([
     "63",
     "64",
     "512",
@@ -77,26 +78,26 @@ test("logs that were shortened at different places are compared at the same entr
 const [B, C] = [parseNodeId("b"), parseNodeId("c")];
 
 test.each([
-  ["two others that are alike", { b: 5, c: 5 }, NONE, B],
-  ["two others, and follows nobody of them", { b: 5, c: 5 }, parseNodeId("a"), B],
-  ["one of two, even if it leads", { b: 5, c: null }, B, null],
-  ["the only one that answers, which leads", { b: 5 }, B, B],
-  ["the only one that answers, which does not lead", { b: 5 }, NONE, null],
-  ["nobody", { b: null, c: null }, B, null],
+  ["both peers, without a leader", { b: 5, c: 5 }, NONE, B],
+  ["both peers, while it is the leader", { b: 5, c: 5 }, parseNodeId("a"), B],
+  ["only the leader of two peers", { b: 5, c: null }, B, null],
+  ["the only responding peer, which leads", { b: 5 }, B, B],
+  ["the only responding peer, which does not lead", { b: 5 }, NONE, null],
+  ["no peer", { b: null, c: null }, B, null],
 ])("a member that differs from %s", (_name, differences, leader, expected) => {
   const ids = { b: B, c: C };
   const compared = Object.entries(differences).map(([name, difference]) => ({
-    member: { id: name === "b" ? ids.b : ids.c, name },
+    id: name === "b" ? ids.b : ids.c,
     difference,
   }));
 
-  expect(whoContradicts(compared, leader)?.member.id ?? null).toBe(expected);
+  expect(findConflict(compared, leader)?.id ?? null).toBe(expected);
 });
 
 test.each([
-  ["a member of another cluster, where the leader was before it moved, is no reason", "b2", 0],
-  ["the leader of the same cluster is one", "a1", 1],
-])("%s to stop", async (_name, clusterOfOther, fatalCount) => {
+  ["another cluster at the leader's old URL is ignored", "b2", undefined],
+  ["the leader of the same cluster is fatal", "a1", "log-divergence"],
+])("a different digest from %s", async (_name, clusterOfOther, code) => {
   const other = createServer((_request, response) => {
     response.setHeader("X-Etcd-Cluster-ID", clusterOfOther);
     response.end('{"1":"2:another"}');
@@ -105,9 +106,8 @@ test.each([
   await once(other, "listening");
   const address = other.address();
   if (address === null || typeof address === "string") throw new Error("no port was given");
-  const onFatal = vi.fn<(error: Error) => void>();
 
-  await comparePasts({
+  const error = await checkDivergence({
     id: C,
     clusterId: parseNodeId("a1"),
     clock: {
@@ -116,13 +116,12 @@ test.each([
         return () => {};
       },
     },
-    tls: null,
-    own: () => ({ 1: "2:own" }),
+    config: memberConfig(""),
+    digest: () => ({ 1: "2:own" }),
     leader: () => B,
     members: () => [{ id: B, name: "b", peerUrls: [`http://127.0.0.1:${address.port}`], clientUrls: [] }],
-    isClosing: () => false,
-    onFatal,
+    isCancelled: () => false,
   });
 
-  expect(onFatal).toHaveBeenCalledTimes(fatalCount);
+  expect(error?.fields.code).toBe(code);
 });

@@ -1,5 +1,5 @@
-// Who belongs to the cluster, as of the applied index. The truth is in the store under /0, because
-// it must be in snapshots; this keeps the same in memory and changes both together.
+// The cluster membership and version at the applied index. The store holds them under /0, so that snapshots
+// include them. This class caches them and updates both copies together.
 
 import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
@@ -7,65 +7,55 @@ import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
 import { isLearnerIn, parseAttributes, parseRaftAttributes, raftAttributesJson } from "./member.ts";
 import { MemberError, type Member } from "../server-api.ts";
 import { ClusterDataError } from "../errors.ts";
-import { isLowerRelease, isVersion } from "./versions.ts";
+import { isLowerRelease, isVersion, NEWER_KVD_REQUIRED, requiresNewerKvd } from "./versions.ts";
 
-/** What a store has from the start: the cluster's own keys, and those of clients. */
+/** The initial directories of a store: /0 for cluster metadata and /1 for client keys. */
 export const NAMESPACES: readonly string[] = ["/0", "/1"];
 
 const MEMBERS = "/0/members";
 const REMOVED = "/0/removed_members";
-const VERSION = "/0/version";
 const ID = /\/[0-9a-f]{1,16}$/;
 
-/** How 2.3.8 recognises what a member publishes: wherever it stands in a path, also in that of a client's key. */
+/** etcd 2.3.8's pattern for published attributes. It is unanchored, so it also matches client keys. */
 const PUBLISHING = /\/0\/members\/[0-9a-f]{1,16}\/attributes/i;
-/** Whom it takes for the one who publishes: the last component but one. */
+/** etcd 2.3.8 takes the second-to-last path component as the publishing member's ID. */
 const PUBLISHER = /\/0*([0-9a-f]{1,16})\/[^/]*$/i;
 
 const UNPUBLISHED: Pick<Member, "name" | "clientUrls"> = { name: "", clientUrls: [] };
 
-/** Where a member publishes its name and client URLs. */
+/** The key at which a member publishes its name and client URLs. */
 export function attributesPath(id: NodeId): string {
   return `${MEMBERS}/${id}/attributes`;
 }
 
-/** Where the leader writes the cluster's version. */
-export const VERSION_PATH: string = VERSION;
+/** The key at which the leader writes the cluster version. */
+export const VERSION_PATH = "/0/version";
 
-/** The cluster version while all members are of that release. */
+/** The cluster version of an etcd 3.5 cluster. */
 export const ETCD_35 = "3.5.0";
 
-/** The membership of one cluster as one member has applied it. */
+export interface ClusterOptions {
+  /** Called for each cluster version that is set. */
+  readonly onVersion: (version: string, previous: string | null) => void;
+  readonly ownVersion: string;
+  /** Treat an etcd version above `ownVersion` as undecided, so that the next leader replaces it. */
+  readonly forgetsNewerVersions: boolean;
+}
+
+/** The membership of the cluster, as this member has applied it. */
 export class Cluster {
   readonly id: NodeId;
   readonly #store: Store;
-  readonly #onVersion: (version: string, previous: string | null) => void;
+  readonly #options: ClusterOptions;
   #members = new Map<NodeId, Member>();
   #removed = new Set<NodeId>();
   #version: string | null = null;
   #sorted: readonly Member[] | null = null;
 
-  readonly #ownVersion: string;
-  readonly #forgetsNewerVersions: boolean;
-
-  /**
-   * `onVersion` hears of each cluster version that is set, and of the one before. With `forgetsNewerVersions`
-   * one that is above `ownVersion` counts as undecided, so that the next leader sets another.
-   */
-  constructor(
-    id: NodeId,
-    store: Store,
-    options: {
-      readonly onVersion: (version: string, previous: string | null) => void;
-      readonly ownVersion: string;
-      readonly forgetsNewerVersions: boolean;
-    },
-  ) {
+  constructor(id: NodeId, store: Store, options: ClusterOptions) {
     this.id = id;
     this.#store = store;
-    this.#onVersion = options.onVersion;
-    this.#ownVersion = options.ownVersion;
-    this.#forgetsNewerVersions = options.forgetsNewerVersions;
+    this.#options = options;
   }
 
   /** `2.3.0`, or null while undecided. */
@@ -73,7 +63,7 @@ export class Cluster {
     return this.#version;
   }
 
-  /** Ascending by numeric id. */
+  /** Sorted by numeric ID. */
   members(): readonly Member[] {
     this.#sorted ??= [...this.#members.values()].toSorted((a, b) => compareNodeIds(a.id, b.id));
     return this.#sorted;
@@ -87,58 +77,56 @@ export class Cluster {
     return this.#removed.has(id);
   }
 
-  /** Members that are known before any entry has been applied: those a joining or a new member was told of. */
+  /** Adds members that a joining or bootstrapping member knows before it has applied any entry. */
   learn(members: readonly Member[]): void {
     for (const member of members) this.#put(member);
   }
 
-  /** Reads everything anew from the store, after it was replaced. */
+  /** Reloads the cache after a snapshot has replaced the store's contents. */
   recover(): void {
     this.#members = new Map();
     this.#removed = new Set();
     this.#sorted = null;
-    for (const member of this.#storedMembers()) this.#members.set(member.id, member);
-    for (const node of this.#children(REMOVED)) this.#removed.add(idOf(node));
-    const version = this.#valueOf(VERSION);
+    for (const member of storedMembers(this.#store)) this.#members.set(member.id, member);
+    for (const node of childrenWithIds(this.#store, REMOVED)) this.#removed.add(idOf(node));
+    const version = this.#valueOf(VERSION_PATH);
     this.#version = version === null ? null : this.#acceptVersion(version);
   }
 
-  /** Whether an addition may be applied. @throws {MemberError} */
+  /** Validates an addition. @throws {MemberError} */
   checkAdd(member: Member, isLearner: boolean = false): void {
     this.#checkNotRemoved(member.id);
-    if (this.#stored(member.id)) throw new MemberError("E_ID_EXISTS", "etcdserver: ID exists");
+    if (this.#isStored(member.id)) throw new MemberError("E_ID_EXISTS", "etcdserver: ID exists");
     this.#checkUrlsFree(member);
-    if (isLearner && this.#storedMembers().some(({ id }) => this.#isLearner(id)))
+    if (isLearner && storedMembers(this.#store).some(({ id }) => this.#isLearner(id)))
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: too many learner members in cluster");
   }
 
   /**
-   * Whether a member may get a vote that it has not had. A forced start goes by raft: new peer URLs take the note away that
-   * one is a learner, as in etcd.
+   * Validates a learner's promotion. A forced start skips the learner check and relies on raft's
+   * configuration, because a peer URL update clears the stored learner flag, as in etcd.
    *
    * @throws {MemberError}
    */
   checkPromote(id: NodeId, isForced: boolean = false): void {
-    this.#checkNotRemoved(id);
-    if (!this.#stored(id)) throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
+    this.checkExists(id);
     if (!isForced && !this.#isLearner(id))
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: can only promote a learner member");
   }
 
-  /** Whether a removal may be applied. @throws {MemberError} */
-  checkRemove(id: NodeId): void {
+  /** Checks that `id` is a current member. @throws {MemberError} */
+  checkExists(id: NodeId): void {
     this.#checkNotRemoved(id);
-    if (!this.#stored(id)) throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
+    if (!this.#isStored(id)) throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
   }
 
-  /** Whether new peer URLs may be applied. @throws {MemberError} */
+  /** Validates a peer URL update. @throws {MemberError} */
   checkUpdate(member: Member): void {
-    this.#checkNotRemoved(member.id);
-    if (!this.#stored(member.id)) throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
+    this.checkExists(member.id);
     this.#checkUrlsFree(member);
   }
 
-  /** One store index. */
+  /** Uses one store index. */
   add(member: Member, isLearner: boolean = false): void {
     this.#store.create(`${MEMBERS}/${member.id}/raftAttributes`, {
       dir: false,
@@ -146,13 +134,13 @@ export class Cluster {
       unique: false,
       expiration: null,
     });
-    // What a member published survives in memory when the log is replayed over a learned list.
+    // Keep the published attributes if the log is replayed over a list from `learn`.
     const known = this.#members.get(member.id);
     const named = member.name === "" && known !== undefined;
     this.#put(named ? { ...member, name: known.name, clientUrls: known.clientUrls } : member);
   }
 
-  /** Two store indexes: the member goes, the memory of its removal comes. */
+  /** Deletes the member and writes its tombstone. Uses two store indexes. */
   remove(id: NodeId): void {
     this.#store.delete(`${MEMBERS}/${id}`, { dir: true, recursive: true });
     this.#store.create(`${REMOVED}/${id}`, { dir: false, value: "", unique: false, expiration: null });
@@ -161,13 +149,13 @@ export class Cluster {
     this.#sorted = null;
   }
 
-  /** One store index: the note that it was a learner goes. */
+  /** Clears the learner flag. Uses one store index. */
   promote(id: NodeId): void {
-    const member = this.#storedMembers().find((one) => one.id === id);
+    const member = storedMembers(this.#store).find((one) => one.id === id);
     this.updatePeerUrls(id, member?.peerUrls ?? []);
   }
 
-  /** One store index. */
+  /** Uses one store index. */
   updatePeerUrls(id: NodeId, peerUrls: readonly string[]): void {
     this.#store.update(`${MEMBERS}/${id}/raftAttributes`, {
       value: raftAttributesJson(peerUrls),
@@ -179,16 +167,17 @@ export class Cluster {
   }
 
   /**
-   * Notices a plain PUT before it reaches the store.
+   * Updates the cache for an unconditional PUT, before the store applies it.
    *
-   * @returns false when nothing may be stored: 2.3.8 drops what a removed member publishes, and what looks like it.
-   * @throws {ClusterDataError} when the cluster's version is above ours.
+   * @returns false if the PUT must be dropped, as etcd 2.3.8 drops any that looks like a removed member's
+   * attributes.
+   * @throws {ClusterDataError} if it sets an unsupported cluster version.
    */
   beforePut(path: string, value: string): boolean {
-    if (path === VERSION) {
+    if (path === VERSION_PATH) {
       const previous = this.#version;
       this.#version = this.#acceptVersion(value);
-      if (this.#version !== null) this.#onVersion(value, previous);
+      if (this.#version !== null) this.#options.onVersion(value, previous);
       return true;
     }
     if (!PUBLISHING.test(path)) return true;
@@ -197,23 +186,29 @@ export class Cluster {
     const nodeId = parseNodeId(id);
     if (this.#removed.has(nodeId)) return false;
     const known = this.#members.get(nodeId);
-    // Elsewhere it is a client's key, which must not change who is who.
+    // Any other matching path is a client's key and must not change a member.
     if (known !== undefined && path === attributesPath(nodeId))
       this.#put({ ...known, ...(parseAttributes(value) ?? UNPUBLISHED) });
     return true;
   }
 
   /**
-   * What holds after `version` was set: a member must not serve a cluster whose features it does not have. What is no
-   * version counts as undecided, here and after a restart, and the leader sets another.
+   * Returns the effective cluster version, or throws if this member lacks the features of `version`. A
+   * malformed version counts as undecided, now and after a restart, so that the leader replaces it.
    */
   #acceptVersion(version: string): string | null {
     if (!isVersion(version)) return null;
-    if (!isLowerRelease(this.#ownVersion, version)) return version;
-    if (this.#forgetsNewerVersions) return null;
+    if (requiresNewerKvd(version)) {
+      const { message, code } = NEWER_KVD_REQUIRED;
+      throw new ClusterDataError(message, { code, clusterVersion: version });
+    }
+    const { ownVersion, forgetsNewerVersions } = this.#options;
+    if (!isLowerRelease(ownVersion, version)) return version;
+    if (forgetsNewerVersions) return null;
+    const hint = "use --etcd3-peers alongside etcd 3 members, or --take-over-v3-data if all members are kvd";
     throw new ClusterDataError(
-      `cluster cannot be downgraded (current version: ${this.#ownVersion} is lower than determined cluster version: ${version}): ` +
-        "start with --etcd3-peers beside members of etcd 3, and with --take-over-v3-data when all members are kvd",
+      `cluster cannot be downgraded (current version: ${ownVersion} is lower than determined cluster version: ${version})`,
+      { code: "cluster-downgrade", hint },
     );
   }
 
@@ -229,7 +224,7 @@ export class Cluster {
   }
 
   #checkUrlsFree(member: Member): void {
-    for (const other of this.#storedMembers()) {
+    for (const other of storedMembers(this.#store)) {
       if (other.id === member.id) continue;
       if (other.peerUrls.some((url) => member.peerUrls.includes(url))) {
         throw new MemberError("E_PEER_URL_EXISTS", "etcdserver: peerURL exists");
@@ -237,36 +232,34 @@ export class Cluster {
     }
   }
 
-  #stored(id: NodeId): boolean {
-    return this.#storedMembers().some((member) => member.id === id);
+  #isStored(id: NodeId): boolean {
+    return storedMembers(this.#store).some((member) => member.id === id);
   }
 
   #isLearner(id: NodeId): boolean {
     return isLearnerIn(this.#valueOf(`${MEMBERS}/${id}/raftAttributes`) ?? "");
   }
 
-  #storedMembers(): readonly Member[] {
-    return this.#children(MEMBERS)
-      .map(memberOf)
-      .filter((member) => member !== null);
-  }
-
-  /** The nodes that are called as members are. */
-  #children(path: string): readonly NodeExtern[] {
-    return this.#get(path)?.nodes?.filter(({ key }) => ID.test(key)) ?? [];
-  }
-
   #valueOf(path: string): string | null {
-    return this.#get(path)?.value ?? null;
+    return nodeAt(this.#store, path)?.value ?? null;
   }
+}
 
-  #get(path: string): NodeExtern | null {
-    try {
-      return this.#store.get(path, { recursive: true, sorted: true }).node;
-    } catch (error) {
-      if (error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound) return null;
-      throw error;
-    }
+/** Reads the members from a store. */
+export function storedMembers(store: Store): readonly Member[] {
+  return childrenWithIds(store, MEMBERS).flatMap((node) => memberOf(node) ?? []);
+}
+
+function childrenWithIds(store: Store, path: string): readonly NodeExtern[] {
+  return nodeAt(store, path)?.nodes?.filter(({ key }) => ID.test(key)) ?? [];
+}
+
+function nodeAt(store: Store, path: string): NodeExtern | null {
+  try {
+    return store.get(path, { recursive: true, sorted: true }).node;
+  } catch (error) {
+    if (error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound) return null;
+    throw error;
   }
 }
 
@@ -275,8 +268,8 @@ function idOf(node: NodeExtern): NodeId {
 }
 
 /**
- * The member that a node describes; null when it has no addresses at all. What cannot be read counts as not said: every
- * member reads it alike, and none may fail of it.
+ * Parses a stored member; null if it has no raftAttributes. Malformed values count as absent, so that all
+ * members read them identically and none crashes.
  */
 function memberOf(node: NodeExtern): Member | null {
   const valueOf = (name: string): string | null =>

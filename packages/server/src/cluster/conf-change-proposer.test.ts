@@ -4,20 +4,20 @@ import type { SubmitOutcome } from "@kv/raft/node";
 import { beforeEach, expect, test } from "vitest";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { ManualClock } from "../testing/manual-clock.ts";
-import { Membership } from "./membership.ts";
+import { ConfChangeProposer } from "./conf-change-proposer.ts";
 
 let clock: ManualClock;
 let term: number;
 let answer: SubmitOutcome;
 let submitted: ConfChange[];
-let membership: Membership;
+let membership: ConfChangeProposer;
 
 beforeEach(() => {
   clock = new ManualClock();
   term = 2;
   answer = "ok";
   submitted = [];
-  membership = new Membership({
+  membership = new ConfChangeProposer({
     ids: new IdGenerator(parseNodeId("1"), 0),
     timeoutMs: 7_000,
     submit: (change) => {
@@ -40,7 +40,7 @@ function settleLast(): void {
   membership.settle(submitted.at(-1)?.id ?? "", null);
 }
 
-test("a change that is asked for while there is no leader waits for one", async () => {
+test("a change waits until there is a leader", async () => {
   answer = "dropped";
   const outcome = remove();
   clock.advance(3_000);
@@ -52,7 +52,7 @@ test("a change that is asked for while there is no leader waits for one", async 
   expect(await outcome).toBe("done");
 });
 
-test("a change that is lost with its leader is proposed again, once, when the next term has begun", async () => {
+test("a change lost with its leader is proposed once more in the next term", async () => {
   const outcome = remove();
   membership.termBegan(2);
   clock.advance(1_000);
@@ -70,7 +70,7 @@ test("a change that is lost with its leader is proposed again, once, when the ne
   expect(submitted).toHaveLength(2);
 });
 
-test("a removal of which the leader has made nothing is asked for again until it is applied", async () => {
+test("a removal that the leader drops is retried until it is applied", async () => {
   const outcome = remove();
   clock.advance(1_500);
   expect(submitted).toHaveLength(2);
@@ -83,7 +83,7 @@ test("a removal of which the leader has made nothing is asked for again until it
   expect(await outcome).toBe("done");
 });
 
-test("other addresses are asked for once: somebody else may have changed them since", async () => {
+test("a peer URL update is not retried, because it could undo a later update", async () => {
   const outcome = membership.change(ConfChangeType.UpdateNode, parseNodeId("a"), null);
   clock.advance(5_000);
 
@@ -92,7 +92,7 @@ test("other addresses are asked for once: somebody else may have changed them si
   await outcome;
 });
 
-test("a change that the driver gives back is proposed again", () => {
+test("a change that the raft node returns is proposed again", () => {
   void remove();
   membership.returned(submitted);
   clock.advance(100);
@@ -110,7 +110,7 @@ test("a change that may be in a snapshot is not proposed again: its outcome is u
   expect(await outcome).toMatchObject({ code: "E_TIMEOUT" });
 });
 
-test("changes go one after the other: the leader makes nothing of a second one before the first is applied", async () => {
+test("changes are serialized, because the leader drops a change while another is pending", async () => {
   const outcomes = [remove(), remove(), remove()];
   clock.advance(1_000);
   expect(submitted).toHaveLength(1);
@@ -125,7 +125,7 @@ test("changes go one after the other: the leader makes nothing of a second one b
   expect(await Promise.all(outcomes)).toStrictEqual(["done", "done", "done"]);
 });
 
-test("a change whose turn never came is not proposed after its client has gone", async () => {
+test("a queued change is not proposed after it has timed out", async () => {
   const outcomes = [remove(), remove()];
   clock.advance(7_000);
   await Promise.all(outcomes);

@@ -1,6 +1,6 @@
-// Changes of who belongs to the cluster: proposed here, decided when applied. While there is no leader they wait, and
-// what is lost with a leader is proposed again, by the rule of `Proposals`: in the log in its term, or not at all. They go
-// one at a time, because the leader makes nothing of a change that comes before the last one is applied.
+// Proposes conf changes and waits until they are applied. A change waits while there is no leader. A change
+// lost with a leader is proposed again, by the same rule as in `Proposals`: it enters the log in the term it
+// was sent in, or never. Changes are serialized, because the leader drops one while another is pending.
 
 import { ConfChangeType, type ConfChange, type NodeId } from "@kv/raft";
 import type { SubmitOutcome } from "@kv/raft/node";
@@ -9,47 +9,47 @@ import { type IdGenerator, idToHex } from "../requests/id-generator.ts";
 import { encodeMemberContext } from "./member.ts";
 import { MemberError, type Member } from "../server-api.ts";
 
-/** Instead of a term, for a change that is in no log yet. Terms begin at 1. */
-const IN_NO_TERM = 0;
+/** The `sentIn` of a change that is not in any log yet. Terms start at 1. */
+const NOT_SENT = 0;
 
-/** Short beside an election, and no work beside what a heartbeat takes. */
+/** Short compared with an election, and cheap compared with heartbeats. */
 const RETRY_MS = 100;
 
-/** Long beside what a change takes, and short beside the patience of who waits. */
+/** Longer than a conf change normally takes, and shorter than the caller's timeout. */
 const REPEAT_MS = 1_500;
 
-export interface MembershipDeps {
+export interface ConfChangeProposerDeps {
   readonly ids: IdGenerator;
   readonly timeoutMs: number;
-  /** Proposes in the present term or not at all. */
+  /** Proposes in the current term or not at all. */
   readonly submit: (change: ConfChange) => SubmitOutcome;
-  /** The present term of raft. */
+  /** Raft's current term. */
   readonly term: () => number;
-  /** Calls back once after a delay, unless the returned function is called. */
+  /** Sets a timer and returns a function that cancels it. */
   readonly after: (delayMs: number, callback: () => void) => () => void;
 }
 
-interface Waiting {
+interface PendingChange {
   readonly change: ConfChange;
   readonly settle: (outcome: ConfChangeOutcome) => void;
   sentIn: number;
 }
 
-/** Proposed configuration changes of this member that wait to be applied. */
-export class Membership {
-  /** By the id in hex, as configuration changes print it. */
-  readonly #waiting = new Map<string, Waiting>();
-  readonly #deps: MembershipDeps;
+/** This member's pending conf changes. */
+export class ConfChangeProposer {
+  /** Keyed by the request ID in hex, as in `ConfChange.id`. */
+  readonly #pending = new Map<string, PendingChange>();
+  readonly #deps: ConfChangeProposerDeps;
   #stopped = false;
 
-  constructor(deps: MembershipDeps) {
+  constructor(deps: ConfChangeProposerDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Proposes a change and waits until it is applied here.
+   * Proposes a change and waits until this member has applied it.
    *
-   * @throws {MemberError} why it was refused; `E_TIMEOUT` when its outcome is unknown.
+   * @throws {MemberError} if the change is rejected; `E_TIMEOUT` if its outcome is unknown.
    */
   change(type: ConfChangeType, nodeId: NodeId, member: Member | null): Promise<void> {
     if (this.#stopped) return Promise.reject(stoppedError());
@@ -65,79 +65,79 @@ export class Membership {
         if (outcome === null) resolve();
         else reject(outcome);
       };
-      const waiting = { change, settle, sentIn: IN_NO_TERM };
-      this.#waiting.set(id, waiting);
-      if (this.#waiting.size === 1) this.#submit(waiting);
+      const pending = { change, settle, sentIn: NOT_SENT };
+      this.#pending.set(id, pending);
+      if (this.#pending.size === 1) this.#submit(pending);
     });
   }
 
-  /** Answers who waits for a change, if somebody here does. */
+  /** Completes the change, if this member proposed it. */
   settle(id: string, outcome: ConfChangeOutcome): void {
-    const waiting = this.#waiting.get(id);
-    this.#waiting.delete(id);
-    waiting?.settle(outcome);
-    // From inside the loop nothing can be proposed; in the next turn it can.
-    if (waiting !== undefined && this.#waiting.size > 0) this.#deps.after(0, () => this.#submitFirst(1));
+    const pending = this.#pending.get(id);
+    this.#pending.delete(id);
+    pending?.settle(outcome);
+    // Deferred, because raft accepts no proposal from inside its loop.
+    if (pending !== undefined && this.#pending.size > 0) this.#deps.after(0, () => this.#submitFirst(1));
   }
 
-  /** An entry of `term` was applied, the first one: what was proposed in older terms and still waits is lost. */
+  /** Called when the first entry of `term` is applied: pending changes from older terms are lost. */
   termBegan(term: number): void {
     this.#submitFirst(term);
   }
 
-  /** The driver gives back what it has not proposed. */
+  /** Retries changes that the raft node returned without proposing them. */
   returned(changes: readonly ConfChange[]): void {
     for (const { id } of changes) {
-      const waiting = this.#waiting.get(id);
-      if (waiting !== undefined) this.#submitLater(waiting);
+      const pending = this.#pending.get(id);
+      if (pending !== undefined) this.#submitLater(pending);
     }
   }
 
-  /** A snapshot has taken the place of entries up to `term`: what was proposed until then may be in it. */
+  /** Called when a snapshot replaces entries up to `term`. Changes that it may contain are not retried. */
   replacedThrough(term: number): void {
-    for (const waiting of this.#waiting.values())
-      if (waiting.sentIn !== IN_NO_TERM && waiting.sentIn <= term) waiting.sentIn = Number.POSITIVE_INFINITY;
+    for (const pending of this.#pending.values())
+      if (pending.sentIn !== NOT_SENT && pending.sentIn <= term) pending.sentIn = Number.POSITIVE_INFINITY;
   }
 
-  /** Answers everyone who waits that the server stops. */
+  /** Rejects all pending changes with `E_STOPPED`. */
   stop(): void {
     this.#stopped = true;
-    for (const id of this.#waiting.keys()) this.settle(id, stoppedError());
+    for (const id of this.#pending.keys()) this.settle(id, stoppedError());
   }
 
-  /** Proposes the one whose turn it is, unless it was sent in `term` or later. */
+  /** Proposes the oldest pending change, unless it was sent in `term` or later. */
   #submitFirst(term: number): void {
-    const [first] = this.#waiting.values();
+    const [first] = this.#pending.values();
     if (first !== undefined && first.sentIn < term) this.#submit(first);
   }
 
-  #submit(waiting: Waiting): void {
-    if (this.#deps.submit(waiting.change) !== "ok") {
-      this.#submitLater(waiting);
+  #submit(pending: PendingChange): void {
+    if (this.#deps.submit(pending.change) !== "ok") {
+      this.#submitLater(pending);
       return;
     }
-    waiting.sentIn = this.#deps.term();
-    if (waiting.change.type !== ConfChangeType.UpdateNode) this.#repeat(waiting, waiting.sentIn);
+    pending.sentIn = this.#deps.term();
+    if (pending.change.type !== ConfChangeType.UpdateNode) this.#repeat(pending, pending.sentIn);
   }
 
   /**
-   * A leader makes nothing of a change either while it has not applied what it found in its log when it was elected, and
-   * tells nobody. An id is added once and removed once, whoever asks how often, so these may be asked for again; addresses
-   * may have been changed by somebody else meanwhile.
+   * Proposes a change again after a delay, because a new leader silently drops conf changes until it has
+   * applied its log. Additions and removals are idempotent. Updates are not repeated: they could undo a later
+   * update.
    */
-  #repeat(waiting: Waiting, sentIn: number): void {
+  #repeat(pending: PendingChange, sentIn: number): void {
     this.#deps.after(REPEAT_MS, () => {
-      const isOwed = this.#waiting.get(waiting.change.id) === waiting && waiting.sentIn === sentIn;
-      if (isOwed) this.#submit(waiting);
+      const isStillPending = this.#pending.get(pending.change.id) === pending && pending.sentIn === sentIn;
+      if (isStillPending) this.#submit(pending);
     });
   }
 
-  /** There is no leader, or it takes nothing at the moment. */
-  #submitLater(waiting: Waiting): void {
-    waiting.sentIn = IN_NO_TERM;
+  /** Retries a change while there is no leader, or the leader accepts no proposals. */
+  #submitLater(pending: PendingChange): void {
+    pending.sentIn = NOT_SENT;
     this.#deps.after(RETRY_MS, () => {
-      const isOwed = this.#waiting.get(waiting.change.id) === waiting && waiting.sentIn === IN_NO_TERM;
-      if (isOwed) this.#submit(waiting);
+      const isStillPending = this.#pending.get(pending.change.id) === pending && pending.sentIn === NOT_SENT;
+      if (isStillPending) this.#submit(pending);
     });
   }
 }

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryServer } from "../http/testing/memory-server.ts";
 import { memberStatus, parseMemberStatus } from "./member-status.ts";
 
-test("a member tells how it is where the system does not say how much memory it uses now", () => {
+test("a member reports its status even if its current RSS is unavailable", () => {
   const rss = vi.spyOn(process.memoryUsage, "rss").mockImplementation(() => {
     throw new Error("EMFILE: too many open files, uv_resident_set_memory");
   });

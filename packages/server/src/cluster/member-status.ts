@@ -1,33 +1,36 @@
-// How a member is, in its own words: `GET /kv/status` of the peer port.
+// The status that a member reports at `GET /kv/status` on its peer port.
 
-import process from "node:process";
 import { NONE, Role } from "@kv/raft";
 import { z } from "zod";
+import { residentMemoryBytes } from "../memory/gc-pacer.ts";
 import type { FollowerStats, Server } from "../server-api.ts";
+import { parseJsonObject } from "./member.ts";
 
-/** What a member tells about itself. Times are milliseconds, ids those of members. */
+/** A member's self-reported status. Durations are in milliseconds. */
 export interface MemberStatus {
   readonly id: string;
   readonly role: "leader" | "follower" | "candidate";
   readonly term: number;
-  /** Whom it follows; null when nobody. */
+  /** The leader's member ID, or null if there is none. */
   readonly leader: string | null;
   readonly commit: number;
   readonly etcdIndex: number;
   readonly uptimeMs: number;
   readonly memoryBytes: number;
+  /** The memory budget that peers must respect. Reported only on the peer port, and not by older releases. */
+  readonly memoryBudgetBytes?: number;
   readonly version: string;
-  /** How long it has led; null when it does not. */
+  /** Time since it became the leader; null on other members. */
   readonly leadingMs: number | null;
-  /** The others, as the leader sees them; null elsewhere. */
+  /** Replication status by member ID; null unless this member is the leader. */
   readonly followers: Readonly<Record<string, FollowerStatus>> | null;
 }
 
-/** A member as its leader sees it. */
+/** A follower's replication status, as the leader sees it. */
 export interface FollowerStatus {
-  /** Committed entries that it is not known to have. */
+  /** Lag: the number of committed entries that the follower has not acknowledged. */
   readonly behind: number;
-  /** How long it took to answer the leader's last probe; null when it did not yet. */
+  /** Round-trip time of the leader's last probe; null before the first response. */
   readonly latencyMs: number | null;
 }
 
@@ -42,27 +45,24 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   etcdIndex: count,
   uptimeMs: count,
   memoryBytes: count,
+  memoryBudgetBytes: count.exactOptional(),
   version: z.string(),
   leadingMs: count.nullable(),
   followers: z.record(z.string(), z.object({ behind: count, latencyMs: count.nullable() })).nullable(),
 });
 
-/** Null for what this release cannot read: a later one may tell it in another way. */
+/** Returns null for an unknown format, which a later release may send. */
 export function parseMemberStatus(text: string): MemberStatus | null {
-  try {
-    return statusSchema.safeParse(JSON.parse(text)).data ?? null;
-  } catch {
-    return null;
-  }
+  return statusSchema.safeParse(parseJsonObject(text)).data ?? null;
 }
 
-/** What a member can be asked for its status. */
+/** The part of a server that its status is built from. */
 export type StatusSource = Pick<
   Server,
   "id" | "leader" | "etcdIndex" | "version" | "raftStatus" | "selfStats" | "leaderStats"
 >;
 
-/** The status of this member now. */
+/** Returns this member's current status. */
 export function memberStatus(server: StatusSource, nowMs: number): MemberStatus {
   const { term, role, commit } = server.raftStatus();
   const { startTimeMs, leaderStartTimeMs } = server.selfStats();
@@ -75,23 +75,11 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     commit,
     etcdIndex: server.etcdIndex,
     uptimeMs: Math.max(0, nowMs - startTimeMs),
-    memoryBytes: memoryBytes(),
+    memoryBytes: residentMemoryBytes(),
     version: server.version,
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };
-}
-
-/**
- * What a member does not tell makes it look as if it were away. The present figure takes a file of /proc; without that, or without a
- * descriptor for it, the system knows the highest one.
- */
-function memoryBytes(): number {
-  try {
-    return process.memoryUsage.rss();
-  } catch {
-    return process.resourceUsage().maxRSS * 1_024;
-  }
 }
 
 function followersOf(server: StatusSource): MemberStatus["followers"] {

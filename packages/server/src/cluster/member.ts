@@ -1,4 +1,4 @@
-// Who a member is: its ids, and the three JSON texts in which the cluster keeps it.
+// Member and cluster IDs, and the three JSON encodings in which the cluster stores a member.
 
 import { createHash } from "node:crypto";
 import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
@@ -7,10 +7,7 @@ import { quoteJson } from "@kv/store";
 import type { Member } from "../server-api.ts";
 import { compareBytewise } from "./urls.ts";
 
-/**
- * The id of a member: a hash of its peer URLs and the cluster's token; for one that is added later
- * the token is empty and the Unix time in seconds takes its place.
- */
+/** Hashes the peer URLs and the cluster token. A member added later uses an empty token and the Unix time. */
 export function memberId(peerUrls: readonly string[], token: string, unixSeconds: number | null): NodeId {
   const hash = createHash("sha1");
   for (const url of peerUrls.toSorted(compareBytewise)) hash.update(url);
@@ -19,7 +16,7 @@ export function memberId(peerUrls: readonly string[], token: string, unixSeconds
   return nodeIdFromBigInt(hash.digest().readBigUInt64BE(0));
 }
 
-/** The id of a cluster: a hash of its first members' ids. It never changes afterwards. */
+/** Hashes the IDs of the initial members. A cluster's ID never changes. */
 export function clusterId(members: readonly NodeId[]): NodeId {
   const hash = createHash("sha1");
   const bytes = Buffer.alloc(8);
@@ -30,12 +27,12 @@ export function clusterId(members: readonly NodeId[]): NodeId {
   return nodeIdFromBigInt(hash.digest().readBigUInt64BE(0));
 }
 
-/** A member that has not told its name and client URLs yet. */
+/** A member that has not published its client URLs yet. */
 export function newMember(id: NodeId, peerUrls: readonly string[], name = ""): Member {
   return { id, name, peerUrls: peerUrls.toSorted(compareBytewise), clientUrls: [] };
 }
 
-/** The context of a configuration change. The id is a bare 64-bit number, as etcd writes it. */
+/** Encodes the context of a conf change. The ID is a bare 64-bit number, as in etcd. */
 export function encodeMemberContext(member: Member): Uint8Array {
   const name = member.name === "" ? "" : `,"name":${quoteJson(member.name)}`;
   const clients = member.clientUrls.length === 0 ? "" : `,"clientURLs":${listJson(member.clientUrls)}`;
@@ -44,20 +41,16 @@ export function encodeMemberContext(member: Member): Uint8Array {
   );
 }
 
-/** The context by which etcd 3.4 gives a learner its vote. */
+/** Encodes the context with which etcd 3.4 promotes a learner. */
 export function encodePromotionContext(id: NodeId): Uint8Array {
   return Buffer.from(`{"id":${nodeIdToBigInt(id)},"peerURLs":null,"isPromote":true}`);
 }
 
-/**
- * Reads the context of a configuration change.
- *
- * @returns null when it is not what etcd writes there.
- */
+/** Decodes the context of a conf change; null if it is not in etcd's format. */
 export function decodeMemberContext(context: Uint8Array): Member | null {
   const text = Buffer.from(context).toString("utf8");
   const id = /"id"\s*:\s*(\d{1,20})/.exec(text)?.[1];
-  const fields = parseObject(text);
+  const fields = parseJsonObject(text);
   if (id === undefined || fields === null) return null;
   return {
     id: nodeIdFromBigInt(BigInt.asUintN(64, BigInt(id))),
@@ -67,9 +60,9 @@ export function decodeMemberContext(context: Uint8Array): Member | null {
   };
 }
 
-/** What etcd 3.4 says beside of a member that it adds: that one is to have no vote yet, or gets the vote that it has not had. */
+/** Whether an etcd 3.4 context adds a learner or promotes one. */
 export function learnerStepOf(context: Uint8Array): "addition" | "promotion" | null {
-  const fields = parseObject(Buffer.from(context).toString("utf8"));
+  const fields = parseJsonObject(Buffer.from(context).toString("utf8"));
   if (fields?.["isPromote"] === true) return "promotion";
   return fields?.["isLearner"] === true ? "addition" : null;
 }
@@ -88,20 +81,20 @@ export function attributesJson(name: string, clientUrls: readonly string[]): str
   return `{${parts.join(",")}}`;
 }
 
-/** The peer URLs in a raftAttributes value, or null when it is not one. */
+/** The peer URLs in a raftAttributes value, or null if it is malformed. */
 export function parseRaftAttributes(value: string): readonly string[] | null {
-  const fields = parseObject(value);
+  const fields = parseJsonObject(value);
   return fields === null ? null : strings(fields["peerURLs"]);
 }
 
-/** Whether a raftAttributes value is that of a member of etcd 3 without a vote. */
+/** Whether a raftAttributes value describes an etcd 3 learner. */
 export function isLearnerIn(value: string): boolean {
-  return parseObject(value)?.["isLearner"] === true;
+  return parseJsonObject(value)?.["isLearner"] === true;
 }
 
-/** Name and client URLs in an attributes value, or null when it is not one. */
+/** The name and client URLs in an attributes value, or null if it is malformed. */
 export function parseAttributes(value: string): Pick<Member, "name" | "clientUrls"> | null {
-  const fields = parseObject(value);
+  const fields = parseJsonObject(value);
   if (fields === null) return null;
   return {
     name: typeof fields["name"] === "string" ? fields["name"] : "",
@@ -109,12 +102,13 @@ export function parseAttributes(value: string): Pick<Member, "name" | "clientUrl
   };
 }
 
-function parseObject(text: string): Record<string, unknown> | null {
+/** Returns null if `text` is not a JSON object. */
+export function parseJsonObject(text: string): Record<string, unknown> | null {
   try {
     const parsed: unknown = JSON.parse(text);
     return typeof parsed === "object" && parsed !== null && !Array.isArray(parsed) ? { ...parsed } : null;
   } catch {
-    return null; // the caller decides what a value that is no JSON means
+    return null;
   }
 }
 

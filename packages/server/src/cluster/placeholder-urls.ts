@@ -1,35 +1,35 @@
-// URLs of a member in somebody's program that was told none. Port 0 says that nobody listens there.
+// Placeholder URLs for an embedded member that is configured without any. Port 0 means no listener.
 
 import { MemberError, type Member } from "../server-api.ts";
 
-/** A lone member has no others to hear. */
+/** The default peer URLs. A single member needs no peer listener. */
 export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
 
 const NO_CLIENT_URL = "http://none.invalid:0";
 
 /**
- * What a member tells the others of its client URLs. Never none: by them its cluster knows that it has run, and refuses it when
- * it comes back without its disk.
+ * The client URLs to publish. Never empty: peers use them to tell that the member has run, and to reject it
+ * if it returns without its data.
  */
 export function publishedUrls(clientUrls: readonly string[]): readonly string[] {
   return clientUrls.length > 0 ? clientUrls : [NO_CLIENT_URL];
 }
 
-/** A member as clients are told of it, who would try each of its URLs. */
+/** Hides the placeholder from clients, which would try to connect to it. */
 export function shownToClients(member: Member): Member {
   return member.clientUrls[0] === NO_CLIENT_URL ? { ...member, clientUrls: [] } : member;
 }
 
 /**
- * Where a member has to be known before another one is added, which would not find it: nothing could be written any more.
- * null: it may stay as it is.
+ * Returns the peer URLs to store for `self` before a member is added, or null if no update is needed. The new
+ * member could not reach a placeholder, and the cluster would lose quorum.
  *
- * @param told its `initialAdvertisePeerUrls`: `NO_PEER_URLS` itself where the option was left out.
+ * @param configured `initialAdvertisePeerUrls`, which is `NO_PEER_URLS` itself if the option was omitted.
  * @throws {MemberError} `E_NO_PEER_URL`
  */
-export function urlsBeforeGrowing(self: Member, told: readonly string[]): readonly string[] | null {
+export function urlsBeforeGrowing(self: Member, configured: readonly string[]): readonly string[] | null {
   if (self.peerUrls[0] !== NO_PEER_URLS[0]) return null;
-  if (told !== NO_PEER_URLS) return told[0] === NO_PEER_URLS[0] ? null : told;
-  const cure = "start it with initialAdvertisePeerUrls, and serve its peerHandler there";
-  throw new MemberError("E_NO_PEER_URL", `etcdserver: no other member could reach this one: ${cure}`);
+  if (configured !== NO_PEER_URLS) return configured[0] === NO_PEER_URLS[0] ? null : configured;
+  const hint = "start it with initialAdvertisePeerUrls, and serve its peerHandler there";
+  throw new MemberError("E_NO_PEER_URL", `etcdserver: this member has no peer URL: ${hint}`);
 }

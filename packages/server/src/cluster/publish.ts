@@ -1,4 +1,4 @@
-// After each start a member tells the cluster its name and client URLs.
+// Publishes the member's name and client URLs to the cluster after each start.
 
 import { newRequest } from "../requests/request.ts";
 import { attributesPath } from "./cluster.ts";
@@ -7,6 +7,7 @@ import type { NodeId } from "@kv/raft";
 import type { Member } from "../server-api.ts";
 import type { Logger } from "../logger.ts";
 import type { Proposals } from "../requests/proposals.ts";
+import { reasonOf } from "../errors.ts";
 
 export interface PublishDeps {
   readonly id: NodeId;
@@ -16,30 +17,35 @@ export interface PublishDeps {
   readonly proposals: Proposals;
   readonly logger: Logger;
   readonly isStopped: () => boolean;
-  /** Without a leader a proposal is lost, so each attempt begins when this resolves. */
+  /**
+   * Resolves when a leader is known. Each attempt waits for it, because a proposal without a leader is lost.
+   */
   readonly whenLeaderKnown: () => Promise<void>;
-  /** Resolves when a snapshot has replaced everything: it may contain the entry that is waited for. */
+  /** Resolves when a snapshot has been restored. The snapshot may cover the awaited entry. */
   readonly whenRestored: () => Promise<void>;
   readonly onPublished: () => void;
-  /** What the cluster knows this member as, or null. */
+  /** Returns this member's record in the cluster, or null. */
   readonly known: () => Pick<Member, "name"> | null;
-  /** Resolves a little later; between an attempt that failed and the next. */
+  /** Waits between a failed attempt and the next. */
   readonly pause: () => Promise<void>;
 }
 
-/** Proposes the attributes until they are applied or the server stops. Resolves then; never rejects. */
+/** Proposes the attributes until they are applied or the server stops. Never rejects. */
 export async function publish(deps: PublishDeps): Promise<void> {
   const { id, name, clientUrls, logger } = deps;
-  let isRenameTold = false;
+  let isRenameLogged = false;
   while (!deps.isStopped()) {
-    // One attempt after the other: the next must know how this one ended.
+    // Attempts are sequential, because each depends on the outcome of the previous one.
     await deps.whenLeaderKnown();
-    const former = deps.known()?.name ?? "";
-    if (former !== "" && former !== name && !isRenameTold) {
-      isRenameTold = true;
-      logger.warn(
-        `the data of member ${former} (${id}) is started as ${name}: right after a change of its name, else this is another member's directory`,
-      );
+    const previousName = deps.known()?.name ?? "";
+    if (previousName !== "" && previousName !== name && !isRenameLogged) {
+      isRenameLogged = true;
+      logger.warn("data directory was last used under a different member name", {
+        code: "member-name-changed",
+        member: id,
+        previousName,
+        name,
+      });
     }
     const request = newRequest("PUT", attributesPath(id));
     request.val = attributesJson(name, clientUrls);
@@ -49,7 +55,7 @@ export async function publish(deps: PublishDeps): Promise<void> {
         deps.whenRestored().then(() => false),
       ]);
       if (!isApplied) continue;
-      // Scripts wait for this text.
+      // Scripts wait for this exact text.
       logger.info(
         `published {Name:${name} ClientURLs:[${clientUrls.join(" ")}]} to cluster ${deps.clusterId}`,
       );
@@ -57,7 +63,7 @@ export async function publish(deps: PublishDeps): Promise<void> {
       return;
     } catch (error) {
       if (deps.isStopped()) break;
-      logger.error("publish error", { reason: error instanceof Error ? error.message : String(error) });
+      logger.error("publish error", { code: "publish-failed", reason: reasonOf(error) });
       await deps.pause();
     }
   }

@@ -4,7 +4,9 @@ import { expect, test } from "vitest";
 import { checkQuorumAfterAdd, checkQuorumAfterRemove } from "./reconfig-check.ts";
 import type { Member } from "../server-api.ts";
 
-/** `s` started, `l` a learner that runs, `-` added and never started; ids ascend from 1. */
+/**
+ * One letter per member, with IDs from 1: `s` is started, `l` a running learner, `-` added but never started.
+ */
 function members(states: string): readonly Member[] {
   return states.split("").map((state, i) => ({
     id: parseNodeId((i + 1).toString(16)),
@@ -18,37 +20,37 @@ function learners(states: string): readonly NodeId[] {
   return members(states).flatMap(({ id }, i) => (states[i] === "l" ? [id] : []));
 }
 
-const REFUSED = expect.objectContaining({ code: "E_NOT_ENOUGH_STARTED" });
+const REJECTED = expect.objectContaining({ code: "E_NOT_ENOUGH_STARTED" });
 
 test.each([
   ["s", null],
   ["ss", null],
   ["sss", null],
-  ["-", REFUSED],
-  ["s-", REFUSED],
-  ["ss-", REFUSED],
+  ["-", REJECTED],
+  ["s-", REJECTED],
+  ["ss-", REJECTED],
   ["sss-", null],
-  ["ss--", REFUSED],
-  ["ssl-", REFUSED],
+  ["ss--", REJECTED],
+  ["ssl-", REJECTED],
   ["sl", null],
-])("adding one to %s", (states, refusal) => {
-  expect(outcomeOf(() => checkQuorumAfterAdd(members(states), learners(states)))).toEqual(refusal);
+])("adding a member to %s", (states, rejection) => {
+  expect(outcomeOf(() => checkQuorumAfterAdd(members(states), learners(states)))).toEqual(rejection);
 });
 
 test.each([
   ["sss", "1", null],
   ["ss-", "3", null],
-  ["ss-", "1", REFUSED],
+  ["ss-", "1", REJECTED],
   ["s-", "2", null],
-  ["s-", "1", REFUSED],
-  ["s", "1", REFUSED],
-  ["sss--", "1", REFUSED],
+  ["s-", "1", REJECTED],
+  ["s", "1", REJECTED],
+  ["sss--", "1", REJECTED],
   ["sss--", "4", null],
-  ["ssl-", "1", REFUSED],
+  ["ssl-", "1", REJECTED],
   ["ssl-", "3", null],
-])("removing from %s the member %s", (states, id, refusal) => {
+])("removing a member from %s: ID %s", (states, id, rejection) => {
   expect(outcomeOf(() => checkQuorumAfterRemove(members(states), learners(states), parseNodeId(id)))).toEqual(
-    refusal,
+    rejection,
   );
 });
 

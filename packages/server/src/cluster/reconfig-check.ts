@@ -1,21 +1,17 @@
-// Changes of the membership that are refused before they are proposed: one that would leave nobody with a vote, and with
-// --strict-reconfig-check those that would leave too few running members to agree on anything.
+// Rejects membership changes before they are proposed: any that leaves no voter and, with
+// --strict-reconfig-check, any that leaves too few started members for a quorum.
 
 import type { NodeId } from "@kv/raft";
 import { MemberError, type Member } from "../server-api.ts";
 
-/**
- * Whether a program has given an id as members have them, and not a name, or what it has not found.
- *
- * @throws {MemberError} `E_ID_NOT_FOUND`
- */
+/** Rejects a malformed member ID, such as a name or `undefined`. @throws {MemberError} `E_ID_NOT_FOUND` */
 export function checkMemberId(id: unknown): void {
   if (typeof id === "string" && /^[1-9a-f][0-9a-f]{0,15}$/.test(id)) return;
   throw new MemberError("E_ID_NOT_FOUND", "etcdserver: ID not found");
 }
 
 /**
- * Whether a member may be added. The new one counts towards the quorum at once, and it does not run yet.
+ * Checks an addition. The new member counts towards the quorum immediately, before it has started.
  *
  * @throws {MemberError} `E_NOT_ENOUGH_STARTED`
  */
@@ -23,16 +19,12 @@ export function checkQuorumAfterAdd(members: readonly Member[], learners: readon
   const voters = members.filter((member) => !learners.includes(member.id));
   const startedCount = voters.filter(isStarted).length;
   const memberCount = voters.length + 1;
-  // There is no other way from one member to two.
+  // A single-member cluster could never grow otherwise.
   if (startedCount === 1 && memberCount === 2) return;
   if (startedCount < quorumOf(memberCount)) throw tooFewStarted();
 }
 
-/**
- * Whether a member may be removed.
- *
- * @throws {MemberError} `E_NOT_ENOUGH_STARTED`
- */
+/** Checks that a quorum of started members remains. @throws {MemberError} `E_NOT_ENOUGH_STARTED` */
 export function checkQuorumAfterRemove(
   members: readonly Member[],
   learners: readonly NodeId[],
@@ -42,11 +34,7 @@ export function checkQuorumAfterRemove(
   if (remaining.filter(isStarted).length < quorumOf(remaining.length)) throw tooFewStarted();
 }
 
-/**
- * Whether somebody would be left who can lead; this holds without the flag.
- *
- * @throws {MemberError} `E_LAST_VOTER`
- */
+/** Checks that not only learners remain, regardless of the flag. @throws {MemberError} `E_LAST_VOTER` */
 export function checkVoterAfterRemove(
   members: readonly Member[],
   learners: readonly NodeId[],
@@ -55,14 +43,14 @@ export function checkVoterAfterRemove(
   const remaining = members.filter((member) => member.id !== id);
   if (remaining.length === 0 || remaining.length === members.length) return;
   if (!remaining.every((member) => learners.includes(member.id))) return;
-  const cure = "remove that one and add it anew first";
+  const hint = "remove and re-add it first";
   throw new MemberError(
     "E_LAST_VOTER",
-    `etcdserver: only a learner would be left, which has no vote: ${cure}`,
+    `etcdserver: only a learner would be left, which has no vote: ${hint}`,
   );
 }
 
-/** A member tells its name once it runs. */
+/** A member publishes its name when it starts. */
 function isStarted(member: Member): boolean {
   return member.name !== "";
 }

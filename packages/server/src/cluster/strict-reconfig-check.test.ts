@@ -1,26 +1,26 @@
-// The switch strictReconfigCheck at work; which changes it refuses is in reconfig-check.test.ts.
+// strictReconfigCheck on a running server. reconfig-check.test.ts covers which changes it rejects.
 
 import { expect, test } from "vitest";
-import { loneConfig, startLone, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
-test("with strictReconfigCheck a change that would cost the quorum is refused and not proposed", async () => {
+test("with strictReconfigCheck a change that would lose quorum is rejected before it is proposed", async () => {
   await using directory = await temporaryDirectory();
-  const { server } = await startLone(loneConfig(directory.path, { strictReconfigCheck: true }));
-  const refusal = { code: "E_NOT_ENOUGH_STARTED" };
+  const { server } = await startSingle(memberConfig(directory.path, { strictReconfigCheck: true }));
+  const rejection = { code: "E_NOT_ENOUGH_STARTED" };
 
-  await expect(server.removeMember(server.id)).rejects.toMatchObject(refusal);
+  await expect(server.removeMember(server.id)).rejects.toMatchObject(rejection);
   await server.addMember(["http://127.0.0.1:3"]);
   const { raftIndex } = server;
-  await expect(server.addMember(["http://127.0.0.1:4"])).rejects.toMatchObject(refusal);
+  await expect(server.addMember(["http://127.0.0.1:4"])).rejects.toMatchObject(rejection);
 
   expect(server.raftIndex).toBe(raftIndex);
   expect(server.members()).toHaveLength(2);
   await server.close();
 });
 
-test("without it the only member may be removed", async () => {
+test("without strictReconfigCheck the only member may be removed", async () => {
   await using directory = await temporaryDirectory();
-  const { server } = await startLone(loneConfig(directory.path));
+  const { server } = await startSingle(memberConfig(directory.path));
 
   await server.removeMember(server.id);
 

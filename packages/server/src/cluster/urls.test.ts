@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatInitialCluster, parseInitialCluster, parsePeerUrls, parseUrls, sameUrls } from "./urls.ts";
 
-test("a list of URLs is trimmed and sorted by bytes, with the scheme in small letters", () => {
+test("a list of URLs is trimmed and sorted by bytes, with the scheme in lower case", () => {
   expect(parseUrls(["http://b:2", " https://a:1 ", "HTTP://a:1"])).toEqual([
     "http://a:1",
     "http://b:2",
@@ -17,19 +17,19 @@ test.each([
   [["http://127.0.0.1"], 'URL address does not have the form "host:port": http://127.0.0.1'],
   [["http://::1:80"], 'URL address does not have the form "host:port": http://::1:80'],
   [["http://127.0.0.1:2379/"], "URL must not contain a path: http://127.0.0.1:2379/"],
-])("the list %j is refused with etcd's text", (urls, message) => {
+])("the list %j is rejected with etcd's text", (urls, message) => {
   expect(() => parseUrls(urls)).toThrow(message);
 });
 
 test.each(["http://10.0.0.256:2380", "http://:2380", "http://a:65536", "http://a b:1"])(
-  "%s is no peer URL: members could not use it",
+  "rejects %s as a peer URL",
   (url) => {
     expect(() => parsePeerUrls(["http://a:1", url])).toThrow(`URL does not name a host and a port: ${url}`);
     expect(() => parseInitialCluster(`a=${url}`)).toThrow(url);
   },
 );
 
-test("an initial cluster is read and printed", () => {
+test("an initial cluster is parsed and formatted", () => {
   const cluster = parseInitialCluster("b=http://b:1, a=http://a:2,,a=http://a:1");
 
   expect([...cluster]).toEqual([
@@ -39,11 +39,11 @@ test("an initial cluster is read and printed", () => {
   expect(formatInitialCluster(cluster)).toBe("a=http://a:1,a=http://a:2,b=http://b:1");
 });
 
-test("an item without a URL is refused", () => {
+test("an item without a URL is rejected", () => {
   expect(() => parseInitialCluster("garbage")).toThrow("URL scheme must be http or https: ");
 });
 
-test("sets of URLs are equal whatever their order, and localhost is not its address", async () => {
+test("compares URL sets regardless of order, and distinguishes localhost from its address", async () => {
   expect(await sameUrls(["http://a:1", "http://b:1"], ["http://b:1", "http://a:1"])).toBe(true);
   expect(await sameUrls(["http://localhost:1"], ["http://127.0.0.1:1"])).toBe(false);
   expect(await sameUrls(["http://127.0.0.1:1"], ["http://127.0.0.1:1", "http://127.0.0.1:2"])).toBe(false);
@@ -58,11 +58,11 @@ test.each([
   ["http://10.0.0.2:2380", false],
   ["http://10.0.0.1:2381", false],
   ["https://10.0.0.1:2380", false],
-])("a name is at each of its addresses, whichever family the system puts first: %s", async (url, isThere) => {
+])("a host name matches each of its addresses, in either family: %s", async (url, isThere) => {
   expect(await sameUrls(["http://infra0:2380"], [url], bothFamilies)).toBe(isThere);
 });
 
-test("a URL that only other members understand equals itself", async () => {
+test("an unparsable URL equals itself", async () => {
   expect(await sameUrls(["http://10.0.0.256:1"], ["http://10.0.0.256:1"])).toBe(true);
   expect(await sameUrls(["http://10.0.0.256:1"], ["http://10.0.0.255:1"])).toBe(false);
 });

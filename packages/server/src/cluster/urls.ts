@@ -1,30 +1,23 @@
-// Lists of URLs and the initial-cluster string, as etcd reads them. The texts of the
-// errors are etcd's: operators and clients match on them.
+// Parses URL lists and --initial-cluster as etcd does. Operators and clients match etcd's error messages.
 
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { parsePeerUrl } from "@kv/rafthttp";
+import type { ServerConfig } from "../config.ts";
+import type { Member } from "../server-api.ts";
 
-/** A URL or a list of them that cannot be used. The message is etcd's text. */
+/** An invalid URL or URL list. The message is etcd's. */
 export class UrlError extends Error {
   override readonly name = "UrlError";
 }
 
-/**
- * Checks and sorts a list of peer or client URLs. Blanks around an element are dropped.
- *
- * @throws {UrlError}
- */
+/** Validates, trims and sorts a list of peer or client URLs. @throws {UrlError} */
 export function parseUrls(urls: readonly string[]): readonly string[] {
   if (urls.length === 0) throw new UrlError("no valid URLs given");
   return urls.map((url) => checkUrl(url.trim())).toSorted(compareBytewise);
 }
 
-/**
- * The same for peer URLs, which have to be such that members can reach each other by them.
- *
- * @throws {UrlError}
- */
+/** Like {@link parseUrls}, and also requires that the transport can dial each URL. @throws {UrlError} */
 export function parsePeerUrls(urls: readonly string[]): readonly string[] {
   const parsed = parseUrls(urls);
   const unusable = parsed.find((url) => !isPeerUrl(url));
@@ -51,13 +44,13 @@ function checkUrl(url: string): string {
     throw new UrlError(`URL address does not have the form "host:port": ${url}`);
   }
   if (path !== "") throw new UrlError(`URL must not contain a path: ${url}`);
-  return scheme.toLowerCase() + url.slice(scheme.length); // ids are made of the text
+  return scheme.toLowerCase() + url.slice(scheme.length); // IDs are hashes of this text
 }
 
 /**
- * Reads `name=url,name=url`; a name may repeat, empty items are skipped.
+ * Parses `name=url,name=url`. A name may repeat, and empty items are skipped.
  *
- * @returns the sorted URLs of each name, in the order in which the names first occur.
+ * @returns the sorted URLs of each name, in order of first occurrence.
  * @throws {UrlError}
  */
 export function parseInitialCluster(text: string): ReadonlyMap<string, readonly string[]> {
@@ -75,7 +68,26 @@ export function parseInitialCluster(text: string): ReadonlyMap<string, readonly 
   return new Map([...listed].map(([name, urls]) => [name, parsePeerUrls(urls)]));
 }
 
-/** The string that `parseInitialCluster` reads, as etcd prints it: names in byte order. */
+type InitialCluster = Pick<ServerConfig, "name" | "initialCluster">;
+
+/** The other members in --initial-cluster. None if it is malformed, because a restart does not need it. */
+export function otherInitialMembers(config: InitialCluster): Pick<Member, "name" | "peerUrls">[] {
+  try {
+    const members = [...parseInitialCluster(config.initialCluster)];
+    return members.flatMap(([name, peerUrls]) => (name === config.name ? [] : [{ name, peerUrls }]));
+  } catch (error) {
+    if (error instanceof UrlError) return [];
+    throw error;
+  }
+}
+
+/** The sorted peer URLs of {@link otherInitialMembers}. */
+export function otherInitialUrls(config: InitialCluster): readonly string[] {
+  const urls = otherInitialMembers(config).flatMap(({ peerUrls }) => peerUrls);
+  return urls.toSorted(compareBytewise);
+}
+
+/** Formats an initial cluster as etcd prints it, sorted bytewise. */
 export function formatInitialCluster(cluster: ReadonlyMap<string, readonly string[]>): string {
   return [...cluster]
     .flatMap(([name, urls]) => urls.map((url) => `${name}=${url}`))
@@ -83,15 +95,15 @@ export function formatInitialCluster(cluster: ReadonlyMap<string, readonly strin
     .join(",");
 }
 
-/** Finds all addresses of a host name; rejects when it has none. */
+/** Resolves all addresses of a host name; rejects if it has none. */
 type AddressesOf = (host: string) => Promise<readonly { readonly address: string }[]>;
 
-/** One URL, with each address of its host in turn. */
-type Places = readonly string[];
+/** The variants of one URL, one for each address of its host. */
+type ResolvedUrls = readonly string[];
 
 const systemAddresses: AddressesOf = (host) => lookup(host, { all: true });
 
-/** Whether two lists name the same places, host names resolved. */
+/** Whether two URL lists are equal after resolving host names. */
 export async function sameUrls(
   a: readonly string[],
   b: readonly string[],
@@ -106,14 +118,14 @@ export async function sameUrls(
   return areAllAmong(resolvedLeft, resolvedRight) && areAllAmong(resolvedRight, resolvedLeft);
 }
 
-/** Whether each of `some` shares a place with one of `others`: a name may have addresses of both families. */
-function areAllAmong(some: readonly Places[], others: readonly Places[]): boolean {
-  return some.every((places) => others.some((other) => other.some((place) => places.includes(place))));
+/** Whether each of `some` shares an address with one of `others`. A name may have IPv4 and IPv6 addresses. */
+function areAllAmong(some: readonly ResolvedUrls[], others: readonly ResolvedUrls[]): boolean {
+  return some.every((urls) => others.some((other) => other.some((url) => urls.includes(url))));
 }
 
-/** The URL with its host name replaced by each of its addresses; `localhost` and addresses stay as they are. */
-async function resolveHost(url: string, addressesOf: AddressesOf): Promise<Places> {
-  if (!URL.canParse(url)) return [url]; // of another member, which reads URLs by other rules
+/** Replaces the host name with each of its addresses. `localhost` and IP addresses are not resolved. */
+async function resolveHost(url: string, addressesOf: AddressesOf): Promise<ResolvedUrls> {
+  if (!URL.canParse(url)) return [url]; // a peer's URL parser may be more lenient
   const { protocol, hostname, port } = new URL(url);
   const host = hostname.replace(/^\[|\]$/g, "");
   if (host === "" || host === "localhost" || isIP(host) !== 0) return [url];
@@ -126,7 +138,7 @@ async function resolveHost(url: string, addressesOf: AddressesOf): Promise<Place
   }
 }
 
-/** Orders texts as Go does, by their UTF-8 bytes. */
+/** Compares strings by their UTF-8 bytes, as Go does. */
 export function compareBytewise(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }

@@ -13,7 +13,7 @@ import { clusterVersionOf, isLowerRelease, isVersion } from "./versions.ts";
 
 const OWN = parseNodeId("1");
 
-/** What the monitor of a leader proposes, when its peers answer so and the cluster has that version. */
+/** The versions that a leader proposes, given its peers' versions and the current cluster version. */
 async function proposed(
   peers: readonly (string | null)[],
   current: string | null,
@@ -36,7 +36,7 @@ async function proposed(
     submit: (data) => {
       const request = decodeRequest(data);
       values.push(`${request?.path} ${request?.val}`);
-      return "stopped"; // nobody applies it here
+      return "stopped"; // this test applies nothing
     },
     term: () => 1,
     defer: (callback) => callback(),
@@ -56,14 +56,14 @@ async function proposed(
 }
 
 test.each<[string, readonly (string | null)[], string | null, readonly string[]]>([
-  ["a lone leader decides for its own release", [], null, ["2.3.0"]],
+  ["a single member uses its own release", [], null, ["2.3.0"]],
   ["the lowest release wins", ["2.3.1", "2.2.5"], null, ["2.2.0"]],
   ["a newer peer does not raise it above ours", ["3.4.23"], null, ["2.3.0"]],
-  ["without every answer it starts at what we can live with", ["2.3.8", null], null, ["2.2.0"]],
-  ["it is raised when the last old member has gone", ["2.3.8"], "2.2.0", ["2.3.0"]],
+  ["it starts at the minimum supported version if a peer is unreachable", ["2.3.8", null], null, ["2.2.0"]],
+  ["it is raised when the last old member is upgraded", ["2.3.8"], "2.2.0", ["2.3.0"]],
   ["it is never lowered", ["2.2.0"], "2.3.0", []],
-  ["it stays when it is right", ["2.3.0"], "2.3.0", []],
-  ["it stays when a member does not answer", [null], "2.2.0", []],
+  ["it stays if it is current", ["2.3.0"], "2.3.0", []],
+  ["it stays if a peer is unreachable", [null], "2.2.0", []],
 ])("cluster version: %s", async (_name, peers, current, expected) => {
   expect(await proposed(peers, current)).toEqual(expected.map((version) => `/0/version ${version}`));
 });
@@ -72,7 +72,7 @@ test("only the leader proposes a cluster version", async () => {
   expect(await proposed([], null, false)).toEqual([]);
 });
 
-test("releases compare as numbers, and patch numbers do not count", () => {
+test("compares releases numerically and ignores the patch level", () => {
   expect(isLowerRelease("2.9.0", "2.10.0")).toBe(true);
   expect(isLowerRelease("2.3.1", "2.3.8")).toBe(false);
   expect(isLowerRelease("3.0.0", "2.3.8")).toBe(false);

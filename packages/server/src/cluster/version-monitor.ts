@@ -1,4 +1,4 @@
-// The leader agrees on a cluster version: the lowest release that runs anywhere.
+// The leader sets the cluster version to the lowest version among the members.
 
 import type { NodeId } from "@kv/raft";
 import type { Release } from "../config.ts";
@@ -9,6 +9,7 @@ import type { Proposals } from "../requests/proposals.ts";
 import { newRequest } from "../requests/request.ts";
 import type { Member } from "../server-api.ts";
 import { clusterVersionOf, isLowerRelease } from "./versions.ts";
+import { reasonOf } from "../errors.ts";
 
 export interface VersionMonitorDeps {
   readonly id: NodeId;
@@ -21,7 +22,7 @@ export interface VersionMonitorDeps {
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
 }
 
-/** Looks at the versions of all members and raises the cluster's; at most one look at a time. */
+/** Checks the members' versions and raises the cluster version. Runs at most one check at a time. */
 export class VersionMonitor {
   readonly #deps: VersionMonitorDeps;
   #running: Promise<void> | null = null;
@@ -30,20 +31,20 @@ export class VersionMonitor {
     this.#deps = deps;
   }
 
-  /** Starts a look if this member leads and none is under way. Resolves when it has ended; never rejects. */
+  /** Starts a check if this member is the leader, or joins the running one. Never rejects. */
   check(): Promise<void> {
     if (!this.#deps.isLeader()) return Promise.resolve();
-    this.#running ??= this.#look().finally(() => {
+    this.#running ??= this.#update().finally(() => {
       this.#running = null;
     });
     return this.#running;
   }
 
-  async #look(): Promise<void> {
+  async #update(): Promise<void> {
     const { cluster, proposals, logger, release } = this.#deps;
     const lowest = await this.#lowestVersion();
     const current = cluster.version;
-    // Without every answer an undecided cluster starts at what we can live with; a decided one stays.
+    // If a peer is unreachable, an undecided cluster gets the minimum version and a decided one is unchanged.
     const wanted =
       lowest === null ? (current === null ? release.minCluster : null) : clusterVersionOf(lowest);
     if (wanted === null || (current !== null && !isLowerRelease(current, wanted))) return;
@@ -53,13 +54,14 @@ export class VersionMonitor {
       await proposals.propose(request);
     } catch (error) {
       logger.warn("cannot propose the cluster version", {
+        code: "version-proposal-failed",
         version: wanted,
-        reason: error instanceof Error ? error.message : String(error),
+        reason: reasonOf(error),
       });
     }
   }
 
-  /** null when a member cannot be reached. */
+  /** Returns null if a member is unreachable. */
   async #lowestVersion(): Promise<string | null> {
     const { cluster, id, release, fetchServerVersion } = this.#deps;
     const others = cluster.members().filter((member) => member.id !== id);

@@ -1,10 +1,11 @@
-// Releases of servers and clusters: major.minor decides, the patch number does not.
+// Compares server and cluster versions by major and minor number.
 
 import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp";
+import { ClusterDataError } from "../errors.ts";
 
 const UNREADABLE: Version = { major: 0, minor: 0, patch: 0 };
 
-/** Whether `a` is a lower release than `b`; only major and minor count. Unreadable versions are lowest. */
+/** Whether `a` is lower than `b`, ignoring the patch number. A malformed version is the lowest. */
 export function isLowerRelease(a: string, b: string): boolean {
   return compareMinorVersions(versionIn(a), versionIn(b)) < 0;
 }
@@ -15,9 +16,25 @@ export function clusterVersionOf(version: string): string {
   return `${major}.${minor}.0`;
 }
 
-/** Whether a text is a version at all (`not_decided` is none). */
+/** Whether `text` is a version. `not_decided` is not. */
 export function isVersion(text: string): boolean {
   return versionIn(text) !== UNREADABLE;
+}
+
+/** The message and its code for data or a cluster that {@link requiresNewerKvd}. */
+export const NEWER_KVD_REQUIRED = {
+  code: "newer-kvd-required",
+  message: "the cluster version requires a newer kvd: upgrade kvd and kvctl",
+} as const;
+
+/** Cluster versions from 100 up are reserved for later kv data formats. No flag overrides them. */
+export function requiresNewerKvd(clusterVersion: string | null): boolean {
+  return clusterVersion !== null && versionIn(clusterVersion).major >= 100;
+}
+
+/** Whether restoring a snapshot or applying an entry failed because the data requires a newer release. */
+export function isNewerKvdRequired(error: unknown): boolean {
+  return error instanceof ClusterDataError && error.fields.code === NEWER_KVD_REQUIRED.code;
 }
 
 function versionIn(text: string): Version {

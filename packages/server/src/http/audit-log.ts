@@ -1,10 +1,10 @@
-// Changes of who may do what, and of who belongs to the cluster, stand in the log with who made them.
+// Audit log: records changes to users, roles and cluster membership, and which user made them.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { parseCredentials } from "../auth/credentials.ts";
 import type { Logger } from "../logger.ts";
 
-/** Tells that `request` has changed what its path names. */
+/** Logs that `request` changed or deleted the resource at its path. */
 export function logChange(request: HttpRequest, logger: Logger): void {
   const credentials = parseCredentials(request.header("authorization") ?? "");
   logger.notice(request.method === "DELETE" ? "deleted" : "changed", {

@@ -7,8 +7,8 @@ import { bodyOf, fakeRequest, headerOf } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";
 import { silentLogger } from "./testing/silent-logger.ts";
 
-const REFUSED = '{"message":"Insufficient credentials"}';
-const KEY_REFUSED =
+const DENIED = '{"message":"Insufficient credentials"}';
+const KEY_DENIED =
   '{"errorCode":110,"message":"The request requires user authentication","cause":"Insufficient credentials","index":0}\n';
 
 let server: MemoryServer;
@@ -19,12 +19,12 @@ beforeEach(() => {
   handler = clientHandler(server, { now: () => 0n, logger: silentLogger, process: fakeProcess([]) });
 });
 
-async function ask(method: string, url: string, body = "", authorization = ""): Promise<HttpResponse> {
+async function send(method: string, url: string, body = "", authorization = ""): Promise<HttpResponse> {
   return handler(fakeRequest(method, url, { body, headers: { authorization } }));
 }
 
-async function answer(method: string, url: string, body = "", authorization = "") {
-  const response = await ask(method, url, body, authorization);
+async function reply(method: string, url: string, body = "", authorization = "") {
+  const response = await send(method, url, body, authorization);
   return [response.status, await bodyOf(response)];
 }
 
@@ -32,47 +32,47 @@ const as = (name: string, password: string): string => `Basic ${btoa(`${name}:${
 const ROOT = as("root", "pw");
 
 async function enable(): Promise<void> {
-  await ask("PUT", "/v2/auth/users/root", '{"user":"root","password":"pw"}');
-  await ask("PUT", "/v2/auth/enable");
+  await send("PUT", "/v2/auth/users/root", '{"user":"root","password":"pw"}');
+  await send("PUT", "/v2/auth/enable");
 }
 
 test.each(["/v2/auth", "/v2/auth/", "/v2/auth/usersx", "/v2/auth/enable/", "/v2/auth/other/a"])(
-  "%s is nothing",
+  "returns 404 for %s",
   async (path) => {
-    expect(await answer("GET", path)).toEqual([404, "404 page not found\n"]);
+    expect(await reply("GET", path)).toEqual([404, "404 page not found\n"]);
   },
 );
 
-test.each([null, "2.0.0"])("a cluster of version %s knows no users", async (version) => {
+test.each([null, "2.0.0"])("rejects auth requests at cluster version %s", async (version) => {
   server.clusterVersion = version;
 
   for (const path of ["/v2/auth/users", "/v2/auth/roles/a/b", "/v2/auth/enable"]) {
-    expect(await answer("PATCH", path)).toEqual([
+    expect(await reply("PATCH", path)).toEqual([
       500,
       '{"message":"Not capable of accessing auth feature during rolling upgrades."}',
     ]);
   }
 });
 
-describe("the order of checks", () => {
+describe("order of checks", () => {
   beforeEach(enable);
 
   test.each([
-    ["PATCH", "/v2/auth/users/a/b", 400], // the path before the method
-    ["PATCH", "/v2/auth/users/a", 405], // the method before permission
-    ["PUT", "/v2/auth/users/a", 401], // permission before the body
+    ["PATCH", "/v2/auth/users/a/b", 400], // the path is checked before the method
+    ["PATCH", "/v2/auth/users/a", 405], // the method is checked before permissions
+    ["PUT", "/v2/auth/users/a", 401], // permissions are checked before the body
     ["GET", "/v2/auth/users?x=%zz", 401],
-    ["DELETE", "/v2/members", 401], // permission before the id
+    ["DELETE", "/v2/members", 401], // permissions are checked before the member ID
     ["PATCH", "/v2/members/x", 405],
-    ["PUT", "/config/local/log", 401], // unlike 2.3.8
+    ["PUT", "/config/local/log", 401], // differs from etcd 2.3.8
     ["GET", "/config/local/log", 405],
-  ])("%s %s is %i", async (method, url, status) => {
-    const response = await ask(method, url, "{");
+  ])("%s %s returns %i", async (method, url, status) => {
+    const response = await send(method, url, "{");
 
     expect(response.status).toBe(status);
     expect(headerOf(response, "X-Etcd-Cluster-Id")).toBeUndefined();
     expect(headerOf(response, "WWW-Authenticate")).toBeUndefined();
-    if (status === 401) expect(await bodyOf(response)).toBe(REFUSED);
+    if (status === 401) expect(await bodyOf(response)).toBe(DENIED);
   });
 
   test.each([
@@ -83,8 +83,8 @@ describe("the order of checks", () => {
     ["GET", "/v2/auth/roles/root?x=%zz", 200],
     ["DELETE", "/v2/members", 405],
     ["PUT", "/config/local/log", 400],
-  ])("%s %s is %i for root", async (method, url, status) => {
-    expect((await ask(method, url, "{", ROOT)).status).toBe(status);
+  ])("%s %s returns %i for root", async (method, url, status) => {
+    expect((await send(method, url, "{", ROOT)).status).toBe(status);
   });
 });
 
@@ -98,20 +98,20 @@ test.each([
   "/v2/auth/enable",
   "/metrics",
   "/debug/vars",
-])("%s is open to everybody", async (path) => {
+])("%s does not require authentication", async (path) => {
   await enable();
 
-  expect((await ask("GET", path, "", as("root", "wrong"))).status).toBe(200);
+  expect((await send("GET", path, "", as("root", "wrong"))).status).toBe(200);
 });
 
-test("an empty pattern is refused with the reason", async () => {
-  expect(await answer("PUT", "/v2/auth/roles/r", '{"role":"r","permissions":{"kv":{"read":[""]}}}')).toEqual([
+test("rejects an empty permission pattern with a reason", async () => {
+  expect(await reply("PUT", "/v2/auth/roles/r", '{"role":"r","permissions":{"kv":{"read":[""]}}}')).toEqual([
     400,
     '{"message":"auth: Role r contains an empty pattern"}',
   ]);
 });
 
-test("a body that is too large is no JSON; one that breaks off has nobody to answer", async () => {
+test("treats an oversized body as invalid JSON and rethrows an aborted one", async () => {
   const request = fakeRequest("PUT", "/v2/auth/users/a");
   const broken = (code: "too_large" | "aborted") =>
     handler({ ...request, body: () => Promise.reject(new HttpBodyError(code, code)) });
@@ -120,19 +120,19 @@ test("a body that is too large is no JSON; one that breaks off has nobody to ans
   await expect(broken("aborted")).rejects.toMatchObject({ code: "aborted" });
 });
 
-test("a log that does not answer is a 500 without details", async () => {
+test("returns a generic 500 when the proposal times out", async () => {
   server.do = () => Promise.reject(new EtcdError(300, "etcdserver: request timed out", 0));
 
-  expect(await answer("PUT", "/v2/auth/roles/r", '{"role":"r"}')).toEqual([
+  expect(await reply("PUT", "/v2/auth/roles/r", '{"role":"r"}')).toEqual([
     500,
     '{"message":"Internal Server Error"}',
   ]);
 });
 
 describe("keys", () => {
-  test("a guest and credentials that are known are answered without a promise", async () => {
+  test("responds synchronously for a guest and for cached credentials", async () => {
     await enable();
-    await ask("GET", "/v2/keys/", "", ROOT);
+    await send("GET", "/v2/keys/", "", ROOT);
 
     for (const authorization of ["", ROOT]) {
       const request = fakeRequest("GET", "/v2/keys/", { headers: { authorization } });
@@ -140,17 +140,17 @@ describe("keys", () => {
     }
   });
 
-  test("a refusal names the cluster and comes before the store is touched", async () => {
+  test("denies a request before it reaches the store and includes the cluster ID", async () => {
     await enable();
-    await ask("DELETE", "/v2/auth/roles/guest", "", ROOT);
+    await send("DELETE", "/v2/auth/roles/guest", "", ROOT);
     const before = server.storeStats();
 
-    const response = await ask("PUT", "/v2/keys/a", "value=1");
+    const response = await send("PUT", "/v2/keys/a", "value=1");
 
-    expect([response.status, await bodyOf(response)]).toEqual([401, KEY_REFUSED]);
+    expect([response.status, await bodyOf(response)]).toEqual([401, KEY_DENIED]);
     expect(headerOf(response, "X-Etcd-Cluster-Id")).toBe(server.clusterId);
     expect(server.storeStats()).toEqual(before);
-    expect((await ask("GET", "/v2/keys/?wait=true")).status).toBe(401);
+    expect((await send("GET", "/v2/keys/?wait=true")).status).toBe(401);
     expect(server.storeStats().watchers).toBe(0);
   });
 
@@ -160,57 +160,57 @@ describe("keys", () => {
     ["PUT", 401],
     ["POST", 401],
     ["DELETE", 401],
-  ])("%s of a guest who may only read is %i", async (method, status) => {
+  ])("%s by a read-only guest returns %i", async (method, status) => {
     await enable();
     const change = '{"role":"guest","revoke":{"kv":{"write":["/*"]}}}';
-    await ask("PUT", "/v2/auth/roles/guest", change, ROOT);
+    await send("PUT", "/v2/auth/roles/guest", change, ROOT);
 
-    expect((await ask(method, "/v2/keys/none", "value=1")).status).toBe(status);
+    expect((await send(method, "/v2/keys/none", "value=1")).status).toBe(status);
   });
 
-  test("fifty wrong passwords at once hold nobody up", async () => {
+  test("fifty concurrent wrong passwords do not block other requests", async () => {
     await enable();
-    await ask("PUT", "/v2/keys/a", "value=1");
+    await send("PUT", "/v2/keys/a", "value=1");
     let refusedCount = 0;
     const wrong = Array.from({ length: 50 }, async (_, i) => {
-      const { status } = await ask("GET", "/v2/keys/a", "", as("root", `wrong ${i}`));
+      const { status } = await send("GET", "/v2/keys/a", "", as("root", `wrong ${i}`));
       if (status === 401) refusedCount++;
     });
 
     for (let i = 0; i < 10; i++) {
-      expect((await ask("PUT", "/v2/keys/a", `value=${i}`)).status).toBe(200);
-      await new Promise((resolve) => setImmediate(resolve)); // a turn of the event loop
+      expect((await send("PUT", "/v2/keys/a", `value=${i}`)).status).toBe(200);
+      await new Promise((resolve) => setImmediate(resolve)); // one event-loop iteration
     }
-    const refusedMeanwhile = refusedCount;
+    const rejectedMeanwhile = refusedCount;
     await Promise.all(wrong);
 
-    // Two are checked at a time, so ten turns are over long before half of them are.
-    expect(refusedMeanwhile).toBeLessThan(25);
+    // Only two passwords are checked at a time, so ten iterations finish long before half of the checks do.
+    expect(rejectedMeanwhile).toBeLessThan(25);
     expect(refusedCount).toBe(50);
   });
 });
 
-test("a read through the log heeds a right that was taken away on the way", async () => {
-  await ask("PUT", "/v2/keys/secret", "value=x");
+test("denies a quorum read if the permission is revoked while it is in flight", async () => {
+  await send("PUT", "/v2/keys/secret", "value=x");
   await enable();
-  const carryOut = server.do.bind(server);
+  const execute = server.do.bind(server);
   server.do = async (request) => {
-    const result = await carryOut(request);
+    const result = await execute(request);
     const value = '{"role":"guest","permissions":{"kv":{"read":null,"write":null}}}';
     if (request.quorum) server.store.update("/2/roles/guest", { value, expiration: null, refresh: false });
     return result;
   };
 
-  expect((await answer("GET", "/v2/keys/secret"))[0]).toBe(200);
-  expect(await answer("GET", "/v2/keys/secret?quorum=true")).toEqual([401, KEY_REFUSED]);
+  expect((await reply("GET", "/v2/keys/secret"))[0]).toBe(200);
+  expect(await reply("GET", "/v2/keys/secret?quorum=true")).toEqual([401, KEY_DENIED]);
 });
 
 test.each([
   ["a long one", { "content-length": "65536" }],
   ["one of unknown length", { "transfer-encoding": "chunked" }],
-])("who may not write is told so before a form is read: %s", async (_name, framing) => {
+])("denies an unauthorized write before reading its form body: %s", async (_name, framing) => {
   await enable();
-  await ask("DELETE", "/v2/auth/roles/guest", "", ROOT);
+  await send("DELETE", "/v2/auth/roles/guest", "", ROOT);
   const headers = { ...framing, "content-type": "application/x-www-form-urlencoded" };
   const request = fakeRequest("PUT", "/v2/keys/a", { headers });
 
@@ -224,7 +224,7 @@ test.each([
   expect(response.status).toBe(401);
 });
 
-async function askAndWait(
+async function sendAndWait(
   method: string,
   url: string,
   signal: AbortSignal,
@@ -236,11 +236,11 @@ async function askAndWait(
   return await response;
 }
 
-describe("a request that waits for the check of its password", () => {
+describe("a request delayed by its password check", () => {
   const GONE = AbortSignal.abort(new HttpBodyError("aborted", "client went away"));
 
   beforeEach(async () => {
-    await ask("PUT", "/v2/keys/a?value=newer");
+    await send("PUT", "/v2/keys/a?value=newer");
     await enable();
   });
 
@@ -249,10 +249,10 @@ describe("a request that waits for the check of its password", () => {
     ["POST", "/v2/keys/queue?value=older"],
     ["DELETE", "/v2/keys/a"],
     ["DELETE", "/v2/auth/enable"],
-  ])("%s %s changes nothing once its client has given up", async (method, url) => {
+  ])("%s %s changes nothing if the client has disconnected", async (method, url) => {
     const before = server.store.index;
 
-    const { status } = await askAndWait(method, url, GONE, 1_000);
+    const { status } = await sendAndWait(method, url, GONE, 1_000);
 
     expect([status, server.store.index]).toEqual([500, before]);
   });
@@ -262,7 +262,7 @@ describe("a request that waits for the check of its password", () => {
     ["the member stops", "PUT", AbortSignal.abort(new ListenerClosingError()), 1_000],
     ["its client may only have ended its side, as nc does", "PUT", GONE, 100],
     ["it only reads", "GET", GONE, 1_000],
-  ])("is carried out when %s", async (_, method, signal, waitMs) => {
-    expect((await askAndWait(method, "/v2/keys/a?value=1", signal, waitMs)).status).toBe(200);
+  ])("is executed when %s", async (_, method, signal, waitMs) => {
+    expect((await sendAndWait(method, "/v2/keys/a?value=1", signal, waitMs)).status).toBe(200);
   });
 });

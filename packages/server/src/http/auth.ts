@@ -1,5 +1,5 @@
-// /v2/auth: the switch, users and roles. What may be done is auth/; this is the
-// conversation: methods, permission, bodies and answers, in etcd's order.
+// HTTP handler for /v2/auth: enabling auth, users and roles. The rules live in ../auth/. This file checks the
+// method, permissions and body in the same order as etcd, and builds the responses.
 
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText, EtcdError, quoteJson } from "@kv/store";
@@ -7,14 +7,14 @@ import type { z } from "zod";
 import { AuthError, type AuthErrorCode } from "../auth/auth-error.ts";
 import { roleNotFound, userNotFound, type AuthStore } from "../auth/auth-store.ts";
 import { decodeJson } from "../auth/go-json.ts";
-import type { Guard } from "../auth/guard.ts";
+import type { Guard } from "../auth/authorizer.ts";
 import { isEmpty } from "../auth/permissions.ts";
-import { roleJson, roleSchema, type Role } from "../auth/role.ts";
-import { userChangeSchema, userJson, type User, type UserChange } from "../auth/user.ts";
+import { roleJson, roleSchema } from "../auth/role.ts";
+import { userChangeSchema, userJson, type User } from "../auth/user.ts";
 import type { Logger } from "../logger.ts";
 import type { Server } from "../server-api.ts";
 import { isLowerRelease } from "../cluster/versions.ts";
-import { logChange } from "./changes.ts";
+import { logChange } from "./audit-log.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -25,12 +25,13 @@ import {
   notFound,
 } from "./responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
-import { wholeRequest } from "./whole-request.ts";
+import { drainBody } from "./drain-body.ts";
 
-/** The first cluster version whose members all know users. */
+/** The first cluster version in which all members support auth. */
 const FIRST_VERSION = "2.1.0";
 
 const BODY_SIZE_MAX_BYTES = 1_048_576;
+const INVALID_JSON = "Invalid JSON in request body.";
 const ITEM_METHODS = ["GET", "PUT", "DELETE"];
 
 const STATUS: Readonly<Record<AuthErrorCode, number>> = {
@@ -40,16 +41,16 @@ const STATUS: Readonly<Record<AuthErrorCode, number>> = {
   E_AUTH_CONFLICT: 409,
 };
 
-/** What the handler of `/v2/auth` needs. */
+/** Dependencies of the `/v2/auth` handler. */
 export interface AuthHandlerDeps {
   readonly store: AuthStore;
   readonly guard: Guard;
   readonly logger: Logger;
 }
 
-type Answer = (request: HttpRequest) => HttpResponse | Promise<HttpResponse>;
+type Handler = () => Promise<HttpResponse>;
 
-/** Answers everything below `/v2/auth`. */
+/** Serves all paths under `/v2/auth`. */
 export class AuthHandler {
   readonly #server: Server;
   readonly #store: AuthStore;
@@ -65,7 +66,7 @@ export class AuthHandler {
     this.#headers = [JSON_TYPE, clusterIdHeader(server.clusterId)];
   }
 
-  /** `rest` is the clean path behind `/v2/auth`. */
+  /** Routes a request. `rest` is the clean path after `/v2/auth`. */
   handle(request: HttpRequest, rest: string): HttpResponse | Promise<HttpResponse> {
     const [, resource, name = "", ...more] = rest.split("/");
     const isKnown = resource === "users" || resource === "roles" || rest === "/enable";
@@ -80,26 +81,33 @@ export class AuthHandler {
       const list = resource === "users" ? () => this.#listUsers(request) : () => this.#listRoles(request);
       return this.#asRoot(request, ["GET"], list);
     }
-    const item = resource === "users" ? this.#user(name) : this.#role(name);
-    return this.#asRoot(request, ITEM_METHODS, item);
+    return this.#asRoot(request, ITEM_METHODS, async () => {
+      const isUser = resource === "users";
+      if (request.method === "GET") return isUser ? this.#getUser(request, name) : this.#getRole(name);
+      if (request.method === "PUT")
+        return isUser ? this.#putUser(request, name) : this.#putRole(request, name);
+      await drainBody(request);
+      await (isUser ? this.#store.deleteUser(name) : this.#store.deleteRole(name));
+      return this.#empty();
+    });
   }
 
   #enable(request: HttpRequest): HttpResponse | Promise<HttpResponse> {
     if (request.method === "GET") return this.#json(200, `{"enabled":${this.#store.isEnabled}}`);
     return this.#asRoot(request, ITEM_METHODS, async () => {
-      await wholeRequest(request);
+      await drainBody(request);
       if (request.method === "PUT") await this.#store.enable();
       else await this.#store.disable();
       return this.#empty();
     });
   }
 
-  /** Whose method is none of `methods`, or who is not root, is refused; what goes wrong later becomes an answer. */
-  async #asRoot(request: HttpRequest, methods: readonly string[], answer: Answer): Promise<HttpResponse> {
+  /** Runs the handler if the method is in `methods` and the caller is root. Converts errors to responses. */
+  async #asRoot(request: HttpRequest, methods: readonly string[], handler: Handler): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return methodNotAllowed(methods.join(","));
     try {
       if (!(await this.#guard.isRoot(request.header("authorization"), request))) return noRootResponse();
-      const response = await answer(request);
+      const response = await handler();
       if (request.method !== "GET" && response.status < 300) logChange(request, this.#logger);
       return response;
     } catch (error) {
@@ -110,7 +118,7 @@ export class AuthHandler {
   async #listUsers(request: HttpRequest): Promise<HttpResponse> {
     const users = await this.#store.users();
     checkQuery(request);
-    const json = users.map((user) => this.#userWithRolesJson(user, this.#knownRoles(user)));
+    const json = users.map((user) => this.#userWithRolesJson(user));
     return this.#json(200, users.length === 0 ? '{"users":null}' : `{"users":[${json.join(",")}]}`);
   }
 
@@ -120,52 +128,27 @@ export class AuthHandler {
     return this.#json(200, `{"roles":[${roles.map(roleJson).join(",")}]}`);
   }
 
-  #user(name: string): Answer {
-    return async (request) => {
-      if (request.method === "GET") return this.#getUser(request, name);
-      if (request.method === "PUT") return this.#putUser(request, name);
-      await wholeRequest(request);
-      await this.#store.deleteUser(name);
-      return this.#empty();
-    };
-  }
-
   #getUser(request: HttpRequest, name: string): HttpResponse {
     const user = this.#store.user(name);
     if (user === null) throw userNotFound(name);
     checkQuery(request);
     for (const role of user.roles ?? []) if (this.#store.role(role) === null) throw roleNotFound(role);
-    return this.#json(200, this.#userWithRolesJson(user, this.#knownRoles(user)));
+    return this.#json(200, this.#userWithRolesJson(user));
   }
 
   async #putUser(request: HttpRequest, name: string): Promise<HttpResponse> {
     const change = await readBody(request, userChangeSchema);
-    if (change === null) return this.#invalidJson();
-    if (change.name !== name) return this.#badRequest("User JSON name does not match the name in the URL");
+    if (change === null) return this.#message(400, INVALID_JSON);
+    if (change.name !== name) return this.#message(400, "User JSON name does not match the name in the URL");
     const hasRoles = (change.roles ?? []).length > 0;
     if (change.grant.length > 0 || change.revoke.length > 0) {
-      if (hasRoles) return this.#badRequest("User JSON contains both roles and grant/revoke");
-      return this.#userAnswer(200, await this.#store.updateUser(change));
+      if (hasRoles) return this.#message(400, "User JSON contains both roles and grant/revoke");
+      return this.#userResponse(200, await this.#store.updateUser(change));
     }
-    if (hasRoles) return this.#userAnswer(200, await this.#store.createUser(change)); // etcd says 200 here
-    return this.#createOrUpdate(change);
-  }
-
-  async #createOrUpdate(change: UserChange): Promise<HttpResponse> {
-    if (!(await this.#store.hasUser(change.name))) {
-      return this.#userAnswer(201, await this.#store.createUser(change));
-    }
-    return this.#userAnswer(200, await this.#store.updateUser(change));
-  }
-
-  #role(name: string): Answer {
-    return async (request) => {
-      if (request.method === "GET") return this.#getRole(name);
-      if (request.method === "PUT") return this.#putRole(request, name);
-      await wholeRequest(request);
-      await this.#store.deleteRole(name);
-      return this.#empty();
-    };
+    // etcd returns 200 here, not 201
+    if (hasRoles) return this.#userResponse(200, await this.#store.createUser(change));
+    if (await this.#store.hasUser(name)) return this.#userResponse(200, await this.#store.updateUser(change));
+    return this.#userResponse(201, await this.#store.createUser(change));
   }
 
   #getRole(name: string): HttpResponse {
@@ -176,8 +159,8 @@ export class AuthHandler {
 
   async #putRole(request: HttpRequest, name: string): Promise<HttpResponse> {
     const role = await readBody(request, roleSchema);
-    if (role === null) return this.#invalidJson();
-    if (role.name !== name) return this.#badRequest("Role JSON name does not match the name in the URL");
+    if (role === null) return this.#message(400, INVALID_JSON);
+    if (role.name !== name) return this.#message(400, "Role JSON name does not match the name in the URL");
     const isNew =
       (role.grant === null || isEmpty(role.grant)) && (role.revoke === null || isEmpty(role.revoke));
     if (isNew) {
@@ -185,21 +168,19 @@ export class AuthHandler {
       return this.#json(201, roleJson(role));
     }
     if (!isEmpty(role.permissions)) {
-      return this.#badRequest("Role JSON contains both permissions and grant/revoke");
+      return this.#message(400, "Role JSON contains both permissions and grant/revoke");
     }
     return this.#json(200, roleJson(await this.#store.updateRole(role)));
   }
 
-  #knownRoles(user: User): Role[] {
-    return (user.roles ?? []).map((name) => this.#store.role(name)).filter((role) => role !== null);
-  }
-
-  #userWithRolesJson(user: User, roles: readonly Role[]): string {
+  /** Serializes a user with the roles that exist. */
+  #userWithRolesJson(user: User): string {
+    const roles = (user.roles ?? []).map((name) => this.#store.role(name)).filter((role) => role !== null);
     const rolesMember = roles.length === 0 ? "" : `,"roles":[${roles.map(roleJson).join(",")}]`;
     return `{"user":${quoteJson(user.name)}${rolesMember}}`;
   }
 
-  #userAnswer(status: number, user: User): HttpResponse {
+  #userResponse(status: number, user: User): HttpResponse {
     return this.#json(status, userJson({ ...user, password: "" }));
   }
 
@@ -211,35 +192,38 @@ export class AuthHandler {
     return { status: 200, headers: this.#headers, body: null };
   }
 
-  #invalidJson(): HttpResponse {
-    return this.#badRequest("Invalid JSON in request body.");
-  }
-
-  #badRequest(message: string): HttpResponse {
-    return this.#message(400, message);
-  }
-
   #message(status: number, message: string): HttpResponse {
     return messageResponse(status, message, [clusterIdHeader(this.#server.clusterId)]);
   }
 
   #fail(error: unknown): HttpResponse {
     if (error instanceof AuthError) return this.#message(STATUS[error.code], error.message);
-    if (error instanceof HttpBodyError && error.code === "aborted") throw error; // there is nobody to answer
-    // A timeout, a shutdown, or a query that cannot be read: etcd has no answer of its own for them.
+    // the client has disconnected
+    if (error instanceof HttpBodyError && error.code === "aborted") throw error;
+    // etcd has no specific response for a timeout, a shutdown or a malformed query.
     if (!(error instanceof EtcdError)) {
-      this.#logger.error("auth request failed unexpectedly", { error: String(error) });
+      this.#logger.error("auth request failed unexpectedly", {
+        code: "request-failed",
+        error: String(error),
+      });
     }
     return internalError([clusterIdHeader(this.#server.clusterId)]);
   }
 }
 
-/** @throws {EtcdError} when the query has a bad escape; the parameters themselves mean nothing here. */
+/**
+ * Validates the query string. The parameters themselves are ignored.
+ *
+ * @throws {EtcdError} if the query has an invalid percent-escape.
+ */
 function checkQuery(request: HttpRequest): void {
   new KeyForm().read(request.query);
 }
 
-/** The body as JSON, whatever its type says; null when it is not what it has to be. */
+/**
+ * Parses the body as JSON regardless of Content-Type. Returns null if it is too large or does not match
+ * `schema`.
+ */
 async function readBody<T>(request: HttpRequest, schema: z.ZodType<T>): Promise<T | null> {
   let body: Uint8Array;
   try {

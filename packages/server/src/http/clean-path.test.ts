@@ -31,7 +31,7 @@ test.each([
   expect(cleanPath(path)).toBe(clean);
 });
 
-test("a path is clean exactly when cleaning does not change it, and then stays clean", () => {
+test("isCleanPath agrees with cleanPath, and cleanPath always returns a clean path", () => {
   const path = fc.array(fc.constantFrom("a", ".", "/", "..", "/", "é")).map((parts) => `/${parts.join("")}`);
   fc.assert(
     fc.property(path, (any) => {
@@ -41,8 +41,8 @@ test("a path is clean exactly when cleaning does not change it, and then stays c
   );
 });
 
-// Observed on 3.4.23.
-test("the location is encoded as Go encodes paths and the page is escaped", async () => {
+// Observed on etcd 3.4.23.
+test("encodes Location as Go does and HTML-escapes the body", async () => {
   const url = "/v2/keys//a!'()*[b]\"<&>%c3%a9%2F?x=<y>&z='";
 
   const response = redirectToCleanPath(fakeRequest("GET", url));
@@ -55,7 +55,7 @@ test("the location is encoded as Go encodes paths and the page is escaped", asyn
   );
 });
 
-test("no byte of a path or query can end a header", () => {
+test("no byte in the path or query can inject a header", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 20 }), (bytes) => {
       const escaped = [...bytes].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");

@@ -1,21 +1,21 @@
-// Paths with empty components, `.` or `..` are not served but redirected to the path they mean,
-// so that nothing climbs out of its resource. Hot path: the check only.
+// Path normalization. A path with an empty, `.` or `..` component is redirected to its canonical form instead
+// of being served, which prevents traversal out of a resource. Only `isCleanPath` is on the hot path.
 
 import { textToBytes } from "@kv/store";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 
-/** Whether a decoded path starts with a slash and has no empty, `.` or `..` component. */
+/** Reports whether a decoded path starts with a slash and has no empty, `.` or `..` component. */
 export function isCleanPath(path: string): boolean {
   if (!path.startsWith("/") || path.includes("//")) return false;
   for (let at = path.indexOf("/."); at >= 0; at = path.indexOf("/.", at + 2)) {
     const dots = path[at + 2] === "." ? 2 : 1;
-    const behind = at + 1 + dots;
-    if (behind === path.length || path[behind] === "/") return false;
+    const after = at + 1 + dots;
+    if (after === path.length || path[after] === "/") return false;
   }
   return true;
 }
 
-/** What an unclean path means. A slash at the end stays. */
+/** Returns the canonical form of a path. A trailing slash is preserved. */
 export function cleanPath(path: string): string {
   const kept: string[] = [];
   for (const part of path.split("/")) {
@@ -27,10 +27,12 @@ export function cleanPath(path: string): string {
   return path.endsWith("/") && clean !== "/" ? `${clean}/` : clean;
 }
 
-/** The redirect to the clean path, for every method. */
+/** Builds a 301 redirect to the canonical path, for any method. */
 export function redirectToCleanPath(request: HttpRequest): HttpResponse {
-  const query = request.query === "" ? "" : `?${escapeQuery(request.query)}`;
-  const location = encodePath(cleanPath(request.path)) + query;
+  // Only safe bytes from the client may reach the header. Otherwise the query is unchanged.
+  const path = escapeBytes(textToBytes(cleanPath(request.path)), PLAIN_IN_PATH);
+  const query = escapeBytes(Buffer.from(request.query, "latin1"), PLAIN_IN_QUERY);
+  const location = query === "" ? path : `${path}?${query}`;
   const target: HttpHeaders = [["Location", location]];
   if (request.method !== "GET" && request.method !== "HEAD")
     return { status: 301, headers: target, body: null };
@@ -41,28 +43,18 @@ export function redirectToCleanPath(request: HttpRequest): HttpResponse {
   };
 }
 
-/** By byte: 1 for what a path may hold as it is. */
+/** Lookup table: 1 for each byte that needs no escaping in a path. */
 const PLAIN_IN_PATH = tableOf(
   Buffer.from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~$&+,/:;=@"),
 );
 
-/** The same for a query: all that can be printed. */
+/** Lookup table: 1 for each byte that needs no escaping in a query (printable ASCII). */
 const PLAIN_IN_QUERY = tableOf(Array.from({ length: 0x7f - 0x21 }, (_, i) => 0x21 + i));
 
 function tableOf(plain: Iterable<number>): Uint8Array {
   const table = new Uint8Array(256);
   for (const byte of plain) table[byte] = 1;
   return table;
-}
-
-/** Percent-encodes a decoded path. No byte of the client reaches a header unescaped but harmless ones. */
-function encodePath(path: string): string {
-  return escapeBytes(textToBytes(path), PLAIN_IN_PATH);
-}
-
-/** The query goes back as it came; bytes beyond ASCII are escaped, they have no place in a header. */
-function escapeQuery(raw: string): string {
-  return escapeBytes(Buffer.from(raw, "latin1"), PLAIN_IN_QUERY);
 }
 
 const PERCENT = 0x25;

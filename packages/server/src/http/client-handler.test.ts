@@ -17,15 +17,15 @@ beforeEach(() => {
   handler = clientHandler(server, { now: () => NOW, logger: silentLogger });
 });
 
-async function ask(method: string, url: string, options?: FakeRequestOptions): Promise<HttpResponse> {
+async function send(method: string, url: string, options?: FakeRequestOptions): Promise<HttpResponse> {
   return handler(fakeRequest(method, url, options));
 }
 
 async function put(url: string, body: string): Promise<HttpResponse> {
-  return ask("PUT", url, { body });
+  return send("PUT", url, { body });
 }
 
-describe("dispatch", () => {
+describe("routing", () => {
   test.each([
     "/v2/keysfoo",
     "/v2/machines/",
@@ -38,8 +38,8 @@ describe("dispatch", () => {
     "/rafts",
     "/metrics",
     "/V2/keys",
-  ])("%s is nothing", async (path) => {
-    const response = await ask("POST", path);
+  ])("returns 404 for %s", async (path) => {
+    const response = await send("POST", path);
 
     expect(response.status).toBe(404);
     expect(await bodyOf(response)).toBe("404 page not found\n");
@@ -59,8 +59,8 @@ describe("dispatch", () => {
     ["/v2/stats/store", "DELETE", "GET"],
     ["/version", "HEAD", "GET"],
     ["/health", "POST", "GET"],
-  ])("%s does not have %s", async (path, method, allow) => {
-    const response = await ask(method, path);
+  ])("%s rejects %s with 405", async (path, method, allow) => {
+    const response = await send(method, path);
 
     expect(response.status).toBe(405);
     expect(headerOf(response, "Allow")).toBe(allow);
@@ -69,14 +69,14 @@ describe("dispatch", () => {
   });
 
   test.each(["/v2/keys/a", "/nothing", "/v2//keys", "/version"])(
-    "OPTIONS %s is an empty 200",
+    "OPTIONS %s returns an empty 200",
     async (path) => {
-      expect(await ask("OPTIONS", path)).toEqual({ status: 200, headers: [], body: null });
+      expect(await send("OPTIONS", path)).toEqual({ status: 200, headers: [], body: null });
     },
   );
 
-  test("an unclean path is redirected before anything looks at it", async () => {
-    const response = await ask("DELETE", "/v2/keys/a/../b?recursive=zzz");
+  test("redirects an unclean path before validating the request", async () => {
+    const response = await send("DELETE", "/v2/keys/a/../b?recursive=zzz");
 
     expect(response.status).toBe(301);
     expect(headerOf(response, "Location")).toBe("/v2/keys/b?recursive=zzz");
@@ -84,7 +84,7 @@ describe("dispatch", () => {
 });
 
 describe("keys", () => {
-  test("a read is answered without a promise", () => {
+  test("responds to a read synchronously", () => {
     const response = handler(fakeRequest("GET", "/v2/keys/?recursive=true"));
 
     expect(response).not.toBeInstanceOf(Promise);
@@ -101,7 +101,7 @@ describe("keys", () => {
     });
   });
 
-  test("the raft index is the one at the time of the answer", async () => {
+  test("X-Raft-Index is the index at response time", async () => {
     const response = put("/v2/keys/a", "value=1");
     server.raftIndex = 77;
 
@@ -112,15 +112,15 @@ describe("keys", () => {
     ["PUT", "value=1", 201, "set"],
     ["POST", "value=1", 201, "create"],
     ["PUT", "prevExist=false", 201, "create"],
-  ])("%s with %s is %i, action %s", async (method, body, status, action) => {
-    const response = await ask(method, "/v2/keys/new", { body });
+  ])("%s with %s returns %i and action %s", async (method, body, status, action) => {
+    const response = await send(method, "/v2/keys/new", { body });
 
     expect(response.status).toBe(status);
     expect(JSON.parse(await bodyOf(response))).toMatchObject({ action });
   });
 
-  test("errors name keys as clients do and have no raft headers", async () => {
-    const response = await ask("GET", "/v2/keys/no");
+  test("errors use the client's key name and have no raft headers", async () => {
+    const response = await send("GET", "/v2/keys/no");
 
     expect(response.status).toBe(404);
     expect(response.headers.map(([name]) => name)).toEqual([
@@ -133,9 +133,9 @@ describe("keys", () => {
     );
   });
 
-  test("an error about the root has no cause, unless it is that it is read-only", async () => {
-    const swap = await ask("DELETE", "/v2/keys?prevValue=x");
-    const remove = await ask("DELETE", "/v2/keys/?recursive=true");
+  test("errors about the root have no cause, except for 'Root is read only'", async () => {
+    const swap = await send("DELETE", "/v2/keys?prevValue=x");
+    const remove = await send("DELETE", "/v2/keys/?recursive=true");
 
     expect(await bodyOf(swap)).toBe('{"errorCode":102,"message":"Not a file","index":0}\n');
     expect(await bodyOf(remove)).toBe(
@@ -143,15 +143,15 @@ describe("keys", () => {
     );
   });
 
-  test("a form body is read for PUT and POST only, and only when it says that it is a form", async () => {
+  test("parses the body only for PUT and POST with a form Content-Type", async () => {
     const body = "value=x";
-    const asText = await ask("PUT", "/v2/keys/a", { body, headers: { "content-type": "text/plain" } });
-    const untyped = await ask("PUT", "/v2/keys/b", { body, headers: { "content-type": "" } });
-    const upper = await ask("PUT", "/v2/keys/c", {
+    const asText = await send("PUT", "/v2/keys/a", { body, headers: { "content-type": "text/plain" } });
+    const untyped = await send("PUT", "/v2/keys/b", { body, headers: { "content-type": "" } });
+    const upper = await send("PUT", "/v2/keys/c", {
       body,
       headers: { "content-type": "Application/X-WWW-Form-URLencoded; charset=x" },
     });
-    const removed = await ask("DELETE", "/v2/keys/c", { body: "prevValue=nope" });
+    const removed = await send("DELETE", "/v2/keys/c", { body: "prevValue=nope" });
 
     expect(await bodyOf(asText)).toContain('"value":""');
     expect(await bodyOf(untyped)).toContain('"value":""');
@@ -159,14 +159,14 @@ describe("keys", () => {
     expect(removed.status).toBe(200);
   });
 
-  test("a Content-Type that is none is error 210", async () => {
-    const response = await ask("PUT", "/v2/keys/a", { headers: { "content-type": "a b" } });
+  test("returns error 210 for a malformed Content-Type", async () => {
+    const response = await send("PUT", "/v2/keys/a", { headers: { "content-type": "a b" } });
 
     expect(response.status).toBe(400);
     expect(await bodyOf(response)).toContain('"errorCode":210,"message":"Invalid POST form","cause":"mime: ');
   });
 
-  test("a form beyond the limit is error 210; a client that is gone is left to the engine", async () => {
+  test("returns error 210 for an oversized form and rethrows a client disconnect", async () => {
     const request = fakeRequest("PUT", "/v2/keys/a", { body: "" });
     const broken = (error: Error): HttpRequest => ({ ...request, latin1: () => Promise.reject(error) });
 
@@ -179,7 +179,7 @@ describe("keys", () => {
     await expect(handler(broken(gone))).rejects.toBe(gone);
   });
 
-  // Observed on 3.4.23.
+  // Observed on etcd 3.4.23.
   test.each([
     ["PUT", "/v2/keys/a", "value=2", '{"action":"set"}\n'],
     ["PUT", "/v2/keys/a?prevExist=true", "value=2", '{"action":"update"}\n'],
@@ -190,7 +190,7 @@ describe("keys", () => {
   ])("noValueOnSuccess on %s %s", async (method, url, body, expected) => {
     await put("/v2/keys/a", "value=1");
 
-    const response = await ask(method, `${url}${url.includes("?") ? "&" : "?"}noValueOnSuccess=true`, {
+    const response = await send(method, `${url}${url.includes("?") ? "&" : "?"}noValueOnSuccess=true`, {
       body,
     });
 
@@ -198,7 +198,7 @@ describe("keys", () => {
   });
 
   test.each(["", "&quorum=true"])(
-    "a large directory is shown as it was when it was read%s, and timed until it is printed",
+    "lists a large directory as of the read%s and includes serialization in its latency",
     async (quorum) => {
       const metrics = new KeyMetrics();
       handler = clientHandler(server, { now: () => NOW, logger: silentLogger, metrics });
@@ -206,8 +206,8 @@ describe("keys", () => {
       const url = `/v2/keys/d?recursive=true&sorted=true${quorum}`;
       const { durations } = metrics.byMethod[quorum === "" ? "GET" : "QGET"];
 
-      const pending = ask("GET", url);
-      await Promise.resolve(); // a read through the log has its place in it
+      const pending = send("GET", url);
+      await Promise.resolve(); // lets the quorum read take its position in the raft log
       await put("/v2/keys/d/0", "value=new");
       expect(durations.counts.reduce((a, b) => a + b)).toBe(0);
       const response = await pending;
@@ -222,8 +222,8 @@ describe("keys", () => {
     },
   );
 
-  test("a watch answers with its head at once and closes its watcher when the client leaves", async () => {
-    const response = await ask("GET", "/v2/keys/a?wait=true&stream=true");
+  test("a watch sends its headers immediately and removes the watcher on disconnect", async () => {
+    const response = await send("GET", "/v2/keys/a?wait=true&stream=true");
 
     expect(response.status).toBe(200);
     expect(server.storeStats().watchers).toBe(1);
@@ -232,14 +232,14 @@ describe("keys", () => {
     expect(server.storeStats().watchers).toBe(0);
   });
 
-  test("what nobody expected is a 500 without details, and a log line", async () => {
+  test("logs an unexpected error and returns a generic 500", async () => {
     const error = vi.fn<(message: string) => void>();
     const broken = Object.assign(new MemoryServer(() => NOW), {
       do: () => Promise.reject(new Error("secret")),
     });
     handler = clientHandler(broken, { now: () => NOW, logger: { ...silentLogger, error } });
 
-    const response = await ask("GET", "/v2/keys/a");
+    const response = await send("GET", "/v2/keys/a");
 
     expect(response.status).toBe(500);
     expect(await bodyOf(response)).toBe('{"message":"Internal Server Error"}');
@@ -247,34 +247,34 @@ describe("keys", () => {
   });
 });
 
-test("a large directory that is not printed to its end is no empty answer", async () => {
+test("returns an error, not an empty body, if a large listing is aborted", async () => {
   const file = { dir: false, value: "v", expiration: null, refresh: false };
   for (let i = 0; i < 2_000; i++) server.store.set(`/1/d/${i}`, file);
 
-  const response = await ask("GET", "/v2/keys/d", { signal: AbortSignal.abort() });
+  const response = await send("GET", "/v2/keys/d", { signal: AbortSignal.abort() });
 
   expect(response.status).toBe(500);
   expect(await bodyOf(response)).toContain('"errorCode":300');
 });
 
-describe("small resources", () => {
-  test("/version names the server and the cluster, once decided", async () => {
-    expect(await bodyOf(await ask("GET", "/version"))).toBe('{"etcdserver":"2.3.8","etcdcluster":"2.3.0"}');
+describe("informational endpoints", () => {
+  test("/version reports the server version, and the cluster version once decided", async () => {
+    expect(await bodyOf(await send("GET", "/version"))).toBe('{"etcdserver":"2.3.8","etcdcluster":"2.3.0"}');
 
     server.clusterVersion = null;
-    expect(await bodyOf(await ask("GET", "/version"))).toBe(
+    expect(await bodyOf(await send("GET", "/version"))).toBe(
       '{"etcdserver":"2.3.8","etcdcluster":"not_decided"}',
     );
   });
 
-  test("/health says what the server knows", async () => {
-    const well = await ask("GET", "/health");
-    server.isWell = false;
-    const ill = await ask("GET", "/health");
+  test("/health reports the server's health", async () => {
+    const healthy = await send("GET", "/health");
+    server.healthy = false;
+    const unhealthy = await send("GET", "/health");
 
-    expect([well.status, await bodyOf(well)]).toEqual([200, '{"health": "true"}']);
-    expect([ill.status, await bodyOf(ill)]).toEqual([503, '{"health": "false"}\n']);
-    expect(headerOf(ill, "X-Content-Type-Options")).toBe("nosniff");
+    expect([healthy.status, await bodyOf(healthy)]).toEqual([200, '{"health": "true"}']);
+    expect([unhealthy.status, await bodyOf(unhealthy)]).toEqual([503, '{"health": "false"}\n']);
+    expect(headerOf(unhealthy, "X-Content-Type-Options")).toBe("nosniff");
   });
 
   test("/v2/machines lists all client URLs in byte order", async () => {
@@ -287,14 +287,14 @@ describe("small resources", () => {
       ]),
     );
 
-    expect(await bodyOf(await ask("GET", "/v2/machines"))).toBe("http://B:1, http://a:1, http://b:1");
+    expect(await bodyOf(await send("GET", "/v2/machines"))).toBe("http://B:1, http://a:1, http://b:1");
   });
 
-  test("/v2/stats/self leaves out rates that are 0", async () => {
+  test("/v2/stats/self omits zero rates", async () => {
     server.sendPackageRate = 1.5;
     vi.stubEnv("TZ", "UTC");
 
-    expect(await bodyOf(await ask("GET", "/v2/stats/self"))).toBe(
+    expect(await bodyOf(await send("GET", "/v2/stats/self"))).toBe(
       '{"name":"memory","id":"8e9e05c52164694d","state":"StateLeader","startTime":"2023-11-14T22:13:20.12Z",' +
         '"leaderInfo":{"leader":"8e9e05c52164694d","uptime":"26388h53m19s","startTime":"2023-11-14T22:13:21Z"},' +
         '"recvAppendRequestCnt":0,"sendAppendRequestCnt":7,"sendPkgRate":1.5}',
@@ -302,7 +302,7 @@ describe("small resources", () => {
     vi.unstubAllEnvs();
   });
 
-  test("/v2/stats/leader lists followers in string order, and is refused elsewhere", async () => {
+  test("/v2/stats/leader sorts followers by ID string and returns 403 on a follower", async () => {
     const latency = { current: 0.5, average: 0.25, standardDeviation: 0, minimum: 0.125, maximum: 0.5 };
     const stats = { latency, fail: 1, success: 2 };
     server.followers = new Map([
@@ -312,19 +312,19 @@ describe("small resources", () => {
     const json =
       '{"latency":{"current":0.5,"average":0.25,"standardDeviation":0,"minimum":0.125,"maximum":0.5},"counts":{"fail":1,"success":2}}';
 
-    expect(await bodyOf(await ask("GET", "/v2/stats/leader"))).toBe(
+    expect(await bodyOf(await send("GET", "/v2/stats/leader"))).toBe(
       `{"leader":"8e9e05c52164694d","followers":{"10":${json},"b":${json}}}`,
     );
 
     server.followers = null;
-    const elsewhere = await ask("GET", "/v2/stats/leader");
+    const elsewhere = await send("GET", "/v2/stats/leader");
     expect([elsewhere.status, await bodyOf(elsewhere)]).toEqual([403, '{"message":"not current leader"}']);
   });
 
   test("/v2/stats/store prints the counters in etcd's order", async () => {
     await put("/v2/keys/a", "value=1");
 
-    const body = await bodyOf(await ask("GET", "/v2/stats/store"));
+    const body = await bodyOf(await send("GET", "/v2/stats/store"));
 
     expect(body).toMatch(/^\{"getsSuccess":0,"getsFail":0,"setsSuccess":1,.*"expireCount":0,"watchers":0\}$/);
     expect(Object.keys(JSON.parse(body) as object)).toHaveLength(16);

@@ -1,12 +1,11 @@
-// The client port: from path to resource. A handler without state; what wraps
-// all answers, as CORS does, is a function from HttpHandler to HttpHandler around it. Hot path.
+// Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { AuthStore } from "../auth/auth-store.ts";
-import { Refusals } from "../auth/refusals.ts";
-import { Guard } from "../auth/guard.ts";
-import { installedBcrypt } from "../auth/installed-bcrypt.ts";
+import { AuthFailureLog } from "../auth/failure-log.ts";
+import { Guard } from "../auth/authorizer.ts";
+import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
 import { Passwords } from "../auth/passwords.ts";
 import { systemClock } from "../clock.ts";
 import { warningsOnly, type Logger } from "../logger.ts";
@@ -22,28 +21,30 @@ import { logLevelHandler } from "./log-level.ts";
 import { machinesHandler } from "./machines.ts";
 import { metricsHandler } from "./metrics.ts";
 import { MembersHandler } from "./members.ts";
-import type { ProcessView } from "./process-view.ts";
+import type { AdminHooks } from "./process-view.ts";
 import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./stats.ts";
 import type { Console } from "./ui/console.ts";
-import { isAlwaysAnswered, uiHandler } from "./ui/ui.ts";
+import { isAlwaysServed, uiHandler } from "./ui/ui.ts";
 import { versionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
 
-/** What the handlers need beside the server. */
+/** Dependencies of the client handlers. */
 export interface ClientHandlerDeps {
-  /** The wall clock in Unix nanoseconds: what a TTL is counted from. */
+  /** Returns the wall clock in Unix nanoseconds, from which TTLs are counted. */
   readonly now: () => bigint;
   readonly logger: Logger;
-  /** The process around the member; without one `/metrics`, `/debug/vars` and `/config/local/log` do not exist. */
-  readonly process?: ProcessView;
-  /** Where key requests are counted. */
+  /** Enables `/metrics`, `/debug/vars` and `/config/local/log`. */
+  readonly process?: AdminHooks;
+  /** Receives the keys API metrics. */
   readonly metrics?: KeyMetrics;
-  /** A page for people at `/ui/`; without one nothing is there. */
+  /** Enables the web console at `/ui/`. */
   readonly console?: Console;
   /**
-   * After a plain read, `kvEngine` answers the next ones of that connection without calling its handler, whatever their keys.
-   * That is quicker, and only for a handler in front of which nobody decides who may read what. Default: no.
+   * Lets `kvEngine` serve repeated plain GETs on a connection, for any key, without calling its handler. Enable it
+   * only if no middleware in front of this handler controls read access. Default: false.
    */
+  readonly getFastPath?: boolean;
+  /** @deprecated Use `getFastPath`. */
   readonly repeatsReads?: boolean;
 }
 
@@ -51,28 +52,29 @@ const KEYS = "/v2/keys";
 const MEMBERS = "/v2/members";
 const AUTH = "/v2/auth";
 const UI = "/ui";
-/** What members ask each other for, at the peer URLs. */
+/** The path prefix of peer traffic. */
 const RAFT = "/raft";
 
 /**
- * The handler of the client port. Without a clock and a logger it takes the machine's, and tells warnings and errors
- * on standard error.
+ * Creates the client port handler. By default it uses the system clock and logs warnings and errors to
+ * stderr.
  *
- * Reads of keys are answered at once, without a promise.
+ * Local key reads respond synchronously.
  */
 export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> = {}): HttpHandler {
   const deps = {
     ...given,
+    getFastPath: given.getFastPath ?? given.repeatsReads ?? false,
     now: given.now ?? (() => systemClock.unixNanos()),
     logger: given.logger ?? warningsOnly,
   };
   const { logger } = deps;
   const bcrypt = installedBcrypt((reason) =>
-    logger.warn("the native bcrypt is not installed: checking a password takes longer", { reason }),
+    logger.warn("native bcrypt is not installed", { code: "bcrypt-fallback", reason }),
   );
   const passwords = new Passwords(bcrypt);
   const authStore = new AuthStore(server, passwords);
-  const guard = new Guard(authStore, passwords, new Refusals(logger, () => systemClock.now()));
+  const guard = new Guard(authStore, passwords, new AuthFailureLog(logger, () => systemClock.now()));
   const keys = new KeysHandler(server, deps, guard);
   const members = new MembersHandler(server, { logger, guard });
   const auth = new AuthHandler(server, { store: authStore, guard, logger });
@@ -100,8 +102,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
           keys: (request, key) => keys.handle(request, key),
         });
 
-  // Whoever adds a member with a client URL of it sees all go well, until it needs a snapshot and gets none. The other members
-  // write this answer into their logs.
+  // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(
     404,
     `this port is for clients: tell the cluster where this member listens for members, with kvctl member update ${server.id} URL`,
@@ -120,25 +121,25 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   };
   const { readiness } = server;
   if (readiness === undefined) return handle;
-  const handleWhenReady = whenReady(readiness, handle, ({ path }, why) =>
+  const handleWhenReady = whenReady(readiness, handle, ({ path }, cause) =>
     isAtOrBelow(path, KEYS)
-      ? keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, why, 0), server.clusterId)
-      : messageResponse(503, why, [clusterIdHeader(server.clusterId)]),
+      ? keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, cause, 0), server.clusterId)
+      : messageResponse(503, cause, [clusterIdHeader(server.clusterId)]),
   );
   return (request) =>
     readiness.isReady ||
     request.method === "OPTIONS" ||
-    ALWAYS_ANSWERED.has(request.path) ||
+    ALWAYS_SERVED.has(request.path) ||
     isAtOrBelow(request.path, RAFT) ||
-    isAlwaysAnswered(request.path)
+    isAlwaysServed(request.path)
       ? handle(request)
       : handleWhenReady(request);
 }
 
-/** They tell how the start goes, and nothing of what is stored. */
-const ALWAYS_ANSWERED: ReadonlySet<string> = new Set(["/health", "/metrics", "/debug/vars"]);
+/** Served before the member is ready. They report startup progress but no stored data. */
+const ALWAYS_SERVED: ReadonlySet<string> = new Set(["/health", "/metrics", "/debug/vars"]);
 
-/** OPTIONS ends here for every path, known or not. */
+/** The response to OPTIONS for any path. */
 const OPTIONS_RESPONSE: HttpResponse = { status: 200, headers: [], body: null };
 
 function isAtOrBelow(path: string, resource: string): boolean {

@@ -21,7 +21,7 @@ test.each([
   [["http://a"], "http://A", undefined],
   [["http://a"], "http://a/", undefined],
   [["http://a"], null, undefined],
-])("origins %j asked from %j allow %j", async (origins, origin, allowed) => {
+])("with origins %j, a request from %j is allowed as %j", async (origins, origin, allowed) => {
   for (const handler of [now, later]) {
     const response = await withCors(handler, origins)(from(origin));
 
@@ -29,7 +29,7 @@ test.each([
   }
 });
 
-test("status, body and other headers stay as they are", async () => {
+test("preserves the status, body and other headers", async () => {
   for (const handler of [now, later]) {
     const response = await withCors(handler, ["*"])(from(null));
 
@@ -40,17 +40,17 @@ test("status, body and other headers stay as they are", async () => {
   }
 });
 
-test("an answer that was passed on with the headers of another server names one origin", async () => {
+test("replaces the CORS headers of a proxied response", async () => {
   const passedOn = withCors(now, ["*"]);
 
   const response = await withCors(passedOn, ["http://a"])(from("http://a"));
 
   expect(response.headers.map(([name]) => name)).toStrictEqual(["Allow", ...NAMES]);
   expect(headerOf(response, ALLOW_ORIGIN)).toBe("http://a");
-  // Who is not named here may still be known there.
+  // An origin that this server does not allow may still be allowed by the upstream server.
   expect(headerOf(await withCors(passedOn, ["http://a"])(from("http://b")), ALLOW_ORIGIN)).toBe("*");
 });
 
-test("without origins the handler is not wrapped", () => {
+test("returns the handler unwrapped if there are no origins", () => {
   expect(withCors(now, [])).toBe(now);
 });

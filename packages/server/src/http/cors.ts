@@ -1,15 +1,16 @@
-// Cross-origin access for browsers: headers around every answer of another handler.
+// CORS middleware: adds Access-Control headers to the responses of another handler.
 
 import type { HttpHandler, HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 
 const ANY = "*";
 
-/** The names of the headers that are added here. */
+/** Matches the names of the headers that this middleware adds. */
 const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 
 /**
- * Wraps `handler` so that browsers may call it from `origins`: exact texts, or `*` for all.
- * Without origins it is `handler` itself. The request is passed on in any case: who is refused is the browser's business.
+ * Wraps `handler` so that browsers may call it from `origins`, which are exact strings or `*` for any origin.
+ * Returns `handler` itself if `origins` is empty. Requests are always forwarded, because the browser enforces
+ * CORS.
  */
 export function withCors(handler: HttpHandler, origins: readonly string[]): HttpHandler {
   if (origins.length === 0) return handler;
@@ -24,7 +25,10 @@ export function withCors(handler: HttpHandler, origins: readonly string[]): Http
   };
 }
 
-/** From the Origin of a request to the headers of its answer; null when there are none. */
+/**
+ * Returns a function that maps a request's Origin to its CORS headers, or to null if the origin is not
+ * allowed.
+ */
 function originHeaders(origins: readonly string[]): (origin: string) => HttpHeaders | null {
   if (origins.includes(ANY)) {
     const forAll = corsHeaders(ANY);
@@ -43,8 +47,8 @@ function corsHeaders(origin: string): HttpHeaders {
 }
 
 /**
- * A proxy passes on what a member, or etcd behind a gateway, has said for itself. Browsers take an answer that names two
- * origins for a refusal, also when they are the same: what is said here takes its place.
+ * Sets the CORS headers, replacing existing ones. A proxy or gateway forwards the upstream server's headers,
+ * and browsers reject a response with two allowed origins even if they are identical.
  */
 function withHeaders(response: HttpResponse, added: HttpHeaders): HttpResponse {
   const others = response.headers.filter(([name]) => !OF_CORS.test(name));

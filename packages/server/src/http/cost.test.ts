@@ -1,5 +1,5 @@
-// What a request costs grows with its size and not with the kind of its bytes: nothing is made for each of them.
-// Counted, not timed.
+// Checks that the cost of a request depends on its size and not on which bytes it contains: no string is
+// allocated per byte. The tests count calls instead of measuring time.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { afterEach, beforeEach, expect, test, vi, type MockInstance } from "vitest";
@@ -49,7 +49,7 @@ test.each<readonly [what: string, method: string, url: string, options: FakeRequ
   ["a query that is redirected", "GET", `/v2/keys//?${STRAY}`, {}],
   ["the name of a user", "GET", `/v2/auth/users/${STRAY}`, {}],
   ["the id of a member", "DELETE", `/v2/members/${STRAY}`, {}],
-])("%s of any bytes costs no string for each", async (_, method, url, options) => {
+])("%s with arbitrary bytes allocates no string per byte", async (_, method, url, options) => {
   const request = fakeRequest(method, url, options);
   for (const spy of spies) spy.mockClear();
 

@@ -7,7 +7,7 @@ import { silentLogger } from "./testing/silent-logger.ts";
 
 const now = () => 0n;
 
-test("each variable has a line of its own, in the order of the names", async () => {
+test("prints one variable per line, sorted by name", async () => {
   const server = new MemoryServer(now);
   const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
 
@@ -22,7 +22,7 @@ test("each variable has a line of its own, in the order of the names", async () 
 });
 
 test.each(["/metrics", "/debug/vars", "/config/local/log"])(
-  "without a process around the member there is no %s",
+  "%s returns 404 without admin hooks",
   async (path) => {
     const handler = clientHandler(new MemoryServer(now), { now, logger: silentLogger });
 
@@ -30,7 +30,7 @@ test.each(["/metrics", "/debug/vars", "/config/local/log"])(
   },
 );
 
-test.each(["GET", "HEAD", "POST"])("/metrics has an answer to %s", async (method) => {
+test.each(["GET", "HEAD", "POST"])("/metrics responds to %s", async (method) => {
   const handler = clientHandler(new MemoryServer(now), { now, logger: silentLogger, process: fakeProcess() });
 
   expect(await handler(fakeRequest(method, "/metrics"))).toMatchObject({ status: 200 });

@@ -1,11 +1,11 @@
-// GET /debug/vars: the process and its raft for people who look for a fault.
-// The frame is etcd's; memory is this runtime's, under its own names.
+// GET /debug/vars: process and raft state for debugging. The format is etcd's, but `memstats` has Node's
+// memory statistics under Node's names.
 
 import { ProgressState, Role } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { RaftStatus, Server } from "../server-api.ts";
 import { methodNotAllowed } from "./responses.ts";
-import type { ProcessView } from "./process-view.ts";
+import type { AdminHooks } from "./process-view.ts";
 
 const JSON_UTF8_TYPE = ["Content-Type", "application/json; charset=utf-8"] as const;
 
@@ -22,8 +22,8 @@ const PROGRESS_NAMES: Readonly<Record<ProgressState, string>> = {
   [ProgressState.Snapshot]: "ProgressStateSnapshot",
 };
 
-/** Answers `/debug/vars`. */
-export function debugVarsHandler(server: Pick<Server, "raftStatus">, view: ProcessView): HttpHandler {
+/** Serves `/debug/vars`. */
+export function debugVarsHandler(server: Pick<Server, "raftStatus">, view: AdminHooks): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");
     const variables: readonly (readonly [name: string, value: unknown])[] = [

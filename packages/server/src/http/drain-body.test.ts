@@ -1,5 +1,4 @@
-// A client that goes away in the middle of a request has changed nothing, wherever it was cut off and whatever it
-// asked for.
+// Checks that a truncated request changes nothing, for every kind of write and every point of truncation.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { clientHandler } from "./client-handler.ts";
@@ -15,7 +14,7 @@ import { TEST_CERTIFICATE, TEST_KEY } from "./testing/test-certificate.ts";
 const FORM = "Content-Type: application/x-www-form-urlencoded\r\n";
 const JSON_BODY = "Content-Type: application/json\r\n";
 
-/** Every kind of request that changes something, with a body that it takes. */
+/** Every kind of mutating request, each with a valid body. */
 const REQUESTS: readonly (readonly [line: string, headers: string, body: string])[] = [
   ["PUT /v2/keys/a", "", "value=other"],
   ["PUT /v2/keys/a", "Content-Type: text/plain\r\n", "value=other"],
@@ -35,7 +34,7 @@ const REQUESTS: readonly (readonly [line: string, headers: string, body: string]
   ["PUT /config/local/log", JSON_BODY, '{"level":"DEBUG"}'],
 ];
 
-/** What is sent of a body before the end. */
+/** The points at which a body is truncated. */
 const CUTS: readonly (readonly [name: string, framing: string, part: (body: string) => string])[] = [
   ["before its body", "Content-Length: LENGTH", () => ""],
   ["before the last byte", "Content-Length: LENGTH", (body) => body.slice(0, -1)],
@@ -63,7 +62,7 @@ describe.each([
   { title: "kv with TLS", listen: listenKv, tls: { cert: TEST_CERTIFICATE, key: TEST_KEY } },
   { title: "node with TLS", listen: listenNode, tls: { cert: TEST_CERTIFICATE, key: TEST_KEY } },
 ])("engine $title", ({ listen, tls }) => {
-  // TLS makes no difference to handlers, only to how an end arrives.
+  // TLS affects only how the disconnect arrives, not the handlers, so a subset is enough.
   const requests = tls === null ? REQUESTS : REQUESTS.slice(0, 3);
   let server: MemoryServer;
   let listener: Listener;
@@ -88,7 +87,7 @@ describe.each([
     return [server.etcdIndex, server.raftIndex, server.members(), levels];
   }
 
-  /** One connection that says that no more comes, and one that breaks. */
+  /** Sends a partial request on two connections, then half-closes one and resets the other. */
   async function cutOff(head: string, part: string): Promise<string> {
     await using ended = await RawConnection.open(listener.url);
     await using broken = await RawConnection.open(listener.url);
@@ -96,23 +95,25 @@ describe.each([
     if (head.includes("Expect")) await Promise.all([ended.until("100"), broken.until("100")]);
     ended.endHalf();
     broken.reset();
-    return await ended.untilClosed(); // before both are let go
+    return await ended.untilClosed(); // await before the connections are disposed
   }
 
-  test.each(requests)("%s with %j %j changes nothing when it was cut off", async (line, headers, body) => {
+  test.each(requests)("%s with %j %j changes nothing if truncated", async (line, headers, body) => {
     const before = structuredClone(state());
 
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       CUTS.map(([, framing, part]) => cutOff(headOf(line, headers, framing, body), part(body))),
     );
     await listener.close();
 
-    const succeeded = CUTS.filter((_cut, at) => /HTTP\/1\.1 2/.test(answers[at] ?? "")).map(([name]) => name);
+    const succeeded = CUTS.filter((_cut, at) => /HTTP\/1\.1 2/.test(responses[at] ?? "")).map(
+      ([name]) => name,
+    );
     expect(succeeded).toEqual([]);
     expect(state()).toEqual(before);
   });
 
-  test.each(requests)("%s with %j %j is carried out when it came whole", async (line, headers, body) => {
+  test.each(requests)("%s with %j %j is executed if complete", async (line, headers, body) => {
     const before = structuredClone(state());
     await using connection = await RawConnection.open(listener.url);
 

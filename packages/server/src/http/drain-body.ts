@@ -1,21 +1,21 @@
-// A request that was cut off is not carried out. Who changes something and has no use for a body lets it come to
-// its end first: a client that went away in the middle did not mean what little arrived.
+// Prevents truncated requests from being executed. A mutating handler that ignores the body must drain it
+// first, because a client that disconnects mid-request did not intend the partial request to take effect.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 
-/** Whether a body was announced. */
+/** Reports whether the request headers declare a body. */
 export function hasBody(request: HttpRequest): boolean {
   const length = request.header("content-length");
   return length === undefined ? request.header("transfer-encoding") !== undefined : Number(length) !== 0;
 }
 
 /**
- * Resolves when all of a body that nobody reads has come.
+ * Reads and discards the request body.
  *
- * @throws {HttpBodyError} code `aborted` when it never will.
+ * @throws {HttpBodyError} with code `aborted` if the body is truncated.
  */
-export async function wholeRequest(request: HttpRequest): Promise<void> {
+export async function drainBody(request: HttpRequest): Promise<void> {
   if (!hasBody(request)) return;
-  const pieces = request.chunks[Symbol.asyncIterator]();
-  while ((await pieces.next()).done !== true);
+  const chunks = request.chunks[Symbol.asyncIterator]();
+  while ((await chunks.next()).done !== true);
 }

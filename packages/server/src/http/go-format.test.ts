@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from "vitest";
-import { formatDuration, formatLocalTime } from "./go-text.ts";
+import { formatDuration, formatLocalTime } from "./go-format.ts";
 
 const zone = process.env["TZ"];
 
@@ -18,7 +18,7 @@ test.each([
   [678_829, "11m18.829s"],
   [3_600_000, "1h0m0s"],
   [90_061_500, "25h1m1.5s"],
-])("%i ms print as %s", (durationMs, text) => {
+])("formats %i ms as %s", (durationMs, text) => {
   expect(formatDuration(durationMs)).toBe(text);
 });
 
@@ -27,7 +27,7 @@ test.each([
   ["UTC", 1_700_000_000_000, "2023-11-14T22:13:20Z"],
   ["Asia/Kolkata", 1_700_000_000_001, "2023-11-15T03:43:20.001+05:30"],
   ["America/St_Johns", 1_700_000_000_000, "2023-11-14T18:43:20-03:30"],
-])("in %s, %i prints as %s", (name, unixMs, text) => {
+])("in %s, formats %i as %s", (name, unixMs, text) => {
   process.env["TZ"] = name;
 
   expect(formatLocalTime(unixMs)).toBe(text);

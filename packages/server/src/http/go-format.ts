@@ -1,10 +1,10 @@
-// Times and durations as Go prints them in statistics.
+// Formats times and durations for the statistics endpoints, as Go does.
 
-/** RFC 3339 in the local zone, `Z` for UTC; trailing zeros of the fraction are dropped. */
+/** Formats a time as RFC 3339 in the local zone, with `Z` for UTC and no trailing zeros in the fraction. */
 export function formatLocalTime(unixMs: number): string {
   const date = new Date(unixMs);
   const offsetMinutes = -date.getTimezoneOffset();
-  // Shifted by the zone's offset, the UTC fields read as local time.
+  // After shifting by the zone offset, the UTC fields hold the local time.
   const local = new Date(unixMs + offsetMinutes * 60_000).toISOString();
   const [whole = "", fraction = ""] = local.slice(0, -1).split(".");
   const digits = fraction.replace(/0+$/, "");
@@ -17,7 +17,7 @@ function zone(offsetMinutes: number): string {
   return `${offsetMinutes < 0 ? "-" : "+"}${pad2(Math.floor(minutes / 60))}:${pad2(minutes % 60)}`;
 }
 
-/** A duration such as `1h2m3.5s` or `250ms`; whole milliseconds, not negative. */
+/** Formats a non-negative whole number of milliseconds, such as `1h2m3.5s` or `250ms`. */
 export function formatDuration(durationMs: number): string {
   if (durationMs === 0) return "0s";
   if (durationMs < 1_000) return `${durationMs}ms`;

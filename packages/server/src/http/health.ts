@@ -1,11 +1,11 @@
-// GET /health: whether this member has a leader and its log moves. Answered from
-// what the server knows, at once; 2.3.8 takes 250 ms to find out.
+// GET /health: reports whether this member has a leader and its raft log is advancing. It responds
+// immediately from local state, whereas etcd 2.3.8 takes 250 ms.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Server } from "../server-api.ts";
 import { methodNotAllowed, TEXT_TYPE, textResponse } from "./responses.ts";
 
-/** Answers `/health`. */
+/** Serves `/health`. */
 export function healthHandler(server: Server): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");

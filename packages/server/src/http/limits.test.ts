@@ -1,4 +1,5 @@
-// What is too large is answered, clearly and soon, whichever engine reads it; nothing of it is kept.
+// Checks that both engines reject oversized requests quickly, with a clear error, and without retaining
+// memory.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { clientHandler } from "./client-handler.ts";
@@ -13,10 +14,10 @@ import type { EtcdServer } from "../server.ts";
 const FORM_SIZE_MAX_BYTES = 10_485_760;
 const FORM_TYPE = "Content-Type: application/x-www-form-urlencoded";
 
-/** A path of this many levels took etcd gigabytes. */
+/** A path with this many levels made etcd allocate gigabytes. */
 const LEVEL_COUNT = 100_000;
 
-/** Generous for a slow machine; anything that grows with the square takes minutes. */
+/** Generous for a slow machine. Quadratic behaviour would take minutes. */
 const CPU_TIME_MAX_MS = 5_000;
 const MEMORY_MAX_BYTES = 300 * 1024 * 1024;
 
@@ -46,16 +47,16 @@ describe.each([
     await server.close();
   });
 
-  /** The answer to one request, which must cost little and change nothing. */
-  async function answerTo(request: string, until: string): Promise<string> {
+  /** Sends one request, checks that it was cheap and changed nothing, and returns the response. */
+  async function responseTo(request: string, until: string): Promise<string> {
     await using connection = await RawConnection.open(listener.url);
     connection.send(request);
-    const answer = await connection.until(until);
+    const response = await connection.until(until);
     const { user, system } = process.cpuUsage(before.cpu);
     expect((user + system) / 1_000).toBeLessThan(CPU_TIME_MAX_MS);
     expect(process.memoryUsage.rss() - before.memory).toBeLessThan(MEMORY_MAX_BYTES);
     expect(server.etcdIndex).toBe(before.index);
-    return answer;
+    return response;
   }
 
   test.each(["GET", "PUT", "DELETE"])(
@@ -63,61 +64,58 @@ describe.each([
     async (method) => {
       const path = `/v2/keys${"/a".repeat(LEVEL_COUNT)}`;
 
-      const answer = await answerTo(`${method} ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\n\r\n{");
+      const response = await responseTo(`${method} ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\n\r\n{");
 
-      expect(answer).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
-      expect(answer).toContain(
+      expect(response).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
+      expect(response).toContain(
         '{"errorCode":209,"message":"Invalid field","cause":"key has more than 1000 levels"',
       );
     },
   );
 
-  test("a path of 100,000 empty levels is redirected to the one it means", async () => {
+  test("redirects a path of 100,000 empty levels", async () => {
     const path = `/v2/keys${"/".repeat(LEVEL_COUNT)}`;
 
-    const answer = await answerTo(`GET ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
+    const response = await responseTo(`GET ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
 
-    expect(answer).toMatch(/^HTTP\/1\.1 301 /);
-    expect(answer).toContain("\r\nLocation: /v2/keys/\r\n");
+    expect(response).toMatch(/^HTTP\/1\.1 301 /);
+    expect(response).toContain("\r\nLocation: /v2/keys/\r\n");
   });
 
-  test("a key of 1 MiB is more than a request head may have", async () => {
+  test("returns 431 for a 1 MiB key", async () => {
     const path = `/v2/keys/${"a".repeat(1_048_576)}`;
 
-    const answer = await answerTo(`PUT ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
+    const response = await responseTo(`PUT ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
 
-    expect(answer).toMatch(/^HTTP\/1\.1 431 Request Header Fields Too Large\r\n/);
+    expect(response).toMatch(/^HTTP\/1\.1 431 Request Header Fields Too Large\r\n/);
   });
 
-  test("a form of more than 10 MiB is refused before it is read", async () => {
+  test("rejects a form above 10 MiB before reading it", async () => {
     const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n${FORM_TYPE}\r\nContent-Length: ${FORM_SIZE_MAX_BYTES + 1}`;
 
-    const answer = await answerTo(`${head}\r\n\r\nvalue=`, "}\n");
+    const response = await responseTo(`${head}\r\n\r\nvalue=`, "}\n");
 
-    expect(answer).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
-    expect(answer).toContain('"message":"Invalid POST form","cause":"http: POST too large"');
+    expect(response).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
+    expect(response).toContain('"message":"Invalid POST form","cause":"http: POST too large"');
   });
 
-  test("a form in pieces is refused when it becomes larger than 10 MiB", async () => {
+  test("rejects a chunked form once it exceeds 10 MiB", async () => {
     const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n${FORM_TYPE}\r\nTransfer-Encoding: chunked`;
-    const piece = `100000\r\n${"a".repeat(0x100000)}\r\n`;
+    const chunk = `100000\r\n${"a".repeat(0x100000)}\r\n`;
 
-    const answer = await answerTo(`${head}\r\n\r\n${piece.repeat(11)}0\r\n\r\n`, "}\n");
+    const response = await responseTo(`${head}\r\n\r\n${chunk.repeat(11)}0\r\n\r\n`, "}\n");
 
-    expect(answer).toContain('"message":"Invalid POST form","cause":"http: POST too large"');
+    expect(response).toContain('"message":"Invalid POST form","cause":"http: POST too large"');
   });
 
-  test.each(["a=1&", "a&", "value=1&"])(
-    "100,000 parameters %s are refused, 10,000 are read",
-    async (pair) => {
-      const ask = (count: number): Promise<string> =>
-        answerTo(`GET /v2/keys/a?${pair.repeat(count)} HTTP/1.1\r\nHost: a\r\n\r\n`, "}\n");
+  test.each(["a=1&", "a&", "value=1&"])("rejects 100,000 parameters %s and accepts 10,000", async (pair) => {
+    const send = (count: number): Promise<string> =>
+      responseTo(`GET /v2/keys/a?${pair.repeat(count)} HTTP/1.1\r\nHost: a\r\n\r\n`, "}\n");
 
-      expect(await ask(100_000)).toContain(
-        '"message":"Invalid POST form","cause":"more than 10000 parameters"',
-      );
-      expect(await ask(10_000)).toContain('"errorCode":100');
-      expect(await ask(10_001)).toContain('"errorCode":210');
-    },
-  );
+    expect(await send(100_000)).toContain(
+      '"message":"Invalid POST form","cause":"more than 10000 parameters"',
+    );
+    expect(await send(10_000)).toContain('"errorCode":100');
+    expect(await send(10_001)).toContain('"errorCode":210');
+  });
 });

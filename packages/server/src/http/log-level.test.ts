@@ -16,7 +16,7 @@ async function put(body: string) {
 }
 
 test.each(['{"Level":"DEBUG"}', '{"level":"debug"}', '{"Level":"INFO","LEVEL":"DEBUG","other":1}'])(
-  "%s sets the level and says so",
+  "%s sets the level and logs the change",
   async (body) => {
     expect(await put(body)).toStrictEqual({
       status: 204,
@@ -37,8 +37,8 @@ test.each([
   ['"DEBUG"', "Invalid json body"],
   ["{", "Invalid json body"],
   ["", "Invalid json body"],
-])("%s is refused: %s", async (body, message) => {
-  const answer = await put(body);
+])("rejects %s with %s", async (body, message) => {
+  const reply = await put(body);
 
-  expect(answer).toMatchObject({ status: 400, body: `{"message":"${message}"}`, levels: [], lines: [] });
+  expect(reply).toMatchObject({ status: 400, body: `{"message":"${message}"}`, levels: [], lines: [] });
 });

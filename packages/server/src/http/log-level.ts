@@ -1,18 +1,18 @@
-// PUT /config/local/log: how much is logged, changed while the process runs.
+// PUT /config/local/log: changes the log level at runtime.
 
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { z } from "zod";
-import type { Guard } from "../auth/guard.ts";
+import type { Guard } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "./responses.ts";
-import type { ProcessView } from "./process-view.ts";
+import type { AdminHooks } from "./process-view.ts";
 
 const BODY_SIZE_MAX_BYTES = 65_536;
 
 const NO_CONTENT: HttpResponse = { status: 204, headers: [], body: null };
 
-/** An object whose member `level`, in any case, is a text; null and nothing count as the empty one. */
+/** An object with a case-insensitive string field `level`. A null or missing field is treated as empty. */
 const schema = z
   .record(z.string(), z.unknown())
   .nullable()
@@ -20,9 +20,9 @@ const schema = z
   .transform((member) => member?.[1] ?? "")
   .pipe(z.string());
 
-/** Answers `/config/local/log`. With authentication on only to root, unlike etcd 2.3.8. */
+/** Serves `/config/local/log`. Unlike etcd 2.3.8, it requires root if auth is enabled. */
 export function logLevelHandler(
-  view: Pick<ProcessView, "setLogLevel">,
+  view: Pick<AdminHooks, "setLogLevel">,
   deps: { readonly logger: Logger; readonly guard: Pick<Guard, "isRoot"> },
 ): HttpHandler {
   return async (request) => {
@@ -31,7 +31,7 @@ export function logLevelHandler(
     try {
       isRoot = await deps.guard.isRoot(request.header("authorization"), request);
     } catch (error) {
-      if (error instanceof EtcdError) return internalError(); // too many wait for their passwords to be checked
+      if (error instanceof EtcdError) return internalError(); // the password check queue is full
       throw error;
     }
     if (!isRoot) return noRootResponse();
@@ -44,7 +44,7 @@ export function logLevelHandler(
   };
 }
 
-/** null when the body is not as it must be. */
+/** Returns the requested level, or null if the body is invalid. */
 async function readLevel(request: HttpRequest): Promise<string | null> {
   try {
     const body = await request.body(BODY_SIZE_MAX_BYTES);
@@ -52,6 +52,6 @@ async function readLevel(request: HttpRequest): Promise<string | null> {
   } catch (error) {
     const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
     if (isTooLarge || error instanceof SyntaxError) return null;
-    throw error; // the client is gone
+    throw error; // the client has disconnected
   }
 }

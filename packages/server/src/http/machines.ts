@@ -1,11 +1,11 @@
-// GET /v2/machines: the client URLs of all members, for clients older than /v2/members.
+// GET /v2/machines: lists the client URLs of all members, for clients that predate /v2/members.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Server } from "../server-api.ts";
 import { compareBytewise } from "../cluster/urls.ts";
 import { methodNotAllowed, TEXT_TYPE } from "./responses.ts";
 
-/** Answers `/v2/machines`. */
+/** Serves `/v2/machines`. */
 export function machinesHandler(server: Server): HttpHandler {
   return (request) => {
     if (request.method !== "GET" && request.method !== "HEAD") return methodNotAllowed("GET,HEAD");

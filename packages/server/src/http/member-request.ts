@@ -1,62 +1,54 @@
-// The body of a membership change: `{"peerURLs":["…"]}`.
+// Parses the body of a membership change: `{"peerURLs":["…"]}`.
 
+import type { HttpRequest } from "@kv/rafthttp/http";
 import { z } from "zod";
+import { goObject } from "../auth/go-json.ts";
 import { parsePeerUrls, UrlError } from "../cluster/urls.ts";
 
-/** A body that cannot be used. The message is for the client. */
+/** An invalid request. The message is returned to the client. */
 export class MemberRequestError extends Error {
   override readonly name = "MemberRequestError";
+  readonly status: number;
+
+  constructor(message: string, status = 400) {
+    super(message);
+    this.status = status;
+  }
 }
 
-// Null where a list or a text could be is the same as nothing, as it is for Go's decoder.
-const schema = z
-  .array(
-    z
-      .string()
-      .nullable()
-      .transform((url) => url ?? ""),
-  )
-  .nullish();
+const BODY_SIZE_MAX_BYTES = 1_048_576;
+
+const schema = goObject(z.object({ peerurls: z.array(z.string().nullable()).nullish() }));
 
 /**
- * Reads the peer URLs of a membership change, checked and sorted.
+ * Returns the validated, sorted peer URLs of a membership change.
  *
- * Names of JSON members are compared without regard to case and unknown ones are ignored, as etcd does.
+ * As in etcd, field names are case-insensitive, unknown fields are ignored, and null is an empty value.
  *
- * @throws {MemberRequestError}
+ * @throws {MemberRequestError | HttpBodyError}
  */
-export function parseMemberRequest(body: Uint8Array): readonly string[] {
-  const urls = schema.safeParse(peerUrlsOf(parseObject(body)));
-  if (!urls.success)
+export async function readPeerUrls(request: HttpRequest): Promise<readonly string[]> {
+  const type = request.header("content-type") ?? "";
+  // Parameters are ignored, since JSON has only one encoding.
+  if (type.split(";", 1)[0]?.trim().toLowerCase() !== "application/json")
+    throw new MemberRequestError(`Bad Content-Type ${type}, accept application/json`, 415);
+  const { data, error: invalid } = schema.safeParse(parseJson(await request.body(BODY_SIZE_MAX_BYTES)));
+  if (invalid?.issues[0]?.path.length === 0)
+    throw new MemberRequestError("json: cannot unmarshal request body: an object is wanted");
+  if (invalid !== undefined)
     throw new MemberRequestError("json: cannot unmarshal peerURLs: a list of strings is wanted");
   try {
-    return parsePeerUrls(urls.data ?? []);
+    return parsePeerUrls(data.peerurls?.map((url) => url ?? "") ?? []);
   } catch (error) {
-    if (error instanceof UrlError) throw new MemberRequestError(error.message, { cause: error });
-    throw error;
+    throw error instanceof UrlError ? new MemberRequestError(error.message) : error;
   }
 }
 
-/** Null is an object without members. */
-function parseObject(body: Uint8Array): Record<string, unknown> {
+function parseJson(body: Uint8Array): unknown {
   if (body.length === 0) throw new MemberRequestError("unexpected end of JSON input");
-  let parsed: unknown;
   try {
-    parsed = JSON.parse(Buffer.from(body).toString("utf8"));
-  } catch (error) {
-    throw new MemberRequestError("invalid JSON in request body", { cause: error });
+    return JSON.parse(Buffer.from(body).toString("utf8"));
+  } catch {
+    throw new MemberRequestError("invalid JSON in request body");
   }
-  const object = z.record(z.string(), z.unknown()).nullable().safeParse(parsed);
-  if (!object.success)
-    throw new MemberRequestError("json: cannot unmarshal request body: an object is wanted");
-  return object.data ?? {};
-}
-
-/** The last member that is called so, in any case. */
-function peerUrlsOf(object: Record<string, unknown>): unknown {
-  let urls: unknown = null;
-  for (const [name, value] of Object.entries(object)) {
-    if (name.toLowerCase() === "peerurls") urls = value;
-  }
-  return urls;
 }

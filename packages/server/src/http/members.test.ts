@@ -19,7 +19,7 @@ beforeEach(() => {
   members = new MembersHandler(server, { logger: silentLogger, guard: { isRoot: () => true } });
 });
 
-async function ask(
+async function send(
   method: string,
   rest: string,
   body = "",
@@ -40,18 +40,18 @@ function message(text: string): string {
   return `{"message":${JSON.stringify(text)}}`;
 }
 
-test.each(["", "/"])("GET members%s lists them", async (rest) => {
-  expect(await statusAndBody(await ask("GET", rest))).toEqual([200, `{"members":[${SELF_JSON}]}\n`]);
+test.each(["", "/"])("GET members%s lists the members", async (rest) => {
+  expect(await statusAndBody(await send("GET", rest))).toEqual([200, `{"members":[${SELF_JSON}]}\n`]);
 });
 
-test("GET leader is the leader, as long as there is one", async () => {
-  expect(await statusAndBody(await ask("GET", "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
+test("GET leader returns the leader, or 503 during an election", async () => {
+  expect(await statusAndBody(await send("GET", "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
 
   server.leader = parseNodeId("0");
-  expect(await statusAndBody(await ask("GET", "/leader"))).toEqual([503, message("During election")]);
+  expect(await statusAndBody(await send("GET", "/leader"))).toEqual([503, message("During election")]);
 });
 
-test("a member that is not healthy names its leader, except to who asks for a healthy one", async () => {
+test("an unhealthy member returns its leader unless healthy=true is set", async () => {
   const healthy = fakeRequest("GET", "/v2/members/leader?healthy=true");
   expect(await statusAndBody(await members.handle(healthy, "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
 
@@ -61,11 +61,11 @@ test("a member that is not healthy names its leader, except to who asks for a he
     503,
     message("Not healthy"),
   ]);
-  expect(await statusAndBody(await ask("GET", "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
+  expect(await statusAndBody(await send("GET", "/leader"))).toEqual([200, `${SELF_JSON}\n`]);
 });
 
-test.each(["/8e9e05c52164694d", "/leader/", "/xyz"])("GET %s is not found", async (rest) => {
-  expect(await statusAndBody(await ask("GET", rest))).toEqual([404, message("Not found")]);
+test.each(["/8e9e05c52164694d", "/leader/", "/xyz"])("GET %s returns 404", async (rest) => {
+  expect(await statusAndBody(await send("GET", rest))).toEqual([404, message("Not found")]);
 });
 
 test.each([
@@ -73,14 +73,14 @@ test.each([
   "Application/JSON",
   " application/json ;a=b",
   "application/json;",
-])("%j is JSON", async (type) => {
-  expect((await ask("POST", "", URLS, type)).status).toBe(201);
+])("accepts %j as JSON", async (type) => {
+  expect((await send("POST", "", URLS, type)).status).toBe(201);
 });
 
-test("POST adds a member under checked, sorted URLs and answers with it", async () => {
+test("POST adds a member with validated, sorted URLs and returns it", async () => {
   const add = vi.spyOn(server, "addMember");
 
-  const response = await ask("POST", "/ignored", '{"name":"n","PeerUrls":[" http://b:1","http://a:1 "]}');
+  const response = await send("POST", "/ignored", '{"name":"n","PeerUrls":[" http://b:1","http://a:1 "]}');
 
   expect(add).toHaveBeenCalledWith(["http://a:1", "http://b:1"]);
   expect(await statusAndBody(response)).toEqual([
@@ -92,16 +92,16 @@ test("POST adds a member under checked, sorted URLs and answers with it", async 
 test.each([
   ["PUT", "/00008e9e05c52164694d", URLS],
   ["DELETE", "/8E9E05C52164694D", ""],
-])("%s of a member is 204 without a body", async (method, rest, body) => {
-  const response = await ask(method, rest, body);
+])("%s of a member returns 204", async (method, rest, body) => {
+  const response = await send(method, rest, body);
 
   expect(await statusAndBody(response)).toEqual([204, ""]);
   expect(headerOf(response, "Content-Type")).toBeUndefined();
 });
 
-test.each(["DELETE", "PUT"])("%s without an id is 405 without a list of methods", async (method) => {
+test.each(["DELETE", "PUT"])("%s without an ID returns 405 without an Allow header", async (method) => {
   for (const rest of ["", "/"]) {
-    const response = await ask(method, rest, URLS);
+    const response = await send(method, rest, URLS);
 
     expect(await statusAndBody(response)).toEqual([405, "Method Not Allowed\n"]);
     expect(headerOf(response, "Allow")).toBeUndefined();
@@ -114,8 +114,8 @@ test.each([
   ["DELETE", "/00ABC", "abc"],
   ["PUT", "/xyz/a", "xyz/a"],
   ["PUT", "/abc", "abc"],
-])("%s %s names no member: %s", async (method, rest, name) => {
-  expect(await statusAndBody(await ask(method, rest, URLS))).toEqual([
+])("%s %s returns 404 for member %s", async (method, rest, name) => {
+  expect(await statusAndBody(await send(method, rest, URLS))).toEqual([
     404,
     message(`No such member: ${name}`),
   ]);
@@ -125,10 +125,10 @@ test.each([
   ["POST", "", "text/plain"],
   ["POST", "", ""],
   ["PUT", "/abc", "application/jsonp; charset=utf-8"],
-])("%s%s as %j is 415", async (method, rest, type) => {
+])("%s%s with Content-Type %j returns 415", async (method, rest, type) => {
   const text = `Bad Content-Type ${type}, accept application/json`;
 
-  expect(await statusAndBody(await ask(method, rest, URLS, type))).toEqual([415, message(text)]);
+  expect(await statusAndBody(await send(method, rest, URLS, type))).toEqual([415, message(text)]);
 });
 
 test.each([
@@ -145,11 +145,11 @@ test.each([
   ['{"peerURLs":["ftp://a:1"]}', "URL scheme must be http or https: ftp://a:1"],
   ['{"peerURLs":["http://a"]}', 'URL address does not have the form "host:port": http://a'],
   ['{"peerURLs":["http://a:1/"]}', "URL must not contain a path: http://a:1/"],
-])("POST of %j is 400: %s", async (body, text) => {
-  expect(await statusAndBody(await ask("POST", "", body))).toEqual([400, message(text)]);
+])("POST of %j returns 400: %s", async (body, text) => {
+  expect(await statusAndBody(await send("POST", "", body))).toEqual([400, message(text)]);
 });
 
-test("a body that is too large is 400; a client that is gone is left to the engine", async () => {
+test("returns 400 for an oversized body and rethrows a client disconnect", async () => {
   const request = fakeRequest("POST", "/v2/members", { headers: { "content-type": "application/json" } });
   const add = (error: Error): HttpResponse | Promise<HttpResponse> =>
     members.handle({ ...request, body: () => Promise.reject(error) }, "");
@@ -171,17 +171,17 @@ test.each<[string, string, MemberErrorCode, number, string]>([
   ["PUT", "/abc", "E_PEER_URL_EXISTS", 409, "etcdserver: x"],
   ["PUT", "/abc", "E_ID_REMOVED", 500, "Internal Server Error"],
   ["PUT", "/abc", "E_TIMEOUT", 500, "Internal Server Error"],
-])("%s%s refused as %s is %i", async (method, rest, code, status, text) => {
-  const refuse = (): Promise<never> => Promise.reject(new MemberError(code, "etcdserver: x"));
-  vi.spyOn(server, "addMember").mockImplementation(refuse);
-  vi.spyOn(server, "removeMember").mockImplementation(refuse);
-  vi.spyOn(server, "updateMember").mockImplementation(refuse);
+])("%s%s failing with %s returns %i", async (method, rest, code, status, text) => {
+  const reject = (): Promise<never> => Promise.reject(new MemberError(code, "etcdserver: x"));
+  vi.spyOn(server, "addMember").mockImplementation(reject);
+  vi.spyOn(server, "removeMember").mockImplementation(reject);
+  vi.spyOn(server, "updateMember").mockImplementation(reject);
 
-  expect(await statusAndBody(await ask(method, rest, URLS))).toEqual([status, message(text)]);
+  expect(await statusAndBody(await send(method, rest, URLS))).toEqual([status, message(text)]);
 });
 
-test("what nobody expected is a 500 without details", async () => {
+test("returns a generic 500 for an unexpected error", async () => {
   vi.spyOn(server, "removeMember").mockRejectedValue(new Error("secret"));
 
-  expect(await statusAndBody(await ask("DELETE", "/abc"))).toEqual([500, message("Internal Server Error")]);
+  expect(await statusAndBody(await send("DELETE", "/abc"))).toEqual([500, message("Internal Server Error")]);
 });

@@ -1,10 +1,10 @@
-// /v2/members: who belongs to the cluster, and changing it.
+// HTTP handler for /v2/members: lists and changes cluster membership.
 
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
-import type { Guard } from "../auth/guard.ts";
+import type { Guard } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
 import { MemberError, type Member, type MemberErrorCode, type Server } from "../server-api.ts";
 import {
@@ -16,13 +16,20 @@ import {
   methodNotAllowedHere,
   noRootResponse,
 } from "./responses.ts";
-import { logChange } from "./changes.ts";
-import { MemberRequestError, parseMemberRequest } from "./member-request.ts";
-import { wholeRequest } from "./whole-request.ts";
+import { logChange } from "./audit-log.ts";
+import { MemberRequestError, readPeerUrls } from "./member-request.ts";
+import { drainBody } from "./drain-body.ts";
 
-const BODY_SIZE_MAX_BYTES = 1_048_576;
+/** The errors whose message is returned to the client. */
+const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {
+  E_ELSEWHERE: 403,
+  E_ID_EXISTS: 409,
+  E_PEER_URL_EXISTS: 409,
+  E_LAST_VOTER: 409,
+  E_NO_PEER_URL: 409,
+};
 
-/** Answers `/v2/members` and everything below. */
+/** Serves `/v2/members` and all paths under it. */
 export class MembersHandler {
   readonly #server: Server;
   readonly #logger: Logger;
@@ -36,7 +43,7 @@ export class MembersHandler {
     this.#headers = [clusterIdHeader(server.clusterId)];
   }
 
-  /** `rest` is the clean path behind `/v2/members`. */
+  /** Handles a request. `rest` is the clean path after `/v2/members`. */
   handle(request: HttpRequest, rest: string): HttpResponse | Promise<HttpResponse> {
     const name = rest.slice(1);
     switch (request.method) {
@@ -45,9 +52,8 @@ export class MembersHandler {
       case "POST":
         return this.#asRoot(request, () => this.#add(request));
       case "DELETE":
-        return this.#asRoot(request, () => this.#remove(request, name));
       case "PUT":
-        return this.#asRoot(request, () => this.#update(request, name));
+        return this.#asRoot(request, () => this.#removeOrUpdate(request, name));
       default:
         return methodNotAllowed("GET,POST,DELETE,PUT");
     }
@@ -59,83 +65,44 @@ export class MembersHandler {
     if (name !== "leader") return messageResponse(404, "Not found", this.#headers);
     const leader = members.find((member) => member.id === this.#server.leader);
     if (leader === undefined) return messageResponse(503, "During election", this.#headers);
-    // One whose disk hangs knows its leader, and lets writes and watches wait. etcd ignores the query, so clients ask both alike.
+    // A member with a hung disk still knows its leader but stalls writes and watches. etcd ignores this
+    // query, so clients can send it to both.
     if (new URLSearchParams(query).get("healthy") === "true" && !this.#server.isHealthy())
       return messageResponse(503, "Not healthy", this.#headers);
     return this.#json(200, memberJson(leader));
   }
 
   async #asRoot(request: HttpRequest, change: () => Promise<HttpResponse>): Promise<HttpResponse> {
-    let isRoot: boolean;
     try {
-      isRoot = await this.#guard.isRoot(request.header("authorization"), request);
+      if (!(await this.#guard.isRoot(request.header("authorization"), request))) return noRootResponse();
+      const response = await change();
+      if (response.status < 300) logChange(request, this.#logger);
+      return response;
     } catch (error) {
       return this.#fail(error);
     }
-    if (!isRoot) return noRootResponse();
-    const response = await change();
-    if (response.status < 300) logChange(request, this.#logger);
-    return response;
   }
 
   async #add(request: HttpRequest): Promise<HttpResponse> {
-    const body = await this.#readPeerUrls(request);
-    if (body.refusal !== null) return body.refusal;
-    try {
-      return this.#json(201, memberJson(await this.#server.addMember(body.peerUrls)));
-    } catch (error) {
-      if (isRefusal(error, "E_ID_EXISTS") || isRefusal(error, "E_PEER_URL_EXISTS"))
-        return this.#conflict(error);
-      return this.#fail(error);
-    }
+    return this.#json(201, memberJson(await this.#server.addMember(await readPeerUrls(request))));
   }
 
-  async #remove(request: HttpRequest, name: string): Promise<HttpResponse> {
+  async #removeOrUpdate(request: HttpRequest, name: string): Promise<HttpResponse> {
     if (name === "") return methodNotAllowedHere(this.#headers);
     const id = memberIdOf(name);
     if (id === null) return this.#noSuchMember(name);
-    await wholeRequest(request);
     try {
-      await this.#server.removeMember(id);
-      return this.#noContent();
+      if (request.method === "DELETE") {
+        await drainBody(request);
+        await this.#server.removeMember(id);
+      } else await this.#server.updateMember(id, await readPeerUrls(request));
+      return { status: 204, headers: this.#headers, body: null };
     } catch (error) {
-      if (isRefusal(error, "E_ID_NOT_FOUND")) return this.#noSuchMember(id);
-      if (!isRefusal(error, "E_ID_REMOVED")) return this.#fail(error);
+      const code = error instanceof MemberError ? error.code : null;
+      if (code === "E_ID_NOT_FOUND") return this.#noSuchMember(id);
+      // etcd returns 500 for an update of a removed ID.
+      if (code !== "E_ID_REMOVED" || request.method !== "DELETE") throw error;
       return messageResponse(410, `Member permanently removed: ${id}`, this.#headers);
-    }
-  }
-
-  async #update(request: HttpRequest, name: string): Promise<HttpResponse> {
-    if (name === "") return methodNotAllowedHere(this.#headers);
-    const id = memberIdOf(name);
-    if (id === null) return this.#noSuchMember(name);
-    const body = await this.#readPeerUrls(request);
-    if (body.refusal !== null) return body.refusal;
-    try {
-      await this.#server.updateMember(id, body.peerUrls);
-      return this.#noContent();
-    } catch (error) {
-      if (isRefusal(error, "E_ID_NOT_FOUND")) return this.#noSuchMember(id);
-      if (isRefusal(error, "E_PEER_URL_EXISTS")) return this.#conflict(error);
-      return this.#fail(error); // a removed id too: etcd answers 500 to it
-    }
-  }
-
-  async #readPeerUrls(
-    request: HttpRequest,
-  ): Promise<{ peerUrls: readonly string[]; refusal: null } | { peerUrls: null; refusal: HttpResponse }> {
-    const type = request.header("content-type") ?? "";
-    if (!isJson(type)) {
-      const text = `Bad Content-Type ${type}, accept application/json`;
-      return { peerUrls: null, refusal: messageResponse(415, text, this.#headers) };
-    }
-    try {
-      return { peerUrls: parseMemberRequest(await request.body(BODY_SIZE_MAX_BYTES)), refusal: null };
-    } catch (error) {
-      const isRefused =
-        error instanceof MemberRequestError || (error instanceof HttpBodyError && error.code === "too_large");
-      if (!isRefused) throw error; // the client is gone
-      return { peerUrls: null, refusal: messageResponse(400, error.message, this.#headers) };
     }
   }
 
@@ -143,42 +110,37 @@ export class MembersHandler {
     return { status, headers: [JSON_TYPE, ...this.#headers], body: `${json}\n` };
   }
 
-  #noContent(): HttpResponse {
-    return { status: 204, headers: this.#headers, body: null };
-  }
-
   #noSuchMember(name: string): HttpResponse {
     return messageResponse(404, `No such member: ${name}`, this.#headers);
   }
 
-  #conflict(error: MemberError): HttpResponse {
-    return messageResponse(409, error.message, this.#headers);
-  }
-
-  /** A timeout, a shutdown, or what etcd has no answer of its own for. */
+  /** Converts an error to a response. etcd has none but 500 for timeouts and shutdown. */
   #fail(error: unknown): HttpResponse {
-    if (isRefusal(error, "E_LAST_VOTER") || isRefusal(error, "E_NO_PEER_URL")) return this.#conflict(error);
-    if (isRefusal(error, "E_ELSEWHERE")) return messageResponse(403, error.message, this.#headers);
+    if (error instanceof MemberRequestError)
+      return messageResponse(error.status, error.message, this.#headers);
+    if (error instanceof HttpBodyError) {
+      if (error.code === "too_large") return messageResponse(400, error.message, this.#headers);
+      throw error; // the client has disconnected
+    }
     if (error instanceof MemberError) {
-      this.#logger.warn("membership change failed", { code: error.code, error: error.message });
+      const status = STATUS[error.code];
+      if (status !== undefined) return messageResponse(status, error.message, this.#headers);
+      this.#logger.warn("membership change failed", {
+        code: "member-change-failed",
+        reason: error.code,
+        error: error.message,
+      });
     } else {
-      this.#logger.error("membership change failed unexpectedly", { error: String(error) });
+      this.#logger.error("membership change failed unexpectedly", {
+        code: "request-failed",
+        error: String(error),
+      });
     }
     return internalError(this.#headers);
   }
 }
 
-/** `application/json` in any case and with any parameters: JSON has one encoding. */
-function isJson(contentType: string): boolean {
-  const [type = ""] = contentType.split(";", 1);
-  return type.trim().toLowerCase() === "application/json";
-}
-
-function isRefusal(error: unknown, code: MemberErrorCode): error is MemberError {
-  return error instanceof MemberError && error.code === code;
-}
-
-/** An id as people write it, with any number of zeros before it; null when it is none. */
+/** Parses a hex member ID with optional leading zeros. Returns null if it is invalid. */
 function memberIdOf(text: string): NodeId | null {
   const digits = /^0*([0-9a-fA-F]{1,16})$/.exec(text)?.[1];
   return digits === undefined ? null : parseNodeId(digits);

@@ -1,12 +1,12 @@
-// /metrics: what the process and its member have counted, for Prometheus. To any method, as etcd: monitors that only
-// look whether something is there ask with HEAD.
+// /metrics: Prometheus metrics of the process and member. As in etcd, any method is accepted, because some
+// monitors use HEAD.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { ProcessView } from "./process-view.ts";
+import type { AdminHooks } from "./process-view.ts";
 
 const PROMETHEUS_TYPE = ["Content-Type", "text/plain; version=0.0.4"] as const;
 
-/** Answers `/metrics`. */
-export function metricsHandler(view: Pick<ProcessView, "metrics">): HttpHandler {
+/** Serves `/metrics`. */
+export function metricsHandler(view: Pick<AdminHooks, "metrics">): HttpHandler {
   return async () => ({ status: 200, headers: [PROMETHEUS_TYPE], body: await view.metrics() });
 }

@@ -1,6 +1,6 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
-import { withBrowserChecks, type BrowserChecks } from "./browser-checks.ts";
+import { withBrowserChecks, type BrowserChecks } from "./origin-checks.ts";
 import { fakeRequest } from "./testing/fake-request.ts";
 
 const handler: HttpHandler = () => ({ status: 200, headers: [], body: null });
@@ -21,7 +21,7 @@ test.each([
   ["of a name that begins with ours", { host: "kv", origin: "http://kv.evil.example" }],
   ["of the same site, but another name", { host: "kv", origin: "http://a", "sec-fetch-site": "same-site" }],
   ["when there is no Host", { origin: "http://" }],
-])("a form on a page %s is refused", async (_, headers) => {
+])("rejects a form from a page %s", async (_, headers) => {
   expect(await statusOf("POST", headers)).toBe(403);
   for (const method of ["GET", "PUT", "DELETE", "OPTIONS"]) expect(await statusOf(method, headers)).toBe(200);
 });
@@ -45,7 +45,7 @@ test.each([
   expect(await statusOf("POST", headers)).toBe(200);
 });
 
-test("pages whose origin is allowed may POST", async () => {
+test("allowed origins may POST", async () => {
   const headers = { host: "kv:2379", origin: "https://app.example" };
 
   expect(await statusOf("POST", headers, { origins: ["https://app.example"] })).toBe(200);
@@ -67,12 +67,12 @@ test.each([
   ["kv.example.evil.example", 421],
   ["127.0.0.1.evil.example", 421],
   ["[evil]", 421],
-])("of a server that is known as kv.example, %j is %i", async (host, status) => {
+])("with allowed host kv.example, Host %j returns %i", async (host, status) => {
   expect(await statusOf("GET", { host }, { hosts: ["kv.example"] })).toBe(status);
   for (const hosts of [[], ["*"], ["a", "*"]]) expect(await statusOf("GET", { host }, { hosts })).toBe(200);
 });
 
-test("with TLS any name will do: the certificate has shown whether it is right", async () => {
+test("accepts any Host over TLS, where the certificate verifies the name", async () => {
   const checked = withBrowserChecks(handler, { origins: [], hosts: ["kv.example"] });
   const request = fakeRequest("GET", "/", { headers: { host: "other.example" } });
 

@@ -1,15 +1,15 @@
-// What browsers do in the name of pages that have no business here. A form on any website may POST to any address,
-// and a domain whose owner points it at a member makes that member part of his own website.
+// Protects against CSRF and DNS rebinding. A form on any website can POST to any address, and pointing a
+// domain at a member makes it same-origin with that domain.
 
 import { isIP } from "node:net";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { textResponse } from "./responses.ts";
 
-/** Which pages and names are trusted. */
+/** The trusted origins and host names. */
 export interface BrowserChecks {
-  /** Origins that may send forms, as for `withCors`: exact texts, or `*` for all. */
+  /** Origins that may POST, as in `withCors`: exact strings, or `*` for any. */
   readonly origins: readonly string[];
-  /** Names that clients may call this server by, beside `localhost` and IP addresses; `*` or none: any. */
+  /** Allowed Host names in addition to `localhost` and IP addresses. `*` or an empty list allows any. */
   readonly hosts: readonly string[];
 }
 
@@ -25,37 +25,42 @@ const UNKNOWN_HOST = textResponse(
   "This server is not known by the name in the Host header. It can be allowed with --host-whitelist; with https any name is.",
 );
 
-/** Wraps `handler` so that it sees no request that a browser sends for a foreign page, or to a name that is not ours. */
+/** Wraps `handler` to reject cross-origin POSTs and requests for an unknown Host. */
 export function withBrowserChecks(handler: HttpHandler, { origins, hosts }: BrowserChecks): HttpHandler {
   const isAnyOrigin = origins.includes(ANY);
   const isAnyHost = hosts.length === 0 || hosts.includes(ANY);
   const knownHosts = new Set(["localhost", ...hosts.map((host) => host.toLowerCase())]);
   return (request) => {
     if (!isAnyHost && !isKnownHost(request, knownHosts)) return UNKNOWN_HOST;
-    // Before anything else that changes something a browser asks with OPTIONS, and hears that it may not.
+    // Other mutating methods need a CORS preflight, which fails.
     if (request.method === "POST" && !isAnyOrigin && isForeign(request, origins)) return FOREIGN_ORIGIN;
     return handler(request);
   };
 }
 
-/** Browsers always send a Host. With TLS the certificate has told them whether the name is right. */
+/**
+ * Checks the Host header. Browsers always send one, and with TLS they have verified the name against the
+ * certificate.
+ */
 function isKnownHost(request: HttpRequest, known: ReadonlySet<string>): boolean {
   const host = nameOf(request.header("host") ?? "");
   return host === "" || known.has(host) || isIP(host) !== 0 || request.isSecure === true;
 }
 
-/** Without the port, the brackets of an IPv6 address and the dot that a full name may end with. */
+/** Strips the port, IPv6 brackets and a trailing dot. */
 function nameOf(host: string): string {
   if (isIP(host) !== 0) return host;
   const address = /^\[([^\]]*)\](?::\d*)?$/.exec(host)?.[1];
   return address ?? host.replace(/:\d*$/, "").replace(/\.$/, "").toLowerCase();
 }
 
-/** Only browsers send an Origin; `null` is that of pages that do not say where they come from. */
+/**
+ * Reports whether the request is cross-origin. Only browsers send Origin, and `null` means an opaque origin.
+ */
 function isForeign(request: HttpRequest, origins: readonly string[]): boolean {
   const origin = request.header("origin") ?? "";
   if (origin === "" || origins.includes(origin)) return false;
-  // No page can set these two, and a proxy in front may have changed the Host.
+  // A proxy may have rewritten Host, so also trust these two headers, which a page cannot forge.
   if (request.header("sec-fetch-site") === "same-origin") return false;
   const forwarded = request.header("x-forwarded-host")?.split(",") ?? [];
   const own = [request.header("host") ?? "", ...forwarded];

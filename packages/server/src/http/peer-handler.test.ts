@@ -21,8 +21,8 @@ const server = {
 };
 const handler = peerHandler(server, transport);
 
-// As etcd's members answer each other: bare 64-bit ids, and no fields that are not published yet.
-test("GET /members is the list that a joining member needs", async () => {
+// etcd's peer format: numeric 64-bit IDs, with unpublished fields omitted.
+test("GET /members returns the list that a joining member needs", async () => {
   const response = await handler(fakeRequest("GET", "/members"));
 
   expect(headerOf(response, "X-Etcd-Cluster-Id")).toBe(server.clusterId);
@@ -40,7 +40,7 @@ test("GET /version is the same as on the client port", async () => {
   expect(headerOf(response, "X-Etcd-Cluster-Id")).toBeUndefined();
 });
 
-test.each(["/members", "/version"])("%s has no POST", async (path) => {
+test.each(["/members", "/version"])("%s rejects POST", async (path) => {
   const response = await handler(fakeRequest("POST", path));
 
   expect(response.status).toBe(405);
@@ -48,7 +48,7 @@ test.each(["/members", "/version"])("%s has no POST", async (path) => {
 });
 
 test.each(["/raft", "/raft/stream/message/abc", "/members/", "/v2/keys/a", "/"])(
-  "%s is the transport's",
+  "passes %s to the transport",
   async (path) => {
     const request = fakeRequest("GET", path);
 

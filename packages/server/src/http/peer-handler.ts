@@ -1,30 +1,30 @@
-// The peer port: the member list and the version for members that join, the transport for the rest.
-// Ids are bare 64-bit numbers here, unlike everywhere in the client API.
+// Handler for the peer port. It serves the member list and version to joining members and passes other
+// requests to the transport. Unlike in the client API, IDs are 64-bit JSON numbers.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
 import { encodeMemberContext } from "../cluster/member.ts";
 import type { MemberStatus } from "../cluster/member-status.ts";
-import type { Past } from "../cluster/past.ts";
+import type { LogDigest } from "../checks/log-divergence.ts";
 import type { Member, Readiness, Server } from "../server-api.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
 
-/** What not every server has. */
+/** Optional features of the peer handler. */
 export interface PeerHandlerOptions {
   readonly readiness: Readiness | null;
-  /** How this member is, for the others, whose clients want to know; told while it starts, too. */
+  /** Returns this member's status for its peers. Also served during startup. */
   readonly status: (() => MemberStatus) | null;
-  /** What is in its log, for those that follow it. */
-  readonly past?: () => Past;
-  /** As they are stored, where clients are told less. */
+  /** Returns the log digest that followers use to detect divergence. */
+  readonly past?: () => LogDigest;
+  /** Returns the members as stored, if that differs from what clients see. */
   readonly members?: () => readonly Member[];
 }
 
 /**
- * The handler of the peer port; `transport` answers every other path, unknown ones too. What tells of the cluster
- * waits for `readiness`, if there is one.
+ * Creates the peer port handler. All other paths go to `transport`. `/members` and `/version` wait for
+ * `readiness`, if given.
  */
 export function peerHandler(
   server: Pick<Server, "clusterId" | "version" | "clusterVersion" | "members">,
@@ -35,7 +35,7 @@ export function peerHandler(
   },
 ): HttpHandler {
   const version = versionHandler(server);
-  const tell: HttpHandler = (request) => {
+  const serve: HttpHandler = (request) => {
     if (request.path === "/version") return version(request);
     if (request.method !== "GET") return methodNotAllowed("GET");
     return {
@@ -44,10 +44,10 @@ export function peerHandler(
       body: `[${members().map(peerMemberJson).join(",")}]\n`,
     };
   };
-  const tellWhenReady =
-    readiness === null ? tell : whenReady(readiness, tell, (_, why) => messageResponse(503, why));
+  const serveWhenReady =
+    readiness === null ? serve : whenReady(readiness, serve, (_, reason) => messageResponse(503, reason));
   return (request) => {
-    if (request.path === "/version" || request.path === "/members") return tellWhenReady(request);
+    if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
     const own = request.path === "/kv/status" ? status : request.path === "/kv/past" ? past : null;
     if (own === null || own === undefined) return transport(request);
     if (request.method !== "GET") return methodNotAllowed("GET");
@@ -56,7 +56,7 @@ export function peerHandler(
   };
 }
 
-/** The same text as in the context of a configuration change. */
+/** Uses the same JSON as the context of a configuration change. */
 function peerMemberJson(member: Member): string {
   return bytesToText(encodeMemberContext(member));
 }

@@ -1,15 +1,14 @@
-// Percent-escapes of targets, queries and forms, decoded as Go decodes them.
-// Input is as it came from the wire, one character per byte; output is text, with bytes that are
-// not UTF-8 as lone surrogates. Hot path.
+// Percent-decoding of paths, queries and forms, compatible with Go. Input has one character per byte. In the
+// output, bytes that are not valid UTF-8 become lone surrogates. Hot path.
 
 import { isUtf8 } from "node:buffer";
 import { bytesToText } from "@kv/store";
-import { SLICE_UNITS } from "./keys/slices.ts";
+import { SLICE_UNITS } from "./keys/time-slicing.ts";
 
 const PERCENT = 0x25;
 const PLUS = 0x2b;
 
-/** Where the first `%` without two hexadecimal digits behind it stands, or -1. */
+/** Returns the index of the first `%` that is not followed by two hex digits, or -1. */
 export function findBadEscape(raw: string): number {
   for (let at = raw.indexOf("%"); at >= 0; at = raw.indexOf("%", at + 3)) {
     if (hexValue(raw.charCodeAt(at + 1)) < 0 || hexValue(raw.charCodeAt(at + 2)) < 0) return at;
@@ -17,10 +16,10 @@ export function findBadEscape(raw: string): number {
   return -1;
 }
 
-/** The same for a long text, a slice in each step. */
+/** Like `findBadEscape`, but yields after each slice. */
 export function* findBadEscapeInSlices(raw: string): Generator<void, number, void> {
   for (let start = 0; start < raw.length; start += SLICE_UNITS) {
-    // An escape that begins in this slice may end in the next.
+    // An escape may span two slices.
     const bad = findBadEscape(raw.slice(start, start + SLICE_UNITS + 2));
     if (bad >= 0 && bad < SLICE_UNITS) return start + bad;
     yield;
@@ -28,22 +27,22 @@ export function* findBadEscapeInSlices(raw: string): Generator<void, number, voi
   return -1;
 }
 
-/** The offending escape as Go's error names it: at most three characters, quoted. */
+/** Returns Go's error message, which quotes up to three characters of the escape. */
 export function describeBadEscape(raw: string, at: number): string {
   return `invalid URL escape ${quoteGo(raw.slice(at, at + 3))}`;
 }
 
-/** Decodes escapes that `findBadEscape` found to be good; in a path a plus is a plus. */
+/** Decodes a path that has passed `findBadEscape`. A plus stays a plus. */
 export function decodePath(raw: string): string {
   return isPlain(raw, false) ? raw : decode(raw, false);
 }
 
-/** Decodes escapes that `findBadEscape` found to be good; in queries and forms a plus is a blank. */
+/** Decodes query or form text that has passed `findBadEscape`. A plus becomes a space. */
 export function decodeFormText(raw: string): string {
   return isPlain(raw, true) ? raw : decode(raw, true);
 }
 
-/** `decodeFormText` for a long text, a slice in each step. The text is also given as bytes, if they had to be made. */
+/** Like `decodeFormText`, but yields after each slice. Also returns the bytes if decoding produced them. */
 export function* decodeFormTextInSlices(raw: string): Generator<void, DecodedText, void> {
   if (isPlain(raw, true)) return { text: raw, bytes: null };
   const bytes = Buffer.allocUnsafeSlow(raw.length);
@@ -59,9 +58,9 @@ export function* decodeFormTextInSlices(raw: string): Generator<void, DecodedTex
   return { text, bytes: decoded };
 }
 
-/** `bytesToText` for many bytes, a slice in each step. */
+/** Like `bytesToText`, but yields after each slice. */
 function* textInSlices(bytes: Uint8Array): Generator<void, string, void> {
-  // Joined by hand: the runtime would keep thousands of pieces, and join them when the text is first looked at.
+  // Join in a buffer. Concatenation would build a rope of thousands of parts that V8 flattens on first use.
   const units = Buffer.allocUnsafeSlow(bytes.length * 2);
   let size = 0;
   for (let start = 0; start < bytes.length;) {
@@ -78,21 +77,24 @@ interface DecodedText {
   readonly bytes: Uint8Array | null;
 }
 
-/** The last place up to `end` that is not inside of an escape. */
+/** Returns the last offset up to `end` that does not split an escape. */
 function endOfEscapes(raw: string, end: number): number {
   if (end >= raw.length) return raw.length;
   if (raw.charCodeAt(end - 1) === PERCENT) return end - 1;
   return raw.charCodeAt(end - 2) === PERCENT ? end - 2 : end;
 }
 
-/** The last place up to `end` that is not inside of a character of UTF-8, which has three bytes behind the first at most. */
+/**
+ * Returns the last offset up to `end` that does not split a UTF-8 character (at most three continuation
+ * bytes).
+ */
 function endOfCharacters(bytes: Uint8Array, end: number): number {
   if (end >= bytes.length) return bytes.length;
   for (let at = end; at > end - 4; at--) if (((bytes[at] ?? 0) & 0xc0) !== 0x80) return at;
   return end;
 }
 
-/** A text as long as this is searched by the runtime, which looks at many characters at once. */
+/** From this length, native string searches beat a regular expression. */
 const LONG_TEXT = 256;
 const NOT_PLAIN_IN_PATH = /[%\x80-\uffff]/;
 const NOT_PLAIN_IN_FORM = /[%+\x80-\uffff]/;
@@ -110,7 +112,7 @@ function decode(raw: string, plusIsBlank: boolean): string {
   return bytesToText(bytes.subarray(0, decodeInto(bytes, raw, plusIsBlank)));
 }
 
-/** Returns how many bytes there are: as many as characters at most. */
+/** Returns the number of bytes written, which is at most `raw.length`. */
 function decodeInto(bytes: Uint8Array, raw: string, plusIsBlank: boolean): number {
   let end = 0;
   for (let at = 0; at < raw.length; at++) {
@@ -125,15 +127,15 @@ function decodeInto(bytes: Uint8Array, raw: string, plusIsBlank: boolean): numbe
   return end;
 }
 
-/** -1 for anything but a digit, NaN included (`charCodeAt` beyond the end). */
-function hexValue(unit: number): number {
+/** Returns -1 for anything but a hex digit, including NaN from `charCodeAt` past the end. */
+export function hexValue(unit: number): number {
   if (unit >= 0x30 && unit <= 0x39) return unit - 0x30;
   if (unit >= 0x41 && unit <= 0x46) return unit - 0x41 + 10;
   if (unit >= 0x61 && unit <= 0x66) return unit - 0x61 + 10;
   return -1;
 }
 
-/** A string literal as Go prints it; every character stands for one byte. */
+/** Quotes a latin1 string as a Go string literal. */
 function quoteGo(latin1: string): string {
   let quoted = '"';
   for (const char of bytesToText(Buffer.from(latin1, "latin1"))) quoted += quoteGoChar(char);

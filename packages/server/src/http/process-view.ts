@@ -1,20 +1,20 @@
-// What operators see and change of the process around a member. The program provides it; a member
-// that is part of a larger program need not.
+// Hooks through which operators inspect and configure the host process. They are optional for an embedded
+// member.
 
 /** The process that runs a member. */
-export interface ProcessView {
-  /** The program and its words. Not fit for secrets: `/debug/vars` shows it to everybody. */
+export interface AdminHooks {
+  /** The command line. It must not contain secrets, because `/debug/vars` is unauthenticated. */
   readonly commandLine: readonly string[];
-  /** How many descriptors may be open at once. */
+  /** Maximum number of open file descriptors. */
   readonly fileDescriptorLimit: number;
-  /** Figures in bytes, by name. */
+  /** Returns memory statistics in bytes, by name. */
   memory(): Readonly<Record<string, number>>;
-  /** Figures for Prometheus, text format 0.0.4. */
+  /** Returns metrics in Prometheus text format 0.0.4. */
   metrics(): Promise<string>;
   /**
-   * Prints the log of all parts from this level on. `word` is a level's name, its first letter or its number, in any case.
+   * Sets the level of all loggers. `word` is a level's name, initial or number, case-insensitive.
    *
-   * @returns the level's full name, or null when there is none of this name.
+   * @returns the level's full name, or null if it is unknown.
    */
   setLogLevel(word: string): string | null;
 }

@@ -1,6 +1,6 @@
-// The recorded cases of conformance/ against this HTTP face, on kvd's engine and a real member in memory:
-// no disk, no network but loopback. Of the cases that need a server of their own only those about
-// authentication run here: all that they ask for is an empty store. What is odd about them is as in etcd.
+// Replays the recorded cases in conformance/ against the kv engine and an in-memory member over loopback. Of
+// the cases that need a dedicated server, only the auth cases run here, since they need just an empty store.
+// Their quirks match etcd's.
 
 import { readdirSync } from "node:fs";
 import { beforeAll, expect, test } from "vitest";
@@ -33,10 +33,10 @@ const { loadCases, runCase } = (await import(
 
 const THEMES = /^(keys-.*|watch.*|ttl|refresh|encoding|http|cors|misc|stats|members|auth)\.jsonl$/;
 
-/** What belongs to the program around a member. */
+/** Cases that need the host process. */
 const OF_PROGRAM = new Set(["misc/metrics"]);
 
-/** What node's parser decides; the engine's header comment says so. */
+/** Cases that Node's parser decides differently. See engine/node/node.ts. */
 const OF_NODE_PARSER = new Set(["http/method-lower-case-405"]);
 
 const CASE_TIMEOUT_MS = 30_000;
@@ -46,10 +46,15 @@ const cases = readdirSync(new URL("cases/", CONFORMANCE))
   .flatMap((file) => loadCases([new URL(`cases/${file}`, CONFORMANCE).pathname]))
   .filter(({ theme, needs, quirk }) => theme === "auth" || (needs === undefined && quirk !== true));
 
-const titled = cases.map((recorded) => ({ title: `${recorded.theme}/${recorded.name}`, recorded }));
+// By default, run a fixed third of the cases and none that wait for a TTL. CI sets KV_CASES=all.
+const selected =
+  process.env["KV_CASES"] === "all"
+    ? cases
+    : cases.filter(({ slow }, index) => slow !== true && index % 3 === 0);
+const titled = selected.map((recorded) => ({ title: `${recorded.theme}/${recorded.name}`, recorded }));
 const isExpectedToFail = (title: string): boolean => OF_PROGRAM.has(title);
 
-/** Every case has a server of its own, so that those that wait can wait at the same time. */
+/** Runs a case on its own server, so that slow cases can run concurrently. */
 async function runAlone(recorded: RecordedCase, listen: Engine = listenKv): Promise<string[]> {
   await using server = await startedServer();
   const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
@@ -74,7 +79,7 @@ beforeAll(() => {
   }
 });
 
-test("the recordings are there", () => {
+test("loads the recordings", () => {
   expect(cases.length).toBeGreaterThan(350);
 });
 
@@ -84,7 +89,7 @@ test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
 });
 
-// The themes that are about what an engine does, on the other one too.
+// Run the engine-dependent themes on node:http too.
 const ofEngines = titled.filter(({ recorded }) => recorded.theme === "http" || recorded.theme === "encoding");
 
 test.each(ofEngines.filter(({ title }) => !OF_NODE_PARSER.has(title)))(
@@ -102,7 +107,7 @@ test.each(ofEngines.filter(({ title }) => OF_NODE_PARSER.has(title)))(
   },
 );
 
-// Once one of these passes, it moves up.
+// When one of these passes, remove it from the expected failures.
 test.each(titled.filter(({ title }) => isExpectedToFail(title)))(
   "$title does not pass yet",
   async ({ recorded }) => {

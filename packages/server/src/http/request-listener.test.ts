@@ -21,7 +21,7 @@ interface App extends AsyncDisposable {
   readonly lines: readonly string[];
 }
 
-/** A program that answers requests of its own, with a member of which it says no more than it has to. */
+/** Starts an HTTP application with an embedded, minimally configured member. */
 async function startApp(
   listenerOf: (kv: ReturnType<typeof requestListener>) => NodeListener = (kv) => kv,
 ): Promise<App> {
@@ -46,7 +46,7 @@ async function startApp(
 
 const form = { method: "PUT", body: new URLSearchParams({ value: "1" }) };
 
-test("a member that was told its name and directory answers in somebody else's server", async () => {
+test("serves requests when mounted in an existing HTTP server", async () => {
   await using app = await startApp();
 
   const written = await fetch(`${app.url}/v2/keys/a`, form);
@@ -57,19 +57,16 @@ test("a member that was told its name and directory answers in somebody else's s
   expect((await fetch(`${app.url}/else`)).status).toBe(404);
 });
 
-test.each(["/%762/keys/a", "http://host/v2/keys/a"])(
-  "%s does not get around a check for /v2",
-  async (path) => {
-    await using app = await startApp();
-    await fetch(`${app.url}/v2/keys/a`, form);
+test.each(["/%762/keys/a", "http://host/v2/keys/a"])("%s does not bypass a check for /v2", async (path) => {
+  await using app = await startApp();
+  await fetch(`${app.url}/v2/keys/a`, form);
 
-    const [answer] = await once(get(app.url, { path }), "response");
+  const [response] = await once(get(app.url, { path }), "response");
 
-    expect(answer).toMatchObject({ statusCode: 404 });
-  },
-);
+  expect(response).toMatchObject({ statusCode: 404 });
+});
 
-test("what is not about the API goes on to the program, as it came", async () => {
+test("passes other requests to the application unchanged", async () => {
   await using app = await startApp((kv) => (incoming, outgoing) => {
     kv(incoming, outgoing, () => {
       void text(incoming).then((body) => outgoing.end(`${incoming.method} ${incoming.url} ${body}`));
@@ -82,18 +79,21 @@ test("what is not about the API goes on to the program, as it came", async () =>
   expect((await fetch(`${app.url}/v2/no-such-thing`)).status).toBe(404);
 });
 
-test("a body that somebody has read before is an error that says so, not an empty value", async () => {
+test("returns an error instead of writing an empty value if the body was already read", async () => {
   await using app = await startApp((kv) => (incoming, outgoing) => {
     void text(incoming).then(() => kv(incoming, outgoing));
   });
 
-  const answer = await fetch(`${app.url}/v2/keys/a`, form);
+  const response = await fetch(`${app.url}/v2/keys/a`, form);
 
-  expect([answer.status, await answer.text()]).toStrictEqual([500, expect.stringMatching(/was read before/)]);
-  expect(app.lines).toContainEqual(expect.stringMatching(/a request came with its body read$/));
+  expect([response.status, await response.text()]).toStrictEqual([
+    500,
+    expect.stringMatching(/was read before/),
+  ]);
+  expect(app.lines).toContainEqual(expect.stringMatching(/code=body-already-read/));
 });
 
-test("a watch ends with the member, and other answers of the program do not", async () => {
+test("closing the member ends watches but not the application's responses", async () => {
   const own: ServerResponse[] = [];
   await using app = await startApp((kv) => (incoming, outgoing) => {
     kv(incoming, outgoing, () => {
@@ -111,18 +111,18 @@ test("a watch ends with the member, and other answers of the program do not", as
   expect(await other.text()).toBe("done");
 });
 
-test("an application that answers first, as its time limit does, lives on, and so does its connection", async () => {
+test("keeps the connection open if the application responds first", async () => {
   const sockets = new Set();
   await using app = await startApp((kv) => (incoming, outgoing) => {
     sockets.add(incoming.socket);
     kv(incoming, outgoing);
     if (incoming.url?.includes("value") === true) outgoing.writeHead(503).end("too slow");
   });
-  await fetch(`${app.url}/v2/keys/first`, form); // from here on no write waits for a leader
+  await fetch(`${app.url}/v2/keys/first`, form); // later writes need not wait for a leader
 
-  const answer = await fetch(`${app.url}/v2/keys/a?value=1`, { method: "PUT" });
+  const response = await fetch(`${app.url}/v2/keys/a?value=1`, { method: "PUT" });
 
-  expect([answer.status, await answer.text()]).toStrictEqual([503, "too slow"]);
+  expect([response.status, await response.text()]).toStrictEqual([503, "too slow"]);
   await vi.waitFor(async () => {
     expect(await (await fetch(`${app.url}/v2/keys/a?quorum=true`)).json()).toHaveProperty("node.value", "1");
   }, 20_000);
@@ -130,12 +130,12 @@ test("an application that answers first, as its time limit does, lives on, and s
   expect(app.lines).toStrictEqual([]);
 });
 
-test("a write that the application has answered before it comes to the member is not carried out", async () => {
+test("does not execute a write that the application has already responded to", async () => {
   await using app = await startApp((kv) => (incoming, outgoing) => {
     if (incoming.url?.includes("value") === true) outgoing.writeHead(503).end();
     kv(incoming, outgoing);
   });
-  await fetch(`${app.url}/v2/keys/first`, form); // from here on no write waits for a leader
+  await fetch(`${app.url}/v2/keys/first`, form); // later writes need not wait for a leader
 
   await fetch(`${app.url}/v2/keys/a?value=1`, { method: "PUT" });
 
@@ -146,24 +146,24 @@ test.each([
   ["DELETE", "/v2/keys/a"],
   ["PUT", "/v2/keys/a?value=older"],
   ["GET", "/v2/keys/a?wait=true"],
-])("%s %s leaves no trace if its client has gone during a check of the application", async (method, path) => {
-  const held = Promise.withResolvers<{ outgoing: ServerResponse; goOn: () => void }>();
+])("%s %s has no effect if the client disconnects during middleware", async (method, path) => {
+  const held = Promise.withResolvers<{ outgoing: ServerResponse; resume: () => void }>();
   await using app = await startApp((kv) => (incoming, outgoing) => {
     if (incoming.headers["slow"] === undefined) kv(incoming, outgoing);
-    else held.resolve({ outgoing, goOn: () => kv(incoming, outgoing) });
+    else held.resolve({ outgoing, resume: () => kv(incoming, outgoing) });
   });
   const older = request(app.url + path, { method, headers: { slow: "1" } }).end();
-  const { outgoing, goOn } = await held.promise;
+  const { outgoing, resume } = await held.promise;
   await Promise.all([once(outgoing, "close"), once(older.destroy(), "error")]);
   await fetch(`${app.url}/v2/keys/a`, form);
 
-  goOn();
+  resume();
 
   expect(await (await fetch(`${app.url}/v2/keys/a?quorum=true`)).json()).toHaveProperty("node.value", "1");
   expect(app.member.storeStats().watchers).toBe(0);
 });
 
-test.each(["before", "after"])("a watch that the application ends %s its head is forgotten", async (when) => {
+test.each(["before", "after"])("removes a watch that the application ends %s its head", async (when) => {
   const watches: ServerResponse[] = [];
   await using app = await startApp((kv) => (incoming, outgoing) => {
     kv(incoming, outgoing);
@@ -178,12 +178,12 @@ test.each(["before", "after"])("a watch that the application ends %s its head is
   expect(await watch.text()).toBe("");
   await vi.waitFor(async () => {
     expect(await (await fetch(`${app.url}/v2/stats/store`)).json()).toHaveProperty("watchers", 0);
-  }, 3_000); // the connection stays open for longer
+  }, 3_000); // shorter than the keep-alive timeout
   expect((await fetch(`${app.url}/v2/keys/a`, form)).status).toBe(201);
   expect(app.lines).toStrictEqual([]);
 });
 
-test("middleware that wraps the head gets the headers by their names, and where it throws the application lives on", async () => {
+test("passes headers to a writeHead hook as an object and survives if it throws", async () => {
   const seen: unknown[] = [];
   await using app = await startApp((kv) => (incoming, outgoing) => {
     if (incoming.method === "PUT") {
@@ -198,18 +198,18 @@ test("middleware that wraps the head gets the headers by their names, and where 
   await expect(fetch(`${app.url}/v2/keys/a`, form)).rejects.toThrow("fetch failed");
 
   expect(seen).toStrictEqual([expect.objectContaining({ "Content-Type": "application/json" })]);
-  expect(app.lines).toStrictEqual([expect.stringContaining("a long answer, such as a watch, was cut off")]);
+  expect(app.lines).toStrictEqual([expect.stringContaining("streaming response aborted")]);
   expect((await fetch(`${app.url}/v2/keys/a`)).status).toBe(200);
 });
 
-test("the events of a stream pass middleware that compresses", async () => {
+test("flushes stream events through compression middleware", async () => {
   await using app = await startApp((kv) => (incoming, outgoing) => {
     if (incoming.method === "GET") {
       const gzip = createGzip().on(
         "data",
         outgoing.setHeader("Content-Encoding", "gzip").write.bind(outgoing),
       );
-      Object.assign(outgoing, { write: (piece: string) => gzip.write(piece), flush: () => gzip.flush() });
+      Object.assign(outgoing, { write: (chunk: string) => gzip.write(chunk), flush: () => gzip.flush() });
     }
     kv(incoming, outgoing);
   });
@@ -221,7 +221,7 @@ test("the events of a stream pass middleware that compresses", async () => {
   expect(first?.value).toContain('"value":"1"');
 });
 
-test("over HTTP/2 a body whose length was not announced is read", async () => {
+test("reads an HTTP/2 body without Content-Length", async () => {
   await using app = await startApp();
   const server = createHttp2Server(requestListener(app.member) as never).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -235,5 +235,5 @@ test("over HTTP/2 a body whose length was not announced is read", async () => {
 
   session.close();
   server.close();
-  expect([withBody, without].map((answer) => JSON.parse(answer).node.value)).toStrictEqual(["1", "2"]);
+  expect([withBody, without].map((response) => JSON.parse(response).node.value)).toStrictEqual(["1", "2"]);
 });

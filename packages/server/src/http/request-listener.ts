@@ -1,5 +1,4 @@
-// The client API inside of an HTTP server that is there already: node:http's own, Express, or what takes such
-// functions.
+// Mounts the client API in an existing HTTP server, such as node:http or Express.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -11,7 +10,7 @@ import { Connections } from "./engine/node/connections.ts";
 import { mayHaveBody } from "./engine/node/node-request.ts";
 import { NodeFront } from "./engine/node/node.ts";
 
-/** The resources of the API; what operators see of a process has no place in a larger program. */
+/** The API paths. Process endpoints such as /metrics are left to the host application. */
 const API_PATH = /^\/(?:v2(?:\/|$)|version$|health$)/;
 
 const PLAIN_TEXT = { "Content-Type": "text/plain; charset=utf-8" };
@@ -20,8 +19,8 @@ const CONSUMED =
   "the body of this request was read before it came to the key-value store: let that come before parsers of bodies\n";
 
 /**
- * Answers one request of node:http. What is not about the API goes to `next`, as Express gives it; without one it is
- * answered with 404.
+ * Handles a node:http request. Non-API requests go to `next`, as in Express, or get a 404 if there is no
+ * `next`.
  */
 export type RequestListener = (
   incoming: IncomingMessage,
@@ -30,8 +29,8 @@ export type RequestListener = (
 ) => void;
 
 /**
- * The API of a member, to be mounted in a server of your own: `createServer(requestListener(member))`,
- * `app.use(requestListener(member))`. It reads bodies itself, so it has to come before what parses them.
+ * Returns a member's API for mounting in your own server: `createServer(requestListener(member))` or
+ * `app.use(requestListener(member))`. It reads request bodies itself, so mount it before any body parser.
  *
  * Watches end when the member stops.
  */
@@ -44,17 +43,17 @@ export function requestListener(server: EtcdServer, deps: Partial<ClientHandlerD
   server.stopped.then(endStreams, endStreams);
   return (incoming, outgoing, next) => {
     const [path = ""] = (incoming.url ?? "").split("?", 1);
-    // By the path as it was sent, which is what a check in front of this looks at.
+    // Match the raw path, because that is what preceding middleware checks.
     if (!API_PATH.test(path)) {
       if (next !== undefined) next();
       else if (!outgoing.headersSent) outgoing.writeHead(404, PLAIN_TEXT).end("404 page not found\n");
       return;
     }
-    if (outgoing.headersSent) return; // a time limit has answered while something slow came before this
+    if (outgoing.headersSent) return; // timeout middleware has already responded
     const { socket } = incoming;
-    if (socket.destroyed) return; // or the client has given up, and may have written anew since
+    if (socket.destroyed) return; // the client has disconnected and may have retried elsewhere
     if (incoming.readableDidRead && mayHaveBody(incoming)) {
-      logger.error("a request came with its body read", { path });
+      logger.error("request body was already read", { code: "body-already-read", path });
       outgoing.writeHead(500, PLAIN_TEXT).end(CONSUMED);
       return;
     }

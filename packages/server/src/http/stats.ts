@@ -1,33 +1,13 @@
-// /v2/stats/self, /v2/stats/leader and /v2/stats/store.
+// Handlers for /v2/stats/self, /v2/stats/leader and /v2/stats/store.
 
-import { quoteJson, type StoreStats } from "@kv/store";
+import { quoteJson, statsToJson } from "@kv/store";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import type { FollowerStats, SelfStats, Server } from "../server-api.ts";
 import { compareBytewise } from "../cluster/urls.ts";
 import { JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
-import { formatDuration, formatLocalTime } from "./go-text.ts";
+import { formatDuration, formatLocalTime } from "./go-format.ts";
 
-/** The order in which etcd prints them. */
-const STORE_STAT_NAMES: readonly (keyof StoreStats)[] = [
-  "getsSuccess",
-  "getsFail",
-  "setsSuccess",
-  "setsFail",
-  "deleteSuccess",
-  "deleteFail",
-  "updateSuccess",
-  "updateFail",
-  "createSuccess",
-  "createFail",
-  "compareAndSwapSuccess",
-  "compareAndSwapFail",
-  "compareAndDeleteSuccess",
-  "compareAndDeleteFail",
-  "expireCount",
-  "watchers",
-];
-
-/** Answers `/v2/stats/self`. */
+/** Serves `/v2/stats/self`. */
 export function selfStatsHandler(server: Server, deps: { readonly now: () => bigint }): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");
@@ -36,7 +16,7 @@ export function selfStatsHandler(server: Server, deps: { readonly now: () => big
   };
 }
 
-/** Answers `/v2/stats/leader`; only the leader has them. */
+/** Serves `/v2/stats/leader`. Returns 403 on a follower. */
 export function leaderStatsHandler(server: Server): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");
@@ -49,12 +29,11 @@ export function leaderStatsHandler(server: Server): HttpHandler {
   };
 }
 
-/** Answers `/v2/stats/store`. */
+/** Serves `/v2/stats/store`. */
 export function storeStatsHandler(server: Server): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");
-    const stats = server.storeStats();
-    return json(`{${STORE_STAT_NAMES.map((name) => `"${name}":${stats[name]}`).join(",")}}`);
+    return json(statsToJson(server.storeStats()));
   };
 }
 
@@ -62,7 +41,7 @@ function json(body: string): HttpResponse {
   return { status: 200, headers: [JSON_TYPE], body };
 }
 
-/** Rates are left out while they are 0. */
+/** Serializes the statistics, omitting zero rates. */
 function selfStatsJson(stats: SelfStats, nowMs: number): string {
   const uptimeMs = Math.max(0, nowMs - stats.leaderStartTimeMs);
   return (

@@ -1,11 +1,10 @@
-// GET /version: this server's version and the cluster's.
-// The same on the client port and on the peer port.
+// GET /version: the server and cluster versions, on both the client and the peer port.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Server } from "../server-api.ts";
 import { JSON_TYPE, methodNotAllowed } from "./responses.ts";
 
-/** Answers `/version`. */
+/** Serves `/version`. */
 export function versionHandler(server: Pick<Server, "version" | "clusterVersion">): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");

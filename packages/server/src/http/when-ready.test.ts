@@ -1,19 +1,19 @@
 import { expect, test } from "vitest";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import type { Need } from "../server-api.ts";
+import type { ReadinessLevel } from "../server-api.ts";
 import { clientHandler } from "./client-handler.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";
 import { silentLogger } from "./testing/silent-logger.ts";
 
-/** A member that has just started: its store fills only when `becomeReady` is called. */
+/** Returns a member that is not ready until `becomeReady` is called. */
 function starting() {
   const server = new MemoryServer(() => 0n);
   const start = Promise.withResolvers<string | null>();
-  const needs: Need[] = [];
+  const needs: ReadinessLevel[] = [];
   const readiness = {
     isReady: false,
-    wait(need: Need): Promise<string | null> {
+    wait(need: ReadinessLevel): Promise<string | null> {
       needs.push(need);
       return start.promise;
     },
@@ -22,13 +22,13 @@ function starting() {
     now: () => 0n,
     logger: silentLogger,
   });
-  const ask = async (method: string, url: string, options?: FakeRequestOptions): Promise<HttpResponse> =>
+  const send = async (method: string, url: string, options?: FakeRequestOptions): Promise<HttpResponse> =>
     handler(fakeRequest(method, url, options));
   const becomeReady = (): void => {
     readiness.isReady = true;
     start.resolve(null);
   };
-  return { server, ask, becomeReady, refuse: start.resolve, needs };
+  return { server, send, becomeReady, reject: start.resolve, needs };
 }
 
 const set = (value: string) => ({ dir: false, value, expiration: null, refresh: false });
@@ -42,10 +42,10 @@ test.each([
   ["GET", "/v2/stats/store", '"setsSuccess":2'],
   ["GET", "/v2/auth/enable", '{"enabled":true}'],
   ["GET", "/version", '"etcdcluster":"2.3.0"'],
-])("%s %s is answered from what the log says", async (method, url, part) => {
-  const { server, ask, becomeReady } = starting();
+])("%s %s responds from the recovered state", async (method, url, part) => {
+  const { server, send, becomeReady } = starting();
   server.clusterVersion = null;
-  const answer = ask(method, url);
+  const response = send(method, url);
 
   server.store.set("/1/a", set("1"));
   server.store.set("/2/enabled", set("true"));
@@ -56,65 +56,65 @@ test.each([
   server.clusterVersion = "2.3.0";
   becomeReady();
 
-  expect((await answer).status).toBe(200);
-  expect(await bodyOf(await answer)).toContain(part);
+  expect((await response).status).toBe(200);
+  expect(await bodyOf(await response)).toContain(part);
 });
 
-test("a member that looks for this one at its client port hears so, also while this one waits for what that would send", async () => {
-  const { ask } = starting();
+test("rejects raft requests on the client port without waiting for readiness", async () => {
+  const { send } = starting();
 
-  const answers = await Promise.all([ask("POST", "/raft"), ask("GET", "/raft/stream/msgapp/1")]);
+  const responses = await Promise.all([send("POST", "/raft"), send("GET", "/raft/stream/msgapp/1")]);
 
-  expect(answers.map(({ status }) => status)).toEqual([404, 404]);
-  expect(await bodyOf(answers[0])).toMatch(
+  expect(responses.map(({ status }) => status)).toEqual([404, 404]);
+  expect(await bodyOf(responses[0])).toMatch(
     /^this port is for clients: .*kvctl member update [0-9a-f]+ URL$/m,
   );
 });
 
-test("a write without credentials is not accepted because users are not known yet", async () => {
-  const { server, ask, becomeReady } = starting();
-  const answer = ask("PUT", "/v2/keys/a", { body: "value=1" });
+test("does not accept an unauthenticated write before auth state is loaded", async () => {
+  const { server, send, becomeReady } = starting();
+  const response = send("PUT", "/v2/keys/a", { body: "value=1" });
 
   server.store.set("/2/enabled", set("true"));
   becomeReady();
 
-  expect(await bodyOf(await answer)).toContain('"errorCode":110');
+  expect(await bodyOf(await response)).toContain('"errorCode":110');
 });
 
-test("what needs the others is told apart from what this member has", async () => {
-  const { ask, needs, becomeReady } = starting();
+test("writes and quorum reads need a higher readiness level than local reads", async () => {
+  const { send, needs, becomeReady } = starting();
 
-  const answers = [
-    ask("GET", "/v2/keys/a?recursive=true"),
-    ask("GET", "/v2/keys/a?quorum=true"),
-    ask("GET", "/v2/keys/a?%71uorum=true"),
-    ask("DELETE", "/v2/keys/a"),
-    ask("POST", "/v2/members"),
+  const responses = [
+    send("GET", "/v2/keys/a?recursive=true"),
+    send("GET", "/v2/keys/a?quorum=true"),
+    send("GET", "/v2/keys/a?%71uorum=true"),
+    send("DELETE", "/v2/keys/a"),
+    send("POST", "/v2/members"),
   ];
   becomeReady();
-  await Promise.all(answers);
+  await Promise.all(responses);
 
   expect(needs).toEqual(["state", "log", "log", "log", "log"]);
 });
 
 test.each(["quorum=false&recursive=false&sorted=false", "quorum=False", "quorum=0", "cache=%2F", "%zz"])(
-  "a read with %s needs no others",
+  "a read with %s needs only local state",
   async (query) => {
-    const { ask, needs, becomeReady } = starting();
+    const { send, needs, becomeReady } = starting();
 
-    const answer = ask("GET", `/v2/keys/a?${query}`);
+    const response = send("GET", `/v2/keys/a?${query}`);
     becomeReady();
-    await answer;
+    await response;
 
     expect(needs).toEqual(["state"]);
   },
 );
 
-test("who waited for nothing is told why, in the form of the resource", async () => {
-  const { ask, refuse } = starting();
-  refuse("no leader yet");
+test("reports a failed wait in the resource's error format", async () => {
+  const { send, reject } = starting();
+  reject("no leader yet");
 
-  const [key, members] = await Promise.all([ask("GET", "/v2/keys/a"), ask("GET", "/v2/members")]);
+  const [key, members] = await Promise.all([send("GET", "/v2/keys/a"), send("GET", "/v2/members")]);
 
   expect(key.status).toBe(500);
   expect(await bodyOf(key)).toBe(
@@ -125,10 +125,10 @@ test("who waited for nothing is told why, in the form of the resource", async ()
   expect(headerOf(members, "X-Etcd-Cluster-Id")).toBe("cdf818194e3a8c32");
 });
 
-test("health and what says nothing of the store do not wait", async () => {
-  const { server, ask } = starting();
-  server.isWell = false;
+test("/health and OPTIONS do not wait", async () => {
+  const { server, send } = starting();
+  server.healthy = false;
 
-  expect((await ask("GET", "/health")).status).toBe(503);
-  expect((await ask("OPTIONS", "/v2/keys/a")).status).toBe(200);
+  expect((await send("GET", "/health")).status).toBe(503);
+  expect((await send("OPTIONS", "/v2/keys/a")).status).toBe(200);
 });

@@ -1,25 +1,28 @@
-// What a member is asked before it knows what its cluster has agreed on waits; nothing is read of a request, and
-// nobody's rights are looked at, until then. Hot path: afterwards it costs one look at a field.
+// Holds requests until the member is ready. Neither the body nor the permissions are examined before then.
+// Hot path: once ready, it costs one field read.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import type { Need, Readiness } from "../server-api.ts";
-import { asksForQuorum } from "./keys/parse-key-request.ts";
+import type { ReadinessLevel, Readiness } from "../server-api.ts";
+import { requestsQuorum } from "./keys/parse-key-request.ts";
 
-/** A handler that waits with each request as long as it has to; `refuse` answers those that waited for nothing. */
+/** Wraps `handler` to wait for readiness. The third argument builds the response if the wait fails. */
 export function whenReady(
   readiness: Readiness,
   handler: HttpHandler,
-  refuse: (request: HttpRequest, why: string) => HttpResponse | Promise<HttpResponse>,
+  reject: (request: HttpRequest, reason: string) => HttpResponse | Promise<HttpResponse>,
 ): HttpHandler {
   const handleLater = async (request: HttpRequest): Promise<HttpResponse> => {
-    const refusal = await readiness.wait(needOf(request), request.signal);
-    return refusal === null ? handler(request) : refuse(request, refusal);
+    const rejection = await readiness.wait(needOf(request), request.signal);
+    return rejection === null ? handler(request) : reject(request, rejection);
   };
   return (request) => (readiness.isReady ? handler(request) : handleLater(request));
 }
 
-/** A read with `quorum` is decided by the others too. Most clients say `quorum=false` with each other one. */
-function needOf({ method, query }: HttpRequest): Need {
+/**
+ * Returns the readiness level that a request needs. The query is parsed, because most clients send
+ * `quorum=false` on local reads.
+ */
+function needOf({ method, query }: HttpRequest): ReadinessLevel {
   const isRead = method === "GET" || method === "HEAD";
-  return isRead && !asksForQuorum(query) ? "state" : "log";
+  return isRead && !requestsQuorum(query) ? "state" : "log";
 }

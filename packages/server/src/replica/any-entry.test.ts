@@ -1,5 +1,5 @@
-// Whatever has been agreed on is applied: by the member that has seen all of it, and in the same way by one that
-// started from a snapshot in between. What an entry holds was let in by some member, of kv or of etcd.
+// Property tests for the applier. Any committed entry, whether kv or etcd accepted it, must apply without a
+// crash, and with the same result on a member that restarted from a snapshot.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -113,9 +113,9 @@ function stepOf(requests: fc.Arbitrary<Request>): fc.Arbitrary<Step> {
     {
       weight: 12,
       arbitrary: requests.map(
-        (asked): Step =>
+        (generated): Step =>
           (replica) =>
-            replica.applyData(encodeRequest(asked)),
+            replica.applyData(encodeRequest(generated)),
       ),
     },
     fc.uint8Array({ maxLength: 30 }).map(
@@ -135,17 +135,17 @@ function stepOf(requests: fc.Arbitrary<Request>): fc.Arbitrary<Step> {
 }
 
 /**
- * What clients can ask for. Without bytes that are not UTF-8, as in etcd: a snapshot is JSON and does not keep them.
- * What is below /0 is written by members.
+ * Requests that clients can send. Invalid UTF-8 is excluded because, as in etcd, a JSON snapshot does not
+ * preserve it. Paths under /0 are excluded because only members write them.
  */
-const clientRequest = request.map((asked) => ({
-  ...asked,
-  path: asked.path.toWellFormed().replace(/^\/+0(?=\/|$)/, "/1/0"),
-  val: asked.val.toWellFormed(),
-  prevValue: asked.prevValue.toWellFormed(),
+const clientRequest = request.map((generated) => ({
+  ...generated,
+  path: generated.path.toWellFormed().replace(/^\/+0(?=\/|$)/, "/1/0"),
+  val: generated.val.toWellFormed(),
+  prevValue: generated.prevValue.toWellFormed(),
 }));
 
-/** What a member says of itself after its start. */
+/** A member publishing its attributes. */
 const publication = text.map((val): Step => (replica) => {
   if (replica.cluster.member(A) === null) return replica.applyData(null);
   replica.apply({ method: "PUT", path: "/0/members/a/attributes", val: val.toWellFormed() });
@@ -155,14 +155,14 @@ function snapshotOf({ store }: Replica): Buffer {
   return Buffer.concat([...store.freeze().slices()].filter((chunk) => chunk !== null));
 }
 
-/** All but the counters, which count what each member has read for itself. */
+/** Returns the store's state without its stats, which include each member's local reads. */
 function stateOf(replica: Replica): string {
   return snapshotOf(replica)
     .toString()
     .replace(/"Stats":[^}]*}/, "");
 }
 
-/** A member that starts from what another one has stored. */
+/** Returns a replica that is restored from a snapshot of `from`. */
 function restarted(from: Replica): Replica {
   const replica = new Replica({ index: from.applier.index, term: from.applier.term });
   replica.store.recover(snapshotOf(from));
@@ -170,7 +170,7 @@ function restarted(from: Replica): Replica {
   return replica;
 }
 
-test("every entry is applied", () => {
+test("applies arbitrary entries without throwing", () => {
   fc.assert(
     fc.property(fc.array(stepOf(request), { minLength: 1, maxLength: 30 }), (steps) => {
       const replica = new Replica();
@@ -184,7 +184,7 @@ test("every entry is applied", () => {
   );
 });
 
-test("the same log leaves the same to a member that has read all of it and to one that began with a snapshot", () => {
+test("reaches the same state from the whole raft log as from a snapshot and the entries after it", () => {
   fc.assert(
     fc.property(
       fc.array(fc.oneof({ weight: 5, arbitrary: stepOf(clientRequest) }, publication), {
@@ -204,14 +204,14 @@ test("the same log leaves the same to a member that has read all of it and to on
         expect(half.store.index).toBe(whole.store.index);
         expect(half.cluster.members()).toEqual(whole.cluster.members());
         expect(half.cluster.version).toBe(whole.cluster.version);
-        expect(stateOf(half) === stateOf(restarted(whole))).toBe(true); // not printed: it may be long
+        expect(stateOf(half) === stateOf(restarted(whole))).toBe(true); // avoids a huge diff
       },
     ),
     { numRuns: 60, seed: 20_240_611 },
   );
 });
 
-test("an entry type that no etcd of our time knows changes nothing", () => {
+test("ignores an unsupported entry type", () => {
   const replica = new Replica();
 
   replica.applier.apply([{ type: EntryType.ConfChangeV2, term: 1, index: 1, data: new Uint8Array(3) }]);

@@ -1,4 +1,4 @@
-// One member's share of applying, without raft, disk and network.
+// A test harness for the applier, without raft, disk or network.
 
 import { ConfChangeType, EntryType, parseNodeId, type ConfChange, type Entry, type NodeId } from "@kv/raft";
 import { Store } from "@kv/store";
@@ -12,14 +12,14 @@ import { Wait } from "../requests/wait.ts";
 import type { Member, Result } from "../server-api.ts";
 import { Applier } from "./applier.ts";
 
-/** Members. */
+/** Member IDs. */
 export const A: NodeId = parseNodeId("a");
 export const B: NodeId = parseNodeId("b");
 
-/** One replica without raft: entries go in, the store and who was told come out. */
+/** Applies entries to a store and records the observer's notifications. */
 export class Replica {
   readonly store: Store = new Store({ namespaces: ["/0", "/1"], now: () => 0n });
-  readonly told: string[] = [];
+  readonly notifications: string[] = [];
   readonly versions: string[] = [];
   readonly cluster: Cluster = new Cluster(parseNodeId("c"), this.store, {
     onVersion: (version) => this.versions.push(version),
@@ -32,7 +32,7 @@ export class Replica {
   readonly applier: Applier;
   #index: number;
 
-  /** `applied`: the entry whose state the store will be given. */
+  /** `applied` is the position of the snapshot that the test will load into the store. */
   constructor(applied: { readonly index: number; readonly term: number } = { index: 0, term: 0 }) {
     this.#index = applied.index;
     this.applier = new Applier(
@@ -48,11 +48,12 @@ export class Replica {
           },
         },
         members: {
-          memberAdded: (member) => this.told.push(`added ${member.id}`),
-          memberUpdated: (member) => this.told.push(`updated ${member.id} ${member.peerUrls.join(",")}`),
-          memberRemoved: (id) => this.told.push(`removed ${id}`),
+          memberAdded: (member) => this.notifications.push(`added ${member.id}`),
+          memberUpdated: (member) =>
+            this.notifications.push(`updated ${member.id} ${member.peerUrls.join(",")}`),
+          memberRemoved: (id) => this.notifications.push(`removed ${id}`),
         },
-        onForeignEntry: (index) => this.told.push(`foreign ${index}`),
+        onForeignEntry: (index) => this.notifications.push(`foreign ${index}`),
       },
       applied,
     );

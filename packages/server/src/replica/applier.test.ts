@@ -20,17 +20,17 @@ test.each<[string, Partial<Request>, string]>([
   ["prevValue", { prevValue: "old" }, "compareAndSwap"],
   ["prevExist true with prevIndex", { prevExist: true, prevIndex: 1 }, "compareAndSwap"],
   ["prevExist false with prevValue", { prevExist: false, prevValue: "old" }, "Key already exists"],
-])("a PUT with %s is the operation that etcd 2.3 chooses", async (_name, fields, outcome) => {
+])("maps a PUT with %s to the same operation as etcd 2.3", async (_name, fields, outcome) => {
   replica.apply({ method: "PUT", path: "/1/k", val: "old" });
   const request = { ...newRequest("PUT", "/1/k"), ...fields };
   const suffix = replica.ids.nextSuffix();
   request.idHigh = replica.ids.high(suffix);
   request.idLow = suffix;
-  const answer = replica.requests.register(suffix, request, 0);
+  const response = replica.requests.register(suffix, request, 0);
 
   replica.applyData(encodeRequest(request));
 
-  const got = await answer.then(
+  const got = await response.then(
     (result) => result.event?.action,
     (error: unknown) => (error instanceof Error ? error.message : error),
   );
@@ -41,10 +41,10 @@ test.each<[string, Partial<Request>, string]>([
 test.each<[string, Partial<Request>, number]>([
   ["a delete", { method: "DELETE" }, 2],
   ["a compare-and-delete that fails", { method: "DELETE", prevValue: "other" }, 1],
-  ["a read through the log", { method: "QGET" }, 1],
-  ["a clock that expires nothing", { method: "SYNC", time: 5n }, 1],
+  ["a quorum read", { method: "QGET" }, 1],
+  ["a SYNC that expires nothing", { method: "SYNC", time: 5n }, 1],
   ["an in-order key", { method: "POST" }, 1],
-])("%s moves the store index as etcd does", (_name, fields, index) => {
+])("%s advances the store index as in etcd", (_name, fields, index) => {
   replica.apply({ method: "PUT", path: "/1/k", val: "v" });
 
   replica.apply({ method: "PUT", path: "/1/k", ...fields });
@@ -53,7 +53,7 @@ test.each<[string, Partial<Request>, number]>([
   expect(replica.applier.index).toBe(2);
 });
 
-test("reads that share an entry see the store at its place, whatever comes behind it", async () => {
+test("serves reads that share an entry from the state at that entry", async () => {
   replica.apply({ method: "PUT", path: "/1/k", val: "before" });
   const suffix = replica.ids.nextSuffix();
   const request = newRequest("QGET", "/1/missing");
@@ -71,7 +71,7 @@ test("reads that share an entry see the store at its place, whatever comes behin
   expect(replica.requests.size).toBe(0);
 });
 
-test("a read that nobody here waits for is counted and not carried out", () => {
+test("counts but does not execute a read without a local waiter", () => {
   for (let i = 0; i < 2_000; i++) replica.store.set(`/1/d/${i}`, FILE);
   const read = vi.spyOn(replica.store, "read");
 
@@ -82,24 +82,24 @@ test("a read that nobody here waits for is counted and not carried out", () => {
   expect(replica.store.stats()).toMatchObject({ getsSuccess: 1, getsFail: 1 });
 });
 
-test("a read of a large directory is a listing of its place in the log", async () => {
+test("lists a large directory as of the read's entry", async () => {
   for (let i = 0; i < 2_000; i++) replica.store.set(`/1/d/${i}`, FILE);
   const suffix = replica.ids.nextSuffix();
   const request = newRequest("QGET", "/1/d");
   request.idHigh = replica.ids.high(suffix);
   request.idLow = suffix;
-  const answer = replica.requests.register(suffix, request, 0);
+  const response = replica.requests.register(suffix, request, 0);
 
   replica.applyData(encodeRequest(request));
   replica.apply({ method: "PUT", path: "/1/k", val: "after" });
 
-  const { event, listing } = await answer;
+  const { event, listing } = await response;
   expect(event).toBeNull();
   expect(listing).toMatchObject({ path: "/1/d", index: 2_000 });
   listing?.close();
 });
 
-test("an entry without data only moves the raft index", () => {
+test("advances only the raft index for an empty entry", () => {
   replica.applyData(null);
   replica.applyData(new Uint8Array());
 
@@ -107,14 +107,14 @@ test("an entry without data only moves the raft index", () => {
   expect(replica.store.index).toBe(0);
 });
 
-test("an entry of the v3 API is skipped and reported", () => {
+test("skips and reports a v3 entry", () => {
   replica.applyData(new Uint8Array([0x08, 0x07, 0x1a, 0x02, 0x0a, 0x00]));
 
-  expect(replica.told).toEqual(["foreign 1"]);
+  expect(replica.notifications).toEqual(["foreign 1"]);
   expect(replica.store.index).toBe(0);
 });
 
-test("a gap between entries is a broken invariant", () => {
+test("asserts that entries have no gaps", () => {
   replica.applyData(null);
 
   expect(() => replica.applier.apply([{ type: EntryType.Normal, term: 1, index: 3, data: null }])).toThrow(
@@ -122,7 +122,7 @@ test("a gap between entries is a broken invariant", () => {
   );
 });
 
-test("members come, publish themselves, move and go, at etcd's store indexes", () => {
+test("adds, publishes, updates and removes a member at the same store indexes as etcd", () => {
   replica.add(newMember(A, ["http://a:1"]));
   expect(replica.store.index).toBe(1);
   expect(replica.value("/0/members/a/raftAttributes")).toBe('{"peerURLs":["http://a:1"]}');
@@ -142,13 +142,13 @@ test("members come, publish themselves, move and go, at etcd's store indexes", (
   expect(replica.store.index).toBe(3);
 
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: A });
-  expect(replica.store.index).toBe(5); // the member goes, the memory of its removal comes
+  expect(replica.store.index).toBe(5); // one index for the deletion, one for the tombstone
   expect(replica.cluster.isRemoved(A)).toBe(true);
-  expect(replica.told).toEqual(["added a", "updated a http://a:9", "removed a"]);
+  expect(replica.notifications).toEqual(["added a", "updated a http://a:9", "removed a"]);
 });
 
 test.each<[string, () => ConfChange, string]>([
-  ["an id that is there", () => replica.add(newMember(A, ["http://x:1"])), "E_ID_EXISTS"],
+  ["a duplicate ID", () => replica.add(newMember(A, ["http://x:1"])), "E_ID_EXISTS"],
   [
     "a peer URL that is taken",
     () => replica.add(newMember(parseNodeId("d"), ["http://a:1"])),
@@ -156,12 +156,12 @@ test.each<[string, () => ConfChange, string]>([
   ],
   ["an id that was removed", () => replica.add(newMember(B, ["http://b:1"])), "E_ID_REMOVED"],
   [
-    "the removal of nobody",
+    "the removal of an unknown member",
     () => replica.change({ type: ConfChangeType.RemoveNode, nodeId: parseNodeId("e") }),
     "E_ID_NOT_FOUND",
   ],
   [
-    "the update of nobody",
+    "the update of an unknown member",
     () =>
       replica.change({
         type: ConfChangeType.UpdateNode,
@@ -171,11 +171,11 @@ test.each<[string, () => ConfChange, string]>([
     "E_ID_NOT_FOUND",
   ],
   [
-    "an addition that does not say who",
+    "an addition without a context",
     () => replica.change({ type: ConfChangeType.AddNode, nodeId: parseNodeId("e") }),
     "E_BAD_CONTEXT",
   ],
-])("%s is neutralised, and its proposer learns why", (_name, change, code) => {
+])("turns %s into a no-op and reports the error to the proposer", (_name, change, code) => {
   replica.add(newMember(A, ["http://a:1"]));
   replica.add(newMember(B, ["http://b:1"]));
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: B });
@@ -192,17 +192,17 @@ test.each<[string, () => ConfChange, string]>([
   expect(replica.confChanges.size).toBe(0);
 });
 
-test("a forced beginning removes who was removed before for raft, which keeps a last voter", () => {
+test("passes a forced removal of an already removed member to raft, which keeps its last voter", () => {
   replica.add(newMember(B, ["http://b:1"]));
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: B });
 
   expect(replica.change({ type: ConfChangeType.RemoveNode, nodeId: B }).nodeId).toBe(B);
 });
 
-test("a learner of etcd 3 gets its vote, once, and each step costs the index that it costs there", () => {
+test("adds and promotes an etcd 3 learner once, at the same store indexes as etcd", () => {
   const step = (id: string, context: string): ConfChange =>
     replica.change({
-      id: "7", // of the request; only a forced start has none
+      id: "7", // the request ID; only a forced start uses 0
       type: context.includes("isLearner") ? ConfChangeType.AddLearner : ConfChangeType.AddNode,
       nodeId: parseNodeId(id),
       context: Buffer.from(context),
@@ -212,7 +212,8 @@ test("a learner of etcd 3 gets its vote, once, and each step costs the index tha
 
   expect(step("a", '{"id":10,"peerURLs":["http://a:1"],"isLearner":true,"isPromote":false}').nodeId).toBe(A);
   expect(stored()).toBe('{"peerURLs":["http://a:1"],"isLearner":true}');
-  expect(step("b", '{"id":11,"peerURLs":["http://b:1"],"isLearner":true}').nodeId).toBe(NONE); // one at a time
+  // only one learner at a time
+  expect(step("b", '{"id":11,"peerURLs":["http://b:1"],"isLearner":true}').nodeId).toBe(NONE);
   expect(step("b", promotion.replace("10", "11")).nodeId).toBe(NONE);
   expect(replica.store.index).toBe(1);
 
@@ -222,10 +223,10 @@ test("a learner of etcd 3 gets its vote, once, and each step costs the index tha
 
   expect(replica.store.index).toBe(2);
   expect(replica.cluster.members()).toStrictEqual([newMember(A, ["http://a:1"])]);
-  expect(replica.told).toStrictEqual(["added a"]);
+  expect(replica.notifications).toStrictEqual(["added a"]);
 });
 
-test("a forced start promotes a member whose note that it is a learner is gone", () => {
+test("allows a forced promotion of a member that is not marked as a learner", () => {
   replica.add(newMember(A, ["http://a:1"]));
   const context = Buffer.from('{"id":10,"peerURLs":null,"isPromote":true}');
 
@@ -233,7 +234,7 @@ test("a forced start promotes a member whose note that it is a learner is gone",
   expect(replica.cluster.members()).toStrictEqual([newMember(A, ["http://a:1"])]);
 });
 
-test("what a removed member publishes is dropped and costs no index", () => {
+test("drops a removed member's attributes without advancing the store index", () => {
   replica.add(newMember(A, ["http://a:1"]));
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: A });
   const before = replica.store.index;
@@ -248,7 +249,7 @@ test.each<[string, string, number]>([
   ["has its id where 2.3.8 looks for it", "/1/0/members/a/attributes/B/x", 0],
   ["looks like what a present member publishes", "/1/x/0/members/a/attributes", 1],
   ["has another last directory", "/1/x/0/members/b/attributes/c/x", 1],
-])("a client's key that %s costs the index that it costs etcd 2.3", (_name, path, cost) => {
+])("advances the store index as etcd 2.3 does for a client key that %s", (_name, path, cost) => {
   replica.add(newMember(A, ["http://a:1"]));
   replica.add(newMember(B, ["http://b:1"]));
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: B });
@@ -260,22 +261,22 @@ test.each<[string, string, number]>([
   expect(replica.cluster.member(A)?.name).toBe("");
 });
 
-test("who asked for something that is dropped hears of it", async () => {
+test("rejects the waiter of a dropped request", async () => {
   replica.add(newMember(B, ["http://b:1"]));
   replica.change({ type: ConfChangeType.RemoveNode, nodeId: B });
   const request = newRequest("PUT", "/1/0/members/b/attributes");
   const suffix = replica.ids.nextSuffix();
   request.idHigh = replica.ids.high(suffix);
   request.idLow = suffix;
-  const answer = replica.requests.register(suffix, request, 0);
-  const refused = expect(answer).rejects.toMatchObject({ errorCode: 300, index: 0 });
+  const response = replica.requests.register(suffix, request, 0);
+  const rejected = expect(response).rejects.toMatchObject({ errorCode: 300, index: 0 });
 
   replica.applyData(encodeRequest(request));
 
-  await refused;
+  await rejected;
 });
 
-test("what is no version leaves the cluster's undecided, and what is no JSON says nothing of a member", () => {
+test("treats an invalid version as undecided and ignores invalid attributes", () => {
   replica.add(newMember(A, ["http://a:1"]));
   replica.apply({ method: "PUT", path: "/0/version", val: "2.3.0" });
 
@@ -287,17 +288,17 @@ test("what is no version leaves the cluster's undecided, and what is no JSON say
   expect(replica.store.index).toBe(4);
 });
 
-test("the cluster version is told, and one above ours is fatal", () => {
+test("reports the cluster version and throws on one above its own", () => {
   replica.apply({ method: "PUT", path: "/0/version", val: "2.3.0" });
   expect(replica.cluster.version).toBe("2.3.0");
   expect(replica.versions).toEqual(["2.3.0"]);
 
   expect(() => replica.apply({ method: "PUT", path: "/0/version", val: "3.0.0" })).toThrow(
-    /cannot be downgraded .*--take-over-v3-data/,
+    expect.objectContaining({ fields: expect.objectContaining({ code: "cluster-downgrade" }) }),
   );
 });
 
-test("a cluster read from a recovered store is the one that was built", async () => {
+test("recovers the membership from a store snapshot", async () => {
   replica.add(newMember(A, ["http://a:1", "http://a:2"]));
   replica.add(newMember(B, ["http://b:1"]));
   replica.apply({

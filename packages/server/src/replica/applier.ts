@@ -1,6 +1,5 @@
-// Committed entries become changes of the store and of the membership, and answers for those who
-// wait. Everything here is a function of the entries alone: no clock, no randomness, or the
-// replicas would differ.
+// Applies committed entries to the store and the membership, and completes the requests that wait for them.
+// The result must depend only on the entries, never on a clock or randomness, or the replicas would diverge.
 //
 // Hot path: one call per committed entry.
 
@@ -16,7 +15,7 @@ import {
 import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
 import { assert } from "../assert.ts";
 import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
-import type { Membership } from "../cluster/membership.ts";
+import type { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
 import type { IdGenerator } from "../requests/id-generator.ts";
 import { decodeMemberContext, learnerStepOf } from "../cluster/member.ts";
 import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
@@ -24,15 +23,15 @@ import type { Request } from "../requests/request.ts";
 import { MemberError, resultOf, type Member, type Result } from "../server-api.ts";
 import type { Wait, Waiter } from "../requests/wait.ts";
 
-/** What the network must follow, and who must stop. */
+/** Receives applied membership changes, in order to update the transport or stop a removed member. */
 export interface MembershipObserver {
   memberAdded(member: Member): void;
   memberUpdated(member: Member): void;
-  /** `member` as it was known last; null if it never was. */
+  /** `member` is its last known record, or null if there was none. */
   memberRemoved(id: NodeId, member: Member | null): void;
 }
 
-/** An applied configuration change as its proposer learns of it. */
+/** The result of an applied conf change: the reason for its rejection, or null on success. */
 export type ConfChangeOutcome = MemberError | null;
 
 export interface ApplierDeps {
@@ -40,15 +39,17 @@ export interface ApplierDeps {
   readonly cluster: Cluster;
   readonly ids: IdGenerator;
   readonly requests: Pick<Wait<Request, Result>, "take">;
-  readonly membership: Pick<Membership, "settle">;
+  readonly membership: Pick<ConfChangeProposer, "settle">;
   readonly members: MembershipObserver;
-  /** Called once per process for an entry that is no v2 request; it changes nothing. */
+  /** Called for an entry that is not a v2 request. Such an entry is skipped. */
   readonly onForeignEntry: (index: number) => void;
-  /** For who reads a log and knows how it goes on: asked before a directory is updated. Default: it may be. */
+  /**
+   * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
+   */
   readonly mayUpdateDirectory?: () => boolean;
 }
 
-/** Applies entries in order. `index` and `term` are those of the last one. */
+/** Applies entries in order. `index` and `term` are those of the last applied entry. */
 export class Applier {
   index: number;
   term: number;
@@ -61,7 +62,7 @@ export class Applier {
     this.term = applied.term;
   }
 
-  /** Normal entries. @throws what makes going on impossible; refused requests go to those who wait. */
+  /** Applies normal entries. A store error rejects the request's waiter; anything that is thrown is fatal. */
   apply(entries: readonly Entry[]): void {
     for (let i = 0; i < entries.length; i++) {
       const entry = entries[i];
@@ -73,8 +74,7 @@ export class Applier {
   }
 
   /**
-   * A configuration change at its place in the log. A change that is not allowed is neutralised: the
-   * same one with node id 0, on every member alike.
+   * Applies a conf change. An invalid one is returned with node ID 0, which makes it a no-op on every member.
    */
   applyConfChange(change: ConfChange): ConfChange {
     const outcome = this.#changeMembership(change);
@@ -83,14 +83,14 @@ export class Applier {
   }
 
   /**
-   * The removal of the last member ends the cluster, but raft keeps its voter. --force-new-cluster, whose changes have no
-   * request id, removes that one for the sake of raft alone.
+   * Whether --force-new-cluster (request ID 0) is removing an already removed member. Raft keeps its last
+   * voter even after that member's removal, so the change must still reach raft.
    */
   #isForcedAgain({ id, type, nodeId }: ConfChange): boolean {
     return id === NONE && type === ConfChangeType.RemoveNode && this.#deps.cluster.isRemoved(nodeId);
   }
 
-  /** Starts over from a snapshot that has been loaded into the store. */
+  /** Continues from a snapshot that has been loaded into the store. */
   restored(applied: { readonly index: number; readonly term: number }): void {
     this.index = applied.index;
     this.term = applied.term;
@@ -108,22 +108,23 @@ export class Applier {
       ? this.#deps.ids.ownSuffix(halves[0] ?? 0, halves[1] ?? 0)
       : -1;
     const waiter = suffix < 0 ? null : this.#deps.requests.take(suffix);
-    // The one who waits holds the request already: its bytes decode to the same (request-codec.test.ts).
+    // Skip decoding if the waiter holds the request: the bytes decode to the same value
+    // (request-codec.test.ts).
     const request = waiter?.value ?? requestIn(data);
     if (request === null) {
       this.#deps.onForeignEntry(index);
       return;
     }
-    this.#carryOut(request, waiter);
-    // Reads that share the entry: they change nothing but this member's counters.
+    this.#execute(request, waiter);
+    // Reads that share this entry. They change only the local stats.
     if (waiter !== null && waiter.joined !== null)
-      for (const reader of waiter.joined) this.#carryOut(reader.value, reader);
+      for (const reader of waiter.joined) this.#execute(reader.value, reader);
   }
 
-  #carryOut(request: Request, waiter: Waiter<Request, Result> | null): void {
+  #execute(request: Request, waiter: Waiter<Request, Result> | null): void {
     let done: StoreEvent | Listing | null = null;
     try {
-      // A read is no work for those who do not wait for it, but all members count it.
+      // Every member counts a quorum read, but only the one with a waiter executes it.
       if (waiter === null && request.method === "QGET") this.#deps.store.countRead(request.path);
       else done = this.#dispatch(request);
     } catch (error) {
@@ -132,7 +133,7 @@ export class Applier {
       return;
     }
     if (done !== null) waiter?.resolve(resultOf(done));
-    // Nothing has happened, and etcd's clients learn that in these words.
+    // The request had no effect. This is etcd's error text for that case.
     else waiter?.reject(new EtcdError(ErrorCode.RaftInternal, "received response with no Event/Watcher!", 0));
   }
 
@@ -162,7 +163,7 @@ export class Applier {
         return null;
       case "GET":
       case "HEAD":
-        break; // never proposed; nothing would change if someone did
+        break; // never proposed, and without effect if they were
     }
     return null;
   }
@@ -177,7 +178,7 @@ export class Applier {
       return store.compareAndSwap(path, { prevValue, prevIndex, value, expiration, refresh });
     }
     if (prevExist === true) {
-      if (value === "" && this.#isRefusedDirectory(path))
+      if (value === "" && this.#rejectsDirectoryUpdate(path))
         throw new EtcdError(ErrorCode.NotAFile, path, store.index);
       return store.update(path, { value, expiration, refresh });
     }
@@ -185,12 +186,15 @@ export class Applier {
     return store.set(path, { dir, value, expiration, refresh });
   }
 
-  /** etcd 3.5 updates no directory, and the entry stays in its log: carried out here, a TTL would end one that it has kept. */
-  #isRefusedDirectory(path: string): boolean {
+  /**
+   * Whether to reject a directory update. etcd 3.5 rejects these but keeps the entry in its WAL. Applying it
+   * here could set a TTL that expires a directory that etcd kept.
+   */
+  #rejectsDirectoryUpdate(path: string): boolean {
     const { store, mayUpdateDirectory } = this.#deps;
     const isEtcd35 = store.peek(VERSION_PATH) === ETCD_35;
     if (!isEtcd35 && mayUpdateDirectory === undefined) return false;
-    const isDirectory = (store.look(cleanPath(path))?.children ?? null) !== null;
+    const isDirectory = (store.peekNode(cleanPath(path))?.children ?? null) !== null;
     return isDirectory && (isEtcd35 || mayUpdateDirectory?.() === false);
   }
 
@@ -209,7 +213,7 @@ export class Applier {
     } catch (error) {
       if (error instanceof MemberError) return error;
       if (!(error instanceof EtcdError)) throw error;
-      // What stands under /0 is not what a member leaves there; the store refuses it everywhere alike.
+      // The keys under /0 are malformed. The store rejects the change on every member in the same way.
       return new MemberError("E_BAD_CONTEXT", `etcdserver: configuration change refused: ${error.message}`);
     }
   }
@@ -233,7 +237,7 @@ export class Applier {
   #removeMember(id: NodeId): void {
     const { cluster, members } = this.#deps;
     const member = cluster.member(id);
-    cluster.checkRemove(id);
+    cluster.checkExists(id);
     cluster.remove(id);
     members.memberRemoved(id, member);
   }
@@ -251,7 +255,7 @@ function expirationOf(request: Request): bigint | null {
   return request.expiration === 0n ? null : request.expiration;
 }
 
-/** The request in an entry; null when there is none, whatever the bytes are. */
+/** Decodes an entry's request. Returns null if the bytes are not a v2 request. */
 function requestIn(data: Uint8Array): Request | null {
   try {
     return decodeRequest(data);
@@ -263,7 +267,7 @@ function requestIn(data: Uint8Array): Request | null {
 
 function contextOf(change: ConfChange): Member {
   const member = change.context === null ? null : decodeMemberContext(change.context);
-  // A change that came through the log is refused by every member alike, never a reason to crash.
+  // A committed change must never crash a member, so every member rejects it instead.
   if (member === null || member.id !== change.nodeId) {
     throw new MemberError("E_BAD_CONTEXT", "etcdserver: configuration change does not describe its member");
   }

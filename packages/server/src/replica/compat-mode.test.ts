@@ -1,47 +1,49 @@
 import type { Compat, NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft";
-import type { PeerDialect } from "@kv/rafthttp";
+import type { PeerProtocol } from "@kv/rafthttp";
 import { expect, test } from "vitest";
-import { RaftProfile } from "./raft-profile.ts";
+import { CompatMode } from "./compat-mode.ts";
 import { rememberingLogger } from "../server.test.support.ts";
 
 const [B, C] = ["b", "c"].map(parseNodeId) as [NodeId, NodeId];
 
-/** A member a whose surroundings the test changes; each change is followed by its decision. */
+/**
+ * Creates member a's CompatMode. `knows` sets the peers and their protocols, and returns the resulting mode.
+ */
 function memberA(): {
-  readonly profile: RaftProfile;
+  readonly compatMode: CompatMode;
   readonly set: Compat[];
   readonly lines: string[];
-  readonly deaf: Set<NodeId>;
-  knows(others: readonly NodeId[] | null, dialects: Readonly<Record<NodeId, PeerDialect>>): Compat;
+  readonly unreachable: Set<NodeId>;
+  knows(others: readonly NodeId[] | null, dialects: Readonly<Record<NodeId, PeerProtocol>>): Compat;
 } {
   const set: Compat[] = [];
   const lines: string[] = [];
-  const deaf = new Set<NodeId>();
+  const unreachable = new Set<NodeId>();
   const deferred: (() => void)[] = [];
   let others: readonly NodeId[] | null = null;
-  let dialects: Readonly<Record<NodeId, PeerDialect>> = {};
-  const profile = new RaftProfile({
+  let dialects: Readonly<Record<NodeId, PeerProtocol>> = {};
+  const compatMode = new CompatMode({
     logger: rememberingLogger(lines),
     others: () => others,
     dialect: (id) => dialects[id] ?? null,
-    isDeaf: (id) => deaf.has(id),
+    missesPreVotes: (id) => unreachable.has(id),
     setCompat: (compat) => set.push(compat),
     defer: (callback) => deferred.push(callback),
   });
   return {
-    profile,
+    compatMode,
     set,
     lines,
-    deaf,
-    knows(members, said) {
+    unreachable,
+    knows(members, protocols) {
       others = members;
-      dialects = said;
-      profile.changed();
-      profile.changed();
+      dialects = protocols;
+      compatMode.changed();
+      compatMode.changed();
       expect(deferred).toHaveLength(1);
       deferred.shift()?.();
-      return profile.compat;
+      return compatMode.compat;
     },
   };
 }
@@ -49,26 +51,27 @@ function memberA(): {
 test.each<{
   name: string;
   others: readonly NodeId[] | null;
-  said: Readonly<Record<NodeId, PeerDialect>>;
+  protocols: Readonly<Record<NodeId, PeerProtocol>>;
   expected: Compat;
 }>([
-  { name: "a member that has not applied who belongs to it", others: null, said: {}, expected: "etcd2" },
-  { name: "a member alone", others: [], said: {}, expected: "modern" },
-  { name: "all others kv", others: [B, C], said: { [B]: "kv", [C]: "kv" }, expected: "modern" },
-  { name: "one of etcd", others: [B, C], said: { [B]: "kv", [C]: "etcd2" }, expected: "etcd2" },
-  { name: "one unknown", others: [B, C], said: { [B]: "kv" }, expected: "etcd2" },
-  { name: "all unknown", others: [B, C], said: {}, expected: "etcd2" },
+  { name: "membership not applied yet", others: null, protocols: {}, expected: "etcd2" },
+  { name: "single member", others: [], protocols: {}, expected: "modern" },
+  { name: "all others kv", others: [B, C], protocols: { [B]: "kv", [C]: "kv" }, expected: "modern" },
+  { name: "one etcd", others: [B, C], protocols: { [B]: "kv", [C]: "etcd2" }, expected: "etcd2" },
+  { name: "one unknown", others: [B, C], protocols: { [B]: "kv" }, expected: "modern" },
+  { name: "one unknown, one etcd", others: [B, C], protocols: { [B]: "etcd2" }, expected: "etcd2" },
+  { name: "all unknown", others: [B, C], protocols: {}, expected: "modern" },
   {
-    name: "one of etcd that is no member any more",
+    name: "a removed etcd member",
     others: [B],
-    said: { [B]: "kv", [C]: "etcd2" },
+    protocols: { [B]: "kv", [C]: "etcd2" },
     expected: "modern",
   },
-])("$name: $expected", ({ others, said, expected }) => {
-  expect(memberA().knows(others, said)).toBe(expected);
+])("$name: $expected", ({ others, protocols, expected }) => {
+  expect(memberA().knows(others, protocols)).toBe(expected);
 });
 
-test("it follows members that come and go, in both directions, and says so once each", () => {
+test("follows membership and protocol changes and logs each switch once", () => {
   const a = memberA();
   const both = { [B]: "kv", [C]: "kv" } as const;
 
@@ -76,37 +79,46 @@ test("it follows members that come and go, in both directions, and says so once 
     a.knows([], {}),
     a.knows([B], {}), // added, not started yet
     a.knows([B], { [B]: "kv" }),
-    a.knows([B, C], { [B]: "kv", [C]: "etcd2" }), // a 2.3.8 joins
+    a.knows([B, C], { [B]: "kv", [C]: "etcd2" }), // etcd 2.3.8 joins
     a.knows([B, C], both), // and is replaced by kv
     a.knows([B, C], both),
-    a.knows([B, C], { ...both, [B]: "etcd2" }), // b is started with the old program
+    a.knows([B, C], { ...both, [B]: "etcd2" }), // b is rolled back to etcd
     a.knows([C], both), // b is removed
   ];
 
-  expect(seen).toEqual(["modern", "etcd2", "modern", "etcd2", "modern", "modern", "etcd2", "modern"]);
-  expect(a.set).toEqual(["modern", "etcd2", "modern", "etcd2", "modern", "etcd2", "modern"]);
-  expect(a.lines.filter((line) => line.includes("all members are kv"))).toHaveLength(4);
-  expect(a.lines.filter((line) => line.includes("rules of etcd 2"))).toHaveLength(3);
+  expect(seen).toEqual(["modern", "modern", "modern", "etcd2", "modern", "modern", "etcd2", "modern"]);
+  expect(a.set).toEqual(["modern", "etcd2", "modern", "etcd2", "modern"]);
+  expect(a.lines.filter((line) => line.includes("prevote-enabled"))).toHaveLength(3);
+  expect(a.lines.filter((line) => line.includes("prevote-disabled"))).toHaveLength(2);
 });
 
-test("a member counts as kv only while it says so itself", () => {
+test("keeps PreVote during a long election if a peer has been down since this member started", () => {
+  const a = memberA();
+  a.unreachable.add(C);
+
+  expect(a.knows([B, C], { [B]: "kv" })).toBe("modern");
+  // The peer responds, but opens no stream.
+  expect(a.knows([B, C], { [B]: "kv", [C]: "kv" })).toBe("etcd2");
+});
+
+test("isKv follows the peer's current protocol", () => {
   const a = memberA();
 
   a.knows([B, C], { [B]: "kv", [C]: "etcd2" });
-  const before = [a.profile.isKv(B), a.profile.isKv(C)];
+  const before = [a.compatMode.isKv(B), a.compatMode.isKv(C)];
   a.knows([B, C], {});
 
   expect(before).toEqual([true, false]);
-  expect(a.profile.isKv(B)).toBe(false);
+  expect(a.compatMode.isKv(B)).toBe(false);
 });
 
-test("while a member seems to get no pre-votes, it is asked for its vote as members of etcd are", () => {
+test("disables PreVote while pre-votes do not reach a kv peer", () => {
   const a = memberA();
-  a.deaf.add(C);
+  a.unreachable.add(C);
 
   const before = a.knows([B, C], { [B]: "kv", [C]: "kv" });
-  a.deaf.clear();
+  a.unreachable.clear();
 
   expect([before, a.knows([B, C], { [B]: "kv", [C]: "kv" })]).toEqual(["etcd2", "modern"]);
-  expect(a.profile.isKv(C)).toBe(true);
+  expect(a.compatMode.isKv(C)).toBe(true);
 });

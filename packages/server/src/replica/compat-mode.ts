@@ -1,35 +1,34 @@
-// Which rules raft follows: all of them while every other member is known to be kv, those of etcd 2.x
-// as soon as one is not. What this decides is how elections go, not whether they are
-// safe: that no 2.x member ever gets what it misreads is the transport's guarantee.
+// Selects raft's compatibility mode. PreVote and the vote lease are on ("modern") unless a peer is known to be etcd,
+// or responds but cannot receive pre-votes ("etcd2").
 //
-//   members applied ──┐
-//   announcements  ───┴─► all others known as kv? ─► modern: pre-votes, and leases against votes
-//                                        └── no ──► etcd2
+// A peer that has not responded since this member started does not count: no vote request can reach it either, and
+// its first request or response reveals its protocol. The mode affects liveness only, because the transport never
+// sends etcd 2.x a message that it would misread.
 
 import type { Compat, NodeId } from "@kv/raft";
-import type { PeerDialect } from "@kv/rafthttp";
+import type { PeerProtocol } from "@kv/rafthttp";
 import type { Logger } from "../logger.ts";
 
-export interface RaftProfileDeps {
+export interface CompatModeDeps {
   readonly logger: Logger;
-  /** All members but this one; null while this member has not applied who belongs to the cluster. */
+  /** Returns the other members, or null until this member has applied the membership. */
   readonly others: () => readonly NodeId[] | null;
-  /** What a member reads as it said last; null if it has said nothing since this start. */
-  readonly dialect: (id: NodeId) => PeerDialect | null;
-  /** Whether it seems that no leader is found because a member gets no pre-votes. */
-  readonly isDeaf: (id: NodeId) => boolean;
+  /** Returns a member's last known protocol, or null if there was no contact since this member started. */
+  readonly dialect: (id: NodeId) => PeerProtocol | null;
+  /** Whether elections appear to fail because pre-votes do not reach the member. */
+  readonly missesPreVotes: (id: NodeId) => boolean;
   readonly setCompat: (compat: Compat) => void;
-  /** Calls back when this turn's work is done. */
+  /** Runs the callback in a later event-loop iteration. */
   readonly defer: (callback: () => void) => void;
 }
 
-/** The profile of one member's raft. Starts as `etcd2`, which is right in every company. */
-export class RaftProfile {
-  readonly #deps: RaftProfileDeps;
+/** The compatibility mode of the local raft node. It starts as `etcd2`, which is safe with any peer. */
+export class CompatMode {
+  readonly #deps: CompatModeDeps;
   #compat: Compat = "etcd2";
   #isScheduled = false;
 
-  constructor(deps: RaftProfileDeps) {
+  constructor(deps: CompatModeDeps) {
     this.#deps = deps;
   }
 
@@ -37,12 +36,12 @@ export class RaftProfile {
     return this.#compat;
   }
 
-  /** Whether a member has said that it is no etcd 2.x, and not taken it back. */
+  /** Whether the member's last known protocol is kv. */
   isKv(id: NodeId): boolean {
     return this.#deps.dialect(id) === "kv";
   }
 
-  /** Who belongs to the cluster, or what is known of them, may have changed. Decides when this turn's work is done. */
+  /** Schedules a re-evaluation, because the membership or a peer's protocol may have changed. */
   changed(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -53,18 +52,17 @@ export class RaftProfile {
   }
 
   #decide(): void {
-    const { others, dialect, isDeaf, setCompat, logger } = this.#deps;
+    const { others, dialect, missesPreVotes, setCompat, logger } = this.#deps;
     const ids = others();
-    const strangers = ids?.filter((id) => dialect(id) !== "kv" || isDeaf(id)) ?? [];
-    const compat = ids !== null && strangers.length === 0 ? "modern" : "etcd2";
+    const incompatible = (ids ?? []).filter((id) => {
+      const protocol = dialect(id);
+      return protocol !== null && (protocol !== "kv" || missesPreVotes(id));
+    });
+    const compat = ids !== null && incompatible.length === 0 ? "modern" : "etcd2";
     if (compat === this.#compat) return;
     this.#compat = compat;
     setCompat(compat);
-    if (compat === "modern") logger.info("all members are kv: using pre-votes and vote leases");
-    else
-      logger.info(
-        "not all members are known to get pre-votes: following the rules of etcd 2",
-        strangers.length === 0 ? {} : { members: strangers.join(" ") },
-      );
+    if (compat === "modern") logger.info("PreVote enabled", { code: "prevote-enabled" });
+    else logger.info("PreVote disabled", { code: "prevote-disabled", members: incompatible.join(" ") });
   }
 }

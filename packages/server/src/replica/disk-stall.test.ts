@@ -1,5 +1,4 @@
-// Three members in this process, over real sockets: a disk that fails ends its member, and one that hangs must not keep
-// the cluster from going on either.
+// Runs three members in this process over real sockets, to check that a hung disk does not stall the cluster.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
@@ -7,11 +6,16 @@ import type { HttpHandler } from "@kv/rafthttp/http";
 import { listenKv } from "../http/engine/kv/kv.ts";
 import { newRequest } from "../requests/request.ts";
 import { createServer, type EtcdServer } from "../server.ts";
-import { loneConfig, rememberingLogger, StoppableDisk, temporaryDirectory } from "../server.test.support.ts";
+import {
+  memberConfig,
+  rememberingLogger,
+  StoppableDisk,
+  temporaryDirectory,
+} from "../server.test.support.ts";
 
 const NAMES = ["a", "b", "c"];
 const QUICK = { heartbeatMs: 20, electionMs: 200 };
-/** Nobody else comes to lead because this machine is busy. */
+/** An election timeout that is long enough to keep the leader on a busy machine. */
 const STEADY = { heartbeatMs: 20, electionMs: 2_000 };
 const NANOS_PER_MS = 1_000_000n;
 
@@ -20,7 +24,7 @@ interface Running {
   readonly disk: StoppableDisk;
 }
 
-/** Members of one cluster, each with a disk that can be stopped; `stack` ends them. */
+/** Starts three members whose disks can be stalled. Disposing of `stack` stops them. */
 async function startThree(
   path: string,
   stack: AsyncDisposableStack,
@@ -42,7 +46,7 @@ async function startThree(
     NAMES.map(async (name, i) => {
       const disk = new StoppableDisk();
       const own = { name, initialCluster, initialAdvertisePeerUrls: [urls[i] ?? ""], ...timing };
-      const server = await createServer(loneConfig(`${path}/${name}`, own), {
+      const server = await createServer(memberConfig(`${path}/${name}`, own), {
         logger,
         fileSystem: disk.fileSystem,
       });
@@ -54,34 +58,34 @@ async function startThree(
   );
 }
 
-async function until<T>(look: () => T | undefined | false): Promise<T> {
+async function until<T>(poll: () => T | undefined | false): Promise<T> {
   for (;;) {
-    const found = look();
+    const found = poll();
     if (found !== undefined && found !== false) return found;
     await delay(10);
   }
 }
 
-test("a leader whose disk hangs lets another member lead, so that keys go on to end", async () => {
+test("a leader with a hung disk gives up leadership, so that keys keep expiring", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
   const members = await startThree(directory.path, stack, QUICK);
   const leaderAmong = (some: readonly Running[]): Promise<Running> =>
     until(() => some.find(({ server }) => server.leader === server.id && server.clusterVersion !== null));
-  const former = await leaderAmong(members);
+  const oldLeader = await leaderAmong(members);
 
-  former.disk.hold();
-  const { server } = await leaderAmong(members.filter((member) => member !== former));
+  oldLeader.disk.hold();
+  const { server } = await leaderAmong(members.filter((member) => member !== oldLeader));
 
   const brief = newRequest("PUT", "/1/brief");
   brief.val = "1";
   brief.expiration = BigInt(Date.now() + 50) * NANOS_PER_MS;
   await server.do(brief);
   await until(() => server.storeStats().expireCount === 1);
-  expect(former.disk.waitingSyncs).toBe(1);
+  expect(oldLeader.disk.waitingSyncs).toBe(1);
 });
 
-test("the leader tells how far a member is behind whose disk hangs; that one cannot know", async () => {
+test("only the leader reports the lag of a follower with a hung disk", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
   const members = await startThree(directory.path, stack, STEADY);
@@ -103,20 +107,20 @@ test("the leader tells how far a member is behind whose disk hangs; that one can
   expect(behind(leader, slow)).toBeNull();
 });
 
-test("a member that is asked to remove itself says so when it learns from the others that they have", async () => {
+test("a member's request to remove itself succeeds if it learns of the removal from its peers", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
   const members = await startThree(directory.path, stack, STEADY);
   const leader = await until(() => members.find(({ server }) => server.leader === server.id)?.server.id);
-  const asked = await until(() =>
+  const follower = await until(() =>
     members.find(
       ({ server }) => server.id !== leader && server.leader === leader && server.clusterVersion !== null,
     ),
   );
 
-  asked.disk.hold(); // its own log will not tell
-  await asked.server.removeMember(asked.server.id);
+  follower.disk.hold(); // so that it cannot apply the removal itself
+  await follower.server.removeMember(follower.server.id);
 
-  asked.disk.release();
-  expect(await asked.server.stopped).toBe("removed");
+  follower.disk.release();
+  expect(await follower.server.stopped).toBe("removed");
 });

@@ -1,22 +1,29 @@
-// Since when the log waits for the disk. A sync that has ended is in a histogram; one that hangs would show nowhere.
+// Measures how long the current WAL write has been running. The fsync histogram shows only writes that finish.
 
 import type { Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 
-/** Stable storage that notes when its last save began. Hot path. */
+/** Stable storage that records when each save starts. Hot path. */
 export class TimedSaves implements StableStorage {
-  /** In monotonic milliseconds. A snapshot of the leader may take any time, so that one counts as never begun. */
-  beganAtMs: number = Number.POSITIVE_INFINITY;
   readonly #stable: StableStorage;
   readonly #now: () => number;
+  readonly #isSaving: () => boolean;
+  #startMs = Number.POSITIVE_INFINITY;
 
-  constructor(stable: StableStorage, now: () => number) {
+  /** `now` returns monotonic milliseconds. */
+  constructor(stable: StableStorage, now: () => number, isSaving: () => boolean) {
     this.#stable = stable;
     this.#now = now;
+    this.#isSaving = isSaving;
+  }
+
+  /** The age of the current save. 0 if there is none, or if it writes a snapshot, which may take any time. */
+  get waitMs(): number {
+    return this.#isSaving() ? Math.max(0, this.#now() - this.#startMs) : 0;
   }
 
   save(batch: SaveBatch): Promise<void> {
-    this.beganAtMs = batch.snapshot === null ? this.#now() : Number.POSITIVE_INFINITY;
+    this.#startMs = batch.snapshot === null ? this.#now() : Number.POSITIVE_INFINITY;
     return this.#stable.save(batch);
   }
 

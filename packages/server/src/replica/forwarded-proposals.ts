@@ -1,20 +1,20 @@
-// What the transport says about proposals on their way to the leader, for those who repeat them.
+// Routes the transport's reports about forwarded proposals to the components that retry them.
 
 import { EntryType, type NodeId } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import type { RaftReceiver } from "@kv/rafthttp";
-import type { Membership } from "../cluster/membership.ts";
+import type { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
 import type { Proposals } from "../requests/proposals.ts";
 
 export interface ForwardedProposalsDeps {
-  readonly proposals: Pick<Proposals, "returned" | "strayed" | "wayReopened">;
-  readonly membership: Pick<Membership, "returned">;
+  readonly proposals: Pick<Proposals, "returned" | "sentOutOfOrder" | "onLeaderReconnected">;
+  readonly membership: Pick<ConfChangeProposer, "returned">;
   readonly leader: () => NodeId;
-  /** Calls back in the next turn: from inside the loop of raft nothing can be proposed. */
+  /** Runs the callback in a later event-loop iteration. Nothing can be proposed from inside raft's loop. */
   readonly defer: (callback: () => void) => void;
 }
 
-/** The part of a receiver that proposals need. */
+/** Returns the `RaftReceiver` methods that concern proposals. */
 export function forwardedProposals({
   proposals,
   membership,
@@ -30,10 +30,10 @@ export function forwardedProposals({
       }
     },
     proposalPosted({ entries }) {
-      for (const { data } of entries) if (data !== null) proposals.strayed(data);
+      for (const { data } of entries) if (data !== null) proposals.sentOutOfOrder(data);
     },
     streamOpened(id) {
-      if (id === leader()) defer(() => proposals.wayReopened());
+      if (id === leader()) defer(() => proposals.onLeaderReconnected());
     },
   };
 }

@@ -1,7 +1,7 @@
 import { EntryType } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 import { beforeEach, expect, test } from "vitest";
-import { LoneSaves } from "./lone-saves.ts";
+import { InlineFsyncPolicy } from "./inline-fsync.ts";
 
 let readCount: number;
 let nowMs: number;
@@ -17,56 +17,55 @@ beforeEach(() => {
     saveSnapshot: async () => {},
     close: async () => {},
   };
-  saves = new LoneSaves(
+  saves = new InlineFsyncPolicy(
     stable,
     () => readCount,
     () => nowMs,
   );
 });
 
-function lone(index: number): SaveBatch {
+function singleBatch(index: number): SaveBatch {
   return {
     hardState: null,
     entries: [{ term: 1, index, type: EntryType.Normal, data: null }],
     snapshot: null,
     mustSync: true,
+    mayBlock: true,
     isLone: true,
   };
 }
 
-/** Saves one lone batch after the other, with so many reads before each; returns whether the last may keep the thread. */
-async function isLoneAfter(saveCount: number, readsBetween: (n: number) => number): Promise<boolean> {
+/**
+ * Saves unbatched entries with `readsBetween` reads before each, and returns whether the last save may block.
+ */
+async function mayBlockAfter(saveCount: number, readsBetween: (n: number) => number): Promise<boolean> {
   for (let n = 1; n <= saveCount; n++) {
     readCount += readsBetween(n);
-    await saves.save(lone(n));
+    await saves.save(singleBatch(n));
   }
   const last = saved.at(-1)!;
-  expect(last).toEqual({ ...lone(saveCount), isLone: last.isLone });
+  expect(last).toEqual({ ...singleBatch(saveCount), mayBlock: last.isLone, isLone: last.isLone });
   return last.isLone;
 }
 
 test.each([
-  ["nobody reads", () => 0, true],
+  ["there are no reads", () => 0, true],
   ["the writer reads before each write", () => 1, true],
   ["others read all the time", () => 2, false],
-  [
-    "others read now and then: they would have to wait for the disk",
-    (n: number) => (n % 500 === 0 ? 1 : 0),
-    false,
-  ],
+  ["other clients read occasionally", (n: number) => (n % 500 === 0 ? 1 : 0), false],
   ["others read while the writer reads, too", (n: number) => (n % 500 === 0 ? 2 : 1), false],
-])("whether a lone save may keep the thread, when %s", async (_, readsBetween, isLone) => {
-  expect(await isLoneAfter(1_900, readsBetween)).toBe(isLone);
+])("decides whether to fsync inline if %s", async (_, readsBetween, isLone) => {
+  expect(await mayBlockAfter(1_900, readsBetween)).toBe(isLone);
 });
 
-test("nobody is known to be alone at the beginning, nor right after others have read", async () => {
-  expect(await isLoneAfter(900, () => 0)).toBe(false);
-  expect(await isLoneAfter(200, () => 0)).toBe(true);
-  expect(await isLoneAfter(200, (n) => (n === 1 ? 1 : 0))).toBe(false);
+test("does not fsync inline at startup or just after a concurrent read", async () => {
+  expect(await mayBlockAfter(900, () => 0)).toBe(false);
+  expect(await mayBlockAfter(200, () => 0)).toBe(true);
+  expect(await mayBlockAfter(200, (n) => (n === 1 ? 1 : 0))).toBe(false);
 });
 
-test("the leader's clock, all that a quiet cluster writes, never keeps the thread", async () => {
-  const isLone = await isLoneAfter(1_900, () => {
+test("never fsyncs the SYNC entries of an idle cluster inline", async () => {
+  const isLone = await mayBlockAfter(1_900, () => {
     nowMs += 500;
     return 0;
   });
@@ -74,10 +73,10 @@ test("the leader's clock, all that a quiet cluster writes, never keeps the threa
   expect(isLone).toBe(false);
 });
 
-test("a batch that is not lone stays so, however quiet the member is", async () => {
-  await isLoneAfter(1_100, () => 0);
+test("never fsyncs inline if the driver forbids it", async () => {
+  await mayBlockAfter(1_100, () => 0);
 
-  await saves.save({ ...lone(1_101), isLone: false });
+  await saves.save({ ...singleBatch(1_101), mayBlock: false, isLone: false });
 
-  expect(saved.at(-1)).toEqual({ ...lone(1_101), isLone: false });
+  expect(saved.at(-1)).toEqual({ ...singleBatch(1_101), mayBlock: false, isLone: false });
 });

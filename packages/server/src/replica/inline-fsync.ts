@@ -1,26 +1,27 @@
-// Which saves may keep the thread: the driver knows that a batch is lone, and this is where it is known
-// whether anybody reads from this member meanwhile. Who reads must not wait for the disk.
+// Decides whether an fsync may block the event loop. The driver knows whether a batch has a single writer.
+// This policy adds whether other clients are reading, because reads must not wait for the disk.
 
 import type { Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 
-/** A lone writer may read before each write: none or one read between two saves, always as many. */
+/** A single client may read before each write, so a constant zero or one read between saves is allowed. */
 const OWN_READS_MAX = 1;
 
 /**
- * So many saves in that rhythm mean that nobody else reads. Some tenths of a second for a lone writer; a disk that is quick
- * on average stands still for as long now and then, and would let everybody else wait.
+ * The number of consecutive saves in that pattern that indicates a single client. They take a few hundred
+ * milliseconds, about as long as an occasional stall of a fast disk, which would block all other clients.
  */
 const ALONE_AFTER = 1_000;
 
 /**
- * Who waits for each answer writes again sooner. What comes later is most often the leader's clock, for which nobody waits: a
- * quiet member would stand still with a disk that hangs, and could not even say so.
+ * The longest gap between the saves of a sequential writer. A later save is usually a SYNC entry, which no
+ * client waits for. Fsyncing it inline would freeze an idle member on a hung disk, unable even to log a
+ * warning.
  */
 const PAUSE_MS = 100;
 
-/** Stable storage whose lone batches are lone only while next to nobody reads. */
-export class LoneSaves implements StableStorage {
+/** A `StableStorage` wrapper that allows a blocking fsync only while a single client is active. */
+export class InlineFsyncPolicy implements StableStorage {
   readonly #stable: StableStorage;
   readonly #readCount: () => number;
   readonly #now: () => number;
@@ -29,7 +30,7 @@ export class LoneSaves implements StableStorage {
   #ownReads = 0;
   #aloneCount = 0;
 
-  /** `readCount`: how many reads this member has answered so far; `now`: monotonic milliseconds. */
+  /** `readCount` returns the number of reads served so far. `now` returns monotonic milliseconds. */
   constructor(stable: StableStorage, readCount: () => number, now: () => number) {
     this.#stable = stable;
     this.#readCount = readCount;
@@ -38,7 +39,9 @@ export class LoneSaves implements StableStorage {
 
   save(batch: SaveBatch): Promise<void> {
     const isAlone = this.#isAlone();
-    return this.#stable.save(batch.isLone && !isAlone ? { ...batch, isLone: false } : batch);
+    return this.#stable.save(
+      batch.mayBlock === true && !isAlone ? { ...batch, mayBlock: false, isLone: false } : batch,
+    );
   }
 
   #isAlone(): boolean {

@@ -24,7 +24,7 @@ function leadershipOfA(activeSince: ReadonlyMap<NodeId, number>): {
   };
 }
 
-test("a request from the two election timeouts before a new leader blames the previous one", () => {
+test("attributes a timeout within two election timeouts before an election to leader failure", () => {
   const { leadership, at } = leadershipOfA(new Map([[B, 0]]));
   at(10_000);
   leadership.changed(NONE);
@@ -36,7 +36,7 @@ test("a request from the two election timeouts before a new leader blames the pr
   expect(leadership.timeoutCause(10_000)).toBe("etcdserver: request timed out");
 });
 
-test("a follower that was not connected to its leader all the time blames the connection", () => {
+test("a follower attributes a timeout to the connection if it was disconnected from the leader", () => {
   const { leadership } = leadershipOfA(new Map([[B, 500]]));
   leadership.changed(B);
 
@@ -44,7 +44,7 @@ test("a follower that was not connected to its leader all the time blames the co
   expect(leadership.timeoutCause(600)).toBe("etcdserver: request timed out");
 });
 
-test("a leader blames the connection only without a quorum", () => {
+test("a leader attributes a timeout to the connection only if it lacked a connected quorum", () => {
   const withOne = leadershipOfA(new Map([[C, 0]])).leadership;
   const alone = leadershipOfA(new Map()).leadership;
   withOne.changed(A);
@@ -54,7 +54,7 @@ test("a leader blames the connection only without a quorum", () => {
   expect(alone.timeoutCause(100)).toContain("connection lost");
 });
 
-test("without a leader nothing is said about why", () => {
+test("gives no cause if there is no leader", () => {
   const { leadership } = leadershipOfA(new Map());
 
   expect(leadership.timeoutCause(100)).toBe("etcdserver: request timed out");

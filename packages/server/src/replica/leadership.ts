@@ -1,4 +1,4 @@
-// Who leads, since when, and what that says about requests that got no answer.
+// Tracks the current leader and derives the likely cause of a request timeout.
 
 import { NONE, type NodeId } from "@kv/raft";
 
@@ -7,13 +7,13 @@ export interface LeadershipDeps {
   readonly electionMs: number;
   /** Monotonic milliseconds. */
   readonly now: () => number;
-  /** Since when a peer can be talked to, or null. */
+  /** Returns the time at which a peer became active, or null if it is inactive. */
   readonly activeSince: (id: NodeId) => number | null;
-  /** All members but this one. */
+  /** Returns the other members. */
   readonly peers: () => readonly NodeId[];
 }
 
-/** The leader as this member knows it. */
+/** The local member's view of the leader. */
 export class Leadership {
   readonly #deps: LeadershipDeps;
   #leader: NodeId = NONE;
@@ -34,17 +34,17 @@ export class Leadership {
     return this.#leader === this.#deps.id;
   }
 
-  /** How long no leader has been known; 0 while there is one. */
+  /** The time without a known leader, or 0 while there is one. */
   get leaderlessMs(): number {
     return this.#leader === NONE ? this.#deps.now() - this.#lostAtMs : 0;
   }
 
   /** Resolves when a leader is known; never rejects. */
-  whenKnown(): Promise<void> {
+  waitUntilReady(): Promise<void> {
     return this.#known.promise;
   }
 
-  /** To be called with every change, "none" included. */
+  /** Records a leader change, including a change to NONE. */
   changed(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader === NONE) {
@@ -57,7 +57,7 @@ export class Leadership {
     this.#leader = leader;
   }
 
-  /** Why a request that began at `startMs` timed out, in etcd's words. */
+  /** Returns etcd's error text for a request that started at `startMs` and timed out. */
   timeoutCause(startMs: number): string {
     const lostAtMs = this.#electedAtMs - 2 * this.#deps.electionMs;
     if (startMs > lostAtMs && startMs < this.#electedAtMs) {
@@ -69,7 +69,7 @@ export class Leadership {
   }
 
   #wasConnectedSince(startMs: number): boolean {
-    if (this.#leader === NONE) return true; // nothing to be connected to: no statement about the network
+    if (this.#leader === NONE) return true; // without a leader there is no connection to blame
     if (!this.isOwn) return this.#isActiveSince(this.#leader, startMs);
     const peers = this.#deps.peers();
     const active = 1 + peers.filter((id) => this.#isActiveSince(id, startMs)).length;

@@ -1,4 +1,4 @@
-// Changes of membership as the log brings them: told to people, and to the connections.
+// Logs applied membership changes and updates the peer connections.
 
 import type { NodeId } from "@kv/raft";
 import type { Logger } from "../logger.ts";
@@ -6,31 +6,36 @@ import type { Member } from "../server-api.ts";
 import type { MembershipObserver } from "./applier.ts";
 import type { Peers } from "./peers.ts";
 
-export interface MembershipNewsDeps {
+export interface MembershipObserverDeps {
   readonly logger: Logger;
   readonly peers: () => Pick<Peers, "add" | "update">;
-  /** Whether changes are new: those from before the start are replayed. */
+  /** Whether WAL replay has finished. Replayed changes are not logged. */
   readonly isLive: () => boolean;
   readonly onRemoved: (id: NodeId) => void;
 }
 
-/** What the applier tells of members. */
-export function membershipNews({ logger, peers, isLive, onRemoved }: MembershipNewsDeps): MembershipObserver {
-  const tell = (what: string, { id, name, peerUrls }: Member): void => {
+/** Returns the applier's membership observer. */
+export function membershipObserver({
+  logger,
+  peers,
+  isLive,
+  onRemoved,
+}: MembershipObserverDeps): MembershipObserver {
+  const log = (what: string, { id, name, peerUrls }: Member): void => {
     if (!isLive()) return;
     logger.notice(what, { member: name === "" ? id : `${name} (${id})`, at: peerUrls.join(" ") });
   };
   return {
     memberAdded(member) {
-      tell("a member was added", member);
+      log("added member", member);
       peers().add(member);
     },
     memberUpdated(member) {
-      tell("a member has other peer URLs", member);
+      log("updated member peer URLs", member);
       peers().update(member);
     },
     memberRemoved(id, member) {
-      if (member !== null) tell("a member was removed", member);
+      if (member !== null) log("removed member", member);
       onRemoved(id);
     },
   };

@@ -1,33 +1,38 @@
-// What the driver of the log notices and somebody should look at.
+// Logs warnings for events of the raft node.
 
 import type { RaftNode } from "@kv/raft/node";
 import { WarningLimiter } from "@kv/rafthttp";
 import type { Clock } from "../clock.ts";
 import type { Logger } from "../logger.ts";
 
-/** As long as a heartbeat may take; nothing else runs meanwhile. */
+/** One default heartbeat interval. Applying blocks the event loop. */
 const SLOW_APPLY_MS = 100;
 
 export interface NodeWarningsDeps {
   readonly logger: Logger;
   readonly clock: Clock;
-  /** Whether entries are new: after a start there are many old ones, and nobody waits for them. */
+  /** False during WAL replay, when large batches are normal and no client waits for them. */
   readonly isLive: () => boolean;
 }
 
-/** Tells the log, each kind once a minute. */
-export function warnOf(node: Pick<RaftNode, "on">, { logger, clock, isLive }: NodeWarningsDeps): void {
+/** Subscribes to the node's events. Each warning is logged at most once a minute. */
+export function logNodeWarnings(
+  node: Pick<RaftNode, "on">,
+  { logger, clock, isLive }: NodeWarningsDeps,
+): void {
   const warnings = new WarningLimiter(logger, clock);
   node.on("forged", ({ from, term, commit }) => {
-    // Nothing about a restart: it says the same as long as the term of what was refused has not come by an election.
-    warnings.warn(
-      "refused a heartbeat with a commit index that this member has never acknowledged: if that goes on, its data directory is an older copy, or its disk has lost writes: remove this member from the cluster, and add it again with an empty directory",
-      { from, term, commit },
-    );
+    warnings.warn("rejected a heartbeat whose commit index this member never acknowledged", {
+      code: "heartbeat-commit-ahead",
+      from,
+      term,
+      commit,
+    });
   });
   node.on("applied", ({ count, durationMs }) => {
     if (durationMs < SLOW_APPLY_MS || !isLive()) return;
-    warnings.warn("applying entries took long: huge requests, or a busy machine", {
+    warnings.warn("applying entries was slow; requests are large or the machine is busy", {
+      code: "slow-apply",
       entries: count,
       durationMs: Math.round(durationMs),
     });

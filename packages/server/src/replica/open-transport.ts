@@ -1,4 +1,4 @@
-// The way to the other members, as the configuration of this one says.
+// Creates the peer transport from the server configuration.
 
 import type { NodeId } from "@kv/raft";
 import { HttpTransport, type RaftReceiver } from "@kv/rafthttp";
@@ -7,7 +7,7 @@ import type { Cluster } from "../cluster/cluster.ts";
 import { releaseOf, type ServerConfig } from "../config.ts";
 import type { Logger } from "../logger.ts";
 import type { Stats } from "../stats/stats.ts";
-import { withNames } from "./peer-log.ts";
+import { withNames } from "./peer-logger.ts";
 
 export interface OpenTransportDeps {
   readonly id: NodeId;
@@ -18,7 +18,7 @@ export interface OpenTransportDeps {
   readonly rootLogger: Logger;
 }
 
-/** Opens it. */
+/** Creates the member's transport. Its log messages include member names. */
 export function openTransport(config: ServerConfig, deps: OpenTransportDeps): HttpTransport {
   const { id, cluster, receiver, stats, clock, rootLogger } = deps;
   const nameOf = (other: string): string =>
@@ -27,7 +27,8 @@ export function openTransport(config: ServerConfig, deps: OpenTransportDeps): Ht
     {
       id,
       clusterId: cluster.id,
-      // Who does not know this member yet answers there. The flags count at the first start, and later ones may lack them.
+      // A peer that does not know this member yet responds to these URLs. Include the stored ones, because
+      // the flag matters only at the first start and may be missing later.
       get peerUrls() {
         const agreed = cluster.member(id)?.peerUrls ?? [];
         return [...new Set([...agreed, ...config.initialAdvertisePeerUrls])];
@@ -37,6 +38,12 @@ export function openTransport(config: ServerConfig, deps: OpenTransportDeps): Ht
       tls: config.peerTls ?? null,
       dialTimeoutMs: 1_000 + config.electionMs / 5,
     },
-    { receiver, stats, clock, logger: withNames(rootLogger.child({ pkg: "rafthttp" }), nameOf) },
+    {
+      receiver,
+      stats,
+      clock,
+      network: config.peerNetwork ?? null,
+      logger: withNames(rootLogger.child({ pkg: "rafthttp" }), nameOf),
+    },
   );
 }

@@ -1,8 +1,8 @@
-// The log of the transport, which knows members by their ids alone: people know them by name.
+// Adds member names to the log messages of the transport, which knows only IDs.
 
 import type { Logger as TransportLogger, LogFields } from "@kv/rafthttp";
 
-/** Puts the name of a member behind its id, where it has one. */
+/** Wraps a logger to format the `peer` field as `name (id)` if the member has a name. */
 export function withNames(logger: TransportLogger, nameOf: (id: string) => string): TransportLogger {
   const named = (fields: LogFields = {}): LogFields => {
     const { peer, ...others } = fields;

@@ -5,7 +5,7 @@ import { rememberingLogger } from "../server.test.support.ts";
 import { Peers } from "./peers.ts";
 
 const [OWN, OTHER] = [parseNodeId("a"), parseNodeId("b")];
-/** etcd takes it for a name; it is neither that nor an address. */
+/** etcd accepts this as a host name, but it is neither a valid name nor a valid address. */
 const UNUSABLE = "http://10.0.0.256:2380";
 
 function setUp() {
@@ -25,15 +25,15 @@ function setUp() {
   return { peers, calls, lines };
 }
 
-test("a member whose URLs cannot be used is not reached, until it has others", () => {
+test("does not connect to a member until it has a usable URL", () => {
   const { peers, calls, lines } = setUp();
 
   peers.meet(newMember(OTHER, [UNUSABLE]));
   peers.add(newMember(OTHER, [UNUSABLE]));
   expect(calls).toEqual([]);
   expect(lines).toEqual([
-    ": a member has peer URLs that cannot be used",
-    ": a member has peer URLs that cannot be used",
+    expect.stringContaining("code=peer-url-unusable"),
+    expect.stringContaining("code=peer-url-unusable"),
   ]);
 
   peers.update(newMember(OTHER, [UNUSABLE, "http://b:1"]));
@@ -42,7 +42,7 @@ test("a member whose URLs cannot be used is not reached, until it has others", (
   expect(calls).toEqual(["add b http://b:1", "update b http://b:2", "remove b"]);
 });
 
-test("after a snapshot only those are connected that it names", () => {
+test("connects only to the members in a restored snapshot", () => {
   const { peers, calls } = setUp();
   peers.add(newMember(OWN, ["http://a:1"]));
   peers.add(newMember(OTHER, ["http://b:1"]));
@@ -52,7 +52,7 @@ test("after a snapshot only those are connected that it names", () => {
   expect(calls).toEqual(["add b http://b:1", "remove b", "add c http://c:1"]);
 });
 
-test("who stays through a snapshot stays connected: answers that wait on the way are not lost", () => {
+test("keeps the connections and queued messages of a member that is in the snapshot", () => {
   const { peers, calls } = setUp();
   peers.add(newMember(OTHER, ["http://b:1"]));
 

@@ -1,5 +1,5 @@
-// Whom this member is connected to: the others, as the log names them. What the log says was accepted somewhere, by
-// other rules perhaps; a member whose addresses cannot be used is one that is not reached, and no reason to fail.
+// Keeps the transport's peers in step with the membership. A committed peer URL may have been validated by
+// different rules, such as etcd's, so an unusable URL makes its member unreachable and is not a fatal error.
 
 import type { NodeId } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";
@@ -11,11 +11,11 @@ export interface PeersDeps {
   readonly own: NodeId;
   readonly transport: Pick<HttpTransport, "addPeer" | "addRemote" | "removePeer" | "updatePeer">;
   readonly logger: Logger;
-  /** Whether a member is none any more, whatever the log says of it so far. */
+  /** Whether a member has been removed, even if that entry has not been replayed yet. */
   readonly isRemoved: (id: NodeId) => boolean;
 }
 
-/** The members that the transport has been told of. */
+/** The members that have been added to the transport. */
 export class Peers {
   readonly #deps: PeersDeps;
   readonly #connected = new Set<NodeId>();
@@ -24,7 +24,7 @@ export class Peers {
     this.#deps = deps;
   }
 
-  /** Makes a member reachable that the log has not named yet: answers to it must find a way. */
+  /** Adds a member that is not in the raft log yet as a remote, so that responses can reach it. */
   meet(member: Member): void {
     const urls = this.#usableUrls(member);
     if (member.id !== this.#deps.own && urls.length > 0) this.#deps.transport.addRemote(member.id, urls);
@@ -38,7 +38,7 @@ export class Peers {
     this.#deps.transport.addPeer(member.id, urls);
   }
 
-  /** Uses the member's present URLs from now on. */
+  /** Switches to the member's current URLs. */
   update(member: Member): void {
     if (!this.#connected.has(member.id)) {
       this.add(member);
@@ -54,7 +54,7 @@ export class Peers {
     this.#deps.transport.removePeer(id);
   }
 
-  /** Forgets everybody who is not in the list. Who stays keeps the connections, and what waits on them. */
+  /** Replaces the set of peers. Members that remain keep their connections and queued messages. */
   replace(members: readonly Member[]): void {
     const staying = new Set(members.map(({ id }) => id));
     for (const id of this.#connected) if (!staying.has(id)) this.remove(id);
@@ -64,11 +64,12 @@ export class Peers {
   #usableUrls({ id, name, peerUrls }: Member): readonly string[] {
     const usable = peerUrls.filter(isPeerUrl);
     if (usable.length === peerUrls.length && usable.length > 0) return usable;
-    const refused = peerUrls.filter((url) => !isPeerUrl(url));
-    this.#deps.logger.warn("a member has peer URLs that cannot be used", {
+    const unusable = peerUrls.filter((url) => !isPeerUrl(url));
+    this.#deps.logger.warn("member has unusable peer URLs", {
+      code: "peer-url-unusable",
       member: id,
       name,
-      urls: refused.join(" "),
+      urls: unusable.join(" "),
       isReachable: usable.length > 0,
     });
     return usable;

@@ -1,52 +1,53 @@
-// Whom pre-votes do not reach. They go by streams alone, which the reader opens. A member that was away while this one was
-// added does not know it yet, and opens none; one behind a firewall that has changed cannot be dialled, although it dials the
-// others. The votes of etcd 2 reach it: they may be posted.
+// Detects peers that pre-votes cannot reach. Pre-votes travel only on a stream, which the recipient must
+// open. A member that was down while this one was added does not know it and opens none. A member behind a
+// one-way firewall dials its peers but cannot be dialled. Plain votes work in both cases, because they can be
+// POSTed.
 
 import type { NodeId } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";
 
-/** So many election timeouts without a leader are no election that takes a little longer. */
+/** After this many election timeouts without a leader, the election is stuck rather than slow. */
 const LEADERLESS_ELECTIONS = 5;
 
-export interface UnheardDeps {
+export interface PreVoteFallbackDeps {
   readonly electionMs: number;
-  /** For how long nobody has led. */
+  /** Returns the time without a known leader. */
   readonly leaderlessMs: () => number;
-  readonly transport: () => Pick<HttpTransport, "activeSince" | "getsAll">;
+  readonly transport: () => Pick<HttpTransport, "activeSince" | "canReceivePreVote">;
 }
 
-/** Finds members with which no leader can be elected because pre-votes or their answers get lost. */
-export class Unheard {
-  readonly #deps: UnheardDeps;
-  /** Members that have opened a stream to this one since its start. */
+/** Identifies the peers for which PreVote must be disabled because pre-votes or their responses are lost. */
+export class PreVoteFallback {
+  readonly #deps: PreVoteFallbackDeps;
+  /** Members that have opened a stream to this member since it started. */
   readonly #diallers = new Set<NodeId>();
-  /** Members that have asked for a vote since the leader changed last. */
-  readonly #askers = new Set<NodeId>();
+  /** Members that have requested a vote since the last leader change. */
+  readonly #candidates = new Set<NodeId>();
 
-  constructor(deps: UnheardDeps) {
+  constructor(deps: PreVoteFallbackDeps) {
     this.#deps = deps;
   }
 
-  /** Whether it seems that nobody leads because of what gets lost between this member and `id`. */
+  /** Whether lost pre-votes between this member and `id` appear to prevent an election. */
   has(id: NodeId): boolean {
     const { electionMs, leaderlessMs } = this.#deps;
     if (leaderlessMs() <= LEADERLESS_ELECTIONS * electionMs) return false;
-    // Who asks without a pre-vote may have found that out from the other side.
-    if (this.#askers.has(id)) return true;
+    // A peer that skips PreVote may have detected the same problem from its side.
+    if (this.#candidates.has(id)) return true;
     const transport = this.#deps.transport();
     const isGone = this.#diallers.has(id) && transport.activeSince(id) === null;
-    return !isGone && !transport.getsAll(id);
+    return !isGone && !transport.canReceivePreVote(id);
   }
 
   dialled(id: NodeId): void {
     this.#diallers.add(id);
   }
 
-  askedForVote(id: NodeId): void {
-    this.#askers.add(id);
+  voteRequested(id: NodeId): void {
+    this.#candidates.add(id);
   }
 
   leaderChanged(): void {
-    this.#askers.clear();
+    this.#candidates.clear();
   }
 }

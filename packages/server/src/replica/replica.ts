@@ -1,117 +1,126 @@
-// One replica of the log and of what it applies to: disk, driver, network, store and membership,
-// connected. No policy lives here; server.ts decides when to stop and what to propose.
+// Wires up one replica: storage, raft driver, transport, store and membership. It holds no policy; server.ts
+// decides what to propose and when to stop.
 //
 //   proposals ──► RaftNode ──► Wal, Snapshotter
 //       ▲           │ └──────► HttpTransport ──► peers
-//    answers        ▼
+//    results        ▼
 //       └──────── Applier ──► Store, Cluster
 //
-// The arrows say who calls whom, not what comes first. A leader sends entries while it writes them; only votes and
-// acknowledgements wait for the disk. What is committed is applied, and answered, once it is on this disk as well.
+// The arrows show calls, not ordering. A leader replicates entries while it writes them; only votes and
+// acknowledgements wait for the disk. A committed entry is applied once it is also on the local disk.
 
-import { randomInt } from "node:crypto";
 import { EntryType, MessageType, NONE, type ConfState, type NodeId, type Snapshot } from "@kv/raft";
 import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
-import type { HttpTransport, RaftReceiver } from "@kv/rafthttp";
+import { fetchStatus, type HttpTransport, type RaftReceiver } from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import { Applier } from "./applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
-import { withoutRemoved } from "../start/right-voters.ts";
+import { withoutRemoved } from "../start/repair-conf-state.ts";
 import type { Clock } from "../clock.ts";
 import { Cluster } from "../cluster/cluster.ts";
-import { CATCH_UP, MAX_INFLIGHT_APPENDS, releaseOf, requestTimeoutMs, type ServerConfig } from "../config.ts";
-import { HeapGuard, isRenewal } from "../requests/heap-guard.ts";
-import { DiskWatch } from "./disk-watch.ts";
+import {
+  dialOptions,
+  MAX_INFLIGHT_APPENDS,
+  releaseOf,
+  requestTimeoutMs,
+  type ServerConfig,
+} from "../config.ts";
+import { MemberMemory } from "../memory/member-memory.ts";
+import { processLimits } from "../memory/process-limits.ts";
+import { TimedSaves } from "./disk-stall.ts";
 import { forwardedProposals } from "./forwarded-proposals.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Leadership } from "./leadership.ts";
-import { leave, type LeavingDeps } from "./leaving.ts";
+import { prepareShutdown } from "./leader-transfer.ts";
 import type { Logger } from "../logger.ts";
-import { LoneSaves } from "./lone-saves.ts";
-import { Membership } from "../cluster/membership.ts";
+import { InlineFsyncPolicy } from "./inline-fsync.ts";
+import { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 import { Proposals } from "../requests/proposals.ts";
 import type { Member } from "../server-api.ts";
-import { membershipNews } from "./membership-news.ts";
-import { warnOf } from "./node-warnings.ts";
+import { membershipObserver } from "./membership-observer.ts";
+import { logNodeWarnings } from "./node-warnings.ts";
 import { openTransport } from "./open-transport.ts";
 import { Peers } from "./peers.ts";
-import { RaftProfile } from "./raft-profile.ts";
-import { removedLater } from "./removed-later.ts";
+import { CompatMode } from "./compat-mode.ts";
+import { pendingRemovals } from "../cluster/conf-change-fold.ts";
 import { Snapshots } from "./snapshots.ts";
-import { TimedSaves } from "./timed-saves.ts";
 import type { Stats } from "../stats/stats.ts";
-import { Unheard } from "./unheard.ts";
+import { PreVoteFallback } from "./prevote-fallback.ts";
 
-/** Places from which the ids of requests may count, 256 ids apart. */
+/** The number of possible starting points for request IDs, which are 256 IDs apart. */
 const REQUEST_ID_STARTS = 2 ** 40;
 
 const NO_RESULTS: readonly unknown[] = Object.freeze([]);
 
-/** What a replica tells the server. */
+/** The events that a replica reports to the server. */
 export interface ReplicaEvents {
-  /** It cannot go on; it has stopped taking part. Called once. */
+  /** Called once after a fatal error, when the replica has stopped participating in raft. */
   readonly onFatal: (error: unknown) => void;
-  /** This member was removed: its own log says so, or others do. May be called more than once. */
+  /** This member was removed, according to its own raft log or its peers. May be called more than once. */
   readonly onRemoved: (by: "log" | "peers") => void;
   readonly onLeader: (leader: NodeId, term: number) => void;
-  /** A cluster version was set; `previous` is null the first time. */
+  /** The cluster version was set. `previous` is null the first time. */
   readonly onVersion: (version: string, previous: string | null) => void;
 }
 
 export interface ReplicaDeps {
-  /** For the lines of the server; the transport's go to a child of `rootLogger`. */
+  /** The server's logger. The transport logs to a child of `rootLogger`. */
   readonly logger: Logger;
   readonly rootLogger: Logger;
   readonly clock: Clock;
+  /** Returns a random integer in [0, n). */
+  readonly random: (n: number) => number;
   readonly stats: Stats;
-  /** How many reads this member has answered. */
+  /** Returns the number of reads that this member has served. */
   readonly readCount: () => number;
   readonly events: ReplicaEvents;
 }
 
-/** A running replica. Owns the log, the driver and the transport. */
+/** A running replica. It owns the WAL, the raft driver and the transport. */
 export class Replica {
   readonly id: NodeId;
   readonly store: Store;
   readonly cluster: Cluster;
   readonly applier: Applier;
   readonly proposals: Proposals;
-  readonly membership: Membership;
+  readonly membership: ConfChangeProposer;
   readonly leadership: Leadership;
   readonly transport: HttpTransport;
   readonly node: RaftNode;
-  readonly profile: RaftProfile;
+  readonly compatMode: CompatMode;
   readonly snapshots: Snapshots;
-  readonly heap: HeapGuard;
-  readonly disk: DiskWatch;
+  readonly memory: MemberMemory;
+  readonly disk: TimedSaves;
   readonly fsyncDurations: DurationHistogram;
-  /** When entries were last applied, in monotonic milliseconds. */
+  /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #started: Bootstrapped;
   readonly #deps: ReplicaDeps;
   readonly #config: Pick<ServerConfig, "electionMs">;
   readonly #peers: Peers;
-  readonly #saves: TimedSaves;
   #appliedTerm = 0;
-  readonly #unheard: Unheard;
+  readonly #preVoteFallback: PreVoteFallback;
 
-  /** Entries up to here were committed before this start, or name the first members of a new cluster. */
+  /**
+   * The last index to replay: the commit index at startup, or the last initial conf change of a new cluster.
+   */
   readonly #replayUntil: number;
   readonly #removedLater: ReadonlySet<NodeId>;
   #hasReplayed = false;
-  /** The highest index that a leader has called committed. */
-  #heardCommit = 0;
+  /** The highest commit index received from a leader. */
+  #leaderCommit = 0;
   #nextRestore: PromiseWithResolvers<void> = Promise.withResolvers();
 
   constructor(config: ServerConfig, started: Bootstrapped, deps: ReplicaDeps) {
     const { clock, logger, events } = deps;
     this.#replayUntil = started.peers?.length ?? started.memory.initialState().hardState.commit;
-    this.#removedLater = removedLater(started.memory);
+    this.#removedLater = pendingRemovals(started.memory);
     this.#started = started;
     this.fsyncDurations = started.storage.fsyncDurations;
     const now = (): number => clock.now();
-    this.#saves = new TimedSaves(new LoneSaves(started.storage, deps.readCount, now), now);
+    const stable = new InlineFsyncPolicy(started.storage, deps.readCount, now);
+    this.disk = new TimedSaves(stable, now, () => this.node.status().isSaving);
     this.#deps = deps;
     this.#config = config;
     this.id = started.id;
@@ -121,18 +130,10 @@ export class Replica {
       ownVersion: releaseOf(config).version,
       forgetsNewerVersions: config.takeOverV3Data,
     });
-    // Drawn, because the clock may stand where it stood at an earlier start, as on a board without a battery: a request
-    // that has the id of one in the log would be carried out in its place, on this member alone.
-    const ids = new IdGenerator(this.id, randomInt(REQUEST_ID_STARTS));
+    // Start at a random point, because the clock may repeat an earlier time, as on a board without an RTC
+    // battery. A request with the ID of an existing entry would be applied in its place, on this member only.
+    const ids = new IdGenerator(this.id, deps.random(REQUEST_ID_STARTS));
     const timeoutMs = requestTimeoutMs(config);
-    this.heap = new HeapGuard(logger);
-    this.disk = new DiskWatch({
-      saves: this.#saves,
-      node: () => this.node,
-      clock,
-      logger,
-      leaving: () => this.#leaving,
-    });
     this.leadership = new Leadership({
       id: this.id,
       electionMs: config.electionMs,
@@ -144,15 +145,16 @@ export class Replica {
       ids,
       timeoutMs,
       now: () => clock.now(),
-      submit: (data) => this.node.submit(data),
+      submit: (data) => (this.snapshots.mustDelay(data.length) ? "dropped" : this.node.submit(data)),
       term: () => this.node.term,
-      isTermHeeded: () => this.transport.heedsTerms(this.leadership.leader),
+      leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
       timeoutCause: (startMs) => this.leadership.timeoutCause(startMs),
-      hasRoom: (request) => !this.heap.isFull || isRenewal(request, this.store.look(request.path)),
+      admit: (request) => this.memory.budget.admit(request),
+      release: (reservedBytes) => this.memory.budget.release(reservedBytes),
       clockBehindMs: () => (this.leadership.isOwn ? 0 : deps.stats.clockBehindMs),
     });
-    this.membership = new Membership({
+    this.membership = new ConfChangeProposer({
       ids,
       timeoutMs,
       submit: (change) => this.node.submitConfChange(change),
@@ -166,42 +168,47 @@ export class Replica {
         ids,
         requests: this.proposals,
         membership: this.membership,
-        members: membershipNews({
+        members: membershipObserver({
           logger,
           peers: () => this.#peers,
           isLive: () => this.#hasReplayed,
           onRemoved: (id) => this.#removed(id),
         }),
         onForeignEntry: (index) =>
-          logger.warn("skipped an entry that is no v2 request", { raftIndex: index }),
+          logger.warn("skipped an entry that is not a v2 request", {
+            code: "non-v2-entry",
+            raftIndex: index,
+          }),
       },
       started.applied,
     );
     this.snapshots = new Snapshots(
       {
         snapshotCount: config.snapshotCount,
+        catchUpEntries: config.snapshotCatchUpEntries,
         logger,
         freeze: () => this.store.freeze(),
         confState: () => this.node.appliedConfState,
-        save: (index, confState, state) =>
-          this.node.createSnapshot({ index, confState, data: state, ...CATCH_UP }),
+        save: (index, confState, state, keep) =>
+          this.node.createSnapshot({ index, confState, data: state, ...keep }),
+        logLimitBytes: () => this.memory.budget.limit.raftLogBytes,
         now: () => clock.now(),
-        yieldLoop: () => this.#nextTurn(),
+        yieldLoop: () => this.#yieldLoop(),
         onFatal: events.onFatal,
       },
       started.applied.index,
       stateBytesOf(started.memory.snapshot()),
     );
-    this.#unheard = new Unheard({
+    this.#preVoteFallback = new PreVoteFallback({
       electionMs: config.electionMs,
       leaderlessMs: () => this.leadership.leaderlessMs,
       transport: () => this.transport,
     });
-    this.profile = new RaftProfile({
+    this.compatMode = new CompatMode({
       logger,
       others: () => this.#othersIfKnown(),
       dialect: (id) => this.transport.dialect(id),
-      isDeaf: (id) => this.#unheard.has(id),
+      missesPreVotes: (id) => this.#preVoteFallback.has(id),
       setCompat: (compat) => this.node.setCompat(compat),
       defer: (callback) => clock.defer(callback),
     });
@@ -216,70 +223,92 @@ export class Replica {
     });
     const isRemoved = (id: NodeId): boolean => this.isRemoved(id);
     this.#peers = new Peers({ own: this.id, transport: this.transport, logger, isRemoved });
-    this.#meetMembers();
+    this.#connectKnownMembers();
+    this.memory = new MemberMemory({
+      limits: processLimits(),
+      store: this.store,
+      logger,
+      now,
+      peers: () => this.#others(),
+      isConnectedKv: (id) => this.transport.dialect(id) === "kv" && this.transport.activeSince(id) !== null,
+      fetchStatus: (url) =>
+        fetchStatus(url, { timeoutMs, ...dialOptions(config), clusterId: started.clusterId }),
+    });
     this.node = this.#startNode(config);
     this.#campaignIfAlone(started.applied.index);
   }
 
   /**
-   * Whether this member has all that it knows to be committed, and could not know more without the others. One that joins
-   * has nothing yet; a lone one has more in its log than it calls committed, and leads in a moment.
+   * Whether this member has applied everything that it knows to be committed, and cannot learn more by
+   * itself. False for a joining member, which has nothing yet, and for a single member, which is about to
+   * elect itself and commit the rest of its log.
    */
   get hasOwnState(): boolean {
     const { index } = this.applier;
-    return this.#hasReplayed && index > 0 && index >= this.#heardCommit && !this.#isAlone;
+    return this.#hasReplayed && index > 0 && index >= this.#leaderCommit && !this.#isAlone;
   }
 
-  /** Whether a member was removed from the cluster, also where that is still to be replayed. */
+  /** Returns the estimated memory of the raft log entries that are in memory. Takes time linear in their number. */
+  raftLogBytes(): number {
+    return this.#started.memory.sizeBytes();
+  }
+
+  /** Whether a member has been removed, including by an entry that has not been replayed yet. */
   isRemoved(id: NodeId): boolean {
     return this.cluster.isRemoved(id) || (!this.#hasReplayed && this.#removedLater.has(id));
   }
 
-  /** Connects to the members that somebody else has told of, and to all that are known. */
+  /** Adds members that were learned from a peer, and connects to all known members. */
   meet(known: readonly Member[]): void {
     this.cluster.learn(known);
     for (const member of known) this.#peers.meet(member);
     for (const member of this.#others()) this.#peers.add(member);
   }
 
-  /** Resolves when a snapshot of the leader has replaced everything from now on; never rejects. */
+  /** Resolves when the next snapshot from the leader has been restored. Never rejects. */
   whenRestored(): Promise<void> {
     return this.#nextRestore.promise;
   }
 
-  /** To be called before `close`: lets another member lead and answers who waits, as far as that is soon possible. */
-  async leave(): Promise<void> {
-    if (!this.node.status().isFailed) await leave(this.#leaving);
+  /** Transfers leadership and waits for pending requests, within time limits. Call it before `close`. */
+  async prepareShutdown(): Promise<void> {
+    const { node, transport, leadership, proposals } = this;
+    if (node.status().isFailed) return;
+    const limits = { electionMs: this.#config.electionMs, requestTimeoutMs: requestTimeoutMs(this.#config) };
+    await prepareShutdown({ node, transport, leadership, proposals, clock: this.#deps.clock, ...limits });
   }
 
-  /** Ends in the order in which nothing is lost: the driver finishes its save and closes the disk, then the network goes. */
+  /**
+   * Stops in an order that loses nothing: the driver finishes its write and closes the WAL before the
+   * transport.
+   */
   async close(): Promise<void> {
     await this.snapshots.settle();
     await this.node.stop();
     await this.transport.close();
   }
 
-  /** Removes old segments and snapshots that nothing needs. @throws {WalError} */
+  /**
+   * Removes WAL segments and snapshots that are no longer needed.
+   *
+   * @throws {WalError}
+   */
   async purge(config: Pick<ServerConfig, "maxSnapshots" | "maxWals">): Promise<void> {
     for (const file of await this.#started.storage.purge(config))
       this.#deps.logger.info("purged file", { file });
   }
 
-  /** Tells when a restart would find nothing, which shows nowhere else until then. @throws {WalError} */
-  async lookAfterLog(): Promise<void> {
+  /**
+   * Logs an error if the WAL has vanished from its directory, which would otherwise go unnoticed until a
+   * restart.
+   *
+   * @throws {WalError}
+   */
+  async checkWalOnDisk(): Promise<void> {
     if (await this.#started.storage.hasLog()) return;
-    this.#deps.logger.error(
-      "the log of this member is gone from its directory: somebody has deleted the files, or taken the disk away. All that it holds ends with this process: do not restart it before the keys are copied (kvctl export), or other members have them",
-    );
-  }
-
-  get #leaving(): LeavingDeps {
-    const { node, transport, leadership, proposals } = this;
-    const isModern = (): boolean => this.profile.compat === "modern";
-    const { clock } = this.#deps;
-    const { electionMs } = this.#config;
-    const limits = { electionMs, requestTimeoutMs: requestTimeoutMs(this.#config) };
-    return { node, transport, leadership, proposals, isModern, clock, ...limits };
+    this.#deps.logger.error("WAL is missing from its directory; do not restart before the keys are copied", {
+      code: "wal-deleted",
+    });
   }
 
   #receiver(): RaftReceiver {
@@ -292,18 +321,22 @@ export class Replica {
     return {
       ...forwarded,
       process: (message) => {
-        if (message.type === MessageType.App) this.#heardCommit = Math.max(this.#heardCommit, message.commit);
+        if (message.type === MessageType.App)
+          this.#leaderCommit = Math.max(this.#leaderCommit, message.commit);
         else if (message.type === MessageType.Vote && this.cluster.member(message.from) !== null)
-          this.#unheard.askedForVote(message.from);
+          this.#preVoteFallback.voteRequested(message.from);
+        // Raft treats a dropped append as lost, and the leader sends the entries again.
+        if (message.type === MessageType.App && this.snapshots.mustDelayEntries(message.entries)) return;
         this.node.step(message);
       },
       isRemoved: (id) => this.isRemoved(id),
       reportUnreachable: (id) => this.node.reportUnreachable(id),
       reportSnapshot: (id, delivered) => this.node.reportSnapshot(id, delivered),
-      peerDialect: () => this.profile.changed(),
-      processEnded: (id) => this.node.reportProcessEnded(id),
+      peerDialect: () => this.compatMode.changed(),
+      processEnded: (id) => this.node.reportPeerDown(id),
       streamOpened: (id) => {
-        this.#unheard.dialled(id);
+        this.#preVoteFallback.dialled(id);
+        this.memory.peerConnected(id);
         forwarded.streamOpened?.(id);
       },
       removedByCluster: () => this.#deps.events.onRemoved("peers"),
@@ -321,68 +354,77 @@ export class Replica {
         heartbeatTick: 1,
         applied: started.applied.index,
         maxInflightMsgs: MAX_INFLIGHT_APPENDS,
-        compat: this.profile.compat,
+        compat: this.compatMode.compat,
         keepElectionTimer: true,
-        // With --etcd3-peers a member of etcd 2.x cannot connect at all, and those of etcd 3 need the answer.
-        // A leader that joined while this member was away has no other way to learn its term.
-        mayAnswerFormerLeader: (id) =>
-          config.etcd3Peers || this.profile.isKv(id) || this.transport.remoteDialect(id) === "kv",
-        random: (n) => randomInt(n),
-        ...this.#rightVoters(),
+        exemptLeaderFromLease: true,
+        // With --etcd3-peers, etcd 2.x cannot connect at all, and etcd 3 members need the reply. A leader
+        // that joined while this member was down has no other way to learn this member's term.
+        mayReplyToStaleLeader: (id) =>
+          config.etcd3Peers || this.compatMode.isKv(id) || this.transport.remoteDialect(id) === "kv",
+        supportsTransfer: (id) => this.transport.dialect(id) === "kv",
+        random: this.#deps.random,
+        ...this.#repairedConfState(),
       },
       memory: started.memory,
-      stable: this.#saves,
+      stable: this.disk,
       snapshotFiles: started.storage.snapshotFiles,
       transport: this.transport,
-      snapshotTimeoutMs: Number.POSITIVE_INFINITY, // the transport always says how one has ended
+      snapshotTimeoutMs: Number.POSITIVE_INFINITY, // the transport always reports the outcome
       machine: this.#machine(),
       clock,
       tickMs: config.heartbeatMs,
-      // A new cluster has no leader to wait for; a member that comes back must first listen, and a lone one stands at once.
+      // A new cluster has no leader to wait for, so it campaigns early. A restarted member first waits for a
+      // leader, and a single member campaigns immediately anyway.
       initialTicks: started.peers === null || started.peers.length === 1 ? 0 : electionTick - 1,
       ...(started.peers === null ? {} : { bootstrap: started.peers }),
       onFatal: events.onFatal,
     });
     node.on("membership", ({ voters }) => {
-      this.profile.changed();
-      // The first entries of a new cluster are its members, and none of them is a request.
+      this.compatMode.changed();
+      // The initial entries of a new cluster are all conf changes, so `#applied` is not called for them.
       if (voters.length === started.peers?.length) this.#campaignIfAlone(this.#replayUntil);
     });
-    // The last of what is replayed may be a change of membership too, where a cluster was to grow.
+    // The last replayed entry can also be a conf change, if a member was being added.
     node.on("applied", () => this.#campaignIfAlone(this.applier.index));
-    warnOf(node, { logger, clock, isLive: () => this.#hasReplayed });
+    logNodeWarnings(node, { logger, clock, isLive: () => this.#hasReplayed });
     node.on("dropped", (data) => this.proposals.returned(data));
     node.on("droppedChanges", (changes) => this.membership.returned(changes));
     node.on("leader", ({ lead, term }) => {
       if (lead === this.leadership.leader) return; // only the role has changed
+      const diskWaitMs = this.leadership.isOwn ? Math.round(this.disk.waitMs) : 0;
+      if (diskWaitMs >= config.electionMs)
+        logger.warn("leader stepped down during a disk stall", { code: "leader-disk-stall", diskWaitMs });
       events.onLeader(lead, term);
       this.leadership.changed(lead);
-      this.#unheard.leaderChanged();
-      // From inside the loop nothing can be proposed; in the next turn it can.
+      this.#preVoteFallback.leaderChanged();
+      // Nothing can be proposed from inside raft's loop, so defer.
       if (lead === NONE) return;
       clock.defer(() => {
         this.proposals.leaderKnown();
-        this.proposals.wayReopened(); // it may be the one from before
+        this.proposals.onLeaderReconnected(); // the previous leader may have been re-elected
       });
     });
     return node;
   }
 
-  /** What the log is for. Answers go to those who wait, so there are no results. */
+  /**
+   * Returns the state machine for the driver. It yields no results, because the applier resolves waiters
+   * itself.
+   */
   #machine(): AsyncStateMachine {
     return {
       apply: (entries) => {
         this.applier.apply(entries);
-        this.snapshots.logged(entries);
+        this.memory.pacer.allocated(this.snapshots.logged(entries));
         const last = entries.at(-1);
-        // Between an entry and its change of membership the state is that of neither.
+        // After a conf change entry, the state is incomplete until `applyConfChange` has run.
         if (last?.type === EntryType.Normal) this.#applied(last.index);
         return NO_RESULTS;
       },
       applyConfChange: (change) => this.applier.applyConfChange(change),
       restore: async ({ meta, data }) => {
-        // Heartbeats go on, and reads see what was there before.
-        await this.store.recoverInSlices(data ?? new Uint8Array(), { pause: () => this.#nextTurn() });
+        // Restore incrementally, so that heartbeats continue. Reads see the old state meanwhile.
+        await this.store.recoverInSlices(data ?? new Uint8Array(), { pause: () => this.#yieldLoop() });
         this.cluster.recover();
         this.applier.restored(meta);
         this.#restored(meta.index);
@@ -390,7 +432,7 @@ export class Replica {
     };
   }
 
-  #nextTurn(): Promise<void> {
+  #yieldLoop(): Promise<void> {
     return new Promise((resolve) => this.#deps.clock.defer(resolve));
   }
 
@@ -398,35 +440,39 @@ export class Replica {
     this.appliedAtMs = this.#deps.clock.now();
     this.#noteTerm();
     this.#campaignIfAlone(index);
-    // What is replayed is on the disk already, and whoever waits for the start would wait for the snapshots as well.
+    // Take no snapshots during replay: the entries are already on disk, and snapshots would delay startup.
     if (this.#hasReplayed) this.snapshots.applied(index);
   }
 
-  /** Raft's configuration, if that of the snapshot contradicts the store: the membership in the store is the truth. */
-  #rightVoters(): { readonly confState?: ConfState } {
+  /**
+   * Returns a corrected ConfState if the snapshot's lists removed members. The store's membership is
+   * authoritative.
+   */
+  #repairedConfState(): { readonly confState?: ConfState } {
     const { confState } = this.#started.memory.snapshot().meta;
-    const right = withoutRemoved(confState, (id) => this.cluster.isRemoved(id));
-    if (right === null) return {};
-    this.#deps.logger.warn("removed members still counted as voters; they do not any more", {
-      members: right.removed.join(" "),
+    const repaired = withoutRemoved(confState, (id) => this.cluster.isRemoved(id));
+    if (repaired === null) return {};
+    this.#deps.logger.warn("dropped removed members from the voters", {
+      code: "removed-voters-repaired",
+      members: repaired.removed.join(" "),
     });
-    return { confState: right.confState };
+    return { confState: repaired.confState };
   }
 
-  /** Whom this member knows before its log has said anything. */
-  #meetMembers(): void {
+  /** Connects to the members that are known before WAL replay. */
+  #connectKnownMembers(): void {
     const { applied, known } = this.#started;
     if (applied.index > 0) this.cluster.recover();
     this.meet(known);
   }
 
-  /** Nobody else could win: a lone member that has applied what it knows need not wait an election timeout. */
+  /** Marks the end of replay. A single member then campaigns without waiting for an election timeout. */
   #campaignIfAlone(appliedIndex: number): void {
     if (this.#hasReplayed || appliedIndex < this.#replayUntil) return;
     this.#hasReplayed = true;
-    this.profile.changed();
+    this.compatMode.changed();
     if (!this.#isAlone) return;
-    // In the turn after this one, when raft knows as well that everything is applied.
+    // Defer until raft has also registered the entries as applied.
     this.#deps.clock.defer(() => this.node.campaign());
   }
 
@@ -439,7 +485,7 @@ export class Replica {
     const { term } = this.applier;
     if (term === this.#appliedTerm) return;
     this.#appliedTerm = term;
-    // From inside the loop nothing can be proposed; in the next turn it can.
+    // Nothing can be proposed from inside raft's loop, so defer.
     this.#deps.clock.defer(() => {
       this.proposals.termBegan(term);
       this.membership.termBegan(term);
@@ -451,7 +497,7 @@ export class Replica {
     this.membership.replacedThrough(this.applier.term);
     this.snapshots.received(index);
     this.#peers.replace(this.#others());
-    this.profile.changed();
+    this.compatMode.changed();
     this.#nextRestore.resolve();
     this.#nextRestore = Promise.withResolvers();
   }
@@ -465,7 +511,7 @@ export class Replica {
     this.#peers.remove(id);
   }
 
-  /** While the log is replayed, members are missing that it adds later. */
+  /** Returns null during WAL replay, when members that later entries add are still missing. */
   #othersIfKnown(): readonly NodeId[] | null {
     if (!this.#hasReplayed || this.cluster.member(this.id) === null) return null;
     return this.#others().map((member) => member.id);

@@ -1,17 +1,18 @@
-// By its id a member knows its own request in the log, also among those that an earlier process of it has left there.
+// A member recognizes its own requests by ID, so they must differ from those of its earlier runs in the raft
+// log.
 
 import { EntryType } from "@kv/raft";
 import { expect, test } from "vitest";
 import { nodeFileSystem, pathsOf, readLog } from "@kv/wal";
 import { decodeRequest } from "../requests/request-codec.ts";
 import { newRequest } from "../requests/request.ts";
-import { loneConfig, ManualClock, startLone, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, ManualClock, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
-test("no id comes again when the clock stands where it stood at the last start", async () => {
+test("does not reuse request IDs after a restart with the same clock time", async () => {
   await using directory = await temporaryDirectory();
-  const config = loneConfig(directory.path);
+  const config = memberConfig(directory.path);
   for (let start = 0; start < 2; start++) {
-    const { server } = await startLone(config, new ManualClock());
+    const { server } = await startSingle(config, new ManualClock());
     await server.do(newRequest("PUT", `/1/start-${start}`));
     await server.close();
   }

@@ -5,12 +5,13 @@ import { Snapshots } from "./snapshots.ts";
 
 const CONF_STATE = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
 
-/** Applies entries of `data` one by one, and tells after how many of them each snapshot was taken. */
+/** Applies entries of `data` one at a time and returns the number of entries between snapshots. */
 async function intervals(
   stateBytes: number,
   snapshotCount: number,
   entries: number,
   data: Uint8Array | null = null,
+  logLimitBytes: number = Number.POSITIVE_INFINITY,
 ): Promise<number[]> {
   const taken: number[] = [];
   const frozen = {
@@ -23,12 +24,13 @@ async function intervals(
   const snapshots = new Snapshots(
     {
       snapshotCount,
+      logLimitBytes: () => logLimitBytes,
       logger: { info: () => {} } as never,
       freeze: () => frozen,
       confState: () => CONF_STATE,
       save: async (index, _, state) => {
         taken.push(index);
-        for await (const piece of state) expect(piece.length).toBe(stateBytes);
+        for await (const chunk of state) expect(chunk.length).toBe(stateBytes);
       },
       now: () => 0,
       yieldLoop: () => Promise.resolve(),
@@ -45,20 +47,59 @@ async function intervals(
   return taken.map((index, at) => index - (taken[at - 1] ?? 0));
 }
 
-test("a small state is written after the entries that the flag says", async () => {
+test("snapshots a small store every snapshotCount entries", async () => {
   expect(await intervals(100_000, 100, 350)).toEqual([101, 101, 101]);
 });
 
-test("a large state is written less often", async () => {
+test("snapshots a large store less often", async () => {
   expect(await intervals(2_048 * 300, 100, 700)).toEqual([301, 301]);
 });
 
-test("however large the state is, the log stays within ten times the flag", async () => {
+test("snapshots at least every 10 × snapshotCount entries", async () => {
   expect(await intervals(2_048 * 5_000, 100, 2_100)).toEqual([1_001, 1_001]);
 });
 
-test("a large state is written as often as before when the log would fill the memory meanwhile", async () => {
-  const megabyte = new Uint8Array(1024 * 1024); // one for all entries
+test("does not delay the snapshot of a large store if the entries are large", async () => {
+  const megabyte = new Uint8Array(1024 * 1024); // shared by all entries
   expect(await intervals(100 * 1024 * 1024, 20, 140, megabyte)).toEqual([65, 65]);
   expect(await intervals(100 * 1024 * 1024, 80, 170, megabyte)).toEqual([81, 81]);
+});
+
+test("a snapshot is taken when the raft log reaches half of its memory limit", async () => {
+  expect(await intervals(1_000, 10_000, 25, new Uint8Array(100_000), 2_000_000)).toEqual([10, 10]);
+});
+
+test("large entries wait while a snapshot is in progress and the raft log is at its memory limit", async () => {
+  const saved = Promise.withResolvers<void>();
+  const kept: number[] = [];
+  const snapshots = new Snapshots(
+    {
+      snapshotCount: 10_000,
+      logLimitBytes: () => 1_000_000,
+      logger: { info: () => {} } as never,
+      freeze: () => ({ close: () => {} }) as FrozenStore,
+      confState: () => CONF_STATE,
+      save: (_index, _confState, _state, { keepBytes }) => {
+        kept.push(keepBytes);
+        return saved.promise;
+      },
+      now: () => 0,
+      yieldLoop: () => Promise.resolve(),
+      onFatal: (error) => expect.fail(String(error)),
+    },
+    0,
+    0,
+  );
+  const entry = { type: EntryType.Normal, term: 1, index: 1, data: new Uint8Array(600_000) };
+  snapshots.logged([entry]);
+  snapshots.applied(1);
+  expect(snapshots.mustDelay(600_000)).toBe(false);
+
+  snapshots.logged([entry]);
+  expect([snapshots.mustDelay(100), snapshots.mustDelayEntries([entry])]).toEqual([false, true]);
+
+  saved.resolve();
+  await snapshots.settle();
+  expect(snapshots.mustDelay(600_000)).toBe(false);
+  expect(kept).toEqual([250_000]);
 });

@@ -1,67 +1,107 @@
-// Each member takes snapshots of its own accord, so that its log can be cut and a restart is short.
-// The store is frozen in an instant and encoded in slices,
-// while entries go on being applied.
+// Takes periodic snapshots, so that the raft log can be compacted and restarts are fast. The store is frozen
+// instantly and encoded incrementally while entries continue to be applied.
 
 import { RaftError, type ConfState, type Entry } from "@kv/raft";
 import type { FrozenStore } from "@kv/store";
-import { SNAPSHOT_LOG_BYTES } from "../config.ts";
+import { CATCH_UP, SNAPSHOT_LOG_BYTES } from "../config.ts";
 import type { Logger } from "../logger.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 
 /**
- * A state is written again when an entry has come for each so many bytes of it. Writing 2 KiB takes the processor about as
- * long as reading two entries at a start, and keeps the disk busy for those that write meanwhile.
+ * A large store is snapshotted after one entry per this many bytes of its size. Writing 2 KiB costs about as
+ * much CPU as replaying two entries at startup, and competes with WAL writes for the disk.
  */
 const STATE_BYTES_PER_ENTRY = 2_048;
 
-/** The log never gets longer than so many times `snapshotCount` for it. */
+/** The longest snapshot interval, as a multiple of `snapshotCount`. */
 const MAX_STRETCH = 10;
 
+/** Fractions of the raft log's memory limit: entries kept for slow followers, and entries that trigger a snapshot. */
+const KEPT_RATIO = 0.25;
+const TRIGGER_RATIO = 0.5;
+
+/** The memory of an entry without its payload. */
+const ENTRY_BYTES = 256;
+
+/** Smaller entries are never delayed, so that reads, TTL refreshes and expiry continue during a slow snapshot. */
+const DELAYED_BYTES = 1_024;
+
 export interface SnapshotsDeps {
-  /** Applied entries between two snapshots of a small state: one is taken when more than this many have been applied. */
+  /** A small store is snapshotted once more than this many entries were applied since the last snapshot. */
   readonly snapshotCount: number;
+  /** The number of entries to keep for slow followers. Default: `CATCH_UP.keepEntries`. */
+  readonly catchUpEntries?: number | undefined;
+  /** The memory that the raft log may use. */
+  readonly logLimitBytes: () => number;
   readonly logger: Logger;
   readonly freeze: () => FrozenStore;
   /** The configuration as of the applied index. */
   readonly confState: () => ConfState;
-  /** Makes it durable as it is encoded, and lets go of what it covers. */
-  readonly save: (index: number, confState: ConfState, state: AsyncIterable<Uint8Array>) => Promise<void>;
+  /** Writes the snapshot as it is encoded, and compacts the raft log that it covers. */
+  readonly save: (
+    index: number,
+    confState: ConfState,
+    state: AsyncIterable<Uint8Array>,
+    keep: typeof CATCH_UP,
+  ) => Promise<void>;
   /** Monotonic milliseconds. */
   readonly now: () => number;
-  /** Lets the event loop handle what is waiting. */
+  /** Yields to the event loop. */
   readonly yieldLoop: () => Promise<void>;
-  /** A snapshot that cannot be made or saved ends the process. */
+  /** Called if a snapshot cannot be encoded or saved, which is fatal. */
   readonly onFatal: (error: unknown) => void;
 }
 
 /** Decides when to take a snapshot, and takes at most one at a time. */
 export class Snapshots {
   readonly encodeDurations: DurationHistogram = slowHistogram();
-  /** From the frozen store to a durable file; `encodeDurations` are the part of it without the disk. */
+  /** The time from freezing the store to a durable file. `encodeDurations` is the part without disk I/O. */
   readonly saveDurations: DurationHistogram = slowHistogram();
   readonly #deps: SnapshotsDeps;
   #lastIndex: number;
-  /** Of the entries applied since. */
+  /** The payload size of the entries applied since the last snapshot. */
   #logBytes = 0;
+  /** The memory of the entries that the snapshot in progress will release. */
+  #coveredBytes = 0;
   #stateBytes: number;
   #taking: Promise<void> | null = null;
 
-  /** Index and size are those of the snapshot that the member started from; 0 without one. */
+  /**
+   * `lastIndex` and `stateBytes` describe the snapshot that the member started from, and are 0 without one.
+   */
   constructor(deps: SnapshotsDeps, lastIndex: number, stateBytes: number) {
     this.#deps = deps;
     this.#lastIndex = lastIndex;
     this.#stateBytes = stateBytes;
   }
 
-  /** To be called with all entries, before `applied`. */
-  logged(entries: readonly Entry[]): void {
-    for (let i = 0; i < entries.length; i++) this.#logBytes += entries[i]!.data?.length ?? 0;
+  /** Counts applied entries and returns the size of their payloads. Call it with all entries, before `applied`. */
+  logged(entries: readonly Entry[]): number {
+    let sizeBytes = 0;
+    for (let i = 0; i < entries.length; i++) sizeBytes += entries[i]!.data?.length ?? 0;
+    this.#logBytes += sizeBytes;
+    return sizeBytes;
   }
 
-  /** To be called when entries have been applied, with the index of the last one. */
+  /**
+   * Whether a new entry of this size must wait for the snapshot in progress, because the raft log is at its memory
+   * limit. This backpressure also bounds the overwritten values that the snapshot keeps alive.
+   */
+  mustDelay(sizeBytes: number): boolean {
+    if (this.#taking === null || sizeBytes < DELAYED_BYTES) return false;
+    return this.#coveredBytes + this.#logBytes > this.#deps.logLimitBytes() * (1 - KEPT_RATIO);
+  }
+
+  /** Whether `mustDelay` holds for any of the entries in an append from the leader. */
+  mustDelayEntries(entries: readonly Entry[]): boolean {
+    return this.#taking !== null && entries.some(({ data }) => this.mustDelay(data?.length ?? 0));
+  }
+
+  /** Starts a snapshot if one is due. Call it with the last index after applying entries. */
   applied(index: number): void {
     if (this.#taking !== null || !this.#isDue(index)) return;
     this.#deps.logger.info("start to snapshot", { applied: index, lastSnapshot: this.#lastIndex });
+    this.#coveredBytes = this.#memoryBytes(index);
     this.#lastIndex = index;
     this.#logBytes = 0;
     const confState = this.#deps.confState();
@@ -72,22 +112,29 @@ export class Snapshots {
       });
   }
 
-  /** A snapshot that came from the leader makes an own one unnecessary for a while. */
+  /** Records a snapshot from the leader, which postpones the next local one. */
   received(index: number): void {
     this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
     this.#lastIndex = Math.max(this.#lastIndex, index);
     this.#logBytes = 0;
   }
 
-  /** Resolves when no snapshot is being taken. */
+  /** Resolves when no snapshot is in progress. */
   async settle(): Promise<void> {
     await this.#taking;
   }
 
-  // A large state is not written more often than its own size of log has come: that at most doubles what is written. But the
-  // log is in memory until then, so no more of it is waited for than `snapshotCount` entries, or SNAPSHOT_LOG_BYTES.
+  /** Returns the memory of the entries from the last snapshot through `index`. */
+  #memoryBytes(index: number): number {
+    return this.#logBytes + ENTRY_BYTES * (index - this.#lastIndex);
+  }
+
+  // A large store waits for as many log bytes as its own size, which limits write amplification to 2×. The
+  // raft log stays in memory until then, so the wait ends once it exceeds both `snapshotCount` entries and
+  // SNAPSHOT_LOG_BYTES.
   #isDue(index: number): boolean {
-    const { snapshotCount } = this.#deps;
+    const { snapshotCount, logLimitBytes } = this.#deps;
+    if (this.#memoryBytes(index) > logLimitBytes() * TRIGGER_RATIO) return true;
     if (this.#logBytes > Math.max(SNAPSHOT_LOG_BYTES, this.#stateBytes)) return true;
     const entryCount = index - this.#lastIndex;
     if (entryCount <= snapshotCount) return false;
@@ -101,7 +148,7 @@ export class Snapshots {
     const encode = async function* (this: Snapshots): AsyncGenerator<Uint8Array> {
       let encodeMs = 0;
       let resumedMs = this.#deps.now();
-      for await (const chunk of frozen.encode({ pause: this.#deps.yieldLoop, isLent: true })) {
+      for await (const chunk of frozen.encode({ pause: this.#deps.yieldLoop, reuseBuffer: true })) {
         encodeMs += this.#deps.now() - resumedMs;
         sizeBytes += chunk.length;
         yield chunk;
@@ -110,9 +157,11 @@ export class Snapshots {
       this.encodeDurations.observe(encodeMs / 1_000);
     };
     try {
-      // Frozen in the middle of applying; the node takes a snapshot only when that is over.
+      // The store was frozen during an apply, and the node accepts a snapshot only after that has finished.
       await this.#deps.yieldLoop();
-      await this.#deps.save(index, confState, encode.call(this));
+      const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
+      const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
+      await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
     } catch (error) {
       if (!isSuperfluous(error)) throw error;
       this.#deps.logger.info("dropped a snapshot", { raftIndex: index, reason: error.code });
@@ -126,7 +175,7 @@ export class Snapshots {
   }
 }
 
-/** A newer one came from the leader meanwhile, or the member stops. */
+/** Whether a newer snapshot has arrived from the leader, or the member is stopping. */
 function isSuperfluous(error: unknown): error is RaftError {
   return error instanceof RaftError && (error.code === "E_SNAP_OUT_OF_DATE" || error.code === "E_STOPPED");
 }

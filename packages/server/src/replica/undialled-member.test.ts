@@ -1,5 +1,5 @@
-// A member behind a firewall that lets nobody in dials the others, and posts what it says. Its pre-votes, and its answers to
-// those of others, do not get through: they go by streams alone, which the reader opens.
+// A member behind a one-way firewall dials its peers and sends by POST. Its pre-votes and pre-vote responses
+// are lost, because they travel only on streams that the recipient opens.
 
 import { createServer as createTcpServer, type AddressInfo } from "node:net";
 import { expect, test } from "vitest";
@@ -9,21 +9,21 @@ import { isStream, type StreamBody } from "../http/engine/response-body.ts";
 import { fakeRequest } from "../http/testing/fake-request.ts";
 import { createServer } from "../server.ts";
 import {
-  loneConfig,
+  memberConfig,
   ManualClock,
   rememberingLogger,
   StoppableDisk,
   temporaryDirectory,
-  turnUntil,
+  advanceUntil,
 } from "../server.test.support.ts";
 
 const LENGTH_BYTES = 8;
 
-/** What comes by a message stream: each message behind its length. */
+/** Decodes the length-prefixed messages of a message stream. */
 async function* messagesIn(stream: StreamBody): AsyncGenerator<Message> {
   let bytes: Buffer = Buffer.alloc(0);
-  for await (const piece of stream) {
-    bytes = Buffer.concat([bytes, Buffer.from(piece)]);
+  for await (const chunk of stream) {
+    bytes = Buffer.concat([bytes, Buffer.from(chunk)]);
     while (bytes.length >= LENGTH_BYTES) {
       const end = LENGTH_BYTES + Number(bytes.readBigUInt64BE());
       if (bytes.length < end) break;
@@ -33,14 +33,14 @@ async function* messagesIn(stream: StreamBody): AsyncGenerator<Message> {
   }
 }
 
-test("a member that nobody can dial, and that lacks the newest entry, elects the other one", async () => {
+test("elects a leader with the vote of a lagging member that cannot be dialled", async () => {
   const firewall = createTcpServer((socket) => socket.destroy());
   await new Promise<void>((resolve) => firewall.listen(0, "127.0.0.1", resolve));
   const url = `http://127.0.0.1:${(firewall.address() as AddressInfo).port}`;
   await using directory = await temporaryDirectory();
   const [clock, disk, lines] = [new ManualClock(), new StoppableDisk(), new Array<string>()];
   const server = await createServer(
-    loneConfig(directory.path, { initialCluster: `lone=http://127.0.0.1:1,b=${url}` }),
+    memberConfig(directory.path, { initialCluster: `main=http://127.0.0.1:1,b=${url}` }),
     { clock, fileSystem: disk.fileSystem, logger: rememberingLogger(lines) },
   );
   const b = server.members().find(({ id }) => id !== server.id)?.id ?? NONE;
@@ -53,19 +53,19 @@ test("a member that nobody can dial, and that lacks the newest entry, elects the
   };
   const post = async (type: MessageType, term: number): Promise<void> => {
     const message = new Message(type, server.id, b, term);
-    message.index = 1; // the other one has two entries
+    message.index = 1; // the server has two entries
     message.logTerm = 1;
     await server.peerHandler({
       ...fakeRequest("POST", "/raft", { headers }),
       body: () => encodeMessage(message),
     });
   };
-  const asked: MessageType[] = [];
+  const received: MessageType[] = [];
   const takePart = async (stream: StreamBody): Promise<void> => {
     for await (const { type, term } of messagesIn(stream)) {
       if (type !== MessageType.PreVote && type !== MessageType.Vote) continue;
-      asked.push(type);
-      // A pre-vote it cannot answer, and stands for election itself.
+      received.push(type);
+      // The peer cannot respond to a pre-vote, so it campaigns itself.
       await post(type === MessageType.Vote ? MessageType.VoteResp : MessageType.Vote, term);
     }
   };
@@ -73,14 +73,14 @@ test("a member that nobody can dial, and that lacks the newest entry, elects the
   const dial = fakeRequest("GET", `/raft/stream/message/${b}`, { headers, signal: leaving.signal });
   const { body } = await server.peerHandler(dial);
   if (!isStream(body)) throw new Error("the stream was refused");
-  // The clock stands still, so nobody asks for a vote before.
-  while (!lines.some((line) => line.includes("all members are kv"))) await disk.idle();
+  // The clock is paused, so no election starts before this.
+  while (!lines.some((line) => line.includes("prevote-enabled"))) await disk.idle();
   const part = takePart(body);
 
-  await turnUntil({ clock, disk }, () => server.leader === server.id);
+  await advanceUntil({ clock, disk }, () => server.leader === server.id);
 
-  expect(asked[0]).toBe(MessageType.PreVote);
-  expect(asked.at(-1)).toBe(MessageType.Vote);
+  expect(received[0]).toBe(MessageType.PreVote);
+  expect(received.at(-1)).toBe(MessageType.Vote);
   leaving.abort();
   await part;
   await server.close();

@@ -1,17 +1,21 @@
-// A client that has given up may have written anew at another member, and its older write would undo that. So what has kept a write
-// waiting asks before it goes on. Not without a wait: one that has only ended its side of the connection looks the same, and reads on.
+// Drops a delayed write if its client has disconnected. The client may have retried on another member, and
+// proposing the old write now could overwrite the newer value. Check only after a delay: a TCP half-close
+// looks like a disconnect, but that client still expects a response.
 
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { Asker } from "../server-api.ts";
+import type { RequestContext } from "../server-api.ts";
 
-/** Whether nobody waits any more. A member that stops closes its listeners first, and still owes answers to those who do. */
-export function hasGone({ signal }: Asker): boolean {
+/**
+ * Reports whether the client has disconnected. A closing listener does not count, because its clients still
+ * expect responses.
+ */
+export function isCancelled({ signal }: RequestContext): boolean {
   return signal.aborted && !(signal.reason instanceof ListenerClosingError);
 }
 
-/** For a write that is not carried out, and never will be. */
-export function givenUpError(): EtcdError {
+/** Returns the error for a write that was dropped and will never be applied. */
+export function cancelledError(): EtcdError {
   return new EtcdError(
     ErrorCode.RaftInternal,
     "etcdserver: the client has gone before its request was proposed",

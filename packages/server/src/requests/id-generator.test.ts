@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft/codec";
 import { IdGenerator, idToHex } from "./id-generator.ts";
 
-test("an id carries 16 bits of the member, then the place where it began, then a counter that may run over", () => {
+test("an ID consists of 16 member bits, the start value and a counter", () => {
   const ids = new IdGenerator(parseNodeId("42eb"), 0xab_cdef_0123);
   const suffix = ids.nextSuffix();
   const high = ids.high(suffix);
@@ -12,29 +12,29 @@ test("an id carries 16 bits of the member, then the place where it began, then a
   expect(ids.ownSuffix(high, low)).toBe(suffix);
 });
 
-test("ids differ, also when the counter overflows into that", () => {
+test("IDs stay unique when the counter overflows into the start value", () => {
   const ids = new IdGenerator(parseNodeId("1"), 5);
   const seen = new Set(Array.from({ length: 1_000 }, () => ids.nextSuffix()));
 
   expect(seen.size).toBe(1_000);
 });
 
-test("members whose ids end alike never come to the same number, although they start together", () => {
+test("members with the same low 16 bits do not collide when they start together", () => {
   const one = new IdGenerator(parseNodeId("837219e913a142eb"), 5);
   const other = new IdGenerator(parseNodeId("1c0ffee5a4d942eb"), 5);
 
   expect(other.prefix).toBe(one.prefix);
-  // Years of writing at any rate.
+  // Enough for years of writes at any rate.
   expect(Math.abs(other.nextSuffix() - one.nextSuffix())).toBeGreaterThan(2 ** 44);
 });
 
-test("processes that begin at different places count from there", () => {
+test("the start value offsets the counter", () => {
   const member = parseNodeId("837219e913a142eb");
 
   expect(new IdGenerator(member, 7).nextSuffix()).toBe(new IdGenerator(member, 5).nextSuffix() + 2 * 256);
 });
 
-test("an id of another member is not our own", () => {
+test("does not claim another member's ID", () => {
   const ours = new IdGenerator(parseNodeId("1"), 5);
   const theirs = new IdGenerator(parseNodeId("2"), 5);
   const suffix = theirs.nextSuffix();

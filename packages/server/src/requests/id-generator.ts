@@ -1,11 +1,11 @@
-// Request ids: unique over members and restarts without coordination.
+// Generates request IDs that are unique across members and restarts without coordination.
 //
-//   | the last 16 bits of the member id | 40 bits drawn at the start, 8 bits counter, which may run over  |
-//                                       | + the other 48 bits of the member id                            |
+// The top 16 bits are the low 16 bits of the member ID. The lower 48 bits are a random 40-bit start value and
+// an 8-bit counter that may overflow into it, plus the other 48 bits of the member ID.
 //
-// The lower 48 bits are a safe integer: they alone find the one who waits. Of 65,536 pairs of members one ends in the
-// same 16 bits. Without the sum these two would count through the same numbers when they start together, and one would
-// carry out its own request where the log has that of the other.
+// The lower 48 bits are a safe integer and identify the waiter. One in 65,536 pairs of members shares the
+// 16-bit prefix. Without the addition, such members could generate the same IDs when they start together, and
+// one would apply its own request in place of the other's entry.
 
 import { nodeIdToBigInt } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
@@ -15,37 +15,40 @@ const TWO_48 = 0x1_0000_0000_0000;
 const TIME_BITS = 2 ** 40;
 const COUNTER_SIZE = 2 ** 8;
 
-/** Makes request ids of one member. */
+/** Generates the request IDs of one member. */
 export class IdGenerator {
-  /** The 16 bits that tell members apart. */
+  /** The 16 bits that identify the member. */
   readonly prefix: number;
   #suffix: number;
 
-  /** `start`, below 2 ** 40, is drawn for each process, so that no id of an earlier one is in use while that is in the log. */
+  /**
+   * `start` is a per-process random value below 2 ** 40, so that IDs from a previous run that are still in
+   * the raft log are not reused.
+   */
   constructor(member: NodeId, start: number) {
     const id = nodeIdToBigInt(member);
     this.prefix = Number(id & 0xffffn);
     this.#suffix = (Number(id >> 16n) + (start % TIME_BITS) * COUNTER_SIZE) % TWO_48;
   }
 
-  /** The lower 48 bits of a new id; never the same twice. */
+  /** Returns the lower 48 bits of a new, unique ID. */
   nextSuffix(): number {
     this.#suffix = (this.#suffix + 1) % TWO_48;
     return this.#suffix;
   }
 
-  /** The upper half of the id with this suffix. */
+  /** Returns the upper 32 bits of the ID with this suffix. */
   high(suffix: number): number {
     return this.prefix * 0x1_0000 + Math.floor(suffix / TWO_32);
   }
 
-  /** The suffix of an id, or -1 when another member made it. */
+  /** Returns the suffix of an ID, or -1 if another member generated it. */
   ownSuffix(high: number, low: number): number {
     return high >>> 16 === this.prefix ? (high & 0xffff) * TWO_32 + low : -1;
   }
 }
 
-/** A new id as hex, for records that print it (configuration changes). */
+/** Formats an ID as hex, as configuration changes need it. */
 export function idToHex(high: number, low: number): string {
   return ((BigInt(high) << 32n) | BigInt(low)).toString(16);
 }

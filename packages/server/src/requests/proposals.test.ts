@@ -12,21 +12,21 @@ type Outcome = ReturnType<ProposalsDeps["submit"]>;
 
 function proposalsOn(
   start: Outcome,
-  hasRoom: () => boolean = () => true,
+  memory: Pick<ProposalsDeps, "admit" | "release"> = {},
   clockBehindMs: () => number = () => 0,
 ): {
   readonly proposals: Proposals;
   readonly submitted: Uint8Array[];
   become: (next: Outcome) => void;
   inTerm: (next: number) => void;
-  leaderHeedsTerms: (next: boolean) => void;
+  setLeaderChecksTerm: (next: boolean) => void;
   advance: (ms: number) => void;
-  endTurn: () => void;
+  endIteration: () => void;
 } {
   let outcome = start;
   let nowMs = 0;
   let term = 1;
-  let isTermHeeded = true;
+  let leaderChecksTerm = true;
   const submitted: Uint8Array[] = [];
   const deferred: (() => void)[] = [];
   const proposals = new Proposals({
@@ -38,10 +38,10 @@ function proposalsOn(
       return outcome;
     },
     term: () => term,
-    isTermHeeded: () => isTermHeeded,
+    leaderChecksTerm: () => leaderChecksTerm,
     defer: (callback) => deferred.push(callback),
     timeoutCause: (startMs) => `began at ${startMs}`,
-    hasRoom,
+    ...memory,
     clockBehindMs,
   });
   return {
@@ -53,13 +53,13 @@ function proposalsOn(
     inTerm: (next) => {
       term = next;
     },
-    leaderHeedsTerms: (next) => {
-      isTermHeeded = next;
+    setLeaderChecksTerm: (next) => {
+      leaderChecksTerm = next;
     },
     advance: (ms) => {
       nowMs += ms;
     },
-    endTurn: () => {
+    endIteration: () => {
       for (const callback of deferred.splice(0)) callback();
     },
   };
@@ -82,9 +82,9 @@ const anEvent = new StoreEvent(
   { refresh: false },
 );
 
-test("a proposal that finds no leader goes out once there is one", async () => {
+test("submits a proposal once a leader is known", async () => {
   const { proposals, submitted, become } = proposalsOn("dropped");
-  const answer = proposals.propose(newRequest("PUT", "/1/a"));
+  const response = proposals.propose(newRequest("PUT", "/1/a"));
   expect(submitted).toHaveLength(0);
 
   become("ok");
@@ -93,13 +93,13 @@ test("a proposal that finds no leader goes out once there is one", async () => {
 
   expect(submitted).toHaveLength(1);
   proposals.waiting.take(1)?.resolve(resultOf(anEvent));
-  expect((await answer).event).toBe(anEvent);
+  expect((await response).event).toBe(anEvent);
 });
 
 test.each([
   ["as far behind as clocks may be", 1_000, 0n],
   ["an hour behind", 3_600_000, 3_600_000_000_000n],
-])("with a clock that is %s a key lives as long as its client asks for", (_what, behindMs, laterNanos) => {
+])("preserves the TTL with a clock that is %s", (_what, behindMs, laterNanos) => {
   const { proposals, submitted } = proposalsOn("ok", undefined, () => behindMs);
   const request = newRequest("PUT", "/1/a");
   request.expiration = 1_790_000_000_000_000_000n;
@@ -114,10 +114,10 @@ test.each([
   expect(request.expiration).toBe(1_790_000_000_000_000_000n);
 });
 
-test("a proposal whose client has been answered is not let out any more", async () => {
+test("does not submit a proposal that has timed out", async () => {
   const { proposals, submitted, become, advance } = proposalsOn("dropped");
-  const answer = proposals.propose(newRequest("PUT", "/1/a"));
-  const noted = expect(answer).rejects.toMatchObject({ errorCode: 300, etcdCause: "began at 0" });
+  const response = proposals.propose(newRequest("PUT", "/1/a"));
+  const noted = expect(response).rejects.toMatchObject({ errorCode: 300, etcdCause: "began at 0" });
   advance(7_000);
   proposals.sweep();
   await noted;
@@ -128,16 +128,16 @@ test("a proposal whose client has been answered is not let out any more", async 
   expect(submitted).toHaveLength(0);
 });
 
-test("a write whose client has gone is not proposed again: that one may have written anew", async () => {
-  const { proposals, submitted, become, inTerm, endTurn } = proposalsOn("ok");
+test("does not retry a write whose client has disconnected", async () => {
+  const { proposals, submitted, become, inTerm, endIteration } = proposalsOn("ok");
   const client = new AbortController();
   const lost = proposals.propose(newRequest("PUT", "/1/lost"), client);
   void proposals.propose(newRequest("PUT", "/1/stays"), new AbortController());
   void proposals.propose(newRequest("QGET", "/1/shared"), client);
   void proposals.propose(newRequest("QGET", "/1/shared"), new AbortController());
-  endTurn();
+  endIteration();
   become("dropped");
-  const owed = proposals.propose(newRequest("PUT", "/1/owed"), client);
+  const unsent = proposals.propose(newRequest("PUT", "/1/owed"), client);
   submitted.length = 0;
 
   client.abort();
@@ -148,10 +148,10 @@ test("a write whose client has gone is not proposed again: that one may have wri
 
   expect(pathsOf(submitted)).toStrictEqual(["/1/stays", "/1/shared"]);
   await expect(lost).rejects.toMatchObject({ errorCode: 300 });
-  await expect(owed).rejects.toMatchObject({ errorCode: 300 });
+  await expect(unsent).rejects.toMatchObject({ errorCode: 300 });
 });
 
-test("a write of a client that waits while its member stops is proposed when there is a leader", () => {
+test("still proposes a waiting write during shutdown", () => {
   const { proposals, submitted, become } = proposalsOn("dropped");
   const client = new AbortController();
   void proposals.propose(newRequest("PUT", "/1/a"), client);
@@ -163,32 +163,32 @@ test("a write of a client that waits while its member stops is proposed when the
   expect(pathsOf(submitted)).toStrictEqual(["/1/a"]);
 });
 
-test("a write that has come while the process stood still is proposed only if its client has not hung up since", async () => {
-  const { proposals, submitted, advance, endTurn } = proposalsOn("ok");
+test("proposes a write received during a process pause only if its client is still connected", async () => {
+  const { proposals, submitted, advance, endIteration } = proposalsOn("ok");
   const [gone, stays, prompt] = [new AbortController(), new AbortController(), new AbortController()];
   advance(2_000);
-  const givenUp = proposals.propose(newRequest("PUT", "/1/given-up"), gone);
+  const cancelled = proposals.propose(newRequest("PUT", "/1/given-up"), gone);
   void proposals.propose(newRequest("PUT", "/1/stays"), stays);
-  endTurn();
+  endIteration();
   expect(submitted).toHaveLength(0);
 
   proposals.sweep();
   const readLater = proposals.propose(newRequest("PUT", "/1/read-later"), gone);
   gone.abort();
-  endTurn();
-  endTurn();
+  endIteration();
+  endIteration();
   proposals.sweep();
   void proposals.propose(newRequest("PUT", "/1/prompt"), prompt);
 
   expect(pathsOf(submitted)).toStrictEqual(["/1/stays", "/1/prompt"]);
-  await expect(givenUp).rejects.toMatchObject({ errorCode: 300 });
+  await expect(cancelled).rejects.toMatchObject({ errorCode: 300 });
   await expect(readLater).rejects.toMatchObject({ errorCode: 300 });
 });
 
 test.each<[Outcome, string]>([
   ["busy", "etcdserver: too many requests are waiting"],
   ["stopped", "etcdserver: server stopped"],
-])("a driver that is %s refuses at once", async (outcome, cause) => {
+])("rejects immediately if the driver is %s", async (outcome, cause) => {
   const { proposals } = proposalsOn(outcome);
 
   await expect(proposals.propose(newRequest("PUT", "/1/a"))).rejects.toMatchObject({ etcdCause: cause });
@@ -198,20 +198,32 @@ test.each<[Outcome, string]>([
 const pathsOf = (submitted: Uint8Array[]): unknown[] =>
   submitted.splice(0).map((data) => decodeRequest(data)?.path);
 
-test("a member without room takes no keys, but what the cluster tells itself and what users may do", async () => {
-  const { proposals, submitted } = proposalsOn("ok", () => false);
-  const refused = expect(proposals.propose(newRequest("PUT", "/1/2/a"))).rejects.toMatchObject({
+test("rejects key writes but allows cluster and auth writes when memory is full", async () => {
+  const { proposals, submitted } = proposalsOn("ok", { admit: () => null });
+  const rejected = expect(proposals.propose(newRequest("PUT", "/1/2/a"))).rejects.toMatchObject({
     etcdCause: expect.stringContaining("nearly full"),
   });
 
   for (const path of ["/0/version", "/2", "/2/enabled"]) void proposals.propose(newRequest("PUT", path));
 
-  await refused;
+  await rejected;
   expect(pathsOf(submitted)).toEqual(["/0/version", "/2", "/2/enabled"]);
 });
 
+test("the memory reserved for a write is released when the write fails", async () => {
+  const released: number[] = [];
+  const { proposals } = proposalsOn("ok", { admit: () => 5_000, release: (bytes) => released.push(bytes) });
+  const response = proposals.propose(newRequest("PUT", "/1/a"));
+  expect(released).toEqual([]);
+
+  proposals.stop();
+
+  await expect(response).rejects.toMatchObject({ errorCode: 300 });
+  expect(released).toEqual([5_000]);
+});
+
 describe("when the leader is lost", () => {
-  test("what it has taken along is proposed again once an entry of a later term is applied, not before", () => {
+  test("retries lost proposals only after an entry of a later term is applied", () => {
     const { proposals, submitted, inTerm } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b", "/1/c"]) void proposals.propose(newRequest("PUT", path));
     submitted.length = 0;
@@ -228,20 +240,20 @@ describe("when the leader is lost", () => {
     expect(submitted).toHaveLength(0);
   });
 
-  test("what the driver gives back is proposed with the next sweep, by its id", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("resubmits returned proposals on the next sweep", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path));
 
     proposals.returned(submitted.splice(0, 1));
     submitted.length = 0;
     proposals.sweep();
     proposals.sweep();
-    endTurn();
+    endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
   });
 
-  test("what a snapshot may contain is never proposed again", () => {
+  test("never retries a proposal that a snapshot may contain", () => {
     const { proposals, submitted, inTerm } = proposalsOn("ok");
     void proposals.propose(newRequest("PUT", "/1/a"));
     inTerm(3);
@@ -254,26 +266,26 @@ describe("when the leader is lost", () => {
     expect(pathsOf(submitted)).toEqual(["/1/b"]);
   });
 
-  test("what has not left when a snapshot comes is in no snapshot, and is proposed", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("submits an unsent proposal after a snapshot", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path));
     proposals.returned(submitted.splice(0, 1));
     submitted.length = 0;
 
     proposals.replacedThrough(2);
     proposals.sweep();
-    endTurn();
+    endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
   });
 
-  test("what went to one that may hand it on in a later term is not proposed again: it would be carried out twice", () => {
-    const { proposals, submitted, inTerm, leaderHeedsTerms } = proposalsOn("ok");
-    leaderHeedsTerms(false);
+  test("does not retry a proposal sent to a leader that may forward it in a later term", () => {
+    const { proposals, submitted, inTerm, setLeaderChecksTerm } = proposalsOn("ok");
+    setLeaderChecksTerm(false);
     for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path));
-    proposals.strayed(submitted[1] ?? new Uint8Array());
+    proposals.sentOutOfOrder(submitted[1] ?? new Uint8Array());
     inTerm(2);
-    leaderHeedsTerms(true);
+    setLeaderChecksTerm(true);
     void proposals.propose(newRequest("PUT", "/1/c"));
     submitted.length = 0;
 
@@ -285,8 +297,8 @@ describe("when the leader is lost", () => {
     expect(pathsOf(submitted)).toEqual(["/1/c"]);
   });
 
-  test("a driver that is full in that moment gets the rest later", () => {
-    const { proposals, submitted, become, inTerm, endTurn } = proposalsOn("ok");
+  test("retries later if the driver is busy", () => {
+    const { proposals, submitted, become, inTerm, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path));
     submitted.length = 0;
     inTerm(2);
@@ -295,20 +307,20 @@ describe("when the leader is lost", () => {
     proposals.termBegan(2);
     become("ok");
     proposals.sweep();
-    endTurn();
+    endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a", "/1/b"]);
     expect(proposals.waiting.size).toBe(2);
   });
 });
 
-test("what a member tells its cluster is no failure while it catches up: only clients count", async () => {
+test("does not count timeouts of internal requests as failures", async () => {
   const { proposals, advance } = proposalsOn("ok");
-  const answers = ["/0/members/1/attributes", "/1/a"].map((path) =>
+  const responses = ["/0/members/1/attributes", "/1/a"].map((path) =>
     proposals.propose(newRequest("PUT", path)),
   );
   const noted = Promise.all(
-    answers.map((answer) => expect(answer).rejects.toMatchObject({ etcdCause: "began at 0" })),
+    responses.map((response) => expect(response).rejects.toMatchObject({ etcdCause: "began at 0" })),
   );
 
   advance(7_000);
@@ -318,15 +330,15 @@ test("what a member tells its cluster is no failure while it catches up: only cl
   expect(proposals.failedCount).toBe(1);
 });
 
-describe("reads through the log", () => {
-  test("of one turn share an entry, those of the next have another", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+describe("quorum reads", () => {
+  test("share one entry per event-loop iteration", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b", "/1/c"]) void proposals.propose(newRequest("QGET", path));
     expect(submitted).toHaveLength(0);
 
-    endTurn();
+    endIteration();
     void proposals.propose(newRequest("QGET", "/1/d"));
-    endTurn();
+    endIteration();
 
     expect(submitted.map((data) => decodeRequest(data)?.path)).toEqual(["/1/a", "/1/d"]);
     const shared = proposals.take(1);
@@ -335,25 +347,25 @@ describe("reads through the log", () => {
     expect(proposals.take(2)?.joined).toBeNull();
   });
 
-  test("join none that has been proposed: what was written since would be missing", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("do not join a submitted entry, which could miss later writes", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     void proposals.propose(newRequest("QGET", "/1/a"));
-    endTurn();
+    endIteration();
     void proposals.propose(newRequest("PUT", "/1/a"));
 
     void proposals.propose(newRequest("QGET", "/1/a"));
-    endTurn();
+    endIteration();
 
     expect(submitted.map((data) => decodeRequest(data)?.method)).toEqual(["QGET", "PUT", "QGET"]);
   });
 
-  test("end together when nobody answers, and all are counted", async () => {
-    const { proposals, endTurn, advance } = proposalsOn("ok");
-    const answers = ["/1/a", "/1/b"].map((path) => proposals.propose(newRequest("QGET", path)));
-    endTurn();
+  test("time out together and are all counted", async () => {
+    const { proposals, endIteration, advance } = proposalsOn("ok");
+    const responses = ["/1/a", "/1/b"].map((path) => proposals.propose(newRequest("QGET", path)));
+    endIteration();
     expect(proposals.waiting.size).toBe(2);
     const noted = Promise.all(
-      answers.map((answer) => expect(answer).rejects.toMatchObject({ etcdCause: "began at 0" })),
+      responses.map((response) => expect(response).rejects.toMatchObject({ etcdCause: "began at 0" })),
     );
 
     advance(7_000);
@@ -364,40 +376,40 @@ describe("reads through the log", () => {
     expect(proposals.waiting.size).toBe(0);
   });
 
-  test("join none that has timed out within its turn", () => {
-    const { proposals, submitted, endTurn, advance } = proposalsOn("ok");
+  test("do not join an entry that has timed out", () => {
+    const { proposals, submitted, endIteration, advance } = proposalsOn("ok");
     proposals.propose(newRequest("QGET", "/1/a")).catch(() => undefined);
-    advance(7_000); // the process stood still
+    advance(7_000); // the process was paused
     proposals.sweep();
 
     void proposals.propose(newRequest("QGET", "/1/b"));
-    endTurn();
+    endIteration();
 
     expect(submitted.map((data) => decodeRequest(data)?.path)).toEqual(["/1/b"]);
   });
 
-  test("are refused together by a driver that is busy", async () => {
-    const { proposals, endTurn } = proposalsOn("busy");
-    const answers = ["/1/a", "/1/b"].map((path) => proposals.propose(newRequest("QGET", path)));
+  test("are rejected together by a busy driver", async () => {
+    const { proposals, endIteration } = proposalsOn("busy");
+    const responses = ["/1/a", "/1/b"].map((path) => proposals.propose(newRequest("QGET", path)));
     const noted = Promise.all(
-      answers.map((answer) =>
-        expect(answer).rejects.toMatchObject({ etcdCause: expect.stringContaining("too many requests") }),
+      responses.map((response) =>
+        expect(response).rejects.toMatchObject({ etcdCause: expect.stringContaining("too many requests") }),
       ),
     );
 
-    endTurn();
+    endIteration();
 
     await noted;
   });
 
-  test("are proposed no more when the member stops before the end of the turn", async () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("are not submitted if the member stops first", async () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     const noted = expect(proposals.propose(newRequest("QGET", "/1/a"))).rejects.toMatchObject({
       etcdCause: "etcdserver: server stopped",
     });
 
     proposals.stop();
-    endTurn();
+    endIteration();
 
     await noted;
     expect(submitted).toHaveLength(0);
@@ -405,59 +417,59 @@ describe("reads through the log", () => {
 });
 
 describe("when a connection to the leader breaks", () => {
-  test("what was lost with it is proposed again once a mark behind it is applied, not before", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("retries lost proposals only after a later mark is applied", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b", "/1/c"]) void proposals.propose(newRequest("PUT", path));
     submitted.length = 0;
 
-    proposals.wayReopened();
+    proposals.onLeaderReconnected();
     const [mark] = submitted.splice(0).map((data) => decodeRequest(data));
     void proposals.propose(newRequest("PUT", "/1/behind-the-mark"));
     expect(mark).toMatchObject({ method: "SYNC", time: 0n });
     expect(pathsOf(submitted)).toEqual(["/1/behind-the-mark"]);
     proposals.take(2); // one of them was not lost
-    endTurn();
+    endIteration();
     expect(submitted).toHaveLength(0);
     proposals.take(mark?.idLow ?? 0);
-    endTurn();
+    endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a", "/1/c"]);
     proposals.take(mark?.idLow ?? 0);
-    endTurn();
+    endIteration();
     expect(submitted).toHaveLength(0);
   });
 
-  test("what has left once more behind the mark is not lost with what was before it", () => {
-    const { proposals, submitted, endTurn } = proposalsOn("ok");
+  test("does not retry a proposal that was resent after the mark", () => {
+    const { proposals, submitted, endIteration } = proposalsOn("ok");
     void proposals.propose(newRequest("PUT", "/1/a"));
     const first = submitted.splice(0);
 
-    proposals.wayReopened();
+    proposals.onLeaderReconnected();
     const [mark] = submitted.splice(0).map((data) => decodeRequest(data));
     proposals.returned(first);
     proposals.sweep();
-    endTurn();
+    endIteration();
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
     proposals.take(mark?.idLow ?? 0);
-    endTurn();
+    endIteration();
 
     expect(submitted).toHaveLength(0);
   });
 
-  test("what went by itself, or behind a mark that did, is not lost before the term ends", () => {
-    const { proposals, submitted, endTurn, inTerm } = proposalsOn("ok");
+  test("retries an out-of-order proposal only when the term ends", () => {
+    const { proposals, submitted, endIteration, inTerm } = proposalsOn("ok");
     void proposals.propose(newRequest("PUT", "/1/a"));
-    for (const data of submitted.splice(0)) proposals.strayed(data);
-    proposals.wayReopened();
-    expect(submitted).toHaveLength(0); // there is nothing that a mark could tell of
+    for (const data of submitted.splice(0)) proposals.sentOutOfOrder(data);
+    proposals.onLeaderReconnected();
+    expect(submitted).toHaveLength(0); // no proposal needs a mark
 
     void proposals.propose(newRequest("PUT", "/1/b"));
     submitted.length = 0;
-    proposals.wayReopened();
+    proposals.onLeaderReconnected();
     const [mark = new Uint8Array()] = submitted.splice(0);
-    proposals.strayed(mark);
+    proposals.sentOutOfOrder(mark);
     proposals.take(decodeRequest(mark)?.idLow ?? 0);
-    endTurn();
+    endIteration();
     expect(submitted).toHaveLength(0);
 
     inTerm(2);
@@ -465,11 +477,47 @@ describe("when a connection to the leader breaks", () => {
     expect(pathsOf(submitted)).toEqual(["/1/a", "/1/b"]);
   });
 
-  test("there is no mark where nobody waits", () => {
+  test("sends no mark if nothing is pending", () => {
     const { proposals, submitted } = proposalsOn("ok");
 
-    proposals.wayReopened();
+    proposals.onLeaderReconnected();
 
     expect(submitted).toHaveLength(0);
+  });
+});
+
+describe("if no proposal is applied", () => {
+  test("a mark finds the request that the leader dropped, and it is proposed again", () => {
+    const { proposals, submitted, advance, endIteration } = proposalsOn("ok");
+    void proposals.propose(newRequest("PUT", "/1/a"));
+    submitted.length = 0;
+
+    advance(500);
+    proposals.sweep();
+    proposals.sweep();
+    const marks = submitted.splice(0).map((data) => decodeRequest(data));
+    expect(marks).toMatchObject([{ method: "SYNC", time: 0n }]);
+    proposals.take(marks[0]?.idLow ?? 0);
+    endIteration();
+
+    expect(pathsOf(submitted)).toEqual(["/1/a"]);
+  });
+
+  test("the member stays stalled after the request times out, until a probe is applied", async () => {
+    const { proposals, submitted, advance } = proposalsOn("ok");
+    const response = proposals.propose(newRequest("PUT", "/1/a"));
+    advance(7_000);
+    proposals.sweep();
+    await expect(response).rejects.toMatchObject({ errorCode: 300 });
+    submitted.length = 0;
+
+    advance(500);
+    proposals.sweep();
+    expect(proposals.stalledMs).toBe(7_500);
+    proposals.take(decodeRequest(submitted.pop() ?? new Uint8Array())?.idLow ?? 0);
+    advance(60_000);
+    proposals.sweep();
+
+    expect([proposals.stalledMs, submitted]).toEqual([0, []]);
   });
 });

@@ -1,52 +1,59 @@
-// Requests on their way through the log: given an id, encoded, proposed, waited for, and answered
-// by the applier or by the clock.
+// Manages proposals: assigns an ID, encodes and submits each request, and waits until it is applied or times
+// out.
 //
-// A change of the leader loses what the old one had not given to a majority; clients need not notice. Repeating a
-// write too early would carry it out twice, because the new leader may still commit the first copy. But a proposal
-// gets into the log in the term in which it was made or not at all, and the log's terms never fall. So as soon as an
-// entry of a later term is applied here (each leader begins with one) whatever was proposed before it and has not been
-// applied is lost for good, and is proposed again. No write is carried out twice, and nobody waits for a dead leader.
+// A leader change loses uncommitted proposals, which are retried transparently. Retrying too early could
+// apply a write twice, because the new leader may still commit the first copy. But a proposal enters the raft
+// log in the term in which it was made or not at all, and terms in the log never decrease. So once an entry
+// of a later term is applied (every leader appends one), earlier unapplied proposals are definitely lost and
+// safe to retry.
 //
-// Only for who still waits, though: a client that has given up asks another member, and the newer of its writes must not be
-// undone by the older.
+// A write is retried only if its client is still connected. Otherwise it could overwrite that client's retry
+// on another member.
 //
-// A connection to the leader that breaks while both live loses proposals, too, and no new term tells. But they reach the
-// leader in the order in which they leave. So when there is a connection again, an entry without effect follows them, a
-// mark: whatever left before it and has not been applied when it is, is lost for good as well.
+// A broken connection to the leader also loses proposals, without a term change. Proposals reach the leader
+// in order, so after reconnecting the member proposes a no-op entry, called a mark. Any earlier proposal that
+// is still pending when the mark is applied is definitely lost too.
 //
 // Hot path: `propose`, one call per write.
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
-import { checkedRequest } from "./checked-request.ts";
-import { givenUpError, hasGone } from "./given-up.ts";
+import { validateRequest } from "./validate-request.ts";
+import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "./request-codec.ts";
 import { newRequest, type Request } from "./request.ts";
-import type { Asker, Result } from "../server-api.ts";
+import type { RequestContext, Result } from "../server-api.ts";
 import { Wait, type Sent, type Waiters } from "./wait.ts";
 
-/** Requests that may wait at once; one more is refused, because memory is finite and the client will time out anyway. */
+/** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
 
 const TWO_32 = 0x1_0000_0000;
 
-/** Clocks that are closer than this count as equal; from here on the transport warns of them. */
+/** Clock skew up to this is ignored. Above it, the transport logs a warning. */
 const CLOCKS_DIFFER_MS = 1_000;
 
-/** So long without a sweep, of which there are several in a second, and the process stood still. */
-const STANDSTILL_MS = 500;
+/** Sweeps run several times per second, so a longer gap means that the process was paused. */
+const PAUSE_THRESHOLD_MS = 500;
+
+/** If none of this member's proposals is applied for this long, a mark checks whether they were lost. */
+const PROBE_AFTER_MS = 500;
 
 const NANOS_PER_MS = 1_000_000n;
 
-/** Instead of a term, for a request that is in no log yet. Terms begin at 1. */
+/** Placeholder term for a request that has not been submitted. Real terms start at 1. */
 const IN_NO_TERM = 0;
 
-/** Added to the term of what a mark says nothing about: it ends with that term, too. */
-const STRAYED = 0.5;
+/**
+ * Added to the recorded term of a proposal that was sent out of order. A mark covers only proposals whose
+ * term equals the current one, so it skips this proposal. A term change covers all lower terms, so it does
+ * not.
+ */
+const OUT_OF_ORDER = 0.5;
 
-/** An entry without effect, and the ids of what has left before it and not since. */
+/** A no-op entry, and the IDs of the proposals last sent before it. */
 interface Mark {
   readonly suffix: number;
   readonly before: Set<number>;
@@ -55,45 +62,55 @@ interface Mark {
 export interface ProposalsDeps {
   readonly ids: IdGenerator;
   readonly timeoutMs: number;
-  /** Monotonic milliseconds. */
+  /** Returns monotonic milliseconds. */
   readonly now: () => number;
-  /** Proposes in the present term or not at all. */
+  /** Submits an entry to raft. The entry must be appended in the current term or dropped. */
   readonly submit: (data: Uint8Array) => SubmitOutcome;
-  /** The present term of raft. */
+  /** Returns the current raft term. */
   readonly term: () => number;
   /**
-   * Whether the leader takes a proposal in the term in which it was made or not at all; always, if left out. Another one
-   * may hand it on to the next leader much later, so nothing that went to it is repeated.
+   * Whether the leader drops proposals made in another term. Default: true. A leader without this check may
+   * forward a proposal to its successor much later, so proposals sent to it are never retried.
    */
-  readonly isTermHeeded?: () => boolean;
-  /** Calls back when everything that can be read from sockets now has been read. */
+  readonly leaderChecksTerm?: () => boolean;
+  /** Runs the callback after pending socket input has been read. */
   readonly defer: (callback: () => void) => void;
-  /** Why a request that began at `startMs` has had no answer, in etcd's words. */
+  /** Returns etcd's timeout message for a request that started at `startMs`. */
   readonly timeoutCause: (startMs: number) => string;
-  /** Whether there is memory for what a write brings; always, if left out. */
-  readonly hasRoom?: (request: Request) => boolean;
-  /** How far the clock by which requests say when something expires is behind the one that ends it; not at all, if left out. */
+  /** Reserves memory for a write, as `MemoryBudget.admit` does. If omitted, every write is admitted. */
+  readonly admit?: (request: Request) => number | null;
+  /** Releases a reservation of `admit`. */
+  readonly release?: (reservedBytes: number) => void;
+  /** How far the local clock lags behind the clock that expires keys. Default: 0. */
   readonly clockBehindMs?: () => number;
 }
 
-/** The proposals of one member that wait for their entry to be applied. */
+/** The pending proposals of one member. */
 export class Proposals {
   readonly waiting: Wait<Request, Result> = new Wait();
-  /** From proposal to application, of entries: reads that share one count once. */
+  /** Time from proposal to apply. Reads that share an entry count once. */
   readonly durations: DurationHistogram = slowHistogram();
-  /** Those of clients that had no answer in time. */
+  /** Number of client requests that timed out. */
   failedCount: number = 0;
   readonly #deps: ProposalsDeps;
-  /** Whether there may be some in no term. */
-  #isOwing = false;
-  /** The mark on its way, and what has left before it. */
+  /** Whether any request may be waiting to be submitted. */
+  #hasUnsent = false;
+  /** The mark in flight. */
   #mark: Mark | null = null;
-  /** The entry that the reads of this turn share, as long as more may join; -1: none. */
+  /**
+   * The ID suffix of the entry that this event-loop iteration's quorum reads share, or -1 if there is none.
+   */
   #sharedSuffix = -1;
-  /** When the last sweep was, or the start. */
+  /** Time of the last sweep, initially the start time. */
   #sweptMs: number;
-  /** Whether the process had stood still before the last sweep: much of what has come meanwhile is read after it. */
-  #hasStoodStill = false;
+  /**
+   * Whether the last sweep detected a process pause. Requests sent during the pause keep arriving after that
+   * sweep, so they too need the disconnect check.
+   */
+  #wasPaused = false;
+  /** Since when this member has waited for any of its proposals to be applied; Infinity if it is not waiting. */
+  #stalledSinceMs = Number.POSITIVE_INFINITY;
+  #probedMs = Number.NEGATIVE_INFINITY;
   #stopped = false;
 
   constructor(deps: ProposalsDeps) {
@@ -102,146 +119,176 @@ export class Proposals {
   }
 
   /**
-   * Proposes a request and waits until it is applied here.
-   *
-   * While no leader is known the proposal waits and goes out when there is one, as long as its client waits.
-   * One that is lost with its leader is proposed again. `asker` tells whether the client does; always, if left out.
-   *
-   * Reads of one turn share an entry. That is linearizable as well: each of them came before
-   * the entry was proposed and is carried out where it is applied.
-   *
-   * @throws {EtcdError} as a rejection: what the store refused, or 300 on timeout, shutdown or overload.
-   * @throws {TypeError} as `checkedRequest`.
+   * How long this member has been proposing without any of its proposals being applied; 0 if it is not waiting.
+   * Keeps growing after the requests time out, until a probe is applied.
    */
-  propose(request: Request, asker: Asker | null = null): Promise<Result> {
-    const { ids } = this.#deps;
+  get stalledMs(): number {
+    return Math.max(0, this.#deps.now() - this.#stalledSinceMs);
+  }
+
+  /**
+   * Proposes a request and waits until it is applied locally.
+   *
+   * If there is no leader, the proposal waits for one. If it is lost in a leader change, it is retried. In
+   * both cases it is cancelled instead if `caller` has disconnected.
+   *
+   * Quorum reads of one event-loop iteration share an entry. This is linearizable, because each read arrives
+   * before the entry is proposed and executes when it is applied.
+   *
+   * @throws {EtcdError} as a rejection: a store error, or 300 on timeout, shutdown or overload.
+   * @throws {TypeError} like `validateRequest`.
+   */
+  propose(request: Request, caller: RequestContext | null = null): Promise<Result> {
+    const { ids, admit } = this.#deps;
     if (this.#stopped) return Promise.reject(stoppedError());
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
     }
-    if (bringsValue(request) && this.#deps.hasRoom?.(request) === false) return Promise.reject(fullError());
     const isRead = request.method === "QGET";
-    const own = checkedRequest(request);
-    // The one that was shared may have timed out before the end of its turn, if the process stood still.
+    const own = validateRequest(request);
+    const reservedBytes = admit !== undefined && bringsValue(own) ? admit(own) : 0;
+    if (reservedBytes === null) return Promise.reject(fullError());
+    // If the process was paused, the shared entry may have timed out within its iteration.
     if (isRead && this.waiting.has(this.#sharedSuffix))
       return this.waiting.join(this.#sharedSuffix, own, this.#deps.now());
     const suffix = ids.nextSuffix();
     request.idHigh = own.idHigh = ids.high(suffix);
     request.idLow = own.idLow = suffix % TWO_32;
-    if (own.expiration !== 0n) own.expiration = this.inTime(own.expiration);
-    const answer = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : asker); // others share reads
+    if (own.expiration !== 0n) own.expiration = this.adjustForClockSkew(own.expiration);
+    // Register a read without its caller: other callers share the entry, so one disconnect must not cancel
+    // it.
+    const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller);
+    if (reservedBytes > 0) this.#releaseWhenSettled(result, reservedBytes);
     if (isRead) this.#share(suffix, own);
-    else if (asker !== null && (this.#hasStoodStill || this.#isSweepOverdue()))
-      this.#submitIfWanted(suffix, own, asker);
+    else if (caller !== null && (this.#wasPaused || this.#isSweepOverdue()))
+      this.#submitIfWanted(suffix, own, caller);
     else this.#submit(suffix, own);
-    return answer;
+    return result;
   }
 
-  /** Takes those who wait for `suffix` out, because its entry is being applied; null if nobody here does. */
+  /** Removes and returns the waiters for an entry that is being applied, or null if there are none. */
   take(suffix: number): Waiters<Request, Result> | null {
     if (suffix === this.#mark?.suffix) this.#markApplied(this.#mark);
     const waiter = this.waiting.take(suffix);
-    if (waiter !== null) this.durations.observe((this.#deps.now() - waiter.startMs) / 1_000);
+    const nowMs = this.#deps.now();
+    if (waiter !== null) this.durations.observe((nowMs - waiter.startMs) / 1_000);
+    this.#stalledSinceMs = this.waiting.size > 0 ? nowMs : Number.POSITIVE_INFINITY;
     return waiter;
   }
 
-  /** There is a leader: proposes what is in no log yet. */
+  /** Submits the waiting requests now that a leader is known. */
   leaderKnown(): void {
-    this.#isOwing = false;
+    this.#hasUnsent = false;
     this.#repeatThoseBefore(IN_NO_TERM + 1);
   }
 
   /**
-   * There is a way to the leader again, perhaps after one that has broken. Proposals must leave in the order in which
-   * they were submitted, and those that have not left be `returned`.
+   * Handles a new connection to the leader. The driver must send proposals in order and pass unsent ones to
+   * `returned`.
    */
-  wayReopened(): void {
-    if (this.#isOwing) this.leaderKnown();
+  onLeaderReconnected(): void {
+    if (this.#hasUnsent) this.leaderKnown();
     const before = this.waiting.sentAt(this.#deps.term());
-    if (before.length === 0 || this.#stopped) return;
-    const { ids } = this.#deps;
-    const suffix = ids.nextSuffix();
-    // It expires what should have expired by 1970, on members of etcd too.
-    const request = newRequest("SYNC", "");
-    request.idHigh = ids.high(suffix);
-    request.idLow = suffix % TWO_32;
-    if (this.#deps.submit(encodeRequest(request)) === "ok") this.#mark = { suffix, before: new Set(before) };
+    if (before.length > 0) this.#submitMark(before);
   }
 
-  /** An entry of `term` was applied, the first one: what was proposed in older terms and still waits is lost. */
+  /** Retries the proposals of older terms, after the first entry of `term` was applied. */
   termBegan(term: number): void {
     this.#repeatThoseBefore(term);
   }
 
-  /** The driver gives back what it has not proposed. */
+  /** Requeues proposals that the driver did not send. */
   returned(data: readonly Uint8Array[]): void {
     for (const bytes of data) {
       const suffix = this.#suffixOf(bytes);
-      if (suffix >= 0) this.#owe(suffix);
+      if (suffix >= 0) this.#requeue(suffix);
     }
   }
 
-  /** One goes to the leader by itself, and may be overtaken: no mark says that it is lost, only the end of the term. */
-  strayed(data: Uint8Array): void {
+  /**
+   * Records that a proposal was sent out of order. Only a term change, not a mark, can prove that it was
+   * lost.
+   */
+  sentOutOfOrder(data: Uint8Array): void {
     const suffix = this.#suffixOf(data);
     if (suffix < 0) return;
     if (suffix === this.#mark?.suffix) this.#mark = null;
     this.#mark?.before.delete(suffix);
-    this.#sent(suffix, this.#deps.term() + STRAYED);
+    this.#sent(suffix, this.#deps.term() + OUT_OF_ORDER);
   }
 
   /**
-   * A snapshot has taken the place of entries up to `term`. What was proposed until then may be in it, so it must
-   * not be proposed again; its answer is not known here. What is in no log yet still has its turn.
+   * Handles a snapshot that replaces entries up to `term`. It may contain earlier proposals, so their outcome
+   * is unknown and they are never retried. Unsent requests are still submitted.
    */
   replacedThrough(term: number): void {
-    const owed = new Set(this.waiting.sentAt(IN_NO_TERM));
+    const unsent = new Set(this.waiting.sentAt(IN_NO_TERM));
     for (const { id } of this.waiting.sentBefore(term + 1))
-      if (!owed.has(id)) this.waiting.sent(id, Number.POSITIVE_INFINITY);
+      if (!unsent.has(id)) this.waiting.sent(id, Number.POSITIVE_INFINITY);
   }
 
-  /** Ends the waits that have lasted too long, and proposes what was given back. To be called several times a second. */
+  /** Expires timed-out requests and resubmits returned ones. Must be called several times per second. */
   sweep(): void {
     const { now, timeoutMs, timeoutCause } = this.#deps;
-    this.#hasStoodStill = this.#isSweepOverdue();
+    this.#wasPaused = this.#isSweepOverdue();
     this.#sweptMs = now();
     this.waiting.expire(now() - timeoutMs, (waiter) => {
-      // A member that catches up for long publishes itself in vain meanwhile, and no client is the worse for it.
+      // A member's attempts to publish itself time out during a long catch-up, without affecting clients.
       if (!isOfCluster(waiter.value)) this.failedCount++;
       return raftError(timeoutCause(waiter.startMs));
     });
-    // After what clients have sent while this process stood still.
-    if (this.#isOwing) this.#deps.defer(() => this.leaderKnown());
+    // Deferred, so that input received during a process pause is read first.
+    if (this.#hasUnsent) this.#deps.defer(() => this.leaderKnown());
+    if (now() - Math.max(this.#stalledSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
+    this.#probedMs = now();
+    this.#submitMark(this.waiting.sentAt(this.#deps.term()));
   }
 
-  /** Answers everyone who waits that the server stops, and everyone who comes later. */
+  /** Rejects all pending and future requests. */
   stop(): void {
     this.#stopped = true;
     this.waiting.rejectAll(stoppedError);
   }
 
   /**
-   * An instant of this member's clock, in nanoseconds, by the clocks of the others where those are ahead.
+   * Converts a local time in nanoseconds to the peers' clocks, if they are ahead.
    *
-   * A virtual machine that was suspended has the clock of then, perhaps for hours. Whatever has a shorter time to live would be
-   * over when it comes, each time that its client renews it.
+   * A resumed VM can lag by hours. Without this, keys with a shorter TTL would expire on arrival at every
+   * renewal.
    */
-  inTime(instant: bigint): bigint {
+  adjustForClockSkew(instant: bigint): bigint {
     const behindMs = this.#deps.clockBehindMs?.() ?? 0;
     if (behindMs <= CLOCKS_DIFFER_MS) return instant;
     return BigInt.asIntN(64, instant + BigInt(Math.round(behindMs)) * NANOS_PER_MS);
   }
 
-  /** -1: none of ours. */
+  #releaseWhenSettled(result: Promise<Result>, reservedBytes: number): void {
+    const release = (): void => this.#deps.release?.(reservedBytes);
+    result.then(release, release);
+  }
+
+  /** Returns -1 for another member's request. */
   #suffixOf(data: Uint8Array): number {
     const halves = new Uint32Array(2);
     return peekRequestId(data, halves) ? this.#deps.ids.ownSuffix(halves[0] ?? 0, halves[1] ?? 0) : -1;
   }
 
-  /** From inside the loop nothing can be proposed; in the next turn it can. */
+  /** Proposes a no-op entry. Any request in `before` that still waits when it is applied has been lost. */
+  #submitMark(before: readonly number[]): void {
+    if (this.#stopped) return;
+    const { ids } = this.#deps;
+    const suffix = ids.nextSuffix();
+    // A SYNC at time 0 expires nothing, on etcd members too.
+    const request = newRequest("SYNC", "");
+    request.idHigh = ids.high(suffix);
+    request.idLow = suffix % TWO_32;
+    if (this.#deps.submit(encodeRequest(request)) === "ok") this.#mark = { suffix, before: new Set(before) };
+  }
+
+  /** Retries in the next iteration, because proposing from within the apply loop is not allowed. */
   #markApplied(mark: Mark): void {
     this.#deps.defer(() => {
-      if (this.#mark !== mark) return; // a later one has the same before it
+      if (this.#mark !== mark) return; // a later mark covers the same proposals
       this.#mark = null;
       const known = this.waiting.sentBefore(Number.POSITIVE_INFINITY);
       this.#repeat(known.filter(({ id }) => mark.before.has(id)));
@@ -260,33 +307,33 @@ export class Proposals {
     this.#repeat(this.waiting.sentBefore(term));
   }
 
-  /** To be called when what clients have sent was read: one that has gone may have written anew elsewhere. */
+  /** Resubmits lost proposals. Pending socket input must have been read, so that disconnects are known. */
   #repeat(lost: readonly Sent<Request>[]): void {
-    let isTaken = true; // after the first refusal the others would fare no better
-    for (const { id, value, asker } of lost) {
-      if (asker !== null && hasGone(asker)) {
-        this.waiting.reject(id, givenUpError);
+    let isTaken = true; // after one rejection, the rest would be rejected too
+    for (const { id, value, caller } of lost) {
+      if (caller !== null && isCancelled(caller)) {
+        this.waiting.reject(id, cancelledError);
         continue;
       }
       isTaken = isTaken && this.#offer(id, value) === "ok";
-      if (!isTaken) this.#owe(id);
+      if (!isTaken) this.#requeue(id);
     }
   }
 
   #isSweepOverdue(): boolean {
-    return this.#deps.now() - this.#sweptMs > STANDSTILL_MS;
+    return this.#deps.now() - this.#sweptMs > PAUSE_THRESHOLD_MS;
   }
 
   /**
-   * For what has come while the process stood still: its client may have given up since, and written anew elsewhere. That it
-   * has hung up is read from its socket one turn after the request.
+   * Submits a write that arrived during a process pause, unless its client has disconnected and may have
+   * retried elsewhere. The disconnect is read one iteration after the request.
    */
-  #submitIfWanted(suffix: number, request: Request, asker: Asker): void {
+  #submitIfWanted(suffix: number, request: Request, caller: RequestContext): void {
     const { defer } = this.#deps;
     defer(() =>
       defer(() => {
         if (!this.waiting.has(suffix)) return;
-        if (hasGone(asker)) this.waiting.reject(suffix, givenUpError);
+        if (isCancelled(caller)) this.waiting.reject(suffix, cancelledError);
         else this.#submit(suffix, request);
       }),
     );
@@ -294,45 +341,47 @@ export class Proposals {
 
   #submit(suffix: number, request: Request): void {
     const outcome = this.#offer(suffix, request);
-    if (outcome === "dropped") this.#owe(suffix);
+    if (outcome === "dropped") this.#requeue(suffix);
     else if (outcome !== "ok")
       this.waiting.reject(suffix, outcome === "busy" ? overloadedError : stoppedError);
   }
 
   #offer(suffix: number, request: Request): SubmitOutcome {
-    this.#mark?.before.delete(suffix); // it leaves behind the mark
+    this.#mark?.before.delete(suffix); // it is now sent after the mark
     const outcome = this.#deps.submit(encodeRequest(request));
-    if (outcome === "ok") this.#sent(suffix, this.#deps.term());
+    if (outcome !== "ok") return outcome;
+    this.#sent(suffix, this.#deps.term());
+    if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
     return outcome;
   }
 
   #sent(suffix: number, when: number): void {
-    this.waiting.sent(suffix, this.#deps.isTermHeeded?.() === false ? Number.POSITIVE_INFINITY : when);
+    this.waiting.sent(suffix, this.#deps.leaderChecksTerm?.() === false ? Number.POSITIVE_INFINITY : when);
   }
 
-  #owe(suffix: number): void {
+  #requeue(suffix: number): void {
     this.#mark?.before.delete(suffix);
     this.waiting.sent(suffix, IN_NO_TERM);
-    this.#isOwing = true;
+    this.#hasUnsent = true;
   }
 }
 
 /**
- * What the cluster writes for itself is small, and it must go on. So must changes of users and roles: whoever fills the
- * memory may have to lose a right first.
+ * Reports whether a write counts against the memory budget. Cluster writes are small and essential. Auth
+ * writes are exempt so that a client that fills the memory can have its permissions revoked.
  */
 function bringsValue(request: Request): boolean {
   const { method, path } = request;
   return (method === "PUT" || method === "POST") && !isOfCluster(request) && !path.startsWith("/2");
 }
 
-/** Whether a member asks on its own accord. */
+/** Reports whether a request is internal to the cluster. */
 function isOfCluster({ path }: Request): boolean {
   return path.startsWith("/0/");
 }
 
 function fullError(): EtcdError {
-  return raftError("etcdserver: the memory of this member is nearly full: remove keys, or give it more");
+  return raftError("etcdserver: memory is nearly full: delete keys or raise the memory limit of the members");
 }
 
 function overloadedError(): EtcdError {

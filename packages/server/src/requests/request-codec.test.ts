@@ -11,7 +11,7 @@ const unhex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text.repl
 const VERSION_PUT = unhex(`0882a093cbafc0e8f542 1203505554 1a0a2f302f76657273696f6e 2205322e332e30
   2800 3200 3800 4800 5000 5800 6000 6800 7000 7800 800100`);
 
-test("the bytes are those etcd writes", () => {
+test("encodes the same bytes as etcd", () => {
   const request = newRequest("PUT", "/0/version");
   request.val = "2.3.0";
   const id = 0x42eb_a005_f964_d002n;
@@ -28,7 +28,7 @@ test("the bytes are those etcd writes", () => {
   expect(hex(encodeRequest(decoded as Request))).toBe(hex(VERSION_PUT));
 });
 
-test("a request inside a record of the v3 API is found, and a record without one is told apart", () => {
+test("unwraps a v2 request from a v3 record, and returns null if there is none", () => {
   const inner = VERSION_PUT;
   const wrapped = new Uint8Array([0x08, 0x01, 0x12, inner.length, ...inner]);
 
@@ -67,7 +67,7 @@ const requests: fc.Arbitrary<Request> = fc.record({
   refresh: fc.constantFrom(true, false, null),
 });
 
-test("every request decodes to itself, and its id can be read alone", () => {
+test("every request round-trips, and its ID can be peeked", () => {
   fc.assert(
     fc.property(requests, (request) => {
       const bytes = encodeRequest(request);
@@ -87,7 +87,7 @@ test("a value larger than the scratch buffer is encoded whole", () => {
   expect(decodeRequest(encodeRequest(request))?.val).toBe(request.val);
 });
 
-test("no bytes crash the decoder other than with its own error", () => {
+test("arbitrary input throws only E_CODEC", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       try {

@@ -1,26 +1,27 @@
-// Requests as the bytes of a log entry: etcd's `Request`, field for field.
+// Protobuf codec for etcd's `Request`, the payload of a raft entry.
 //
-// Hot path. One encode per write, one decode per entry that another member proposed. Scalars are
-// written even when zero, optional fields only when given, so that the bytes equal etcd's.
+// Hot path: one encode per write, and one decode per entry from another member. To match etcd's bytes,
+// scalars are written even if zero and optional fields only if set.
 
 import { Buffer, isUtf8 } from "node:buffer";
 import { Reader, Slab } from "@kv/raft/codec";
 import { bytesToText, textToBytes } from "@kv/store";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";
 
-// Every field but the four texts: tags, ten varints of at most ten bytes, flags, and four lengths.
+// Upper bound for everything but the four strings: tags, ten varints of up to ten bytes, flags and four
+// lengths.
 const FIXED_FIELDS_MAX_BYTES = 160;
 const UTF8_BYTES_PER_UNIT_MAX = 3;
 const SCRATCH_BYTES = 64 * 1024;
-/** Looking whether it is UTF-8 costs less than decoding it in vain. */
+/** From this size, validating UTF-8 first is cheaper than a wasted decode. */
 const LONG_TEXT_BYTES = 65_536;
-/** Of a text as long as this it is worth counting the bytes. */
+/** From this length, count the bytes of a string instead of estimating them. */
 const COUNTED_UNITS = 4_096;
 
 const slab = new Slab();
 const scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES);
 
-/** The bytes of a request, for long: they stay in the raft log. */
+/** Encodes a request. The result is long-lived, because it stays in the raft log. */
 export function encodeRequest(request: Request): Uint8Array {
   const bound =
     FIXED_FIELDS_MAX_BYTES +
@@ -55,17 +56,17 @@ export function encodeRequest(request: Request): Uint8Array {
     out[at++] = 0x88;
     at = putFlag(out, at, 0x01, request.refresh);
   }
-  if (out !== scratch && at > out.length / 2) return out.subarray(0, at); // made for this one alone
+  if (out !== scratch && at > out.length / 2) return out.subarray(0, at); // a dedicated buffer needs no copy
   const bytes = slab.cut(at);
   out.copy(bytes, 0, 0, at);
   return bytes;
 }
 
 /**
- * Reads a request. An entry of a 3.x log wraps it in field 2 of an outer record: that is looked into.
+ * Decodes a request. Also accepts etcd 3.x entries, which wrap it in field 2 of an outer message.
  *
- * @returns null when the bytes hold no v2 request (an entry of the v3 API).
- * @throws {RaftError} `E_CODEC` when they are no protobuf at all.
+ * @returns null if the entry has no v2 request (a v3 API entry).
+ * @throws {RaftError} `E_CODEC` if the bytes are not valid protobuf.
  */
 export function decodeRequest(bytes: Uint8Array): Request | null {
   const request = readRequest(bytes);
@@ -74,7 +75,7 @@ export function decodeRequest(bytes: Uint8Array): Request | null {
   return nested === null ? null : readRequest(nested);
 }
 
-/** The two halves of the id alone, or null when the first field is something else. `out` receives [high, low]. */
+/** Reads only the ID into `out` as [high, low]. Returns false if the first field is not an ID. */
 export function peekRequestId(bytes: Uint8Array, out: Uint32Array): boolean {
   if (bytes.length < 2 || bytes[0] !== 0x08) return false;
   let low = 0;
@@ -102,7 +103,7 @@ function readRequest(bytes: Uint8Array): Request | null {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   let method: RequestMethod | null = null;
   while (reader.next()) {
-    // Fields come in ascending order; a record of the v3 API has none of our methods in field 2.
+    // Fields are in ascending order, and a v3 entry has no v2 method in field 2.
     if (reader.field > 2 && method === null) return null;
     switch (reader.field) {
       case 1:
@@ -166,7 +167,7 @@ function readRequest(bytes: Uint8Array): Request | null {
   return method === null ? null : request;
 }
 
-/** Compared byte by byte: a text would have to be made, and looked up. */
+/** Matches the method bytewise, to avoid allocating a string. */
 function readMethod(reader: Reader, view: Buffer): RequestMethod | null {
   const start = reader.bytesStart();
   const length = reader.position - start;
@@ -179,7 +180,7 @@ function readMethod(reader: Reader, view: Buffer): RequestMethod | null {
   return null;
 }
 
-/** The content of field 2, if the bytes are a 3.x wrapper around a v2 request. */
+/** Returns field 2, in which etcd 3.x wraps a v2 request. */
 function nestedRequest(bytes: Uint8Array): Uint8Array | null {
   const reader = new Reader(bytes);
   while (reader.next()) {
@@ -189,7 +190,7 @@ function nestedRequest(bytes: Uint8Array): Uint8Array | null {
   return null;
 }
 
-// A copy of its own: what is stored in the tree must not keep the entry's bytes alive.
+// Returns a copy, so that a stored value does not retain the entry's buffer.
 function readText(reader: Reader, view: Buffer): string {
   const start = reader.bytesStart();
   const end = reader.position;
@@ -199,14 +200,14 @@ function readText(reader: Reader, view: Buffer): string {
     return isUtf8(part) ? part.toString("utf8") : bytesToText(part);
   }
   const decoded = view.toString("utf8", start, end);
-  // U+FFFD is what the decoder puts for bytes that are not UTF-8, but it may also stand there genuinely.
+  // U+FFFD may indicate invalid UTF-8 or be part of the text, so decode again losslessly.
   return decoded.includes("\ufffd") ? bytesToText(view.subarray(start, end)) : decoded;
 }
 
-/** As many bytes as a value has at most. */
+/** Returns an upper bound for the encoded size of a value. */
 function boundOf(value: string, { encodedTexts }: Request): number {
   if (value.length < COUNTED_UNITS) return value.length * UTF8_BYTES_PER_UNIT_MAX;
-  return encodedTexts?.get(value)?.length ?? Buffer.byteLength(value); // a stray byte counts three, too
+  return encodedTexts?.get(value)?.length ?? Buffer.byteLength(value); // an invalid byte is counted as three
 }
 
 function putValue(out: Buffer, at: number, tag: number, value: string, { encodedTexts }: Request): number {
@@ -232,7 +233,7 @@ function putText(out: Buffer, at: number, tag: number, value: string): number {
     at = putVarint(out, at, Buffer.byteLength(value));
     return at + out.write(value, at, "utf8");
   }
-  // Most texts are short and ASCII: guess a one-byte length, and move the text if that was wrong.
+  // Most strings are short ASCII. Assume a one-byte length prefix and move the text if it needs more.
   const written = out.write(value, at + 1, "utf8");
   if (written < 0x80) {
     out[at] = written;
@@ -273,7 +274,7 @@ function putHalves(out: Buffer, at: number, high: number, low: number): number {
     out[at++] = (low & 0x7f) | 0x80;
     low >>>= 7;
   }
-  // Four bits of the low half are left; three of the high half join them.
+  // Combine the remaining four bits of the low half with three bits of the high half.
   const middle = low | ((high & 0x07) << 4);
   high >>>= 3;
   if (high === 0) {

@@ -1,48 +1,54 @@
-// The record that every write becomes: it is proposed, logged, replicated and applied.
-// Its bytes are etcd's `Request`. The codec is in request-codec.ts.
+// The request record that is proposed, replicated and applied for every write. It is encoded as etcd's
+// `Request` by request-codec.ts.
 
-/** A 64-bit unsigned number: a JavaScript number when it is safe, else a bigint. Compare with `===` and `<`, print with a template. */
+/**
+ * An unsigned 64-bit integer: a number if it is a safe integer, otherwise a bigint. Compare with `===` and
+ * `<`, and format with a template literal.
+ */
 export type Uint64 = number | bigint;
 
-/** What a request asks for. `QGET` is a read through the log, `SYNC` carries the leader's clock. */
+/** Request methods. `QGET` is a quorum read, and `SYNC` carries the leader's clock. */
 export const REQUEST_METHODS = ["GET", "QGET", "HEAD", "PUT", "POST", "DELETE", "SYNC"] as const;
 /** One of `REQUEST_METHODS`. */
 export type RequestMethod = (typeof REQUEST_METHODS)[number];
 
 /**
- * One request to the store. Text fields hold bytes that are not UTF-8 as lone surrogates
- * (`bytesToText` of @kv/store), so that every byte string survives.
+ * A request to the store. String fields represent invalid UTF-8 bytes as lone surrogates (see `bytesToText`
+ * in @kv/store), so any byte string round-trips.
  */
 export interface Request {
-  /** The two halves of the 64-bit id, unsigned; set by the server when it proposes, 0 before. */
+  /** The unsigned halves of the 64-bit ID. 0 until the server proposes the request. */
   idHigh: number;
   idLow: number;
   method: RequestMethod;
-  /** Store path with its namespace, for example `/1/foo`. `..` leads out of it, to members and users: clean what strangers name. */
+  /**
+   * Store path including the namespace, such as `/1/foo`. Sanitize untrusted input: `..` can escape to member
+   * and user data.
+   */
   path: string;
   val: string;
   dir: boolean;
   prevValue: string;
   prevIndex: Uint64;
-  /** null: not given. */
+  /** null if unset. */
   prevExist: boolean | null;
-  /** Absolute expiry in Unix nanoseconds; 0n: none. */
+  /** Expiration time in Unix nanoseconds, or 0n for none. */
   expiration: bigint;
   wait: boolean;
   since: Uint64;
   recursive: boolean;
   sorted: boolean;
   quorum: boolean;
-  /** The leader's clock in Unix nanoseconds, for SYNC; else 0n. */
+  /** The leader's clock in Unix nanoseconds for SYNC, otherwise 0n. */
   time: bigint;
   stream: boolean;
-  /** null: not given (the field is then absent from the bytes). */
+  /** null if unset, in which case the field is not encoded. */
   refresh: boolean | null;
-  /** What very long texts of this request are as bytes, where that is known already. */
+  /** Already encoded bytes of very long strings in this request. */
   encodedTexts?: ReadonlyMap<string, Uint8Array>;
 }
 
-/** A request with all fields at their zero values. */
+/** Creates a request with all other fields at their zero values. */
 export function newRequest(method: RequestMethod, path: string): Request {
   return {
     idHigh: 0,

@@ -1,8 +1,8 @@
-// Whatever a program hands over: the member that was asked holds what the others read from the log, or refuses it.
+// Checks that any input is either rejected or normalized to what other members decode from the raft log.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { checkedRequest } from "./checked-request.ts";
+import { validateRequest } from "./validate-request.ts";
 import { decodeRequest, encodeRequest } from "./request-codec.ts";
 import { newRequest } from "./request.ts";
 
@@ -17,7 +17,7 @@ const index = fc.oneof(
 const choice = fc.constantFrom(true, false, null, undefined, 0, 1);
 const instant = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
-test("what is taken is the same when it was written and read again", () => {
+test("an accepted request round-trips through the codec", () => {
   const fields = fc.record({
     path: text,
     val: text,
@@ -31,7 +31,7 @@ test("what is taken is the same when it was written and read again", () => {
   });
   fc.assert(
     fc.property(fields, (given) => {
-      const own = checkedRequest(Object.assign(newRequest("PUT", ""), given as object));
+      const own = validateRequest(Object.assign(newRequest("PUT", ""), given as object));
 
       expect(decodeRequest(encodeRequest(own))).toEqual(own);
     }),
@@ -50,8 +50,31 @@ test.each<[string, unknown]>([
   ["expiration", null],
   ["expiration", 1_700_000_000_000],
   ["expiration", BigInt(Date.UTC(2600, 0)) * 1_000_000n],
-])("%s is refused as %o", (field, value) => {
+])("rejects %s set to %o", (field, value) => {
   const request = Object.assign(newRequest("PUT", "/1/a"), { [field]: value });
 
-  expect(() => checkedRequest(request)).toThrow(`${field} of a request has to be`);
+  expect(() => validateRequest(request)).toThrow(`${field} of a request has to be`);
+});
+
+const keyOf = (levels: number, name: string): string => `/1${`/${name}`.repeat(levels)}`;
+
+test.each([
+  ["998 levels of 1,000 characters", keyOf(998, "x".repeat(1_000))],
+  ["a long directory with many levels below it", keyOf(1, "x".repeat(1_000_000)) + "/a".repeat(20)],
+  ["names that JSON escapes", keyOf(998, "\u0001".repeat(10))],
+])("a key with %s cannot be written, but can be read and deleted", (_, path) => {
+  for (const method of ["PUT", "POST"] as const)
+    expect(() => validateRequest(newRequest(method, path))).toThrow(
+      expect.objectContaining({ errorCode: 209 }),
+    );
+  for (const method of ["QGET", "DELETE"] as const)
+    expect(() => validateRequest(newRequest(method, path))).not.toThrow();
+});
+
+test.each([
+  ["998 levels of 12 characters", keyOf(998, "x".repeat(12))],
+  ["100 levels of 255 characters", keyOf(100, "x".repeat(255))],
+  ["a 1 MB name", `${keyOf(20, "dir")}/${"x".repeat(1_000_000)}`],
+])("a key with %s can be written", (_, path) => {
+  expect(() => validateRequest(newRequest("PUT", path))).not.toThrow();
 });

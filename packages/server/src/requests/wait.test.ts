@@ -1,20 +1,20 @@
 import { expect, test } from "vitest";
 import { Wait } from "./wait.ts";
 
-test("the one who waits gets the answer once, and nobody waits afterwards", async () => {
+test("take removes the waiter and delivers its result once", async () => {
   const wait = new Wait<string, number>();
-  const answer = wait.register(7, "asked", 0);
+  const response = wait.register(7, "asked", 0);
 
   const waiter = wait.take(7);
   waiter?.resolve(42);
 
   expect(waiter?.value).toBe("asked");
-  expect(await answer).toBe(42);
+  expect(await response).toBe(42);
   expect(wait.take(7)).toBeNull();
   expect(wait.size).toBe(0);
 });
 
-test("expiry takes those who have waited long enough and leaves the others", async () => {
+test("expire rejects only waiters that are old enough", async () => {
   const wait = new Wait<string, number>();
   const early = wait.register(1, "early", 100);
   const late = wait.register(2, "late", 200);
@@ -27,7 +27,7 @@ test("expiry takes those who have waited long enough and leaves the others", asy
   expect(await late).toBe(1);
 });
 
-test("an id cannot be waited for twice", async () => {
+test("rejects a duplicate ID", async () => {
   const wait = new Wait<string, number>();
   const first = wait.register(1, "a", 0);
 
@@ -37,27 +37,27 @@ test("an id cannot be waited for twice", async () => {
   await expect(first).rejects.toThrow("stopped");
 });
 
-test("those who join are taken out with the first, and counted", async () => {
+test("joined waiters are counted and taken with the first", async () => {
   const wait = new Wait<string, number>();
-  const answers = [wait.register(1, "first", 0), wait.join(1, "second", 5), wait.join(1, "third", 6)];
+  const responses = [wait.register(1, "first", 0), wait.join(1, "second", 5), wait.join(1, "third", 6)];
   expect(wait.size).toBe(3);
 
   const place = wait.take(1);
   place?.resolve(1);
   for (const [n, waiter] of (place?.joined ?? []).entries()) waiter.resolve(n + 2);
 
-  expect(await Promise.all(answers)).toEqual([1, 2, 3]);
+  expect(await Promise.all(responses)).toEqual([1, 2, 3]);
   expect(wait.size).toBe(0);
   expect(() => wait.join(1, "late", 7)).toThrow("nobody waits");
 });
 
-test("those who join are rejected with the first", async () => {
+test("joined waiters are rejected with the first", async () => {
   const wait = new Wait<string, number>();
-  const answers = [wait.register(1, "first", 0), wait.join(1, "second", 5)];
+  const responses = [wait.register(1, "first", 0), wait.join(1, "second", 5)];
 
   wait.reject(1, ({ value }) => new Error(`${value} was refused`));
   wait.reject(1, () => new Error("nobody is left"));
 
-  await expect(answers[0]).rejects.toThrow("first was refused");
-  await expect(answers[1]).rejects.toThrow("second was refused");
+  await expect(responses[0]).rejects.toThrow("first was refused");
+  await expect(responses[1]).rejects.toThrow("second was refused");
 });

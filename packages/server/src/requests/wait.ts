@@ -1,12 +1,15 @@
-// Who waits for which request. Registered before the proposal leaves, and answered once: by the applier, on timeout
-// or at the stop of the server. A client that leaves ends no wait: its request may be in the log already.
+// Tracks pending requests by ID. A waiter is registered before its proposal is sent and settled once: on
+// apply, timeout or shutdown. A client disconnect does not end the wait, because the request may already be
+// in the raft log.
 //
-// All waits last equally long, and who joins another waits until that one's deadline. So the order of registration
-// is the order of deadlines, and one sweep from the front replaces a timer per request.
+// All waits have the same timeout, and joined waiters share the first waiter's deadline. Registration order
+// is therefore deadline order, and one sweep replaces per-request timers.
 
-import type { Asker } from "../server-api.ts";
+import type { RequestContext } from "../server-api.ts";
 
-/** One that waits. `V` is what was asked, kept so that the applier need not decode it again; `R` the answer. */
+/**
+ * A pending request. `V` is the request, kept so that the applier need not decode it, and `R` is the result.
+ */
 export interface Waiter<V, R> {
   readonly value: V;
   readonly startMs: number;
@@ -14,7 +17,7 @@ export interface Waiter<V, R> {
   reject(error: Error): void;
 }
 
-/** The first that waits for an id, and those who have joined it; null: none. */
+/** The first waiter for an ID, with those that joined it (null if none). */
 export interface Waiters<V, R> extends Waiter<V, R> {
   readonly joined: readonly Waiter<V, R>[] | null;
 }
@@ -22,34 +25,34 @@ export interface Waiters<V, R> extends Waiter<V, R> {
 interface Place<V, R> extends Waiter<V, R> {
   joined: Waiter<V, R>[] | null;
   sentIn: number;
-  readonly asker: Asker | null;
+  readonly caller: RequestContext | null;
 }
 
-/** One whose request may have to leave again. */
+/** A request that may need to be proposed again. */
 export interface Sent<V> {
   readonly id: number;
   readonly value: V;
-  /** null: whoever it is stays. */
-  readonly asker: Asker | null;
+  /** The caller, or null if it cannot disconnect. */
+  readonly caller: RequestContext | null;
 }
 
-/** The waiting requests of one member by their id. */
+/** The pending requests of one member, by ID. */
 export class Wait<V, R> {
   readonly #places = new Map<number, Place<V, R>>();
   #size = 0;
   #onEmpty: (() => void) | null = null;
 
-  /** How many wait, those who have joined others included. */
+  /** Number of waiters, including joined ones. */
   get size(): number {
     return this.#size;
   }
 
   /**
-   * Starts to wait for `id`.
+   * Registers a waiter for `id`.
    *
-   * @throws {Error} when the id is waited for already: ids are unique by construction.
+   * @throws {Error} if `id` is already registered. IDs are unique by construction.
    */
-  register(id: number, value: V, startMs: number, asker: Asker | null = null): Promise<R> {
+  register(id: number, value: V, startMs: number, caller: RequestContext | null = null): Promise<R> {
     if (this.#places.has(id)) throw new Error(`request id ${id.toString(16)} is already waited for`);
     this.#size++;
     return new Promise<R>((resolve, reject) => {
@@ -60,16 +63,16 @@ export class Wait<V, R> {
         reject,
         joined: null,
         sentIn: Number.POSITIVE_INFINITY,
-        asker,
+        caller,
       });
     });
   }
 
   /**
-   * Waits for `id` as well, to ask something of one's own at the same place in the log. Nobody waits longer
-   * than the first.
+   * Adds a waiter that runs its own request at the log position of `id`. It shares the first waiter's
+   * deadline.
    *
-   * @throws {Error} when nobody waits for it.
+   * @throws {Error} if `id` is not registered.
    */
   join(id: number, value: V, startMs: number): Promise<R> {
     const place = this.#places.get(id);
@@ -84,28 +87,31 @@ export class Wait<V, R> {
     return this.#places.has(id);
   }
 
-  /** Notes for `sentBefore` when the request of `id` left: a number that grows. */
+  /** Records the logical time at which `id` was sent, for `sentBefore`. */
   sent(id: number, when: number): void {
     const place = this.#places.get(id);
     if (place !== undefined) place.sentIn = when;
   }
 
-  /** What was sent last before `when`, in the order in which the wait began. Not what was never sent. */
+  /** Returns the requests last sent before `when`, in registration order. Excludes unsent requests. */
   sentBefore(when: number): Sent<V>[] {
     const found = [];
-    for (const [id, { value, sentIn, asker }] of this.#places)
-      if (sentIn < when) found.push({ id, value, asker });
+    for (const [id, { value, sentIn, caller }] of this.#places)
+      if (sentIn < when) found.push({ id, value, caller });
     return found;
   }
 
-  /** The ids of what was sent last at `when`. */
+  /** Returns the IDs last sent at `when`. */
   sentAt(when: number): number[] {
     const found = [];
     for (const [id, { sentIn }] of this.#places) if (sentIn === when) found.push(id);
     return found;
   }
 
-  /** Takes those who wait for `id` out, or null: answered already, given up, or of another process. */
+  /**
+   * Removes and returns the waiters for `id`. Returns null if they were settled already or belong to another
+   * process.
+   */
   take(id: number): Waiters<V, R> | null {
     const place = this.#places.get(id);
     if (place === undefined) return null;
@@ -115,7 +121,7 @@ export class Wait<V, R> {
     return place;
   }
 
-  /** Resolves when nobody waits any more. To be called once. */
+  /** Resolves when no waiter is left. Must be called at most once. */
   whenEmpty(): Promise<void> {
     return new Promise((resolve) => {
       if (this.#size === 0) resolve();
@@ -123,7 +129,7 @@ export class Wait<V, R> {
     });
   }
 
-  /** Rejects those who wait for `id`. */
+  /** Rejects the waiters for `id`. */
   reject(id: number, errorOf: (waiter: Waiter<V, R>) => Error): void {
     const place = this.take(id);
     if (place === null) return;
@@ -131,7 +137,7 @@ export class Wait<V, R> {
     for (const waiter of place.joined ?? []) waiter.reject(errorOf(waiter));
   }
 
-  /** Rejects everyone who has waited since `startMs` or longer, and those who have joined them. */
+  /** Rejects all waiters registered at or before `startMs`, and those that joined them. */
   expire(startMs: number, errorOf: (waiter: Waiter<V, R>) => Error): void {
     for (const [id, place] of this.#places) {
       if (place.startMs > startMs) return;
@@ -139,7 +145,7 @@ export class Wait<V, R> {
     }
   }
 
-  /** Rejects everyone. */
+  /** Rejects all waiters. */
   rejectAll(errorOf: (waiter: Waiter<V, R>) => Error): void {
     this.expire(Number.POSITIVE_INFINITY, errorOf);
   }

@@ -1,11 +1,10 @@
-// From a configuration and a directory to what a running member needs: a new cluster, joining one
-// that runs, or the restart of this member.
+// Turns a configuration and a data directory into the state that a member starts from.
 //
-//   log there                 -> restart:   ids, membership and state come from the disk
-//   none, state "new"         -> bootstrap: every member computes the same first entries
-//   none, state "existing"    -> join:      ids come from the cluster, the log starts empty
+//   WAL exists                 -> restart (or force-new-cluster.ts): IDs, membership and keys come from disk
+//   no WAL, state "new"        -> new-cluster.ts: every member computes the same first entries
+//   no WAL, state "existing"   -> join.ts: IDs come from the running cluster, and the raft log starts empty
 
-import { resolve as resolvePath } from "node:path";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { MemoryStorage, type BootstrapPeer, type NodeId } from "@kv/raft";
 import { Store } from "@kv/store";
 import {
@@ -13,247 +12,133 @@ import {
   detectDataDir,
   migrateDataDir,
   pathsOf,
-  refuseLostLog,
   reopenStorage,
-  Wal,
+  SEGMENT_SIZE_BYTES,
   WalError,
-  type DataDirPaths,
-  type FileSystem,
-  type OpenedStorage,
-  type StorageOptions,
 } from "@kv/wal";
-import { Cluster, NAMESPACES } from "../cluster/cluster.ts";
-import { releaseOf, type ServerConfig } from "../config.ts";
+import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
+import { checkDataDir, watchWalDir } from "../checks/data-dir.ts";
+import { updateForceMarker } from "../checks/force-new-cluster.ts";
+import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
+import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
+import type { ServerConfig } from "../config.ts";
 import { StartError } from "../errors.ts";
-import { leaveAlone } from "./force-new-cluster.ts";
-import { isInside } from "./is-inside.ts";
-import { joinCluster } from "./join.ts";
-import { isFlagLeft, noteForced } from "./left-flag.ts";
 import type { Logger } from "../logger.ts";
-import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-import { planNewCluster, type NewClusterPlan } from "./new-cluster.ts";
-import { formerOthers } from "./beside.ts";
-import { membersAfter, refuseWhileOthersLead } from "./others-run.ts";
+import { walSegmentBytes } from "../memory/allocation.ts";
+import { processLimits } from "../memory/process-limits.ts";
 import type { Member } from "../server-api.ts";
-import { MemberDisk, type MemberStorage } from "./storage.ts";
-import { openSettled } from "./upgraded-log.ts";
+import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
+import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { openAfterEtcd35 } from "./etcd35-replay.ts";
+import { forceNewCluster } from "./force-new-cluster.ts";
+import { joinCluster } from "./join.ts";
+import { planNewCluster } from "./new-cluster.ts";
+import { diskStorage, type MemberStorage } from "./storage.ts";
 
-/** What a member starts from. */
-export interface Bootstrapped {
+/** A member's identity and the peers that it starts with. */
+export interface StartPlan {
   readonly id: NodeId;
   readonly clusterId: NodeId;
+  /** The initial members of a new cluster, sorted by ID; otherwise null. */
+  readonly peers: readonly BootstrapPeer[] | null;
+  /** Members that are known before the raft log names them, from --initial-cluster or a running cluster. */
+  readonly known: readonly Member[];
+}
+
+/** The state that a member starts from. */
+export interface Bootstrapped extends StartPlan {
   readonly storage: MemberStorage;
   readonly store: Store;
   readonly memory: MemoryStorage;
-  /** Of the snapshot that the store was loaded from; 0 without one. */
+  /** The position of the snapshot that the store was loaded from; 0 if there is none. */
   readonly applied: { readonly index: number; readonly term: number };
-  /** The first members of a new cluster, ascending by id; null otherwise. */
-  readonly peers: readonly BootstrapPeer[] | null;
-  /** Members known before the own log names them: from a running cluster, or from the list of a new one. */
-  readonly known: readonly Member[];
   readonly isRestart: boolean;
-  /** Those whom this member was parted from, if it has just begun a cluster of its own. */
-  readonly formerOthers?: readonly Member[];
+  /** The members that --force-new-cluster has just dropped. */
+  readonly previousPeers?: readonly Member[];
 }
 
 export interface BootstrapDeps {
   readonly logger: Logger;
   readonly fileSystem: FileSystem;
-  /** Unix time in nanoseconds, for printed TTLs only. */
+  /** Unix time in nanoseconds, used only to print TTLs. */
   readonly now: () => bigint;
+  /** Yields to the event loop during long work. Default: `setImmediate`. */
+  readonly yieldLoop?: () => Promise<void>;
 }
 
-/**
- * Opens or creates everything a member needs.
- *
- * @throws {StartError} why it cannot start, in etcd's words; nothing is harmed then.
- */
+/** The inputs of every start-up step. */
+export interface StartContext extends BootstrapDeps {
+  readonly config: ServerConfig;
+  readonly paths: DataDirPaths;
+}
+
+/** Opens or creates the member's storage. @throws {StartError} without harming the data. */
 export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Promise<Bootstrapped> {
-  const { fileSystem } = deps;
-  const paths = pathsOf(config.dataDir, { walDir: config.walDir ?? "" });
+  const { fileSystem, logger } = deps;
+  const layout = { walDir: config.walDir ?? "" };
+  const context = { ...deps, config, paths: pathsOf(config.dataDir, layout) };
+  const fsyncDurations = slowHistogram();
+  const onFsync = (durationMs: number): void => fsyncDurations.observe(durationMs / 1_000);
+  const segmentSizeBytes = config.walSegmentBytes ?? walSegmentBytes(processLimits(), SEGMENT_SIZE_BYTES);
+  // A background task purges old files, so the storage must not do it with each snapshot.
+  const options = { fileSystem, logger, onFsync, segmentSizeBytes, maxSnapshots: 0, maxSegments: 0 };
   try {
-    const kind = await detectDataDir(config.dataDir, fileSystem, { walDir: config.walDir ?? "" });
-    if (kind === "member-2.0.0") {
+    if ((await detectDataDir(config.dataDir, fileSystem, layout)) === "member-2.0.0") {
       await migrateDataDir(config.dataDir, fileSystem);
-      deps.logger.info("moved the directories of 2.0.0 into the member directory");
+      logger.info("migrated the etcd 2.0.0 layout into the member directory");
     }
-    if (!config.takeOverV3Data) await refuseV3Data(paths, fileSystem);
-    await refuseSharedPlace(paths, fileSystem);
-    if (await Wal.exists(paths.wal, fileSystem)) {
-      await tellOfOtherLog(config, paths, deps);
-      return await restart(config, paths, deps);
-    }
-    await refuseToLeaveLog(config, paths, fileSystem);
-    await refuseLostLog(paths, fileSystem);
-    await tellOfNothing(config, paths, deps);
-  } catch (error) {
-    throw asStartError(error);
-  }
-  const plan =
-    config.initialClusterState === "new"
-      ? await planNewCluster(config, deps.logger)
-      : await joinCluster(config, deps.logger);
-  try {
-    const fsyncDurations = slowHistogram();
-    const { stable } = await createStorage(paths, {
-      ...storageOptions(deps, fsyncDurations),
-      metadata: { nodeId: plan.id, clusterId: plan.clusterId },
-    });
-    await noteForced(paths, config.forceNewCluster, deps);
-    const storage = new MemberDisk(stable, fsyncDurations, await lookForLog(paths, fileSystem));
+    if (await checkDataDir(context)) return await restart(context, options, fsyncDurations);
+    const plan = await (config.initialClusterState === "new" ? planNewCluster : joinCluster)(config, logger);
+    const metadata = { nodeId: plan.id, clusterId: plan.clusterId };
+    const { stable } = await createStorage(context.paths, { ...options, metadata });
+    await updateForceMarker(context);
+    const storage = diskStorage(stable, fsyncDurations, await watchWalDir(context));
     return { ...plan, ...emptyState(deps.now), storage };
   } catch (error) {
-    throw asStartError(error);
+    throw error instanceof WalError ? asStartError(error) : error;
   }
 }
 
-/** Where the data directory has a log of its own, while --wal-dir puts the log elsewhere; null without one. */
-async function otherLog(
-  { dataDir }: ServerConfig,
-  { wal }: DataDirPaths,
-  fileSystem: FileSystem,
-): Promise<string | null> {
-  const inside = pathsOf(dataDir).wal;
-  const [used, other] = await Promise.all([wal, inside].map((path) => fileSystem.status(path)));
-  if (other?.isDirectory !== true) return null;
-  // One may be a link to the other.
-  if (used?.inode === other.inode && used.deviceId === other.deviceId) return null;
-  return (await fileSystem.list(inside)).some((name) => name.endsWith(".wal")) ? inside : null;
-}
-
-/** A backup that was put back while the log is elsewhere: the former log would take its keys to where they were. */
-async function tellOfOtherLog(
-  config: ServerConfig,
-  paths: DataDirPaths,
-  { fileSystem, logger }: BootstrapDeps,
-): Promise<void> {
-  // A directory that is not used and cannot be looked into keeps nobody from starting.
-  const unused = await otherLog(config, paths, fileSystem).catch(() => null);
-  if (unused === null) return;
-  logger.warn(
-    "there is a second log, which is not used because of --wal-dir: if a backup was restored, its keys need that one",
-    { used: paths.wal, unused },
-  );
-}
-
-/** Whoever gives a member another place for its log, and leaves the log where it is, would find all keys gone. */
-async function refuseToLeaveLog(
-  config: ServerConfig,
-  paths: DataDirPaths,
-  fileSystem: FileSystem,
-): Promise<void> {
-  const left = await otherLog(config, paths, fileSystem);
-  if (left === null) return;
-  throw new StartError(
-    "E_DATA_DIR",
-    `there is no log in ${paths.wal}, but one in ${left}: stop the service, which would start in the middle of it, and move these files to where --wal-dir says; or start without that flag. If a disk is only not mounted there, mount it: the second log is an old one then`,
-  );
-}
-
-/** A log needs a directory for itself: what else is in it would be taken for a log, and called damaged or locked. */
-async function refuseSharedPlace({ wal, member }: DataDirPaths, fileSystem: FileSystem): Promise<void> {
-  const names = (await Wal.exists(wal, fileSystem)) ? await fileSystem.list(wal) : [];
-  const isAbove = isInside(wal, member);
-  if (names.some((name) => name.includes(".wal")) || (names.length === 0 && !isAbove)) return;
-  const found = isAbove ? "the data directory is in it" : `there is no log in it, but ${names.join(", ")}`;
-  throw new StartError(
-    "E_DATA_DIR",
-    `${wal} cannot hold the log: ${found}. A log needs an empty directory (--wal-dir)`,
-  );
-}
-
-/** Where somebody counts on keys, a member that begins without any has to say so: it looks healthy. */
-async function tellOfNothing(
-  config: ServerConfig,
-  { wal, snap }: DataDirPaths,
-  { fileSystem, logger }: BootstrapDeps,
-): Promise<void> {
-  // The first start makes it, so there was one. The flag is for a log that is there.
-  if (!config.forceNewCluster && (await fileSystem.status(snap)) === null) return;
-  logger.warn(
-    `there is no log in ${wal}: this member begins without any keys. If it should have some, stop it now: its log is elsewhere (--wal-dir, --data-dir), or on a disk that is not mounted`,
-  );
-}
-
-/** The state of a member that has no log yet. */
-export function emptyState(
-  now: () => bigint,
-): Pick<Bootstrapped, "store" | "memory" | "applied" | "isRestart"> {
-  return {
-    store: new Store({ namespaces: NAMESPACES, now }),
-    memory: new MemoryStorage(),
-    applied: { index: 0, term: 0 },
-    isRestart: false,
-  };
-}
-
-/** What v3 clients have written would silently be missing. */
-async function refuseV3Data(paths: DataDirPaths, fileSystem: FileSystem): Promise<void> {
-  if ((await fileSystem.status(paths.v3Database)) === null) return;
-  throw new StartError(
-    "E_V3_DATA",
-    "experimental-v3demo cannot be disabled once it is enabled: this directory holds v3 data, which is not served here; --take-over-v3-data starts with its v2 part. Copy the directory first: etcd 3 does not start on it afterwards",
-  );
-}
-
-/** Old files are removed when the flags say so, not with each snapshot. */
-function storageOptions(deps: BootstrapDeps, fsyncDurations: DurationHistogram): StorageOptions {
-  return {
-    fileSystem: deps.fileSystem,
-    logger: deps.logger,
-    onFsync: (durationMs) => fsyncDurations.observe(durationMs / 1_000),
-    maxSnapshots: 0,
-    maxSegments: 0,
-  };
-}
-
-/**
- * Tells whether the log that is open is still what a restart would find: a disk that is mounted late hides it behind another
- * one, and so does a copy that is put in its place. The program may change its working directory.
- */
-async function lookForLog({ wal }: DataDirPaths, fileSystem: FileSystem): Promise<() => Promise<boolean>> {
-  const directory = resolvePath(wal);
-  const open = await fileSystem.status(directory);
-  return async () => {
-    const found = await fileSystem.status(directory);
-    const isSame = found?.inode === open?.inode && found?.deviceId === open?.deviceId;
-    return isSame && Wal.exists(directory, fileSystem);
-  };
+/** The state of a member that has no WAL yet. */
+export function emptyState(now: () => bigint): Omit<Bootstrapped, keyof StartPlan | "storage"> {
+  const store = new Store({ namespaces: NAMESPACES, now });
+  return { store, memory: new MemoryStorage(), applied: { index: 0, term: 0 }, isRestart: false };
 }
 
 async function restart(
-  config: ServerConfig,
-  paths: DataDirPaths,
-  deps: BootstrapDeps,
+  context: StartContext,
+  options: StorageOptions,
+  fsyncDurations: DurationHistogram,
 ): Promise<Bootstrapped> {
-  const fsyncDurations = slowHistogram();
-  const options = { ...storageOptions(deps, fsyncDurations), leavesState: true };
-  const open = (): Promise<OpenedStorage> => reopenStorage(paths, options);
-  const found = await (config.takeOverV3Data ? openSettled(open, deps) : open());
-  const { stable, metadata, snapshot } = found;
+  const { config, paths, logger, now, yieldLoop = yieldToEventLoop } = context;
+  const open = (): Promise<OpenedStorage> => reopenStorage(paths, { ...options, lazySnapshot: true });
+  const opened = await (config.takeOverV3Data ? openAfterEtcd35(open, context) : open());
+  const { stable, metadata, snapshot, memory } = opened;
   try {
-    const again = found.isNew && !config.forceNewCluster ? await planAgain(metadata, config, deps) : null;
-    const store = new Store({ namespaces: NAMESPACES, now: deps.now });
+    // Uncommitted entries count too: the stored commit index lags, and --force-new-cluster commits them.
+    for (const entry of opened.log.entries) checkClusterVersion(clusterVersionIn(entry));
+    const plan = opened.isNew && !config.forceNewCluster ? await resumeBootstrap(opened, context) : null;
+    const store = new Store({ namespaces: NAMESPACES, now });
     if (snapshot !== null) {
-      const state = snapshot.source?.readLent() ?? snapshot.data ?? new Uint8Array();
-      await store.recoverInSlices(state, { pause: eventLoopTurn });
-      deps.logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
+      const state =
+        snapshot.source?.readReusingBuffer?.() ??
+        snapshot.source?.read() ??
+        snapshot.data ??
+        new Uint8Array();
+      // A large snapshot takes seconds to load, and the process must stay responsive.
+      await store.recoverInSlices(state, { pause: () => yieldLoop() });
+      checkClusterVersion(store.peek(VERSION_PATH));
+      logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
-    const { memory, formerOthers: others } = config.forceNewCluster
-      ? await forceNewCluster(found, store, { ...deps, config, paths })
-      : { memory: found.memory, formerOthers: [] };
-    await noteForced(paths, config.forceNewCluster, deps);
+    const forced = config.forceNewCluster ? await forceNewCluster(opened, store, context) : null;
+    await updateForceMarker(context);
     return {
-      id: metadata.nodeId,
-      clusterId: metadata.clusterId,
-      storage: new MemberDisk(stable, fsyncDurations, await lookForLog(paths, deps.fileSystem)),
+      ...(plan ?? { id: metadata.nodeId, clusterId: metadata.clusterId, peers: null, known: [] }),
+      ...(forced ?? { memory }),
+      storage: diskStorage(stable, fsyncDurations, await watchWalDir(context)),
       store,
-      memory,
       applied: { index: snapshot?.meta.index ?? 0, term: snapshot?.meta.term ?? 0 },
-      peers: again?.peers ?? null,
-      known: again?.known ?? [],
-      isRestart: again === null,
-      formerOthers: others,
+      isRestart: plan === null,
     };
   } catch (error) {
     await stable.close();
@@ -261,99 +146,44 @@ async function restart(
   }
 }
 
+function checkClusterVersion(clusterVersion: string | null): void {
+  if (!requiresNewerKvd(clusterVersion)) return;
+  const { message, code } = NEWER_KVD_REQUIRED;
+  throw new StartError("E_VERSION", message, { fields: { code, clusterVersion } });
+}
+
 /**
- * The first members once more, for a log that does not name them yet: of a lone member nobody else ever would, and it would
- * wait for a leader for ever. Null when the others have to tell.
+ * Repeats the bootstrap if the first start ended before it wrote the initial members. A single member would
+ * otherwise wait for a leader forever. Returns null if the membership has to come from peers.
  */
-async function planAgain(
-  { nodeId, clusterId }: OpenedStorage["metadata"],
-  config: ServerConfig,
-  { logger }: BootstrapDeps,
-): Promise<NewClusterPlan | null> {
+async function resumeBootstrap(
+  { metadata }: OpenedStorage,
+  { config, logger }: StartContext,
+): Promise<StartPlan | null> {
   if (config.initialClusterState !== "new") return null;
-  let reason = "the flags name another cluster now";
+  let reason = "the flags now describe a different cluster";
   try {
     const plan = await planNewCluster(config, logger);
-    if (plan.id === nodeId && plan.clusterId === clusterId) return plan;
+    if (plan.id === metadata.nodeId && plan.clusterId === metadata.clusterId) return plan;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
     reason = error.message;
   }
-  logger.warn(
-    "the first start of this member was broken off, and others have to tell it who belongs to the cluster; if none does, empty its directory and start again",
-    { reason },
-  );
+  const fields = { code: "bootstrap-interrupted", reason };
+  logger.warn("the first start was interrupted: waiting for a peer to send the membership", fields);
   return null;
 }
 
-interface ForcedDeps extends BootstrapDeps {
-  readonly config: ServerConfig;
-  readonly paths: DataDirPaths;
-}
-
-/** etcd writes the entries without a state; with it a crash right behind leaves a member that is alone already. */
-async function forceNewCluster(
-  { stable, memory: asItWas, metadata, log, snapshot }: OpenedStorage,
-  store: Store,
-  { config, paths, fileSystem, logger }: ForcedDeps,
-): Promise<{ readonly memory: MemoryStorage; readonly formerOthers: readonly Member[] }> {
-  const { nodeId, clusterId } = metadata;
-  const cluster = new Cluster(clusterId, store, {
-    onVersion: () => {},
-    ownVersion: releaseOf(config).version,
-    forgetsNewerVersions: true, // whether it can be served is seen later
-  });
-  cluster.recover();
-  const committed = log.entries.filter(({ index }) => index <= log.hardState.commit);
-  const members = membersAfter(cluster.members(), committed);
-  if (await isFlagLeft(nodeId, { members, committed, config, paths, fileSystem })) {
-    logger.error(
-      "--force-new-cluster does nothing: it is left from the last start, and the cluster has other members now. If they are lost for good, start once without it, and then with it",
-    );
-    return { memory: asItWas, formerOthers: [] };
+/** Wraps a WAL error in etcd's message, whose prefix operators match. */
+function asStartError(cause: WalError): StartError {
+  const options = (code: string) => ({ cause, fields: { code, walError: cause.code } });
+  // After a system error (disk, permissions, space) the WAL itself may be intact.
+  if (cause.code === "E_LOCKED" || cause.systemCode !== null) {
+    const code = cause.code === "E_LOCKED" ? "data-dir-locked" : "wal-io-error";
+    return new StartError("E_DATA_DIR", `open wal error: ${cause.message}`, options(code));
   }
-  // That takes seconds, and whoever stops it here has a member that still waits for the others.
-  if (members.size > 1) logger.notice("asking whether the other members run, before this one goes on alone");
-  await refuseWhileOthersLead(nodeId, members, config);
-  const confState = snapshot?.meta.confState ?? null;
-  const peerUrls = config.initialAdvertisePeerUrls;
-  const { hardState, entries, appended } = leaveAlone(nodeId, log, confState, peerUrls);
-  if (appended.length > 0) {
-    await stable.save({ hardState, entries: appended, snapshot: null, mustSync: true, isLone: false });
-    logger.notice("this member is a cluster of its own now: start without --force-new-cluster from now on");
-    // Where all machines got other addresses, it keeps the former one, and the first member that is added takes its majority.
-    const known = members.get(nodeId)?.peerUrls ?? peerUrls;
-    logger.notice(
-      `members that are added look for it at ${known.join(",")}: if that is wrong, first kvctl member update ${nodeId} URL`,
-    );
-  }
-  const memory = new MemoryStorage();
-  if (snapshot !== null) memory.applySnapshot(snapshot);
-  memory.setHardState(hardState);
-  memory.append(entries);
-  return { memory, formerOthers: formerOthers(nodeId, members, config) };
-}
-
-/** A large state takes seconds; who asks meanwhile is answered. */
-function eventLoopTurn(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
-}
-
-/** Operators match on the beginnings of these texts. */
-function asStartError(error: unknown): Error {
-  if (error instanceof StartError) return error;
-  if (!(error instanceof WalError)) return error instanceof Error ? error : new Error(String(error));
-  if (error.code === "E_LOCKED") {
-    return new StartError("E_DATA_DIR", `open wal error: ${error.message}`, { cause: error });
-  }
-  // The disk, its rights or its space are at fault: the log behind it may be sound.
-  if (error.systemCode !== null) {
-    return new StartError("E_DATA_DIR", `open wal error: ${error.message}`, { cause: error });
-  }
-  if (error.code === "E_LAYOUT") return new StartError("E_DATA_DIR", error.message, { cause: error });
-  return new StartError("E_LOG", `read wal error (${error.message}) and cannot be repaired`, {
-    cause: error,
-  });
+  if (cause.code === "E_LAYOUT")
+    return new StartError("E_DATA_DIR", cause.message, options("data-dir-layout"));
+  const code = cause.code === "E_LOG_LOST" ? "wal-lost" : "wal-corrupt";
+  return new StartError("E_LOG", `read wal error (${cause.message}) and cannot be repaired`, options(code));
 }

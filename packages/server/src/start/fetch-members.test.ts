@@ -3,17 +3,17 @@ import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { createServer, type EtcdServer } from "../server.ts";
 import {
-  loneConfig,
+  memberConfig,
   ManualClock,
   rememberingLogger,
   StoppableDisk,
   temporaryDirectory,
-  turnUntil,
+  advanceUntil,
 } from "../server.test.support.ts";
 
 const [CLUSTER, ANOTHER] = ["5e9009d684e07c95", "5e9009d684e07c96"];
 
-/** Another member that runs; `clusterIds` are those that its next answers name, the last one for good. */
+/** Starts a peer whose responses carry `clusterIds` in turn. The last one repeats. */
 async function runningMember(clusterIds: string[]): Promise<AsyncDisposable & { readonly url: string }> {
   const server = createHttpServer((request, response) => {
     if (request.url?.startsWith("/raft") === true) return response.writeHead(404).end();
@@ -35,25 +35,25 @@ async function runningMember(clusterIds: string[]): Promise<AsyncDisposable & { 
   };
 }
 
-test("a member whose first start ended before its log had an entry connects to the others again", async () => {
+test("a member reconnects to its peers after a join that ended with an empty WAL", async () => {
   await using directory = await temporaryDirectory();
   const clusterIds = [CLUSTER];
   await using other = await runningMember(clusterIds);
-  const config = loneConfig(directory.path, {
+  const config = memberConfig(directory.path, {
     initialClusterState: "existing",
-    initialCluster: `lone=http://127.0.0.1:1,b=${other.url}`,
+    initialCluster: `main=http://127.0.0.1:1,b=${other.url}`,
   });
   const clock = new ManualClock();
   const lines: string[] = [];
   const start = (): Promise<EtcdServer> => createServer(config, { clock, logger: rememberingLogger(lines) });
   await (await start()).close();
   lines.length = 0;
-  // At first somebody else is at that address.
+  // The first response comes from a different cluster.
   clusterIds.unshift(ANOTHER);
 
   const server = await start();
 
-  await turnUntil({ clock, disk: new StoppableDisk() }, () => server.members().length > 0);
+  await advanceUntil({ clock, disk: new StoppableDisk() }, () => server.members().length > 0);
   expect(server.members().map(({ id }) => id)).toEqual(["11", "12"]);
   expect(lines).toContain("rafthttp: added peer");
   await server.close();

@@ -1,7 +1,7 @@
 import { EntryType, type ConfState, type Entry } from "@kv/raft";
 import { decodeConfChange, encodeConfChange, parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { leaveAlone } from "./force-new-cluster.ts";
+import { buildSingleMemberLog } from "./force-new-cluster.ts";
 
 const A = parseNodeId("a");
 const B = parseNodeId("b");
@@ -32,13 +32,13 @@ function described(entries: readonly Entry[]): unknown[] {
 
 const HARD_STATE = { term: 3, vote: B, commit: 7 };
 
-test("everybody else is removed behind the last write, in the order of their ids", () => {
+test("appends removals of all other members after the last write, in ID order", () => {
   const log = {
     hardState: HARD_STATE,
     entries: [change(5, ADD, C), normal(6), change(7, UPDATE, B), normal(8)],
   };
 
-  const alone = leaveAlone(B, log, confState(A, B));
+  const alone = buildSingleMemberLog(B, log, confState(A, B));
 
   expect(described(alone.appended)).toEqual([
     { term: 3, index: 9, id: "0", type: REMOVE, nodeId: A },
@@ -48,16 +48,16 @@ test("everybody else is removed behind the last write, in the order of their ids
   expect(alone.hardState).toEqual({ term: 3, vote: B, commit: 10 });
 });
 
-test("a member that is removed in what is not committed stays", () => {
+test("drops an uncommitted removal of this member", () => {
   const log = { hardState: HARD_STATE, entries: [normal(7), change(8, REMOVE, B)] };
 
-  const alone = leaveAlone(B, log, confState(A, B));
+  const alone = buildSingleMemberLog(B, log, confState(A, B));
 
   expect(described(alone.appended)).toEqual([{ term: 3, index: 8, id: "0", type: REMOVE, nodeId: A }]);
 });
 
-test("a restored member, unknown to its log, is added behind the removals", () => {
-  const alone = leaveAlone(B, { hardState: HARD_STATE, entries: [normal(7)] }, confState(A));
+test("adds a restored member, which its log does not name, after the removals", () => {
+  const alone = buildSingleMemberLog(B, { hardState: HARD_STATE, entries: [normal(7)] }, confState(A));
 
   expect(described(alone.appended)).toMatchObject([
     { index: 8, type: REMOVE, nodeId: A },
@@ -69,11 +69,11 @@ test("a restored member, unknown to its log, is added behind the removals", () =
   );
 });
 
-test("the only member, which was removed, has to go from a backup once more: raft has kept it", () => {
+test("removes a removed last member again, because raft kept it as a voter", () => {
   const data = encodeConfChange({ id: "7", type: REMOVE, nodeId: A, context: null });
   const entries = [change(6, ADD, A), { ...normal(7), type: EntryType.ConfChange, data }];
 
-  const alone = leaveAlone(B, { hardState: HARD_STATE, entries }, null);
+  const alone = buildSingleMemberLog(B, { hardState: HARD_STATE, entries }, null);
 
   expect(described(alone.appended)).toMatchObject([
     { index: 8, id: "0", type: REMOVE, nodeId: A },
@@ -83,39 +83,39 @@ test("the only member, which was removed, has to go from a backup once more: raf
 
 test.each([
   [["http://10.0.0.7:2380"], ["http://10.0.0.7:2380"]],
-  // What the flag says when nobody has said anything.
+  // The flag's default.
   [
     ["http://localhost:2380", "http://localhost:7001"],
     ["http://localhost:7001", "http://localhost:2380"],
   ],
-])("a restored backup that is told %j is a member at %j", (told, peerURLs) => {
-  const alone = leaveAlone(B, { hardState: HARD_STATE, entries: [] }, confState(A), told);
+])("a restored backup configured with %j gets the peer URLs %j", (configured, peerURLs) => {
+  const alone = buildSingleMemberLog(B, { hardState: HARD_STATE, entries: [] }, confState(A), configured);
 
   const { context } = decodeConfChange(alone.appended[1]?.data ?? new Uint8Array());
   expect(JSON.parse(Buffer.from(context ?? []).toString())).toStrictEqual({ id: 11, peerURLs });
 });
 
-test("for a member that is alone already nothing is written, and what it has acknowledged stays", () => {
+test("appends nothing for a single member, and keeps its acknowledged writes", () => {
   const log = { hardState: HARD_STATE, entries: [change(6, ADD, B), normal(7), normal(8)] };
 
-  const alone = leaveAlone(B, log, null);
+  const alone = buildSingleMemberLog(B, log, null);
 
   expect(alone).toEqual({ hardState: { ...HARD_STATE, commit: 8 }, entries: log.entries, appended: [] });
 });
 
-test("a member that was about to be joined by another one stays alone", () => {
+test("drops an uncommitted addition of a second member", () => {
   const log = {
     hardState: HARD_STATE,
     entries: [change(6, ADD, B), normal(7), change(8, ADD, C), normal(9)],
   };
 
-  const alone = leaveAlone(B, log, null);
+  const alone = buildSingleMemberLog(B, log, null);
 
   expect(alone).toEqual({ hardState: HARD_STATE, entries: log.entries.slice(0, 2), appended: [] });
 });
 
-test("a log without a term gets one, because no entry may be without", () => {
-  const alone = leaveAlone(
+test("uses term 1 if the log has no term", () => {
+  const alone = buildSingleMemberLog(
     A,
     { hardState: { term: 0, vote: parseNodeId("0"), commit: 0 }, entries: [] },
     null,
@@ -135,10 +135,10 @@ test.each([
       [REMOVE, A],
     ],
   ],
-])("with a learner in the cluster, %s is left as the only one, and has a vote", (_who, own, expected) => {
+])("with a learner in the cluster, %s becomes the only voter", (_who, own, expected) => {
   const log = { hardState: HARD_STATE, entries: [normal(7)] };
 
-  const { appended } = leaveAlone(own, log, { ...confState(A), learners: [C] });
+  const { appended } = buildSingleMemberLog(own, log, { ...confState(A), learners: [C] });
 
   expect(described(appended)).toMatchObject(expected.map(([type, nodeId]) => ({ type, nodeId })));
 });

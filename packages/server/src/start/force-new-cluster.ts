@@ -1,106 +1,109 @@
-// A cluster of one out of the log of a member whose cluster is lost, or of a backup: what is committed
-// stays, and entries behind it remove everybody else.
+// --force-new-cluster: turns the raft log of a surviving member, or of a backup, into that of a single-member
+// cluster by appending conf changes that remove all other members.
 //
-//   1 ... commit | writes | add d ...             a change of members that raft had not agreed on is dropped
-//   1 ... commit | writes | remove b, remove c    instead of it; all of these count as committed
+//   before   1 ... commit | writes | add d ...             cut at the first uncommitted conf change
+//   after    1 ... commit | writes | remove b, remove c    all of it is marked committed
 //
-// Writes behind the commit index may have been acknowledged: a member learns a moment later than it writes them that
-// they are committed, and after a loss of power it may have forgotten that.
+// Writes after the commit index are kept because they may have been acknowledged: a member learns of a commit
+// after it has written the entry, and a power loss can make it forget.
+//
+// @kv/wal has a generic version of this rewrite, which keeps uncommitted conf changes because it knows nothing
+// of the state machine. This one drops them, because the applier would make an uncommitted removal of the
+// survivor permanent, and it writes the member JSON that etcd expects.
 
-import { ConfChangeType, EntryType, type ConfState, type Entry, type HardState, type NodeId } from "@kv/raft";
-import { compareNodeIds, decodeConfChange, encodeConfChange } from "@kv/raft/codec";
+import { ConfChangeType, EntryType, MemoryStorage } from "@kv/raft";
+import type { ConfState, Entry, HardState, NodeId } from "@kv/raft";
+import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
+import type { Store } from "@kv/store";
+import type { OpenedStorage } from "@kv/wal";
+import { previousPeers, mayForceNewCluster } from "../checks/force-new-cluster.ts";
+import { storedMembers } from "../cluster/cluster.ts";
+import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
+import type { Bootstrapped, StartContext } from "./bootstrap.ts";
 
-/** A log that makes its member the only one. */
-export interface LoneLog {
+interface RaftLog {
   readonly hardState: HardState;
-  /** What stays of before, and `appended`. */
+  /** The entries after the snapshot. */
   readonly entries: readonly Entry[];
-  /** Not in the log yet; empty when the member is alone already. They replace what does not stay. */
-  readonly appended: readonly Entry[];
 }
 
-/** Where a member of a restored backup is found if nobody says where, as in etcd and in its order. */
+/** The default peer URLs of a restored backup, in etcd's order. */
 const RESTORED_PEER_URLS = ["http://localhost:7001", "http://localhost:2380"];
 
+/** Rewrites the WAL. Returns null if the flag is ignored. @throws {StartError} if the old cluster runs. */
+export async function forceNewCluster(
+  { stable, metadata: { nodeId: id, clusterId }, log, snapshot }: OpenedStorage,
+  store: Store,
+  context: StartContext,
+): Promise<Pick<Bootstrapped, "memory" | "previousPeers"> | null> {
+  const { config, logger } = context;
+  const committed = log.entries.filter(({ index }) => index <= log.hardState.commit);
+  const fold = new ConfChangeFold(null, storedMembers(store)).applyEntries(committed);
+  const members = [...fold.members.values()];
+  if (!(await mayForceNewCluster({ id, clusterId, members }, committed, context))) return null;
+  const urls = config.initialAdvertisePeerUrls;
+  const { hardState, entries, appended } = buildSingleMemberLog(
+    id,
+    log,
+    snapshot?.meta.confState ?? null,
+    urls,
+  );
+  if (appended.length > 0) {
+    // etcd saves only the entries. With the hard state, a crash right after this leaves a single member.
+    await stable.save({ hardState, entries: appended, snapshot: null, mustSync: true, isLone: false });
+    // The member keeps its stored peer URLs. If they are stale, adding a second member loses quorum.
+    const peerUrls = (fold.members.get(id)?.peerUrls ?? urls).join(",");
+    const hint = "if peerUrls is stale, run kvctl member update before you add members";
+    const fields = { code: "forced-new-cluster", member: id, peerUrls, hint };
+    logger.notice("forced a single-member cluster: remove --force-new-cluster before the next start", fields);
+  }
+  const memory = new MemoryStorage();
+  if (snapshot !== null) memory.applySnapshot(snapshot);
+  memory.setHardState(hardState);
+  memory.append(entries);
+  return { memory, previousPeers: previousPeers(id, members, config) };
+}
+
 /**
- * Computes the log of a cluster of one. `confState` is that of the snapshot, null without one;
- * `entries` are those behind it. A backup has an id of its own, which no entry names; its member is found at
- * `peerUrls`.
+ * Computes the single-member raft log. `appended` is the part that is not in the WAL yet, and is empty if the
+ * member is already alone. A backup has a new ID that no entry names, so it is added at `peerUrls`.
  */
-export function leaveAlone(
+export function buildSingleMemberLog(
   own: NodeId,
-  log: { readonly hardState: HardState; readonly entries: readonly Entry[] },
+  { hardState, entries }: RaftLog,
   confState: ConfState | null,
   peerUrls: readonly string[] = RESTORED_PEER_URLS,
-): LoneLog {
-  const { hardState } = log;
-  const end = log.entries.findIndex(
-    ({ type, index }) => index > hardState.commit && type !== EntryType.Normal,
-  );
-  const kept = end === -1 ? log.entries : log.entries.slice(0, end);
-  const voters = votersOf(confState, kept);
-  const last = kept.at(-1);
-  const lastIndex = Math.max(hardState.commit, last?.index ?? 0);
-  // A log that never had a leader has no term yet, and no entry may be without one.
-  const term = Math.max(1, hardState.term, last?.term ?? 0);
-  const appended = changes(own, voters, learnersOf(confState, kept), peerUrls).map((data, i): Entry => ({
+): RaftLog & { readonly appended: readonly Entry[] } {
+  const end = entries.findIndex(({ type, index }) => index > hardState.commit && type !== EntryType.Normal);
+  const kept = end === -1 ? entries : entries.slice(0, end);
+  const lastIndex = Math.max(hardState.commit, kept.at(-1)?.index ?? 0);
+  // Every entry needs a term, and a log that never had a leader has none.
+  const term = Math.max(1, hardState.term, kept.at(-1)?.term ?? 0);
+  // The fold includes rejected additions, which is harmless: removing a non-member has no effect.
+  const changes = confChanges(own, new ConfChangeFold(confState).applyEntries(kept), peerUrls);
+  const appended = changes.map((data, i) => ({
     type: EntryType.ConfChange,
     term,
     index: lastIndex + 1 + i,
     data,
   }));
-  return {
-    hardState: { ...hardState, term, commit: lastIndex + appended.length },
-    entries: [...kept, ...appended],
-    appended,
-  };
+  const commit = lastIndex + appended.length;
+  return { hardState: { ...hardState, term, commit }, entries: [...kept, ...appended], appended };
 }
 
-/**
- * Ascending. Changes that were refused when they were applied count as well, because removing nobody harms nobody; but not the
- * removal of the last one: raft goes on with that voter, and a majority would need it for ever.
- */
-function votersOf(confState: ConfState | null, entries: readonly Entry[]): readonly NodeId[] {
-  const voters = new Set(confState?.voters);
-  for (const entry of entries) {
-    if (entry.type !== EntryType.ConfChange || entry.data === null) continue;
-    const { id, type, nodeId } = decodeConfChange(entry.data);
-    const isForced = id === "0"; // as those that are written here
-    if (type === ConfChangeType.AddNode) voters.add(nodeId);
-    else if (type === ConfChangeType.RemoveNode && (voters.size > 1 || isForced)) voters.delete(nodeId);
-  }
-  return [...voters].toSorted(compareNodeIds);
-}
-
-/** Members of etcd 3 that have never got their vote. */
-function learnersOf(confState: ConfState | null, entries: readonly Entry[]): readonly NodeId[] {
-  const learners = new Set(confState?.learners);
-  for (const entry of entries) {
-    if (entry.type !== EntryType.ConfChange || entry.data === null) continue;
-    const { type, nodeId } = decodeConfChange(entry.data);
-    if (type === ConfChangeType.AddLearner) learners.add(nodeId);
-    else if (type !== ConfChangeType.UpdateNode) learners.delete(nodeId);
-  }
-  return [...learners];
-}
-
-function changes(
+function confChanges(
   own: NodeId,
-  voters: readonly NodeId[],
-  learners: readonly NodeId[],
-  peerUrls: readonly string[],
+  { voters, learners }: ConfChangeFold,
+  urls: readonly string[],
 ): Uint8Array[] {
-  const removals = [...learners, ...voters]
+  const removals = [...learners, ...[...voters].toSorted(compareNodeIds)]
     .filter((id) => id !== own)
     .map((id) => encodeConfChange({ id: "0", type: ConfChangeType.RemoveNode, nodeId: id, context: null }));
-  if (voters.includes(own)) return removals;
-  if (learners.includes(own)) {
-    const context = encodePromotionContext(own);
-    return [encodeConfChange({ id: "0", type: ConfChangeType.AddNode, nodeId: own, context }), ...removals];
-  }
-  const isTold = peerUrls.some((url) => !RESTORED_PEER_URLS.includes(url));
-  const member = { id: own, name: "", peerUrls: isTold ? peerUrls : RESTORED_PEER_URLS, clientUrls: [] };
-  const context = encodeMemberContext(member);
-  return [...removals, encodeConfChange({ id: "0", type: ConfChangeType.AddNode, nodeId: own, context })];
+  const add = (context: Uint8Array): Uint8Array =>
+    encodeConfChange({ id: "0", type: ConfChangeType.AddNode, nodeId: own, context });
+  if (voters.has(own)) return removals;
+  if (learners.has(own)) return [add(encodePromotionContext(own)), ...removals];
+  const peerUrls = urls.every((url) => RESTORED_PEER_URLS.includes(url)) ? RESTORED_PEER_URLS : urls;
+  return [...removals, add(encodeMemberContext({ id: own, name: "", peerUrls, clientUrls: [] }))];
 }

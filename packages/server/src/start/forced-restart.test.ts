@@ -1,4 +1,4 @@
-// Logs that --force-new-cluster goes on with, made by members that ran.
+// --force-new-cluster on WALs that running members wrote.
 
 import { cp, readdir, truncate } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,16 +7,16 @@ import { expect, test } from "vitest";
 import { newRequest } from "../requests/request.ts";
 import { createServer } from "../server.ts";
 import {
-  loneConfig,
+  memberConfig,
   ManualClock,
   rememberingLogger,
-  startLone,
+  startSingle,
   StoppableDisk,
   temporaryDirectory,
-  turnUntil,
+  advanceUntil,
 } from "../server.test.support.ts";
 
-/** `files`, and how long each one was when it was synced. */
+/** Wraps `files` to report the size of a file at each fsync. */
 function measured(files: FileSystem, onSynced: (sizeBytes: number) => void): FileSystem {
   return {
     ...files,
@@ -56,10 +56,10 @@ function random(bytes: Uint8Array<ArrayBuffer>): Uint8Array {
   return crypto.getRandomValues(bytes);
 }
 
-test("a backup of a cluster whose only member was removed goes on with its keys", async () => {
+test("restores the keys from a backup of a cluster whose only member was removed", async () => {
   await using directory = await temporaryDirectory();
   const [before, after] = [join(directory.path, "before"), join(directory.path, "after")];
-  const { server, clock } = await startLone(loneConfig(before));
+  const { server, clock } = await startSingle(memberConfig(before));
   const write = newRequest("PUT", "/1/a");
   write.val = "kept";
   await server.do(write);
@@ -69,29 +69,29 @@ test("a backup of a cluster whose only member was removed goes on with its keys"
   await backUp({ source: pathsOf(before), target: pathsOf(after) }, { fileSystem: nodeFileSystem, random });
 
   // It resolves once the member leads.
-  const again = await startLone(loneConfig(after, { forceNewCluster: true }));
+  const again = await startSingle(memberConfig(after, { forceNewCluster: true }));
 
   expect(again.server.peek("/1/a")).toBe("kept");
   expect(again.server.members().map(({ id }) => id)).toEqual([again.server.id]);
   await again.server.close();
 });
 
-// Its settings have the flag for good. Of its log that is left which was synced, and that ends with the last write, without
-// the note that it was agreed on.
-test("a lone member that is forced at each start keeps what it has acknowledged before a loss of power", async () => {
+// A power loss leaves only the fsynced part of the WAL. That part ends with the last write, before the hard
+// state that marks it committed.
+test("a single member that is forced at every start keeps acknowledged writes across a power loss", async () => {
   await using directory = await temporaryDirectory();
   const [before, after] = [join(directory.path, "before"), join(directory.path, "after")];
-  const first = await startLone(loneConfig(before));
+  const first = await startSingle(memberConfig(before));
   await first.server.close();
   let syncedBytes = 0;
   const [clock, disk] = [new ManualClock(), new StoppableDisk()];
   const logger = rememberingLogger([]);
-  const server = await createServer(loneConfig(before, { forceNewCluster: true }), {
+  const server = await createServer(memberConfig(before, { forceNewCluster: true }), {
     logger,
     clock,
     fileSystem: measured(disk.fileSystem, (sizeBytes) => (syncedBytes = sizeBytes)),
   });
-  await turnUntil({ clock, disk }, () => server.readiness.isReady);
+  await advanceUntil({ clock, disk }, () => server.readiness.isReady);
   const write = newRequest("PUT", "/1/a");
   write.val = "acknowledged";
 
@@ -103,7 +103,7 @@ test("a lone member that is forced at each start keeps what it has acknowledged 
   const log = join(after, "member", "wal");
   const segments = (await readdir(log)).filter((name) => name.endsWith(".wal"));
   await truncate(join(log, segments.toSorted().at(-1) ?? ""), leftBytes);
-  const again = await startLone(loneConfig(after, { forceNewCluster: true }));
+  const again = await startSingle(memberConfig(after, { forceNewCluster: true }));
   expect(again.server.peek("/1/a")).toBe("acknowledged");
   await again.server.close();
 });

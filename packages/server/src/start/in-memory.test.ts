@@ -1,4 +1,4 @@
-// A member without a disk answers as one with a directory does.
+// An in-memory member behaves like one with a data directory.
 
 import { expect, test } from "vitest";
 import { newRequest } from "../requests/request.ts";
@@ -8,7 +8,7 @@ import { ManualClock, rememberingLogger } from "../server.test.support.ts";
 async function start(clock: ManualClock, lines: string[] = []): Promise<EtcdServer> {
   const config = { name: "one", advertiseClientUrls: ["http://127.0.0.1:2"] };
   const server = createMemoryServer(config, { logger: rememberingLogger(lines), clock });
-  await server.do(newRequest("QGET", "/1")); // kept until somebody leads
+  await server.do(newRequest("QGET", "/1")); // waits for a leader
   return server;
 }
 
@@ -18,7 +18,7 @@ function put(key: string, value: string): ReturnType<typeof newRequest> {
   return request;
 }
 
-test("leads, publishes itself and takes writes although no time passes", async () => {
+test("leads, publishes itself and accepts writes without a clock tick", async () => {
   await using server = await start(new ManualClock());
 
   const { event } = await server.do(put("/1/a", "1"));
@@ -44,7 +44,7 @@ test("expires keys by the clock it was given", async () => {
   await expect(server.do(newRequest("QGET", "/1/a"))).rejects.toMatchObject({ errorCode: 100 });
 });
 
-test("takes snapshots that let go of the log, and forgets nothing in between", async () => {
+test("compacts the raft log with snapshots and loses no write", async () => {
   const lines: string[] = [];
   await using server = await start(new ManualClock(), lines);
 

@@ -1,5 +1,4 @@
-// A member without a disk: the only one of its cluster, for the life of the process. What it starts from
-// is what bootstrap.ts makes for a first start, with a memory log instead of a directory.
+// Bootstraps a single-member cluster that lives only in memory, with the same state as a first start on disk.
 
 import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
 import { emptyState, type Bootstrapped } from "./bootstrap.ts";
@@ -8,23 +7,23 @@ import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "./storage.ts";
 
-/** What a member in memory is told. */
+/** The configuration of an in-memory member. */
 export interface MemoryServerConfig {
   readonly name: string;
-  /** Where clients reach it; published to the cluster. */
+  /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
 }
 
-// It is part of the member's id and printed by the members API. Port 0 says that nobody listens there.
+// Part of the member ID, and shown by the members API. Port 0 means no listener.
 const PEER_URLS = ["http://127.0.0.1:0"];
 
-/** The raft's stable storage, which is all there is: nothing to remove. */
-class MemberMemory extends MemoryStable implements MemberStorage {
+/** In-memory stable storage. It has no files to purge. */
+class InMemoryStorage extends MemoryStable implements MemberStorage {
   readonly fsyncDurations: DurationHistogram = slowHistogram();
-  /** Nobody will ever start from them or ask for one, so a snapshot only shortens the log. */
+  /** Snapshots only compact the raft log. Their data is dropped, because no restart or peer will need it. */
   readonly snapshotFiles: SnapshotFiles = {
     save: (meta) => this.saveSnapshot({ meta, data: null }),
-    source: (_, sizeBytes) => ({ sizeBytes, read: lost }),
+    source: (_, sizeBytes) => ({ sizeBytes, read: noSnapshotData }),
   };
 
   purge(): Promise<readonly string[]> {
@@ -36,7 +35,7 @@ class MemberMemory extends MemoryStable implements MemberStorage {
   }
 }
 
-/** What the first start of a lone member gives. */
+/** Returns the initial state of an in-memory member. */
 export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint): Bootstrapped {
   const id = memberId(PEER_URLS, "", null);
   const member = newMember(id, PEER_URLS, config.name);
@@ -44,17 +43,17 @@ export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint)
     ...emptyState(now),
     id,
     clusterId: clusterId([id]),
-    storage: new MemberMemory(),
+    storage: new InMemoryStorage(),
     peers: [{ id, context: encodeMemberContext(member) }],
     known: [],
   };
 }
 
-/** As for a member on a disk, where that means something without disk and peers. */
+/** Fills in the defaults of a member on disk. */
 export function memoryServerConfig({ name, advertiseClientUrls }: MemoryServerConfig): ServerConfig {
   return withDefaults({ name, advertiseClientUrls, dataDir: "", initialAdvertisePeerUrls: PEER_URLS });
 }
 
-function lost(): never {
-  throw new Error("a member in memory has nobody to send a snapshot to");
+function noSnapshotData(): never {
+  throw new Error("an in-memory member has no peer to send a snapshot to");
 }

@@ -1,120 +1,117 @@
-// When a member that has started may answer. At first its store is empty or old, and so is what it knows of
-// users; a store that denies what it holds, or lets in whom it should not, does harm.
+// Holds requests back after a start. At first the store is empty or stale, including its users and roles, so it
+// would report existing keys as missing or skip authentication.
 //
-//   started ─► own log applied ─► own proposal applied: all that was agreed on before is here     ready
-//                    └─ nobody leads for a while ─► reads of what there is; the rest goes on waiting
+//   started ─► WAL replayed ─► own proposal applied, and with it all earlier commits ─► ready
+//                    └─ no leader for a while ─► reads are served from local state; other requests keep waiting
 //
-// After a start this is asked once per request, so `isReady` is a field.
+// Every request checks `isReady`, so it is a plain field.
 
 import { every, type Clock } from "../clock.ts";
-import type { Need, Readiness } from "../server-api.ts";
+import type { ReadinessLevel, Readiness } from "../server-api.ts";
 
 const SWEEP_INTERVAL_MS = 100;
 
 export interface StartReadinessDeps {
   readonly clock: Clock;
-  /** How long a request waits at most. */
+  /** The longest time that a request waits. */
   readonly timeoutMs: number;
-  /** How long nobody must lead until reads are answered without the others. */
-  readonly patienceMs: number;
+  /** The time without a leader after which reads are served from local state. */
+  readonly leaderlessTimeoutMs: number;
   readonly hasLeader: () => boolean;
-  /** Whether what this member has is what its cluster had agreed on, as far as it can know by itself. */
+  /** Whether this member has applied everything that it knows to be committed. */
   readonly hasOwnState: () => boolean;
-  /** Called when reads begin to be answered without the others. */
-  readonly onLeftAlone?: () => void;
 }
 
 interface Waiting {
-  readonly need: Need;
+  readonly need: ReadinessLevel;
   readonly sinceMs: number;
-  readonly answer: (refusal: string | null) => void;
+  readonly settle: (rejection: string | null) => void;
 }
 
-/** Lets requests wait until the member knows what it talks about. */
+/** Queues requests until the member has caught up. */
 export class StartReadiness implements Readiness {
   isReady: boolean = false;
   readonly #deps: StartReadinessDeps;
   readonly #waiting = new Set<Waiting>();
   readonly #cancel: () => void;
   readonly #startMs: number;
-  #ledUntilMs: number;
+  #lastLeaderMs: number;
   #mayRead = false;
   #isStopped = false;
 
   constructor(deps: StartReadinessDeps) {
     this.#deps = deps;
     this.#startMs = deps.clock.now();
-    this.#ledUntilMs = this.#startMs;
+    this.#lastLeaderMs = this.#startMs;
     this.#cancel = every(deps.clock, SWEEP_INTERVAL_MS, () => this.#sweep());
   }
 
-  /** Whether what needs only the state is answered now, and from now on. */
+  /** Whether requests that need only local state are served. Once true, it stays true. */
   get mayRead(): boolean {
-    return this.#isAnswered("state");
+    return this.#isMet("state");
   }
 
-  wait(need: Need, signal: AbortSignal): Promise<string | null> {
+  wait(need: ReadinessLevel, signal: AbortSignal): Promise<string | null> {
     if (this.#isStopped) return Promise.resolve(STOPPED);
-    if (this.#isAnswered(need)) return Promise.resolve(null);
+    if (this.#isMet(need)) return Promise.resolve(null);
     return new Promise((resolve) => {
       const waiting: Waiting = {
         need,
         sinceMs: this.#deps.clock.now(),
-        answer: (refusal) => {
+        settle: (rejection) => {
           this.#waiting.delete(waiting);
-          signal.removeEventListener("abort", leave);
-          resolve(refusal);
+          signal.removeEventListener("abort", onAbort);
+          resolve(rejection);
         },
       };
-      const leave = (): void => waiting.answer(GONE);
+      const onAbort = (): void => waiting.settle(GONE);
       this.#waiting.add(waiting);
-      if (signal.aborted) leave();
-      else signal.addEventListener("abort", leave, { once: true });
+      if (signal.aborted) onAbort();
+      else signal.addEventListener("abort", onAbort, { once: true });
     });
   }
 
-  /** To be called when something that was proposed after the start has been applied here. */
+  /** Call when an entry proposed after the start has been applied. */
   becomeReady(): void {
     if (this.isReady || this.#isStopped) return;
     this.isReady = true;
     this.#cancel();
-    this.#answerAll();
+    this.#releaseWaiting();
   }
 
-  /** Refuses who waits, and who comes later. */
+  /** Rejects all waiting and future requests. */
   stop(): void {
     this.#isStopped = true;
     this.#cancel();
-    for (const waiting of this.#waiting) waiting.answer(STOPPED);
+    for (const waiting of this.#waiting) waiting.settle(STOPPED);
   }
 
   #sweep(): void {
     const { clock, timeoutMs } = this.#deps;
     const nowMs = clock.now();
-    if (this.#deps.hasLeader()) this.#ledUntilMs = nowMs;
-    if (!this.#mayRead && this.#isLeftAlone(nowMs) && this.#deps.hasOwnState()) {
+    if (this.#deps.hasLeader()) this.#lastLeaderMs = nowMs;
+    if (!this.#mayRead && this.#mayServeLocally(nowMs) && this.#deps.hasOwnState()) {
       this.#mayRead = true;
-      this.#deps.onLeftAlone?.();
-      this.#answerAll();
+      this.#releaseWaiting();
     }
     for (const waiting of this.#waiting) {
-      if (nowMs - waiting.sinceMs < timeoutMs) return; // they stand in the order in which they came
-      waiting.answer(this.#reason());
+      if (nowMs - waiting.sinceMs < timeoutMs) return; // the set is in arrival order
+      waiting.settle(this.#reason());
     }
   }
 
-  /** A leader without a quorum does not help either. */
-  #isLeftAlone(nowMs: number): boolean {
-    const { patienceMs, timeoutMs } = this.#deps;
-    return nowMs - this.#ledUntilMs >= patienceMs || nowMs - this.#startMs >= timeoutMs;
+  /** The overall timeout covers a leader that has no quorum. */
+  #mayServeLocally(nowMs: number): boolean {
+    const { leaderlessTimeoutMs, timeoutMs } = this.#deps;
+    return nowMs - this.#lastLeaderMs >= leaderlessTimeoutMs || nowMs - this.#startMs >= timeoutMs;
   }
 
-  #isAnswered(need: Need): boolean {
+  #isMet(need: ReadinessLevel): boolean {
     return this.isReady || (need === "state" && this.#mayRead);
   }
 
-  #answerAll(): void {
-    for (const waiting of this.#waiting) if (this.#isAnswered(waiting.need)) waiting.answer(null);
+  #releaseWaiting(): void {
+    for (const waiting of this.#waiting) if (this.#isMet(waiting.need)) waiting.settle(null);
   }
 
   #reason(): string {

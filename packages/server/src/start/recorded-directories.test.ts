@@ -1,6 +1,6 @@
-// Every recorded data directory of a lone member (conformance/fixtures/README.md): this server starts on a
-// copy and holds what etcd held when it was started on one, or is refused as etcd was. KV_FIXTURES names
-// another folder of recordings. Those of several members are in apps/kvd/test/foreign-data.test.ts.
+// Starts on a copy of each recorded single-member data directory (conformance/fixtures/README.md). The server
+// must hold the same state as etcd did, or be rejected as etcd was. KV_FIXTURES selects another folder of
+// recordings. apps/kvd/test/process/etcd-data-dirs.test.ts covers the multi-member ones.
 
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -15,12 +15,12 @@ import { bodyOf, fakeRequest, headerOf } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { createServer } from "../server.ts";
 import {
-  loneConfig,
+  memberConfig,
   ManualClock,
   rememberingLogger,
-  startLone,
+  startSingle,
   temporaryDirectory,
-  turnUntil,
+  advanceUntil,
   type TestMember,
 } from "../server.test.support.ts";
 
@@ -29,12 +29,14 @@ const FIXTURES = join(
   "disk",
 );
 
-/** 2.3.8 gives up on zeros behind the last frame; here they are a write that did not arrive (@kv/wal, README). */
+/**
+ * etcd 2.3.8 rejects zeros after the last frame. kv treats them as a torn write (see the README of @kv/wal).
+ */
 const STARTS_HERE: Readonly<Record<string, string>> = { "v238-zero-tail": "v238-basic" };
 
-/** Whoever asks has all rights, once authentication is enabled in the data. */
+/** Root credentials, for recordings that have auth enabled. */
 const ROOT = { authorization: `Basic ${Buffer.from("root:rootpw").toString("base64")}` };
-// Some logs are 64 MB; a busy machine takes its time to unpack them.
+// Some WALs are 64 MB and slow to unpack on a busy machine.
 const LARGE_LOG = { timeout: 60_000 };
 const DAY_MS = 86_400_000;
 const HEARTBEATS_OF_TWO_VERSION_CHECKS = 100;
@@ -64,7 +66,7 @@ interface Expected {
   readonly proxyClusterFile?: unknown;
 }
 
-/** Later than everything in the recordings but the keys that are to outlive them. */
+/** A clock that is past every recorded TTL, except those of the keys that are meant to survive. */
 class LateClock extends ManualClock {
   override unixMs(): number {
     return super.unixMs() + 365 * DAY_MS;
@@ -72,13 +74,15 @@ class LateClock extends ManualClock {
 }
 
 const folders = readdirSync(FIXTURES).map((folder) => ({ folder, expected: expectedOf(folder) }));
-const lone = folders.filter(({ folder, expected }) => isLone(folder, expected));
-const started = lone.filter(({ folder, expected }) => expected.starts !== false || folder in STARTS_HERE);
-const refused = lone.filter(({ folder, expected }) => expected.starts === false && !(folder in STARTS_HERE));
+const singles = folders.filter(({ folder, expected }) => isSingleMember(folder, expected));
+const started = singles.filter(({ folder, expected }) => expected.starts !== false || folder in STARTS_HERE);
+const rejected = singles.filter(
+  ({ folder, expected }) => expected.starts === false && !(folder in STARTS_HERE),
+);
 
-test("the recordings are there, and each is of one kind", () => {
-  expect(started.length + refused.length).toBe(lone.length);
-  expect(lone.length).toBeGreaterThan(0);
+test("each recording is classified as starting or rejected", () => {
+  expect(started.length + rejected.length).toBe(singles.length);
+  expect(singles.length).toBeGreaterThan(0);
 });
 
 describe.each(started)("$folder", ({ folder, expected }) => {
@@ -95,29 +99,30 @@ describe.each(started)("$folder", ({ folder, expected }) => {
   afterAll(() => directory[Symbol.asyncDispose]());
 
   if (folder.startsWith("v3423")) {
-    test("without a word about its v3 data it is not started", LARGE_LOG, async () => {
+    test("is rejected without takeOverV3Data", LARGE_LOG, async () => {
       const before = digestOf(config.dataDir);
 
-      const start = createServer(loneConfig(config.dataDir), {
+      const start = createServer(memberConfig(config.dataDir), {
         logger: rememberingLogger([]),
         clock: new ManualClock(),
       });
 
       await expect(start).rejects.toMatchObject({ name: "StartError", code: "E_V3_DATA" });
-      await expect(start).rejects.toThrow(
-        /^experimental-v3demo cannot be disabled once it is enabled: .*--take-over-v3-data/,
-      );
+      await expect(start).rejects.toMatchObject({
+        message: "experimental-v3demo cannot be disabled once it is enabled",
+        fields: { code: "v3-data-present" },
+      });
       expect(digestOf(config.dataDir)).toBe(before);
     });
   }
 
-  test("what etcd held is held here, and again after another start", LARGE_LOG, async () => {
+  test("serves the same state as etcd, also after a restart", LARGE_LOG, async () => {
     const database = v3DatabaseOf(config.dataDir);
-    // Start-up publishes the member; data of another release also gets the cluster version of this one.
+    // Startup publishes the member, and updates the cluster version if another release wrote the data.
     const index = Number(state.headers["X-Etcd-Index"]) + (reference.startsWith("2.3.") ? 0 : 1);
-    const server = await startLone(config, new LateClock());
+    const server = await startSingle(config, new LateClock());
     try {
-      await turnUntil(server, () => server.server.etcdIndex >= index);
+      await advanceUntil(server, () => server.server.etcdIndex >= index);
       for (let i = 0; i < HEARTBEATS_OF_TWO_VERSION_CHECKS; i++) server.clock.advance(config.heartbeatMs);
       await server.disk.idle();
 
@@ -125,15 +130,15 @@ describe.each(started)("$folder", ({ folder, expected }) => {
       await expectState(server, state);
       expect(v3DatabaseOf(config.dataDir)).toBe(database);
       const files = await readdir(config.dataDir, { recursive: true });
-      expect(files).toEqual(expect.arrayContaining(putAside(expected)));
+      expect(files).toEqual(expect.arrayContaining(brokenFiles(expected)));
     } finally {
       await server.server.close();
     }
 
-    // Forced once; it is alone now.
-    const again = await startLone({ ...config, forceNewCluster: false }, new LateClock());
+    // One forced start is enough: the member is now alone.
+    const again = await startSingle({ ...config, forceNewCluster: false }, new LateClock());
     try {
-      await turnUntil(again, () => again.server.etcdIndex > index);
+      await advanceUntil(again, () => again.server.etcdIndex > index);
       expect(again.server.etcdIndex).toBe(index + 1);
       await expectState(again, state);
     } finally {
@@ -142,32 +147,33 @@ describe.each(started)("$folder", ({ folder, expected }) => {
   });
 });
 
-test.each(refused)("$folder is refused, and nothing in it is changed", async ({ folder, expected }) => {
+test.each(rejected)("$folder is rejected and left unchanged", async ({ folder, expected }) => {
   await using directory = await temporaryDirectory();
   unpack(folder, directory.path);
   const dataDir = join(directory.path, "data");
   const before = digestOf(dataDir);
 
-  const start = createServer(loneConfig(dataDir), {
+  const start = createServer(memberConfig(dataDir), {
     logger: rememberingLogger([]),
     clock: new ManualClock(),
   });
 
   await expect(start).rejects.toMatchObject({ name: "StartError", code: "E_LOG" });
-  // The words in parentheses are more precise here.
+  // kv's detail in parentheses is more precise than etcd's.
   const [beginning = ""] = /read wal error/.exec(expected.log?.join("\n") ?? "") ?? [];
   await expect(start).rejects.toThrow(
-    new RegExp(`^${beginning} \\(.* \\(${damageOf(folder)}\\)\\) and cannot be repaired$`),
+    new RegExp(`^${beginning} \\(.* \\(${corruptionOf(folder)}\\)\\) and cannot be repaired$`),
   );
   expect(digestOf(dataDir)).toBe(before);
 });
 
-/** Where the damage begins, as the dump of the log tells it. */
-function damageOf(folder: string): string {
+/** The position of the corruption, according to the WAL dump. */
+function corruptionOf(folder: string): string {
   const dump = readFileSync(join(FIXTURES, folder, "wal-dump.json"), "utf8");
   const offset = /"offset":(\d+)[^{}]*"crcOK":false/.exec(dump)?.[1];
   const segment = /[0-9a-f]{16}-[0-9a-f]{16}\.wal/.exec(dump)?.[0];
-  if (offset === undefined || segment === undefined) throw new Error(`the dump of ${folder} shows no damage`);
+  if (offset === undefined || segment === undefined)
+    throw new Error(`the dump of ${folder} shows no corruption`);
   return `${segment} at offset ${offset}`;
 }
 
@@ -175,7 +181,7 @@ const MEMBERS = "v238-members";
 const FORCED = "v238-members-force-new";
 const hasForced = folders.filter(({ folder }) => folder === FORCED);
 
-test.each(hasForced)("the member that $folder was made of is forced alone in the same way", async () => {
+test.each(hasForced)("forcing the source member of $folder gives the same state as etcd", async () => {
   await using directory = await temporaryDirectory();
   unpack(MEMBERS, directory.path);
   const state = expectedOf(FORCED).beforeStop;
@@ -184,9 +190,9 @@ test.each(hasForced)("the member that $folder was made of is forced alone in the
   const config = { ...configFor(dataDir, state.members[0], {}), forceNewCluster: true };
   const index = Number(state.headers["X-Etcd-Index"]);
 
-  const forced = await startLone(config);
+  const forced = await startSingle(config);
   try {
-    await turnUntil(forced, () => forced.server.etcdIndex >= index);
+    await advanceUntil(forced, () => forced.server.etcdIndex >= index);
 
     expect(forced.server.etcdIndex).toBe(index);
     await expectState(forced, state);
@@ -198,40 +204,40 @@ test.each(hasForced)("the member that $folder was made of is forced alone in the
 async function expectState(member: TestMember, state: State): Promise<void> {
   const { server, clock } = member;
   const handler = clientHandler(server, { now: () => clock.unixNanos(), logger: silentLogger });
-  const answer = async (path: string) => handler(fakeRequest("GET", path, { headers: ROOT }));
-  const json = async (path: string): Promise<unknown> => JSON.parse(await bodyOf(await answer(path)));
+  const get = async (path: string) => handler(fakeRequest("GET", path, { headers: ROOT }));
+  const json = async (path: string): Promise<unknown> => JSON.parse(await bodyOf(await get(path)));
 
-  const keys = await answer("/v2/keys/?recursive=true&sorted=true");
+  const keys = await get("/v2/keys/?recursive=true&sorted=true");
   expect(headerOf(keys, "X-Etcd-Cluster-Id")).toBe(state.headers["X-Etcd-Cluster-Id"]);
   expect(comparable(JSON.parse(await bodyOf(keys)))).toStrictEqual(comparable(state.body));
   for (const [key, { status, body }] of Object.entries(state.hidden ?? {})) {
-    const hidden = await answer(`/v2/keys${key}?recursive=true&sorted=true`);
+    const hidden = await get(`/v2/keys${key}?recursive=true&sorted=true`);
     expect(hidden.status).toBe(status);
     expect(comparable(JSON.parse(await bodyOf(hidden)))).toStrictEqual(comparable(body));
   }
   expect(await json("/v2/members")).toStrictEqual({ members: state.members });
 }
 
-/** Everything but `ttl`, which depends on when it is asked, and the index in errors. */
+/** Removes `ttl`, which depends on the time of the request, and the index in errors. */
 function comparable(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value), function (name, inner: unknown) {
     return name === "ttl" || name === "index" ? undefined : inner;
   });
 }
 
-/** The damaged files that etcd renamed. */
-function putAside(expected: Expected): string[] {
+/** The corrupt files that etcd renamed. */
+function brokenFiles(expected: Expected): string[] {
   const files = (expected.filesAfter ?? []).map((line) => line.split(" ")[0] ?? "");
   return files.filter((file) => file.endsWith(".broken"));
 }
 
 function configFor(dataDir: string, self: RecordedMember | undefined, expected: Expected): ServerConfig {
   if (self === undefined) throw new Error("no member recorded");
-  return loneConfig(dataDir, {
+  return memberConfig(dataDir, {
     name: self.name,
-    // What is advertised is published anew on each start, so it must be what it was.
+    // Each start publishes the client URLs again, so they must match the recording.
     advertiseClientUrls: self.clientURLs,
-    // Where a restored backup is found; etcd's is at localhost, whatever its flags say.
+    // The peer URLs of a restored backup. etcd uses localhost regardless of its flags.
     initialAdvertisePeerUrls: self.peerURLs,
     forceNewCluster: expected.flags?.includes("--force-new-cluster") ?? false,
     etcd3Peers: false,
@@ -239,7 +245,7 @@ function configFor(dataDir: string, self: RecordedMember | undefined, expected: 
   });
 }
 
-/** What 2.3.8 answered where it was tried, else the newest that was. */
+/** The state recorded from etcd 2.3.8 if there is one, otherwise from the newest version. */
 function stateOf(expected: Expected): { readonly reference: string; readonly state: State } {
   const [reference, state] =
     Object.entries(expected.afterRestart ?? {}).findLast(
@@ -249,7 +255,7 @@ function stateOf(expected: Expected): { readonly reference: string; readonly sta
   return { reference, state };
 }
 
-function isLone(folder: string, expected: Expected): boolean {
+function isSingleMember(folder: string, expected: Expected): boolean {
   if (expected.proxyClusterFile !== undefined) return false;
   return globSync(join(FIXTURES, folder, "wal-dump.json")).length === 1 || expected.name !== undefined;
 }

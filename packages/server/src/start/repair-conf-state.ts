@@ -1,15 +1,15 @@
-// Who votes is kept twice in a snapshot: as raft's configuration, and as the membership in the store. Where a removed
-// member still counts as a voter, the cluster needs more members than it has, and stops when one of them dies.
+// Repairs a snapshot whose raft configuration still has voters that the store lists as removed. They would
+// count towards the quorum, so the cluster would tolerate fewer failures than its size suggests.
 
 import type { ConfState, NodeId } from "@kv/raft";
 
-/** The configuration without voters that were removed from the cluster; null when it has none. */
+/** Returns the configuration without removed voters, or null if it has none. */
 export function withoutRemoved(
   confState: ConfState,
   isRemoved: (id: NodeId) => boolean,
 ): { readonly confState: ConfState; readonly removed: readonly NodeId[] } | null {
   const removed = confState.voters.filter(isRemoved);
-  // In a joint configuration two sets of voters decide together: that is raft's own affair.
+  // A joint configuration is left to raft.
   if (removed.length === 0 || confState.votersOutgoing.length > 0) return null;
   const voters = confState.voters.filter((id) => !isRemoved(id));
   return { confState: { ...confState, voters }, removed };

@@ -1,41 +1,40 @@
 import { expect, test, vi } from "vitest";
 import { systemHosts } from "@kv/rafthttp";
 import { rememberingLogger } from "../server.test.support.ts";
-import { waitForNames } from "./names.ts";
+import { waitForNames } from "./wait-for-dns.ts";
 
 const URLS = ["http://b.example:2380", "http://c.example:2380"];
 
-async function nobody(): Promise<boolean> {
-  return false;
+/** Mocks DNS so that a lookup succeeds only if `resolves` returns true. */
+function mockDns(resolves: (name: string) => boolean) {
+  return vi.spyOn(systemHosts, "lookup").mockImplementation((name, _options, callback) => {
+    callback(resolves(name) ? null : new Error("no name server responds"), []);
+  });
 }
 
-test("a first start waits for a DNS that comes up later", async () => {
+test("waits for DNS that comes up late", async () => {
   const lines: string[] = [];
-  let looks = 0;
-  const hasAddress = async (name: string) => name === "c.example" && ++looks === 2;
+  let lookupCount = 0;
+  using _ = mockDns((name) => name === "c.example" && ++lookupCount === 2);
 
-  await waitForNames(URLS, rememberingLogger(lines), { hasAddress });
+  await waitForNames(URLS, rememberingLogger(lines));
 
-  expect(looks).toBe(2);
-  expect(lines).toStrictEqual([
-    expect.stringContaining("no other member's name has an address yet: waiting up to 30 s for the DNS"),
-  ]);
+  expect(lookupCount).toBe(2);
+  expect(lines).toStrictEqual([expect.stringContaining("code=waiting-for-dns")]);
 });
 
-test("it does not wait for ever, nor where addresses need no DNS", async () => {
+test("stops at the timeout, and does not wait for IP addresses", async () => {
   const lines: string[] = [];
-  await waitForNames(URLS, rememberingLogger(lines), { hasAddress: nobody, patienceMs: 0 });
-  await waitForNames(["http://10.0.0.2:2380", "http://[::1]:2380"], rememberingLogger(lines), {
-    hasAddress: nobody,
-  });
+  using _ = mockDns(() => false);
+
+  await waitForNames(URLS, rememberingLogger(lines), 0);
+  await waitForNames(["http://10.0.0.2:2380", "http://[::1]:2380"], rememberingLogger(lines));
 
   expect(lines).toStrictEqual([]);
 });
 
-test("names are looked up where questions to members find them, also beside an address", async () => {
-  using lookup = vi.spyOn(systemHosts, "lookup").mockImplementation((_name, _options, answer) => {
-    answer(new Error("no name server answers"), []);
-  });
+test("looks names up once in the transport's DNS cache if another URL has an IP address", async () => {
+  using lookup = mockDns(() => false);
 
   await waitForNames([...URLS, "http://10.0.0.4:2380"], rememberingLogger([]));
 

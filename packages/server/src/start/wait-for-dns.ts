@@ -1,52 +1,41 @@
-// The names of other members, before a start asks whether those run. Whoever is not found within the second that a question
-// has would be taken for a member that does not. But the DNS may come up later than the members, as after a loss of power; and
-// where the first of two name servers is silent each answer takes 5 s.
+// Resolves peer host names before the start-up probes, which would mistake a slow lookup for a peer that is
+// down. DNS can come up later than the members after a power loss, and each lookup takes 5 s if the first of
+// two name servers is down.
 
 import { isIP } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { systemHosts } from "@kv/rafthttp";
 import type { Logger } from "../logger.ts";
 
-/** Containers of a new cluster may get their names only when they start, one behind the other. */
-const PATIENCE_MS = 30_000;
-const LOOK_AGAIN_MS = 500;
+/** The containers of a new cluster may get their names only as they start, one after another. */
+const DNS_TIMEOUT_MS = 30_000;
+const POLL_INTERVAL_MS = 500;
 
-/** Looks up the names in `urls`, however long that takes: questions that follow find the answers. */
-export async function lookUpNames(urls: readonly string[]): Promise<void> {
-  await Promise.all(namesIn(urls).map(resolves));
+/** Fills the DNS cache for `urls`, however long that takes. Returns whether any name resolved. */
+export async function lookUpNames(urls: readonly string[]): Promise<boolean> {
+  const lookups = hostNames(urls).map(
+    (name) => new Promise((resolve) => systemHosts.lookup(name, {}, (error) => resolve(error === null))),
+  );
+  return (await Promise.all(lookups)).includes(true);
 }
 
-/** The same, and waits until one of them has an address, but not for ever, and not where a URL needs none. */
+/** Repeats the lookups until a name resolves or the timeout passes. Does not wait if a URL needs no DNS. */
 export async function waitForNames(
   urls: readonly string[],
   logger: Logger,
-  {
-    hasAddress = resolves,
-    patienceMs = PATIENCE_MS,
-  }: { readonly hasAddress?: (name: string) => Promise<boolean>; readonly patienceMs?: number } = {},
+  timeoutMs: number = DNS_TIMEOUT_MS,
 ): Promise<void> {
-  const names = namesIn(urls);
-  if (names.length === 0) return;
-  const startMs = performance.now();
-  let isTold = false;
-  while (!(await Promise.all(names.map(hasAddress))).includes(true)) {
-    if (names.length < urls.length || performance.now() - startMs >= patienceMs) return;
-    if (!isTold)
-      logger.warn("no other member's name has an address yet: waiting up to 30 s for the DNS", {
-        names: names.join(" "),
-      });
-    isTold = true;
-    await delay(LOOK_AGAIN_MS);
+  const names = hostNames(urls);
+  const deadlineMs = performance.now() + timeoutMs;
+  for (let attempt = 0; names.length > 0 && !(await lookUpNames(urls)); attempt++) {
+    if (names.length < urls.length || performance.now() >= deadlineMs) return;
+    const fields = { code: "waiting-for-dns", names: names.join(","), timeoutMs };
+    if (attempt === 0) logger.warn("no peer host name resolves yet: waiting for DNS", fields);
+    await delay(POLL_INTERVAL_MS);
   }
 }
 
-function namesIn(urls: readonly string[]): readonly string[] {
+function hostNames(urls: readonly string[]): readonly string[] {
   const hosts = urls.filter((url) => URL.canParse(url)).map((url) => new URL(url).hostname);
   return hosts.filter((host) => host !== "localhost" && isIP(host.replace(/^\[|\]$/g, "")) === 0);
-}
-
-function resolves(name: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    systemHosts.lookup(name, {}, (error) => resolve(error === null));
-  });
 }

@@ -1,20 +1,20 @@
-// The figures of a member in one place, from those parts that count them.
+// Collects a member's metrics from its components.
 
 import { NONE, type NodeId } from "@kv/raft";
 import type { Replica } from "../replica/replica.ts";
 import type { ServerMetrics } from "./metrics.ts";
 import type { Stats } from "./stats.ts";
 
-/** What the member itself counts. */
+/** Counters that the server itself maintains. */
 export interface Counts {
-  /** Of one key or one directory. */
+  /** Non-recursive reads of a key or directory. */
   reads: number;
   recursiveReads: number;
   watches: number;
   leaderChanges: number;
 }
 
-/** What was counted since the start. The histograms go on counting; the rest is of now. */
+/** Returns the current metrics. Histograms are live references, and other values are copies. */
 export function collectMetrics(replica: Replica, stats: Stats, counts: Counts): ServerMetrics {
   const { id, proposals, snapshots, store, leadership, transport } = replica;
   const { unstableOffset, commit, progress } = replica.node.status();
@@ -31,7 +31,7 @@ export function collectMetrics(replica: Replica, stats: Stats, counts: Counts): 
     hasLeader: leadership.leader !== NONE,
     isLeader: leadership.leader === id,
     leaderChanges: counts.leaderChanges,
-    isModern: replica.profile.compat === "modern",
+    isModern: replica.compatMode.compat === "modern",
     savedIndex: unstableOffset - 1,
     committedIndex: commit,
     appliedIndex: replica.applier.index,
@@ -50,5 +50,6 @@ export function collectMetrics(replica: Replica, stats: Stats, counts: Counts): 
     keyCount: store.fileCount,
     valueChars: store.valueChars,
     store: store.stats(),
+    memory: replica.memory.budget.metrics(replica.raftLogBytes()),
   };
 }

@@ -1,12 +1,12 @@
-// `/v2/stats/leader`: how long handing a message to each follower takes.
+// Statistics for `/v2/stats/leader`: the latency of sending messages to each follower.
 
-import type { NodeId } from "@kv/raft";
 import type { FollowerStats } from "../server-api.ts";
 
-// What etcd shows before the first success: 2^63, which a double holds exactly.
+// etcd reports 2^63 before the first success. A double represents it exactly.
 const NO_MINIMUM = 2 ** 63;
 
-class FollowerRecorder {
+/** Records the send latencies and failures of one follower. */
+export class FollowerRecorder {
   #current = 0;
   #average = 0;
   #squareSum = 0;
@@ -31,7 +31,7 @@ class FollowerRecorder {
       latency: {
         current: this.#current,
         average: this.#average,
-        // Rounding may leave a difference just below zero.
+        // Rounding can make the variance slightly negative.
         standardDeviation: Math.sqrt(Math.max(0, meanOfSquares - this.#average * this.#average)),
         minimum: this.#minimum,
         maximum: this.#maximum,
@@ -39,35 +39,5 @@ class FollowerRecorder {
       fail: this.fail,
       success: this.#success,
     };
-  }
-}
-
-/** Latencies and failures towards each peer. */
-export class FollowersRecorder {
-  readonly #followers = new Map<NodeId, FollowerRecorder>();
-
-  succeeded(to: NodeId, durationMs: number): void {
-    this.#of(to).succeeded(durationMs);
-  }
-
-  failed(to: NodeId): void {
-    this.#of(to).fail++;
-  }
-
-  remove(id: NodeId): void {
-    this.#followers.delete(id);
-  }
-
-  snapshot(): ReadonlyMap<NodeId, FollowerStats> {
-    return new Map([...this.#followers].map(([id, recorder]) => [id, recorder.snapshot()]));
-  }
-
-  #of(id: NodeId): FollowerRecorder {
-    let recorder = this.#followers.get(id);
-    if (recorder === undefined) {
-      recorder = new FollowerRecorder();
-      this.#followers.set(id, recorder);
-    }
-    return recorder;
   }
 }

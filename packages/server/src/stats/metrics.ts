@@ -1,26 +1,27 @@
-// What a member counts about itself while it works: plain fields, incremented where the work is done and
-// read when somebody asks. Names and formats of the outside are the program's. Hot path.
+// A member's metrics as plain fields, updated inline and read on demand. The host program chooses the
+// exported names and formats. Hot path.
 
+import type { NodeId } from "@kv/raft";
+import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
-import type { PeerFigures } from "./peers.ts";
-import type { SentAppends } from "./sent-appends.ts";
+import type { MemoryMetrics } from "../memory/budget.ts";
 
-/** Upper bounds of buckets for durations in seconds: a millisecond, doubled 13 times. */
+/** Bucket bounds in seconds: 1 ms, doubled 13 times. */
 const SLOW_BOUNDS: readonly number[] = doubled(0.001, 14);
 
-/** The same from half a millisecond, doubled 12 times. */
+/** Bucket bounds in seconds: 0.5 ms, doubled 12 times. */
 const FAST_BOUNDS: readonly number[] = doubled(0.0005, 13);
 
-/** The same from a tenth of a millisecond, doubled 15 times. */
+/** Bucket bounds in seconds: 0.1 ms, doubled 15 times. */
 const NETWORK_BOUNDS: readonly number[] = doubled(0.0001, 16);
 
-/** Durations in seconds, counted by size. */
+/** A histogram of durations in seconds. */
 export class DurationHistogram {
-  /** Upper bounds, inclusive, ascending. */
+  /** Inclusive upper bounds in ascending order. */
   readonly bounds: readonly number[];
-  /** Per bound the durations above the bound before it; one more for those above all. */
+  /** Non-cumulative count per bucket, plus a final overflow bucket. */
   readonly counts: number[];
-  /** Of all durations, in seconds. */
+  /** Sum of all durations in seconds. */
   sum: number = 0;
 
   constructor(bounds: readonly number[]) {
@@ -28,7 +29,7 @@ export class DurationHistogram {
     this.counts = Array.from({ length: bounds.length + 1 }, () => 0);
   }
 
-  /** Most durations are short, so the buckets are tried from the shortest on. */
+  /** Records a duration. Scans from the smallest bucket, because most durations are short. */
   observe(seconds: number): void {
     const { bounds, counts } = this;
     let at = 0;
@@ -38,63 +39,89 @@ export class DurationHistogram {
   }
 }
 
-/** A histogram of work that takes milliseconds: disk, consensus. */
+/** Creates a histogram for operations that take milliseconds, such as fsync and consensus. */
 export function slowHistogram(): DurationHistogram {
   return new DurationHistogram(SLOW_BOUNDS);
 }
 
-/** A histogram of work that may take less than a millisecond: a request, a message. */
+/** Creates a histogram for sub-millisecond operations, such as requests and messages. */
 export function fastHistogram(): DurationHistogram {
   return new DurationHistogram(FAST_BOUNDS);
 }
 
-/** A histogram of ways to another machine and back. */
+/** Creates a histogram for network round trips. */
 export function networkHistogram(): DurationHistogram {
   return new DurationHistogram(NETWORK_BOUNDS);
 }
 
-/** The way to another member, and whether it can be talked to. */
-export interface PeerMetrics extends PeerFigures {
+/** Statistics for one peer and sending type. */
+export interface SentAppends {
+  readonly to: NodeId;
+  readonly sendingType: SendingType;
+  readonly durations: DurationHistogram;
+  readonly failedCount: number;
+}
+
+/** Statistics of the link to one peer. */
+export interface PeerLinkStats {
+  readonly id: NodeId;
+  /** Round-trip times of probes, which are sent every few seconds. */
+  readonly roundTrips: DurationHistogram;
+  /** Round-trip time of the last probe, or null before the first response. */
+  readonly roundTripMs: number | null;
+  /** How far the peer's clock was ahead at the last probe, or null before the first response. */
+  readonly clockDifferenceMs: number | null;
+  /** Counts only appends, since heartbeats are small. */
+  readonly sentBytes: number;
+  readonly receivedBytes: number;
+}
+
+/** Link statistics and connection state of a peer. */
+export interface PeerMetrics extends PeerLinkStats {
   readonly isActive: boolean;
-  /** How many entries are agreed on that it has not written yet; null: only the leader knows, of members that it can talk to. */
+  /**
+   * Committed entries that the peer lacks. null unless this member is the leader and the peer is connected.
+   */
   readonly entriesBehind: number | null;
 }
 
-/** What a member has counted since it was started. Each part counts for itself; this is where they meet. */
+/** All metrics of a member since it started. */
 export interface ServerMetrics {
   readonly walFsync: DurationHistogram;
-  /** How long the disk has been at the write of the log that is under way; 0 when there is none. */
+  /** Age of the WAL write in progress, or 0 if there is none. */
   readonly diskWaitMs: number;
-  /** From a frozen store to bytes; a part of `snapshotSave`. */
+  /** Time to serialize the store. Included in `snapshotSave`. */
   readonly snapshotEncode: DurationHistogram;
   readonly snapshotSave: DurationHistogram;
-  /** From a proposal to its application here. */
+  /** Time from proposal to local apply. */
   readonly proposal: DurationHistogram;
   readonly proposalsPending: number;
-  /** Proposals without an answer in time; they may still be applied. */
+  /** Proposals that timed out. They may still be applied. */
   readonly proposalsFailed: number;
   readonly hasLeader: boolean;
   readonly isLeader: boolean;
   readonly leaderChanges: number;
-  /** Whether raft follows all of its rules, because every member is known to be kv. */
+  /** Whether all raft features are enabled, which requires that every member is known to be kv. */
   readonly isModern: boolean;
-  /** Raft indexes: durable here, known to be committed, applied here. */
+  /** The last durable, committed and applied raft indexes. */
   readonly savedIndex: number;
   readonly committedIndex: number;
   readonly appliedIndex: number;
-  /** Reads asked of this member, those through the log included. */
+  /** Reads served by this member, including quorum reads. */
   readonly reads: number;
   readonly recursiveReads: number;
   readonly watchRequests: number;
   readonly sentAppends: readonly SentAppends[];
   /** The other members. */
   readonly peers: readonly PeerMetrics[];
-  /** Files in the store, those about members and users included. */
+  /** Number of keys, including those that store members and users. */
   readonly keyCount: number;
-  /** The length of their values in UTF-16 units: as many as bytes, where they are ASCII. */
+  /** Total length of all values in UTF-16 code units, which equals bytes for ASCII. */
   readonly valueChars: number;
-  /** Kept in snapshots: these do not start at zero. */
+  /** Store counters. They are saved in snapshots, so they do not restart at zero. */
   readonly store: StoreStats;
+  /** The memory budget and its use. `EtcdServer` always reports it. */
+  readonly memory?: MemoryMetrics;
 }
 
 function doubled(first: number, count: number): readonly number[] {

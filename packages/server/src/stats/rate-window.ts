@@ -1,4 +1,4 @@
-// The last messages of one direction and how fast they come.
+// A sliding window of recent messages in one direction.
 
 const WINDOW_MESSAGES = 200;
 const IDLE_AFTER_MS = 1_000;
@@ -20,7 +20,7 @@ export class RateWindow {
     this.#next = (this.#next + 1) % WINDOW_MESSAGES;
   }
 
-  /** Messages and bytes per second; 0 when the last message is older than a second. */
+  /** Returns messages and bytes per second, or 0 if the last message is over a second old. */
   rates(nowMs: number): { readonly packages: number; readonly bandwidth: number } {
     const newest = this.#timesMs[(this.#next + WINDOW_MESSAGES - 1) % WINDOW_MESSAGES] ?? 0;
     if (this.#count > 0 && nowMs - newest > IDLE_AFTER_MS) {

@@ -1,10 +1,10 @@
-// `/v2/stats/self`: moved by append traffic and by winning an election only, as etcd's is.
+// Statistics for `/v2/stats/self`. As in etcd, they change only on append traffic and on winning an election.
 
 import { NONE, type NodeId } from "@kv/raft";
 import type { SelfStats } from "../server-api.ts";
 import { RateWindow } from "./rate-window.ts";
 
-/** What this member has sent and received since its start. Times are Unix milliseconds. */
+/** Records the appends that this member sends and receives. Times are Unix milliseconds. */
 export class SelfRecorder {
   readonly #name: string;
   readonly #id: NodeId;

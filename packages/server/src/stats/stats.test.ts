@@ -6,7 +6,7 @@ import { Stats } from "./stats.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(parseNodeId) as [NodeId, NodeId, NodeId];
 
-test("a rate is messages and bytes over the span of the window", () => {
+test("computes rates over the time span of the window", () => {
   const window = new RateWindow();
   for (const ms of [0, 100, 200]) window.add(ms, 50);
 
@@ -23,7 +23,7 @@ test("only the last 200 messages count", () => {
   expect(bandwidth).toBeCloseTo(200 / 1.99);
 });
 
-test("a rate is 0 a second after the last message, and the window starts anew", () => {
+test("resets the window after one idle second", () => {
   const window = new RateWindow();
   window.add(0, 1);
   window.add(500, 1);
@@ -33,7 +33,7 @@ test("a rate is 0 a second after the last message, and the window starts anew", 
   expect(window.rates(2_000)).toEqual({ packages: 0, bandwidth: 0 });
 });
 
-test("state and leader move by append traffic and by an election won", () => {
+test("updates state and leader on append traffic and on winning an election", () => {
   const clock = new ManualClock();
   const stats = new Stats("n", A, clock);
   expect(stats.self()).toMatchObject({ name: "n", id: "a", state: "StateFollower", leader: NONE });
@@ -53,7 +53,7 @@ test("state and leader move by append traffic and by an election won", () => {
   expect(leading.leaderStartTimeMs - leading.startTimeMs).toBe(20);
 });
 
-test("latencies of a follower have etcd's figures, and 2^63 before the first success", () => {
+test("reports follower latency like etcd, with a minimum of 2^63 before the first success", () => {
   const stats = new Stats("n", A, new ManualClock());
   stats.followerFailed(B, "pipeline");
   expect(stats.followers().get(B)).toEqual({
@@ -75,7 +75,7 @@ test("latencies of a follower have etcd's figures, and 2^63 before the first suc
   expect(stats.followers().size).toBe(0);
 });
 
-test("appends are timed for each member and way", () => {
+test("times appends per peer and sending type", () => {
   const stats = new Stats("a", A, new ManualClock());
 
   stats.followerSucceeded(B, 1, "msgappv2");
@@ -92,7 +92,7 @@ test("appends are timed for each member and way", () => {
   expect(sent[0]?.durations.counts.filter((count) => count > 0)).toStrictEqual([1, 1]);
 });
 
-test("the way to each member is known by probes and appends", () => {
+test("records probes and append bytes per peer", () => {
   const stats = new Stats("a", A, new ManualClock());
   expect(stats.peer(B)).toMatchObject({ id: B, clockDifferenceMs: null, sentBytes: 0, receivedBytes: 0 });
 
@@ -110,7 +110,7 @@ test("the way to each member is known by probes and appends", () => {
   expect(stats.peer(B)).toMatchObject({ clockDifferenceMs: null, sentBytes: 0 });
 });
 
-test("our clock is behind when it is behind those of all others, and no more as soon as it is set", () => {
+test("reports clock lag only if all peers are ahead, and clears it when the clock is set", () => {
   let setForwardMs = 0;
   const clock = new ManualClock();
   const unixMs = clock.unixMs.bind(clock);
@@ -125,8 +125,16 @@ test("our clock is behind when it is behind those of all others, and no more as 
   expect(stats.clockBehindMs).toBe(0);
 
   setForwardMs = 0;
-  stats.probed(C, 1, -20); // so it is the clock of the other one that is wrong
+  stats.probed(C, 1, -20); // so it is B's clock that is wrong
   expect(stats.clockBehindMs).toBe(0);
   stats.removeFollower(C);
   expect(stats.clockBehindMs).toBe(300_000);
+});
+
+test("does not take a probe's delay for clock lag", () => {
+  const stats = new Stats("a", A, new ManualClock());
+
+  stats.probed(B, 3_000, 1_500); // the peer read its clock at the end of the round trip
+
+  expect(stats.clockBehindMs).toBe(0);
 });

@@ -1,22 +1,32 @@
-// The figures of one member: what the transport reports, with the time it happened.
+// Records the transport's events, for this member and for each peer.
 
 import type { NodeId } from "@kv/raft";
 import type { PeerStats, SendingType } from "@kv/rafthttp";
 import type { Clock } from "../clock.ts";
 import type { FollowerStats, SelfStats } from "../server-api.ts";
-import { FollowersRecorder } from "./followers.ts";
-import { PeersRecorder, type PeerFigures } from "./peers.ts";
+import { FollowerRecorder } from "./followers.ts";
+import { fastHistogram, networkHistogram, type PeerLinkStats, type SentAppends } from "./metrics.ts";
 import { SelfRecorder } from "./self.ts";
-import { SentAppendsRecorder, type SentAppends } from "./sent-appends.ts";
 
-/** `/v2/stats/self` and `/v2/stats/leader` as they grow. Hot path: the methods of `PeerStats`. */
+type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
+
+/**
+ * Collects the data for `/v2/stats` and `/metrics`. The `PeerStats` methods are on the hot path.
+ */
 export class Stats implements PeerStats {
   readonly #clock: Clock;
   readonly #self: SelfRecorder;
-  readonly #followers = new FollowersRecorder();
-  readonly #sent = new SentAppendsRecorder();
-  readonly #peers = new PeersRecorder();
-  /** What the clock of each other member showed when ours that only grows began: that stays true when our wall clock is set. */
+  readonly #followers = new PerPeer(() => new FollowerRecorder());
+  readonly #links = new PerPeer(newLink);
+  readonly #sent = new PerPeer((to) => ({
+    msgappv2: newSentAppends(to, "msgappv2"),
+    message: newSentAppends(to, "message"),
+    pipeline: newSentAppends(to, "pipeline"),
+  }));
+  /**
+   * What each peer's wall clock read when the local monotonic clock was 0. Unlike a plain clock difference,
+   * this stays valid when the local wall clock is adjusted.
+   */
   readonly #clockStarts = new Map<NodeId, number>();
 
   constructor(name: string, id: NodeId, clock: Clock) {
@@ -25,31 +35,36 @@ export class Stats implements PeerStats {
   }
 
   sentAppend(to: NodeId, sizeBytes: number): void {
-    this.#peers.sent(to, sizeBytes);
+    this.#links.of(to).sentBytes += sizeBytes;
     this.#self.sentAppend(sizeBytes, this.#clock.unixMs());
   }
 
   receivedAppend(from: NodeId, sizeBytes: number): void {
-    this.#peers.received(from, sizeBytes);
+    this.#links.of(from).receivedBytes += sizeBytes;
     this.#self.receivedAppend(from, sizeBytes, this.#clock.unixMs());
   }
 
   followerSucceeded(id: NodeId, latencyMs: number, sendingType: SendingType): void {
-    this.#sent.succeeded(id, sendingType, latencyMs);
-    this.#followers.succeeded(id, latencyMs);
+    this.#sent.of(id)[sendingType].durations.observe(latencyMs / 1_000);
+    this.#followers.of(id).succeeded(latencyMs);
   }
 
   followerFailed(id: NodeId, sendingType: SendingType): void {
-    this.#sent.failed(id, sendingType);
-    this.#followers.failed(id);
+    this.#sent.of(id)[sendingType].failedCount++;
+    this.#followers.of(id).fail++;
   }
 
   probed(id: NodeId, roundTripMs: number, clockDifferenceMs: number): void {
-    this.#peers.probed(id, roundTripMs, clockDifferenceMs);
-    this.#clockStarts.set(id, this.#clock.unixMs() + clockDifferenceMs - this.#clock.now());
+    const link = this.#links.of(id);
+    link.roundTrips.observe(roundTripMs / 1_000);
+    link.roundTripMs = roundTripMs;
+    link.clockDifferenceMs = clockDifferenceMs;
+    // Count only the part that a delay cannot explain. Otherwise a slow probe would extend TTLs.
+    const aheadMs = clockDifferenceMs - Math.floor(roundTripMs / 2);
+    this.#clockStarts.set(id, this.#clock.unixMs() + aheadMs - this.#clock.now());
   }
 
-  /** How far our clock is behind those of all other members that have told theirs; 0 if it is not, or none has. */
+  /** How far our clock lags behind all probed peers. 0 if it does not, or if none was probed. */
   get clockBehindMs(): number {
     if (this.#clockStarts.size === 0) return 0;
     const ownStart = this.#clock.unixMs() - this.#clock.now();
@@ -61,8 +76,8 @@ export class Stats implements PeerStats {
   }
 
   removeFollower(id: NodeId): void {
-    this.#followers.remove(id);
-    this.#peers.remove(id);
+    this.#followers.delete(id);
+    this.#links.delete(id);
     this.#clockStarts.delete(id);
   }
 
@@ -71,17 +86,45 @@ export class Stats implements PeerStats {
   }
 
   followers(): ReadonlyMap<NodeId, FollowerStats> {
-    const ways = [...this.#followers.snapshot()];
-    return new Map(
-      ways.map(([id, figures]) => [id, { ...figures, roundTripMs: this.#peers.of(id).roundTripMs }]),
-    );
+    const stats = new Map<NodeId, FollowerStats>();
+    for (const [id, follower] of this.#followers)
+      stats.set(id, { ...follower.snapshot(), roundTripMs: this.#links.of(id).roundTripMs });
+    return stats;
   }
 
-  peer(id: NodeId): PeerFigures {
-    return this.#peers.of(id);
+  /** Returns a shallow copy. The histogram is a live reference. */
+  peer(id: NodeId): PeerLinkStats {
+    return { ...this.#links.of(id) };
   }
 
+  /** Returns a shallow copy for each peer and sending type. */
   sentAppends(): readonly SentAppends[] {
-    return this.#sent.list();
+    const all = [...this.#sent.values()].flatMap((byType) => Object.values(byType));
+    return all.map((sent) => ({ ...sent }));
   }
+}
+
+/** A map that creates a peer's entry on first use. */
+class PerPeer<T> extends Map<NodeId, T> {
+  readonly #create: (id: NodeId) => T;
+
+  constructor(create: (id: NodeId) => T) {
+    super();
+    this.#create = create;
+  }
+
+  of(id: NodeId): T {
+    let entry = this.get(id);
+    if (entry === undefined) this.set(id, (entry = this.#create(id)));
+    return entry;
+  }
+}
+
+function newLink(id: NodeId): Mutable<PeerLinkStats> {
+  const roundTrips = networkHistogram();
+  return { id, roundTrips, roundTripMs: null, clockDifferenceMs: null, sentBytes: 0, receivedBytes: 0 };
+}
+
+function newSentAppends(to: NodeId, sendingType: SendingType): Mutable<SentAppends> {
+  return { to, sendingType, durations: fastHistogram(), failedCount: 0 };
 }

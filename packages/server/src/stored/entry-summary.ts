@@ -1,16 +1,17 @@
-// What an entry of the log asks for, for people who read one.
+// Describes raft entries without applying them.
 
 import { ConfChangeType, EntryType, RaftError, type Entry } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
+import { VERSION_PATH } from "../cluster/cluster.ts";
 import { decodeMemberContext } from "../cluster/member.ts";
 import { decodeRequest } from "../requests/request-codec.ts";
 import type { Request } from "../requests/request.ts";
 
 /**
- * - `empty`: a new leader's, changes nothing
- * - `request`: of the v2 API, or what members write about themselves
+ * - `empty`: a new leader's no-op
+ * - `request`: a v2 request, including writes of cluster metadata
  * - `membership`: a member is added, removed or updated
- * - `v3`: of the v3 API, or bytes that are nothing at all
+ * - `v3`: a v3 request, or undecodable bytes
  */
 export type EntrySummary =
   | { readonly kind: "empty" }
@@ -30,7 +31,7 @@ const CHANGES = {
   [ConfChangeType.AddLearner]: "add-learner",
 } as const;
 
-/** Never throws: an entry may be damaged. */
+/** Describes an entry. Never throws, even if the entry is corrupt. */
 export function summarize({ type, data }: Entry): EntrySummary {
   if (data === null || data.length === 0) return { kind: "empty" };
   try {
@@ -50,4 +51,17 @@ export function summarize({ type, data }: Entry): EntrySummary {
     if (error instanceof RaftError) return { kind: "v3" };
     throw error;
   }
+}
+
+/** Whether the bytes of an entry contain `path`. This is much cheaper than decoding the entry. */
+export function mentionsPath({ data }: Entry, path: string): boolean {
+  return data !== null && Buffer.from(data.buffer, data.byteOffset, data.length).includes(path);
+}
+
+/** The cluster version that an entry sets, or null. */
+export function clusterVersionIn(entry: Entry): string | null {
+  const summary = mentionsPath(entry, VERSION_PATH) ? summarize(entry) : null;
+  if (summary?.kind !== "request") return null;
+  const { method, path, val } = summary.request;
+  return method === "PUT" && path === VERSION_PATH ? val : null;
 }

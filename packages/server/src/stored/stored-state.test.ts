@@ -9,7 +9,7 @@ import { StoredState } from "./stored-state.ts";
 
 const [A, B] = [parseNodeId("a"), parseNodeId("b")];
 
-/** Entries in the order in which they are made. */
+/** Builds a raft log. */
 class Log {
   readonly entries: Entry[] = [];
 
@@ -31,7 +31,7 @@ test("a state has the keys, the members and the voters of its entries", () => {
   const log = new Log();
   log.change(ConfChangeType.AddNode, A);
   log.change(ConfChangeType.AddNode, B);
-  log.change(ConfChangeType.AddNode, B); // refused: it is there
+  log.change(ConfChangeType.AddNode, B); // rejected: already a member
   log.put("/1/x", { val: "1" });
   log.put("/0/version", { val: "3.5.0" });
   log.put("/0/members/a/attributes", { val: '{"name":"first"}' });
@@ -54,7 +54,7 @@ test("a state has the keys, the members and the voters of its entries", () => {
   expect(state.isRemoved(B)).toBe(true);
 });
 
-test("an entry says what it asks for, and never throws", () => {
+test("summarize describes an entry and never throws", () => {
   const log = new Log();
   log.put("/1/x", { val: "value" });
   log.change(ConfChangeType.RemoveNode, B);
@@ -75,7 +75,7 @@ test("an entry says what it asks for, and never throws", () => {
 test.each([
   ["3.4.0", null],
   ["3.5.0", "1"],
-])("a directory gets no TTL by an update where etcd has refused that: %s", (version, left) => {
+])("an update sets no directory TTL if that etcd version rejected it: %s", (version, left) => {
   const log = new Log();
   log.put("/0/version", { val: version });
   log.put("/1/app/port", { val: "0" });
@@ -89,7 +89,7 @@ test.each([
   expect(state.store.peek("/1/app/port")).toBe(left);
 });
 
-test("an upgrade to etcd 3.5 revises the updates of directories before it, until the version is another", () => {
+test("an upgrade to etcd 3.5 drops earlier directory updates until the cluster version changes again", () => {
   const log = new Log();
   log.put("/0/version", { val: "3.4.0" });
   log.put("/1/app/port", { val: "1" });

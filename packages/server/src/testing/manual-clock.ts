@@ -1,8 +1,11 @@
-// Time that passes when a test says so.
+// A clock that tests advance explicitly.
 
 import type { Clock } from "../clock.ts";
 
-/** The clock of a member. Timers run in the order in which they are due; `defer` is real: it orders work, it measures nothing. */
+/**
+ * A manual `Clock`. Timers fire in deadline order. `defer` uses the real event loop, since it only orders
+ * work.
+ */
 export class ManualClock implements Clock {
   #nowMs = 0;
   #timers: { readonly dueMs: number; readonly callback: () => void }[] = [];
@@ -35,7 +38,7 @@ export class ManualClock implements Clock {
     setImmediate(callback);
   }
 
-  /** Lets time pass. */
+  /** Advances the time and fires the timers that become due. */
   advance(durationMs: number): void {
     const endMs = this.#nowMs + durationMs;
     for (;;) {

@@ -1,4 +1,4 @@
-// Who is let in by a listener with TLS, as programs set it up and renew it.
+// Tests which clients a TLS listener accepts, initially and after a certificate reload.
 
 import { once } from "node:events";
 import { get } from "node:https";
@@ -8,7 +8,7 @@ import { rememberingLogger } from "../../server.test.support.ts";
 import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import type { Listener } from "./engine.ts";
 import { listenKv } from "./kv/kv.ts";
-import { changedTls, doubtsAbout } from "./listener-tls.ts";
+import { changedTls, tlsWarnings } from "./tls-options.ts";
 import { listenNode } from "./node/node.ts";
 
 const PAIR = { cert: TEST_CERTIFICATE, key: TEST_KEY };
@@ -16,8 +16,11 @@ const CRL = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
 const CLOSED = { ...PAIR, ca: TEST_CERTIFICATE, requestCert: true };
 
 async function statusAt(listener: Listener, own: object): Promise<number> {
-  const [answer] = await once(get(listener.url, { ...own, ca: TEST_CERTIFICATE, agent: false }), "response");
-  return answer.statusCode;
+  const [response] = await once(
+    get(listener.url, { ...own, ca: TEST_CERTIFICATE, agent: false }),
+    "response",
+  );
+  return response.statusCode;
 }
 
 describe.each([
@@ -37,7 +40,7 @@ describe.each([
     ["a pair and no authority", { ...PAIR, ca: undefined }],
     ["authorities", { ca: [TEST_CERTIFICATE] }],
     ["a certificate for the same key", { cert: TEST_CERTIFICATE }],
-  ])("%s leave all else as it is", async (_what, change) => {
+  ])("reloading %s keeps the other options", async (_what, change) => {
     await using listener = await listen(CLOSED);
 
     listener.useCertificates(change);
@@ -54,7 +57,7 @@ describe.each([
     [{ cert: "" }, "tls.cert is empty"],
     [{ pfx: "" }, "tls.pfx is empty"],
     [{ key: Buffer.alloc(0) }, "tls.key is empty"],
-  ])("a renewal from an empty file is refused, and changes nothing (%#)", async (change, message) => {
+  ])("rejects a reload from an empty file and keeps the old options (%#)", async (change, message) => {
     await using listener = await listen(CLOSED);
 
     expect(() => listener.useCertificates(change)).toThrow(message);
@@ -62,13 +65,13 @@ describe.each([
     expect(await statusAt(listener, PAIR)).toBe(204);
   });
 
-  test.each(["requestCert", "rejectUnauthorized"])("%s that comes too late is refused", async (option) => {
+  test.each(["requestCert", "rejectUnauthorized"])("rejects enabling %s on a reload", async (option) => {
     await using listener = await listen({ ...CLOSED, [option]: false });
 
     expect(() => listener.useCertificates({ [option]: true })).toThrow(`tls.${option} cannot be added`);
   });
 
-  test.each([{ crl: "" }, { pfx: "" }])("%j says none, at the start and at a renewal", async (blank) => {
+  test.each([{ crl: "" }, { pfx: "" }])("treats %j as unset, at startup and on reload", async (blank) => {
     await using listener = await listen({ ...CLOSED, ...blank });
 
     listener.useCertificates({ ...CLOSED, ...blank });
@@ -85,7 +88,7 @@ describe.each([
     [{ ca: false }, "tls.ca is empty"],
     [{ ca: "/etc/kv/ca.pem" }, "or not whole PEM"],
     [{ key: undefined }, "tls.cert and tls.key go together"],
-  ])("%j opens no port", async (slip, message) => {
+  ])("fails to listen with %j", async (slip, message) => {
     await expect(listen({ ...CLOSED, ...slip })).rejects.toThrow(message);
   });
 
@@ -94,7 +97,7 @@ describe.each([
     [{ ca: undefined }, "any authority that Node.js trusts"],
     [{ rejectUnauthorized: false }, "lets in everybody"],
     [{ crl: "" }, "an empty crl, so it lets in revoked certificates"],
-  ])("a port that only looks closed is warned of (%#)", async (slip, warning) => {
+  ])("warns if client authentication is weaker than it appears (%#)", async (slip, warning) => {
     const lines: string[] = [];
 
     await (await listen({ ...CLOSED, ...slip }, lines)).close();
@@ -102,7 +105,7 @@ describe.each([
     expect(lines).toEqual([expect.stringContaining(warning)]);
   });
 
-  test("what a renewal opens is warned of, once", async () => {
+  test("warns once about a weakness that a reload introduces", async () => {
     const lines: string[] = [];
     await using listener = await listen({ ...CLOSED, ticketKeys: Buffer.alloc(48) }, lines);
 
@@ -115,7 +118,7 @@ describe.each([
     [{}, 1],
     [{ requestCert: false }, 0],
     [{ requestCert: true }, 0],
-  ])("an authority with %j is warned of %d times", async (demand, count) => {
+  ])("a CA with %j logs %d warnings", async (demand, count) => {
     const lines: string[] = [];
 
     await (await listen({ ...PAIR, ca: TEST_CERTIFICATE, ...demand }, lines)).close();
@@ -124,7 +127,7 @@ describe.each([
   });
 });
 
-test("an empty file does not take revocations back; an empty list does", () => {
+test("an empty list clears the CRLs, but an empty file does not", () => {
   const inUse = { ...CLOSED, crl: CRL };
 
   expect(() => changedTls(inUse, { crl: "" })).toThrow("tls.crl is empty");
@@ -132,14 +135,14 @@ test("an empty file does not take revocations back; an empty list does", () => {
   expect(changedTls(inUse, { crl: [] }).crl).toEqual([]);
 });
 
-test("cert and key may be left blank beside a pfx", () => {
+test("cert and key may be blank if pfx is set", () => {
   const own = { pfx: Buffer.of(1), cert: "", key: "" };
 
   expect(changedTls(CLOSED, own)).toMatchObject(own);
   expect(() => changedTls({ pfx: own.pfx }, { key: "" })).toThrow("tls.key is empty");
 });
 
-test("lists of revocations in one text are refused, since Node reads the first alone", () => {
+test("rejects several CRLs in one string, because Node reads only the first", () => {
   expect(() => changedTls(CLOSED, { crl: CRL + CRL })).toThrow("tls.crl has several lists in one text");
   expect(changedTls(CLOSED, { crl: [CRL, CRL] }).crl).toHaveLength(2);
 });
@@ -147,12 +150,12 @@ test("lists of revocations in one text are refused, since Node reads the first a
 test.each<[TlsOptions, string]>([
   [{ pfx: Buffer.of(1) }, "each authority in its pfx"],
   [{ crl: CRL, SNICallback: () => {} }, "may let in revoked certificates"],
-])("a way past ca and crl is named (%#)", (more, warning) => {
-  expect(doubtsAbout({ ...CLOSED, ...more })).toEqual([expect.stringContaining(warning)]);
+])("warns about options that bypass ca and crl (%#)", (more, warning) => {
+  expect(tlsWarnings({ ...CLOSED, ...more })).toEqual([expect.stringContaining(warning)]);
 });
 
-test("one way in does not hide the others", () => {
+test("reports all warnings, not only the first", () => {
   const tls = { requestCert: true, pfx: Buffer.of(1), crl: CRL, ticketKeys: Buffer.alloc(48) };
 
-  expect(doubtsAbout(tls).join("\n")).toMatch(/no ca.*in its pfx.*revoked/s);
+  expect(tlsWarnings(tls).join("\n")).toMatch(/no ca.*in its pfx.*revoked/s);
 });

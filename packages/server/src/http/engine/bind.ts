@@ -1,74 +1,102 @@
-// A listening socket: how it is opened and gets other certificates, the same for every engine.
+// Opens listening sockets, reloads their certificates and closes them. Shared by both engines.
 
-import { Socket, type Server } from "node:net";
+import { once } from "node:events";
+import { Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Server as TlsServer } from "node:tls";
 import type { TlsOptions } from "node:tls";
-import type { ListenOptions } from "./engine.ts";
-import { BACKLOG, LONE_PROBE_MS, PROBE_INTERVAL_MS, PROBES_MAX } from "./limits.ts";
-import { changedTls, checkTls, doubtsAbout } from "./listener-tls.ts";
-import { tellRefusedClients } from "./refused-certificates.ts";
+import type { Listener, ListenOptions } from "./engine.ts";
+import { BACKLOG, CLOSE_GRACE_MS, FALLBACK_KEEPALIVE_MS, PROBE_INTERVAL_MS, PROBES_MAX } from "./limits.ts";
+import { changedTls, checkTls, tlsWarnings } from "./tls-options.ts";
+import { logHandshakeFailures } from "./tls-errors.ts";
 
-/** What each listener was given last. Node forgets it with new certificates, and then trusts all whom the machine trusts. */
-const inUse = new WeakMap<Server, { readonly tls: TlsOptions; readonly logger: ListenOptions["logger"] }>();
-
-/**
- * Listens and resolves with the URL, its port the actual one; later errors of the socket are logged.
- *
- * Rejects with the system's error when the address cannot be used.
- *
- * @throws {TypeError} for options of TLS that cannot be meant
- */
-export function bind(server: Server, options: ListenOptions): Promise<string> {
-  if (options.tls !== null) {
-    checkTls(options.tls);
-    tellRefusedClients(server, options.logger);
-    inUse.set(server, { tls: { ...options.tls }, logger: options.logger });
-    for (const doubt of doubtsAbout(options.tls)) options.logger.warn(doubt);
-  }
-  options.limit?.add(server);
-  server.prependListener("connection", probeWhenIdle);
-  return new Promise((resolve, reject) => {
-    server.once("error", reject);
-    server.listen({ host: options.host, port: options.port, backlog: BACKLOG }, () => {
-      server.off("error", reject);
-      server.on("error", (error) => options.logger.error("listener failed", { error: String(error) }));
-      resolve(urlOf(server, options));
-    });
-  });
+/** How an engine closes its connections after the listener has stopped accepting new ones. */
+export interface Shutdown {
+  /** Closes each connection after its next response. Resolves when none is left, or after `limitMs`. */
+  drain(limitMs: number): Promise<void>;
+  /** Closes all connections, after their pending responses or `graceMs`. Called only once. */
+  close(graceMs: number): Promise<void>;
 }
 
 /**
- * Resolves right after the event loop has looked at all sockets. What is closed then leaves nobody behind whose
- * connection or request the system had taken already: such a client would never know what became of it.
+ * Starts listening. Later socket errors are logged.
+ *
+ * Rejects with the system error if the address cannot be bound, and with a `TypeError` if the TLS options are
+ * invalid.
+ */
+export async function bind(
+  server: Server,
+  options: ListenOptions,
+  shutdown: Shutdown,
+): Promise<Required<Listener>> {
+  const { logger } = options;
+  // `setSecureContext` resets omitted options, so without these a reload would use the default trust store.
+  let tls = options.tls && { ...options.tls };
+  const warnOfWeakTls = (next: TlsOptions, logged: readonly string[] = []): void => {
+    for (const detail of tlsWarnings(next))
+      if (!logged.includes(detail))
+        logger.warn("weak TLS client authentication", { code: "tls-weak-client-auth", detail });
+  };
+  if (tls !== null) {
+    checkTls(tls);
+    logHandshakeFailures(server, logger);
+    warnOfWeakTls(tls);
+  }
+  options.limit?.add(server);
+  server.prependListener("connection", probeWhenIdle);
+  await once(server.listen({ host: options.host, port: options.port, backlog: BACKLOG }), "listening");
+  server.on("error", (error) =>
+    logger.error("listener failed", { code: "listener-failed", error: String(error) }),
+  );
+
+  let closed: Promise<void> | null = null;
+  const close = async (graceMs: number): Promise<void> => {
+    const stopped = new Promise((resolve) => server.close(resolve));
+    await shutdown.close(graceMs);
+    await stopped;
+  };
+  return {
+    url: urlOf(server, options),
+    useCertificates(change) {
+      if (!(server instanceof TlsServer) || tls === null)
+        throw new Error("a listener without TLS has no certificates");
+      const next = changedTls(tls, change);
+      server.setSecureContext(next);
+      warnOfWeakTls(next, tlsWarnings(tls));
+      tls = next;
+    },
+    async drain(limitMs) {
+      await socketsRead();
+      // Close the port first, or disconnected clients would reconnect here. Bypass http.Server.close, which
+      // closes idle connections while their clients may be sending.
+      Server.prototype.close.call(server);
+      await shutdown.drain(limitMs);
+      await socketsRead();
+    },
+    close: (graceMs = CLOSE_GRACE_MS) => (closed ??= close(graceMs)),
+    [Symbol.asyncDispose]: () => (closed ??= close(CLOSE_GRACE_MS)),
+  };
+}
+
+/**
+ * Resolves right after the event loop has polled all sockets. Closing a listener at that point does not drop
+ * a connection or request that the kernel has already accepted, whose client would never learn the outcome.
  */
 export function socketsRead(): Promise<void> {
   return new Promise((resolve) => {
-    // The first one may come behind a look that was long ago.
+    // The first immediate may follow a poll phase that ran long ago.
     setImmediate(() => setImmediate(resolve));
   });
 }
 
-/** Whether this Node takes an interval and a number of probes; older ones do not. */
+/** Whether `setKeepAlive` accepts a probe interval and count. Older Node versions do not. */
 const isIntervalKnown = Socket.prototype.setKeepAlive.length >= 4;
 
-/** So that the watches of clients whose machines are gone end. */
+/** Enables TCP keepalive, so that watches are closed if the client's host disappears. */
 export function probeWhenIdle(socket: Duplex): void {
-  if (!(socket instanceof Socket)) return; // a server takes any stream for a connection
+  if (!(socket instanceof Socket)) return; // a server accepts any duplex stream as a connection
   if (isIntervalKnown) socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
-  else socket.setKeepAlive(true, LONE_PROBE_MS);
-}
-
-/** Replaces what `tls` names, for handshakes from now on. */
-export function replaceCertificates(server: Server, tls: TlsOptions): void {
-  const before = inUse.get(server);
-  if (!(server instanceof TlsServer) || before === undefined)
-    throw new Error("a listener without TLS has no certificates");
-  const next = changedTls(before.tls, tls);
-  server.setSecureContext(next);
-  inUse.set(server, { ...before, tls: next });
-  const told = doubtsAbout(before.tls);
-  for (const doubt of doubtsAbout(next)) if (!told.includes(doubt)) before.logger.warn(doubt);
+  else socket.setKeepAlive(true, FALLBACK_KEEPALIVE_MS);
 }
 
 function urlOf(server: Server, options: ListenOptions): string {

@@ -12,7 +12,9 @@ const TLS = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 
 const handler: HttpHandler = () => ({ status: 200, headers: [], body: "ok" });
 
-/** An open connection that has had an answer; null: the server has closed it before. */
+/**
+ * Connects and sends a request. Returns the socket after the response, or null if the server closed it first.
+ */
 async function answered(url: string): Promise<Socket | null> {
   const { port, protocol } = new URL(url);
   const to = { host: "127.0.0.1", port: Number(port) };
@@ -20,7 +22,7 @@ async function answered(url: string): Promise<Socket | null> {
     protocol === "https:"
       ? connectTls({ ...to, ca: TEST_CERTIFICATE, checkServerIdentity: () => undefined })
       : connect(to);
-  socket.on("error", () => undefined); // a close follows
+  socket.on("error", () => undefined); // a close event follows
   socket.write("GET / HTTP/1.1\r\nHost: h\r\n\r\n");
   const first = await Promise.race([
     new Promise<string>((resolve) => socket.once("data", () => resolve("data"))),
@@ -34,7 +36,7 @@ test.each([
   ["kv over TLS", listenKv, TLS],
   ["node", listenNode, null],
   ["node over TLS", listenNode, TLS],
-])("%s: listeners share a limit, and a place that was given up is taken again", async (_, listen, tls) => {
+])("%s: listeners share the limit and reuse a freed slot", async (_, listen, tls) => {
   const limit = new ConnectionLimit(3);
   const options = { host: "127.0.0.1", port: 0, tls, logger: silentLogger, limit };
   await using one = await listen(handler, options);

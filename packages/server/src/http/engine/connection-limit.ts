@@ -1,10 +1,9 @@
-// How many connections several listeners may have together, so that descriptors are left for what the
-// process itself must open. A connection too many is closed as soon as it is accepted: its client goes on to
-// another member, where one that was left waiting would not.
+// Limits the total connections of several listeners, to reserve file descriptors for the process's own use.
+// An excess connection is closed as soon as it is accepted, so that its client fails over instead of waiting.
 
 import type { Server, Socket } from "node:net";
 
-/** Shared by the listeners of one kind. */
+/** A connection limit shared by all listeners of one kind. */
 export class ConnectionLimit {
   readonly max: number;
   readonly #openPerServer = new Map<Server, number>();
@@ -15,17 +14,17 @@ export class ConnectionLimit {
     this.max = max;
   }
 
-  /** Connections that are open. */
+  /** Number of open connections. */
   get open(): number {
     return this.#open;
   }
 
-  /** Connections that were too many, since the start. */
+  /** Total number of connections rejected because of the limit. */
   get refusedCount(): number {
     return this.#refusedCount;
   }
 
-  /** Counts the connections of `server` from now on, and keeps it to what is left. */
+  /** Starts counting the connections of `server` and applies the limit to it. */
   add(server: Server): void {
     this.#openPerServer.set(server, 0);
     server.prependListener("connection", (socket: Socket) => {
@@ -45,7 +44,7 @@ export class ConnectionLimit {
 
   #share(): void {
     const left = this.max - this.#open;
-    // To older versions of Node.js 0 means no limit.
+    // Older Node versions treat 0 as unlimited.
     for (const [server, open] of this.#openPerServer) server.maxConnections = Math.max(1, open + left);
   }
 }

@@ -1,8 +1,9 @@
-// The own engine against the one on node:http: the same bytes, cut at random, into both, each with a
-// handler that echoes what it understood. Both must have understood the same, except where the own
-// engine is stricter on purpose; each such rule is listed, and what falls under it must be refused.
+// Differential fuzz test of the kv engine against node:http. Both receive the same randomly split bytes, and
+// a handler records the parsed requests. The results must match, except where the kv engine is deliberately
+// stricter. Each such rule is listed below, and input that matches it must be rejected.
 //
-//   npm test: 10,000 streams, the gate 100,000 (KV_CASES=all). pnpm --filter @kv/server run fuzz:http: 5,000,000 (KV_FUZZ_STREAMS, KV_FUZZ_SEED).
+// Runs 10,000 streams by default and 100,000 with KV_CASES=all. `pnpm --filter @kv/server run fuzz:http` runs
+// 5,000,000 (see KV_FUZZ_STREAMS and KV_FUZZ_SEED).
 
 import process from "node:process";
 import { expect, test } from "vitest";
@@ -18,30 +19,30 @@ import { listenNode } from "./node/node.ts";
 const STREAM_COUNT = Number(
   process.env["KV_FUZZ_STREAMS"] ?? (process.env["KV_CASES"] === "all" ? 100_000 : 10_000),
 );
-/** Always the same streams in npm test, others in every long run. */
+/** Fixed by default, and different for every long run. */
 const SEED = Number(
   process.env["KV_FUZZ_SEED"] ?? (process.env["KV_FUZZ_STREAMS"] === undefined ? 1 : Date.now()),
 );
-/** So many streams are one request after the other with the same head, which the own engine reads in a shorter way. */
+/** Fraction of streams that repeat one request head, to exercise the kv engine's GET fast path. */
 const REPEATED_SHARE = 0.25;
 const PLAIN_PATH = /^(?:\/[A-Za-z0-9]+)+$/;
 const LANES = 16;
 const TIMEOUT_MS = 1_800_000;
 
-/** A request as a handler saw it; `body` null: it never came to its end. */
+/** A request as the handler saw it. `body` is null if it was incomplete. */
 interface Seen {
   readonly head: string;
   body: string | null;
 }
 
-/** What an engine made of a stream. */
+/** The result of parsing one stream. */
 interface Understood {
   readonly requests: readonly Seen[];
-  /** It answered with a page of its own. */
-  readonly isRefused: boolean;
+  /** Whether the engine responded with its own error page. */
+  readonly isRejected: boolean;
 }
 
-/** What the own engine refuses although node:http, or the handler behind it, gets to see it. */
+/** Input that the kv engine rejects but node:http accepts. */
 const STRICTER: readonly (readonly [rule: string, applies: RegExp])[] = [
   ["more than one blank behind the method", /[A-Z] {2,}/],
   ["a CR or LF alone in front of a request", /^\r(?!\n)|^\n|\r\n\r(?!\n)|[^\r]\n|\r\n\n/],
@@ -61,7 +62,7 @@ const STRICTER: readonly (readonly [rule: string, applies: RegExp])[] = [
   ["a chunk size of more than eight digits", /\r\n[0-9a-f]{9,}/i],
 ];
 
-/** Where the own engine ends a connection without a word, and node:http goes on. */
+/** Input after which the kv engine silently closes the connection but node:http continues. */
 const ENDED: readonly (readonly [rule: string, applies: RegExp])[] = [
   [
     "of close and keep-alive, close counts with 1.0 too",
@@ -69,12 +70,12 @@ const ENDED: readonly (readonly [rule: string, applies: RegExp])[] = [
   ],
 ];
 
-/** Heads that node:http refuses although etcd and the own engine do not: unknown methods, and bytes above ASCII in the target. */
-const NODE_REFUSES =
+/** Heads that node:http rejects but etcd and the kv engine accept: unknown methods and non-ASCII targets. */
+const NODE_REJECTS =
   /^\["(?!(?:GET|PUT|POST|DELETE|HEAD|OPTIONS|PATCH)")|^\["[^"]+","[^"]*[\x80-\xff]|^\["[^"]+","[^"]*","[^"]*[\x80-\xff]/;
 
 test(
-  `both engines understand the same (seed ${SEED}, ${STREAM_COUNT} streams)`,
+  `both engines parse the same requests (seed ${SEED}, ${STREAM_COUNT} streams)`,
   { timeout: TIMEOUT_MS },
   async () => {
     const random = randomFrom(SEED);
@@ -110,16 +111,16 @@ test(
 function isExplained(stream: string, own: Understood, other: Understood): boolean {
   for (const [at, { head, body }] of own.requests.entries()) {
     const others = other.requests[at];
-    if (others === undefined) return NODE_REFUSES.test(head);
+    if (others === undefined) return NODE_REJECTS.test(head);
     const isSameBody = others.body === null || body === null || body === others.body;
     if (head !== others.head || !isSameBody) return false;
   }
   const missed = other.requests.slice(own.requests.length).filter(({ body }) => body !== null);
   if (missed.length === 0) return true;
-  return (own.isRefused ? STRICTER : ENDED).some(([, applies]) => applies.test(stream));
+  return (own.isRejected ? STRICTER : ENDED).some(([, applies]) => applies.test(stream));
 }
 
-/** One engine, one stream at a time. */
+/** Feeds one stream at a time to an engine. */
 class Subject implements AsyncDisposable {
   readonly #listener: Listener;
   readonly #server: Server;
@@ -138,11 +139,14 @@ class Subject implements AsyncDisposable {
     return new Subject(listener, server, seen);
   }
 
-  /** Sends the portions, each in a turn of its own, then that there is no more, and waits for the end. */
+  /** Sends each portion in its own event-loop iteration, half-closes, and waits for the server to close. */
   async understand(portions: readonly string[]): Promise<Understood> {
     this.#seen.length = 0;
-    const answer = await exchange(this.#server, portions);
-    return { requests: this.#seen.map((seen) => ({ ...seen })), isRefused: /HTTP\/1\.1 [45]/.test(answer) };
+    const response = await exchange(this.#server, portions);
+    return {
+      requests: this.#seen.map((seen) => ({ ...seen })),
+      isRejected: /HTTP\/1\.1 [45]/.test(response),
+    };
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -150,7 +154,7 @@ class Subject implements AsyncDisposable {
   }
 }
 
-/** Requests that were read in the shorter way. */
+/** Number of requests served on the fast path. */
 let repeatedCount = 0;
 
 function recordIn(all: Seen[]): HttpHandler {

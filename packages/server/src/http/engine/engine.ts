@@ -1,50 +1,58 @@
-// What an HTTP engine is: bytes on sockets one way, HttpRequest and HttpResponse the other.
-// Handlers do not know which one carries them. Types only.
+// Types for HTTP engines. An engine translates between sockets and HttpRequest/HttpResponse, so handlers do
+// not depend on the engine.
 
 import type { TlsOptions } from "node:tls";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Logger } from "../../logger.ts";
 import type { ConnectionLimit } from "./connection-limit.ts";
 
-/** Where and how to listen. */
+/** Options for opening a listener. */
 export interface ListenOptions {
-  /** A name or an address, without brackets. */
+  /** Host name or IP address, without brackets. */
   readonly host: string;
-  /** 0: any free one; `Listener.url` tells which. */
+  /** TCP port. 0 picks a free port, which `Listener.url` reports. */
   readonly port: number;
-  /** Certificates and what is asked of clients; null: plain HTTP. */
+  /** Certificates and client authentication settings, or null for plain HTTP. */
   readonly tls: TlsOptions | null;
   readonly logger: Logger;
-  /** How many connections there may be, together with other listeners; without one as many as come. */
+  /** Connection limit, which may be shared with other listeners. Default: unlimited. */
   readonly limit?: ConnectionLimit;
 }
 
-/** An open socket that answers requests. */
+/** A listening socket that serves requests. */
 export interface Listener extends AsyncDisposable {
-  /** With the actual port: `http://127.0.0.1:2379`. */
+  /** The listen URL with the actual port, such as `http://127.0.0.1:2379`. */
   readonly url: string;
   /**
-   * Shows other certificates to connections that come from now on; those that are open stay as they are. What `tls` does not
-   * name, or names as `undefined`, stays too, and `requestCert` and `rejectUnauthorized` always. Only with TLS.
+   * Reloads the certificates of a TLS listener. Open connections are not affected. Options that are omitted
+   * or `undefined` keep their values, and `requestCert` and `rejectUnauthorized` cannot be changed.
    *
-   * @throws for what is empty or does not fit together, as files in the middle of a renewal; nothing has changed then.
+   * @throws if an option is empty or the options do not match, for example halfway through a rotation. The
+   *   previous options then stay in use.
    */
   useCertificates(tls: TlsOptions): void;
   /**
-   * Lets no new connections in, and ends each open one with its next answer. So clients go elsewhere without losing a
-   * request. Resolves when no connection is left, or after `limitMs`; those that are idle then are best closed at once.
+   * Stops accepting connections and closes each open one after its next response, so clients fail over without
+   * losing a request. Resolves when no connection is left, or after `limitMs`; call `close` next.
+   *
+   * Optional for custom engines. The listeners of `kvEngine` and `nodeEngine` always have it.
    */
-  drain(limitMs: number): Promise<void>;
+  drain?(limitMs: number): Promise<void>;
   /**
-   * Stops listening and ends all connections: idle ones at once, streams by cutting their bodies,
-   * those with an answer on its way when it is out or after `graceMs`, by default 2 s. May be called twice.
+   * Stops listening and closes all connections. Idle connections close immediately and streams are aborted. A
+   * connection with a pending response closes after sending it, or after `graceMs` (default: 2 s).
+   * Idempotent.
    */
   close(graceMs?: number): Promise<void>;
 }
 
 /**
- * Opens a listener for a handler; resolves when connections are accepted.
+ * Opens a listener for a handler and resolves when it accepts connections.
  *
- * Rejects with the system's error when the address cannot be used, and with a `TypeError` for options of TLS that cannot be meant.
+ * Rejects with the system error if the address cannot be bound, and with a `TypeError` if the TLS options are
+ * invalid.
  */
-export type Engine = (handler: HttpHandler, options: ListenOptions) => Promise<Listener>;
+export type Engine<L extends Listener = Listener> = (
+  handler: HttpHandler,
+  options: ListenOptions,
+) => Promise<L>;

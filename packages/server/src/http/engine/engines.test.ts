@@ -21,7 +21,7 @@ const TLS: TlsOptions = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 const ENGINES: readonly {
   readonly title: string;
   readonly engine: "kv" | "node";
-  readonly listen: Engine;
+  readonly listen: Engine<Required<Listener>>;
   readonly tls: TlsOptions | null;
 }[] = [
   { title: "kv", engine: "kv", listen: listenKv, tls: null },
@@ -33,7 +33,10 @@ function text(body: string, status = 200): HttpResponse {
   return { status, headers: [["Content-Type", "text/plain"]], body };
 }
 
-/** When the system probes the one connection that a local port has, as /proc/net/tcp tells: `02:` and hundredths. */
+/**
+ * Seconds until the next keepalive probe on the only connection of a local port. /proc/net/tcp shows the
+ * timer as `02:` followed by hundredths of a second.
+ */
 async function secondsToProbe(port: number): Promise<number> {
   const address = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
   const table = (await readFile("/proc/net/tcp", "utf8")).split("\n").map((line) => line.trim().split(/\s+/));
@@ -43,7 +46,7 @@ async function secondsToProbe(port: number): Promise<number> {
   return Number.parseInt(/^02:(.*)$/.exec(timers.join())?.[1] ?? "0", 16) / 100;
 }
 
-/** Connects until nobody listens any more. */
+/** Connects repeatedly until the connection is refused. */
 async function untilRefused(url: string): Promise<void> {
   for (;;) {
     try {
@@ -55,7 +58,7 @@ async function untilRefused(url: string): Promise<void> {
   }
 }
 
-/** A body that ends when told to, and remembers how it was left. */
+/** A streaming body that ends only on `return()` and records that call. */
 class Source implements AsyncIterableIterator<string> {
   isReturned = false;
   #resolve: ((result: IteratorResult<string>) => void) | null = null;
@@ -86,7 +89,7 @@ class Source implements AsyncIterableIterator<string> {
 }
 
 describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
-  let listener: Listener;
+  let listener: Required<Listener>;
   let handler: HttpHandler;
   let errors: string[];
   let warnings: string[];
@@ -114,8 +117,8 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
   async function exchange(bytes: string): Promise<string> {
     await using connection = await RawConnection.open(listener.url);
     connection.send(bytes.replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n"));
-    const answer = await connection.untilClosed();
-    return answer;
+    const reply = await connection.untilClosed();
+    return reply;
   }
 
   describe("requests", () => {
@@ -126,7 +129,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       ["/%ff%E2%98%83", { path: "/\udcff☃", rawPath: "/%ff%E2%98%83", query: "" }],
       ["http://host:1/a?b?c", { path: "/a", rawPath: "/a", query: "b?c" }],
       ["/a?", { path: "/a", rawPath: "/a", query: "" }],
-    ])("target %s is taken apart", async (url, expected) => {
+    ])("parses target %s", async (url, expected) => {
       const seen: Pick<HttpRequest, "path" | "rawPath" | "query">[] = [];
       handler = ({ path, rawPath, query }) => {
         seen.push({ path, rawPath, query });
@@ -138,7 +141,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(seen).toEqual([expected]);
     });
 
-    test("all headers are there in order, repeated ones and their case included", async () => {
+    test("preserves the order, case and duplicates of headers", async () => {
       let seen: HttpRequest["headers"] = [];
       handler = (request) => {
         seen = request.headers;
@@ -156,15 +159,13 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       ]);
     });
 
-    test("headers are found by their lower-case names and the first Content-Type counts", async () => {
+    test("looks up headers by lower-case name and uses the first Content-Type", async () => {
       handler = (request) =>
         text(`${request.header("content-type")} ${request.header("x-none")} ${request.remote.address}`);
 
-      const answer = await exchange(
-        "GET / HTTP/1.1\r\nHost: h\r\nCONTENT-TYPE: a\r\nContent-Type: b\r\n\r\n",
-      );
+      const reply = await exchange("GET / HTTP/1.1\r\nHost: h\r\nCONTENT-TYPE: a\r\nContent-Type: b\r\n\r\n");
 
-      expect(answer).toMatch(/\r\n\r\na undefined 127\.0\.0\.1$/);
+      expect(reply).toMatch(/\r\n\r\na undefined 127\.0\.0\.1$/);
     });
 
     test.each([
@@ -175,7 +176,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n",
         "abc",
       ],
-    ])("a body %s is read as a whole, as text and as a stream", async (_name, bytes, body) => {
+    ])("reads a body (%s) as bytes, as text and as a stream", async (_name, bytes, body) => {
       handler = async (request) => text(`<${Buffer.from(await request.body(3)).toString()}>`);
       expect(await exchange(bytes)).toContain(`<${body}>`);
 
@@ -196,7 +197,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         "in chunks",
         "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n",
       ],
-    ])("a body %s beyond the limit is refused, and the connection goes on", async (_name, bytes) => {
+    ])("rejects an oversized body %s and keeps the connection open", async (_name, bytes) => {
       let isText = false;
       handler = async (request) => {
         isText = !isText;
@@ -216,8 +217,8 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(await connection.until("read")).toMatch(/too_large.*too_large.*read/s);
     });
 
-    test("a long body that comes in pieces is the text of its bytes", async () => {
-      const { promise: asked, resolve } = Promise.withResolvers<void>();
+    test("decodes a large body that arrives in parts as latin1", async () => {
+      const { promise: requested, resolve } = Promise.withResolvers<void>();
       const { promise: read, resolve: resolveText } = Promise.withResolvers<string>();
       handler = async (request) => {
         const reading = request.latin1(200_000);
@@ -230,16 +231,16 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
       connection.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 200000\r\n\r\n");
       connection.send(body.subarray(0, 70_001).toString("latin1"));
-      await asked;
+      await requested;
       connection.send(body.subarray(70_001).toString("latin1"));
 
       expect((await read) === body.toString("latin1")).toBe(true);
       await connection.until("read");
     });
 
-    test("a long body that is asked for late, as after the check of a password, arrives whole", async () => {
+    test("delivers a large body that is read late, as after a password check", async () => {
       handler = async (request) => {
-        await setTimeout(50); // more comes meanwhile than is kept for nobody
+        await setTimeout(50); // more than the body queue limit arrives in the meantime
         const { length } = await request.latin1(1_000_000);
         return text(`${length} characters`);
       };
@@ -252,12 +253,12 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await connection.until("1000000 characters");
     });
 
-    test("a client that leaves inside its body aborts the reading and the signal", async () => {
-      const asked = Promise.withResolvers<void>();
+    test("a disconnect in the middle of the body aborts the read and the signal", async () => {
+      const requested = Promise.withResolvers<void>();
       const { promise: left, resolve } = Promise.withResolvers<unknown[]>();
       handler = async (request) => {
         const { signal } = request;
-        asked.resolve();
+        requested.resolve();
         try {
           await request.body(100);
         } catch (error) {
@@ -268,7 +269,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       };
       const connection = await RawConnection.open(listener.url);
       connection.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nabc");
-      await asked.promise;
+      await requested.promise;
       await connection[Symbol.asyncDispose]();
 
       const [code] = await left;
@@ -276,7 +277,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(errors).toEqual([]);
     });
 
-    test("100 Continue is sent when the body is asked for, and not before", async () => {
+    test("sends 100 Continue only when the handler reads the body", async () => {
       const head = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n";
       handler = async (request) => text(Buffer.from(await request.body(3)).toString());
       await using reading = await RawConnection.open(listener.url);
@@ -304,22 +305,22 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     });
   });
 
-  describe("answers without asking the handler", () => {
+  describe("responds without calling the handler", () => {
     test.each([
       ["OPTIONS *", "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n", 200],
       ["an unknown expectation", "GET / HTTP/1.1\r\nHost: h\r\nExpect: miracles\r\n\r\n", 417],
     ])("%s", async (_name, bytes, status) => {
       handler = () => text("reached");
 
-      const answer = await exchange(bytes);
+      const reply = await exchange(bytes);
 
-      expect(answer).toMatch(new RegExp(`^HTTP/1\\.1 ${status} `));
-      expect(answer).not.toContain("reached");
+      expect(reply).toMatch(new RegExp(`^HTTP/1\\.1 ${status} `));
+      expect(reply).not.toContain("reached");
     });
   });
 
-  describe("answers", () => {
-    test("have a Date, their headers in order and nothing that etcd does not send", async () => {
+  describe("responses", () => {
+    test("have a Date, ordered headers and no header that etcd does not send", async () => {
       handler = () => ({
         status: 201,
         headers: [
@@ -367,27 +368,27 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     test("204 has neither body nor length", async () => {
       handler = () => ({ status: 204, headers: [], body: null });
 
-      const answer = await exchange(GET);
+      const reply = await exchange(GET);
 
-      expect(answer).toMatch(/\r\n\r\n$/);
-      expect(answer).not.toMatch(/Content-Length|Transfer-Encoding/);
+      expect(reply).toMatch(/\r\n\r\n$/);
+      expect(reply).not.toMatch(/Content-Length|Transfer-Encoding/);
     });
 
     test.each([
       ["short", "x".repeat(10), "Content-Length: 10"],
       ["long", "x".repeat(100_000), ""],
       ["stream", new Source(["x"]), ""],
-    ])("HEAD sends the head of a %s answer only", async (_name, body, header) => {
+    ])("HEAD sends only the headers of a %s response", async (_name, body, header) => {
       handler = () => ({ status: 200, headers: [], body });
 
-      const answer = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
+      const reply = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
 
-      expect(answer).toContain(header);
-      expect(answer).toMatch(/^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
+      expect(reply).toContain(header);
+      expect(reply).toMatch(/^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
       if (body instanceof Source) expect(body.isReturned).toBe(true);
     });
 
-    test("a large text arrives whole at a slow reader, characters at piece ends included", async () => {
+    test("a large text reaches a slow reader intact, including characters on chunk boundaries", async () => {
       const body = `x${"😀".repeat(200_000)}`;
       handler = () => text(body);
       await using connection = await RawConnection.open(listener.url);
@@ -396,52 +397,49 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       connection.send("GET /a HTTP/1.0\r\n\r\n");
       await new Promise((resolve) => setImmediate(resolve));
       connection.resume();
-      const answer = await connection.untilClosed();
+      const reply = await connection.untilClosed();
 
-      expect(Buffer.from(answer.slice(answer.indexOf("\r\n\r\n") + 4), "latin1").toString() === body).toBe(
+      expect(Buffer.from(reply.slice(reply.indexOf("\r\n\r\n") + 4), "latin1").toString() === body).toBe(
         true,
       );
     });
 
-    test.each([8_191, 8_192, 100_003, 1_000_003])(
-      "%i bytes arrive whole and in their order",
-      async (size) => {
-        const body = Buffer.alloc(size, "0123456789");
-        handler = () => ({ status: 200, headers: [], body });
+    test.each([8_191, 8_192, 100_003, 1_000_003])("%i bytes arrive intact and in order", async (size) => {
+      const body = Buffer.alloc(size, "0123456789");
+      handler = () => ({ status: 200, headers: [], body });
 
-        const unframed = await exchange("GET /a HTTP/1.0\r\n\r\n");
-        await using connection = await RawConnection.open(listener.url);
-        connection.send(GET + GET.replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n"));
-        const chunked = await connection.untilClosed();
+      const unframed = await exchange("GET /a HTTP/1.0\r\n\r\n");
+      await using connection = await RawConnection.open(listener.url);
+      connection.send(GET + GET.replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n"));
+      const chunked = await connection.untilClosed();
 
-        expect(unframed.slice(unframed.indexOf("\r\n\r\n") + 4) === body.toString()).toBe(true);
-        const [first, second, ...more] = chunked.split(/HTTP\/1\.1 200 OK\r\n.*?\r\n\r\n/s).slice(1);
-        expect(first === second).toBe(true);
-        expect(more).toEqual([]);
-        const payload = (first ?? "").replaceAll(/[\da-f]+\r\n([\d]+)\r\n/g, "$1");
-        expect(payload === `${body.toString()}0\r\n\r\n`).toBe(true);
-      },
-    );
+      expect(unframed.slice(unframed.indexOf("\r\n\r\n") + 4) === body.toString()).toBe(true);
+      const [first, second, ...more] = chunked.split(/HTTP\/1\.1 200 OK\r\n.*?\r\n\r\n/s).slice(1);
+      expect(first === second).toBe(true);
+      expect(more).toEqual([]);
+      const payload = (first ?? "").replaceAll(/[\da-f]+\r\n([\d]+)\r\n/g, "$1");
+      expect(payload === `${body.toString()}0\r\n\r\n`).toBe(true);
+    });
 
-    test("a body in pieces is sent one after the other, and an empty piece does not end it", async () => {
-      const pieces = ["ab", "", "é", "x".repeat(300_000)].map((piece) => Buffer.from(piece));
-      handler = () => ({ status: 200, headers: [], body: pieces });
+    test("sends the parts of a body in order, and an empty part does not end it", async () => {
+      const parts = ["ab", "", "é", "x".repeat(300_000)].map((part) => Buffer.from(part));
+      handler = () => ({ status: 200, headers: [], body: parts });
 
       const unframed = await exchange("GET /a HTTP/1.0\r\n\r\n");
       const chunked = await exchange(GET);
       const head = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
 
-      expect(unframed.split("\r\n\r\n")[1]).toBe(Buffer.concat(pieces).toString("latin1"));
+      expect(unframed.split("\r\n\r\n")[1]).toBe(Buffer.concat(parts).toString("latin1"));
       const [chunkedHead, payload] = chunked.split(/\r\n\r\n(.*)/s);
       expect(chunkedHead).toContain("Transfer-Encoding: chunked");
-      // The engines may send small pieces as one chunk.
+      // An engine may merge small parts into one chunk.
       const joined = payload?.replaceAll(/(?:^|\r\n)[\da-f]+\r\n/g, "");
-      expect(joined).toBe(`${Buffer.concat(pieces).toString("latin1")}\r\n`);
+      expect(joined).toBe(`${Buffer.concat(parts).toString("latin1")}\r\n`);
       expect(head).toMatch(/^HTTP\/1\.1 200 OK\r\n[^]*\r\n\r\n$/);
       expect(head).not.toContain("ab");
     });
 
-    test("a long piece is cut like a long body", async () => {
+    test("splits a large part like a large body", async () => {
       const bytes = Buffer.alloc(1_000_000, "x");
       handler = () => ({ status: 200, headers: [], body: ["{", bytes, "}"] });
 
@@ -451,16 +449,16 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         true,
       );
       const sizes = payload.match(/(?<=^|\r\n)[\da-f]+(?=\r\n)/g)?.map((size) => Number.parseInt(size, 16));
-      // node:http makes one chunk of what is written in one turn.
+      // node:http merges the writes of one event-loop iteration into one chunk.
       if (engine !== "node") expect(sizes).toEqual([1, 262_144, 262_144, 262_144, 213_568, 1, 0]);
     });
 
     test.each([
       [10, "Content-Length: 17"],
       [100_000, "Transfer-Encoding: chunked"],
-    ])("text and %i bytes in pieces are one body with %s", async (size, header) => {
-      const pieces = ["a", "é", Buffer.alloc(size, "x"), "", "☃", "z"];
-      handler = () => ({ status: 200, headers: [], body: pieces });
+    ])("text and %i bytes in parts form one body with %s", async (size, header) => {
+      const parts = ["a", "é", Buffer.alloc(size, "x"), "", "☃", "z"];
+      handler = () => ({ status: 200, headers: [], body: parts });
 
       const [head, payload = ""] = (await exchange(GET)).split(/\r\n\r\n(.*)/s);
       const headAlone = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -472,7 +470,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(headAlone).not.toContain("xxx");
     });
 
-    test("pipelined requests are answered in their order", async () => {
+    test("responds to pipelined requests in order", async () => {
       const { promise, resolve } = Promise.withResolvers<HttpResponse>();
       handler = (request) => (request.path === "/slow" ? promise : text("fast"));
       await using connection = await RawConnection.open(listener.url);
@@ -492,20 +490,20 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         },
       ],
       ["rejects", () => Promise.reject(new Error("bug"))],
-    ])("a handler that %s is a 500 without details, and a log line", async (_name, broken) => {
+    ])("logs the error and returns a generic 500 if the handler %s", async (_name, broken) => {
       handler = broken;
 
-      const answer = await exchange(GET);
+      const reply = await exchange(GET);
 
-      expect(answer).toMatch(/^HTTP\/1\.1 500 .*\r\n\r\nInternal Server Error\n$/s);
-      expect(answer).not.toContain("bug");
+      expect(reply).toMatch(/^HTTP\/1\.1 500 .*\r\n\r\nInternal Server Error\n$/s);
+      expect(reply).not.toContain("bug");
       expect(errors).toEqual(["request handler failed"]);
     });
   });
 
   describe("streams", () => {
-    test("the head leaves before the first piece, each piece as a chunk when it comes, and then the end", async () => {
-      const turns = [
+    test("sends the head first, then each part as a chunk, then the final chunk", async () => {
+      const iterations = [
         Promise.withResolvers<void>(),
         Promise.withResolvers<void>(),
         Promise.withResolvers<void>(),
@@ -514,22 +512,22 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         status: 200,
         headers: [],
         body: (async function* () {
-          await turns[0].promise;
+          await iterations[0].promise;
           yield "one\n";
-          await turns[1].promise;
+          await iterations[1].promise;
           yield Buffer.from("two\n");
-          await turns[2].promise;
+          await iterations[2].promise;
         })(),
       });
       await using connection = await RawConnection.open(listener.url);
 
       connection.send(GET);
       expect(await connection.until("\r\n\r\n")).toMatch(/Transfer-Encoding: chunked\r\n\r\n$/);
-      turns[0].resolve();
+      iterations[0].resolve();
       expect(await connection.until("one")).toMatch(/\r\n\r\n4\r\none\n\r\n$/);
-      turns[1].resolve();
+      iterations[1].resolve();
       expect(await connection.until("two")).toMatch(/one\n\r\n4\r\ntwo\n\r\n$/);
-      turns[2].resolve();
+      iterations[2].resolve();
       expect(await connection.until("0\r\n")).toMatch(/two\n\r\n0\r\n\r\n$/);
     });
 
@@ -537,16 +535,16 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       ["text", "two", "3\r\ntwo\r\n"],
       ["text of several bytes a character", "é", "2\r\n\xc3\xa9\r\n"],
       ["nothing", "", ""],
-    ])("a source may say that it is over with its last piece: %s", async (_, last, chunk) => {
-      // node:http joins what comes in one turn.
+    ])("a source can signal its end together with its last part: %s", async (_, last, chunk) => {
+      // node:http merges the writes of one event-loop iteration.
       const joined = { two: "6\r\nonetwo\r\n", é: "5\r\none\xc3\xa9\r\n" }[last];
-      const pieces: string[] = [];
+      const parts: string[] = [];
       const source = {
         get isOver() {
-          return pieces.length === 0;
+          return parts.length === 0;
         },
         next: () => {
-          const value = pieces.shift();
+          const value = parts.shift();
           return Promise.resolve(
             value === undefined ? { done: true as const, value } : { done: false as const, value },
           );
@@ -555,13 +553,13 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       handler = () => ({ status: 200, headers: [], body: { [Symbol.asyncIterator]: () => source } });
 
       for (let n = 0; n < 2; n++) {
-        pieces.push("one", last);
+        parts.push("one", last);
         const [, chunks] = (await exchange(GET)).split(/\r\n\r\n([^]*)/);
         expect([`3\r\none\r\n${chunk}0\r\n\r\n`, `${joined}0\r\n\r\n`]).toContain(chunks);
       }
     });
 
-    test("a source that fails cuts the connection without a final chunk, and the log has one line for many", async () => {
+    test("a failing source closes the connection without a final chunk and logs one rate-limited warning", async () => {
       const failing = Promise.withResolvers<never>();
       handler = () => ({
         status: 200,
@@ -582,10 +580,10 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
       expect(await connection.untilClosed()).toMatch(/3\r\none\r\n$/);
       expect(await another.untilClosed()).toMatch(/3\r\none\r\n$/);
-      expect(warnings).toEqual(["a long answer, such as a watch, was cut off"]);
+      expect(warnings).toEqual(["streaming response aborted"]);
     });
 
-    test("a source that gives up when its client leaves is nothing for the log", async () => {
+    test("logs nothing if a source aborts because its client disconnected", async () => {
       const { promise: left, reject: leave } = Promise.withResolvers<never>();
       handler = ({ signal }) => {
         signal.addEventListener("abort", () => leave(signal.reason));
@@ -602,7 +600,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(warnings).toEqual([]);
     });
 
-    test("a client that leaves is noticed by the body and by the signal, in pipelined requests too", async () => {
+    test("a disconnect stops the body and aborts the signal, also for pipelined requests", async () => {
       const sources: Source[] = [];
       const aborted: Promise<void>[] = [];
       handler = ({ signal }) => {
@@ -618,11 +616,11 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await connection[Symbol.asyncDispose]();
       await Promise.all(aborted);
 
-      // node:http asks for all answers at once, the own engine for one after the other.
+      // node:http runs pipelined handlers concurrently, and the kv engine runs them sequentially.
       expect(sources.map((source) => source.isReturned)).toEqual(engine === "kv" ? [true] : [true, true]);
     });
 
-    test("a signal is not aborted by an answer that is complete", async () => {
+    test("a complete response does not abort the signal", async () => {
       let signal: AbortSignal | null = null;
       handler = (request) => {
         signal ??= request.signal;
@@ -636,7 +634,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     });
   });
 
-  describe("malformed requests are 400 and end the connection", () => {
+  describe("returns 400 and closes the connection for a malformed request", () => {
     test.each([
       ["request line", "FOO\r\n\r\n"],
       ["blank in the target", "GET /a b HTTP/1.1\r\nHost: h\r\n\r\n"],
@@ -656,14 +654,14 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await using connection = await RawConnection.open(listener.url);
 
       connection.send(bytes);
-      const answer = await connection.untilClosed();
+      const reply = await connection.untilClosed();
 
-      expect(answer).toMatch(/^HTTP\/1\.1 400 /);
-      expect(answer).toContain("Connection: close");
-      expect(answer).not.toContain("reached");
+      expect(reply).toMatch(/^HTTP\/1\.1 400 /);
+      expect(reply).toContain("Connection: close");
+      expect(reply).not.toContain("reached");
     });
 
-    test("a head above 1 MiB is 431", async () => {
+    test("returns 431 for a head above 1 MiB", async () => {
       handler = () => text("reached");
       await using connection = await RawConnection.open(listener.url);
 
@@ -674,7 +672,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       );
     });
 
-    test("garbage behind a request that has its answer is told so", async () => {
+    test("returns 400 for garbage after a completed request", async () => {
       handler = async () => text("ok");
       await using connection = await RawConnection.open(listener.url);
 
@@ -685,27 +683,27 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(await connection.untilClosed()).toMatch(/ok.*400 Bad Request$/s);
     });
 
-    test("garbage behind a request that waits for its answer ends the connection", async () => {
+    test("closes the connection on garbage after a pending request", async () => {
       const { promise, resolve } = Promise.withResolvers<HttpResponse>();
-      const asked = Promise.withResolvers<void>();
+      const requested = Promise.withResolvers<void>();
       handler = () => {
-        asked.resolve();
+        requested.resolve();
         return promise;
       };
       await using connection = await RawConnection.open(listener.url);
 
       connection.send(`${GET}GARBAGE\r\n\r\n`);
-      await asked.promise;
+      await requested.promise;
       if (engine === "kv") resolve(text("late"));
 
-      // node:http looks at what was sent ahead at once, the own engine when it is its turn.
+      // node:http parses pipelined input immediately, and the kv engine only after the pending response.
       const expected = engine === "kv" ? /^HTTP\/1\.1 200 .*late.*HTTP\/1\.1 400 .*400 Bad Request$/s : /^$/;
       expect(await connection.untilClosed()).toMatch(expected);
     });
   });
 
   test.runIf(process.platform === "linux" && Socket.prototype.setKeepAlive.length >= 4)(
-    "a connection that is idle is probed before a balancer forgets it, and not given up for minutes",
+    "probes an idle connection before load balancers drop it, and tolerates minutes without a reply",
     async () => {
       using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
       handler = () => text("ok");
@@ -714,10 +712,10 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await connection.until("ok");
 
       const port = Number(new URL(listener.url).port);
-      // Until the last answer is acknowledged the system waits for that.
+      // The keepalive timer starts only after the last response is acknowledged.
       await expect.poll(() => secondsToProbe(port)).toBeGreaterThan(0);
       expect(await secondsToProbe(port)).toBeLessThanOrEqual(30);
-      // Nothing tells how it goes on but what Node was told: every 30 s, nine times.
+      // The interval and count are visible only in the arguments to Node: every 30 s, nine times.
       expect(setKeepAlive.mock.calls).toEqual([[true, 30_000, 30_000, 9]]);
     },
   );
@@ -725,12 +723,12 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
   describe("drain", () => {
     const FOREVER_MS = 1_000_000;
 
-    test("answers as ever, ends each connection with its next answer, and lets no new one in", async () => {
+    test("keeps serving, closes each connection after its next response, and refuses new connections", async () => {
       const late = Promise.withResolvers<HttpResponse>();
-      const asked = Promise.withResolvers<void>();
+      const requested = Promise.withResolvers<void>();
       handler = (request) => {
         if (request.path !== "/late") return text("ok");
-        asked.resolve();
+        requested.resolve();
         return late.promise;
       };
       await using idle = await RawConnection.open(listener.url);
@@ -738,7 +736,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       idle.send(GET);
       await idle.until("ok");
       busy.send(GET.replace("/a", "/late"));
-      await asked.promise;
+      await requested.promise;
 
       const drained = listener.drain(FOREVER_MS);
       await untilRefused(listener.url);
@@ -750,7 +748,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(await idle.untilClosed()).toMatch(/ok.*Connection: close\r\n.*ok$/s);
     });
 
-    test("leaves who says nothing alone, for as long as it was told", async () => {
+    test("leaves an idle connection open when the time limit expires", async () => {
       handler = () => text("ok");
       await using idle = await RawConnection.open(listener.url);
       idle.send(GET);
@@ -764,7 +762,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
   });
 
   describe("close", () => {
-    // The grace for answers never ends here: what has to wait for it would wait for ever.
+    // Fake timers keep the grace period from expiring, so a test that depends on it hangs.
     beforeEach(() => {
       vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     });
@@ -773,7 +771,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       vi.useRealTimers();
     });
 
-    test("ends connections that wait for a request, used or not", async () => {
+    test("closes idle connections, whether used or not", async () => {
       handler = async () => text("ok");
       await using used = await RawConnection.open(listener.url);
       await using unused = await RawConnection.open(listener.url);
@@ -786,7 +784,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(await unused.untilClosed()).toBe("");
     });
 
-    test("cuts streams without a final chunk and aborts their signals", async () => {
+    test("closes streams without a final chunk and aborts their signals", async () => {
       const { promise, resolve } = Promise.withResolvers<AbortSignal>();
       handler = (request) => {
         resolve(request.signal);
@@ -802,15 +800,15 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect((await promise).aborted).toBe(true);
     });
 
-    test("cuts a stream whose reader is stuck", async () => {
-      const asked = Promise.withResolvers<void>();
-      let piecesBeforeStop = 0;
+    test("closes a stream whose reader is stalled", async () => {
+      const requested = Promise.withResolvers<void>();
+      let chunksBeforeStop = 0;
       handler = () => ({
         status: 200,
         headers: [],
         body: (async function* () {
-          for (; ; piecesBeforeStop++) {
-            if (piecesBeforeStop === 3) asked.resolve();
+          for (; ; chunksBeforeStop++) {
+            if (chunksBeforeStop === 3) requested.resolve();
             yield Buffer.alloc(1_000_000);
           }
         })(),
@@ -818,22 +816,22 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await using connection = await RawConnection.open(listener.url);
       connection.pause();
       connection.send(GET);
-      await asked.promise;
+      await requested.promise;
 
       await listener.close();
 
-      expect(piecesBeforeStop).toBeGreaterThanOrEqual(3);
+      expect(chunksBeforeStop).toBeGreaterThanOrEqual(3);
     });
 
-    test("cuts off answers that take longer than the grace", async () => {
-      const asked = Promise.withResolvers<void>();
+    test("drops responses that exceed the grace period", async () => {
+      const requested = Promise.withResolvers<void>();
       handler = () => {
-        asked.resolve();
+        requested.resolve();
         return Promise.withResolvers<HttpResponse>().promise;
       };
       await using connection = await RawConnection.open(listener.url);
       connection.send(GET);
-      await asked.promise;
+      await requested.promise;
 
       const closed = listener.close();
       vi.advanceTimersByTime(CLOSE_GRACE_MS);
@@ -842,25 +840,25 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       expect(await connection.untilClosed()).toBe("");
     });
 
-    test("lets an answer finish that was promised", async () => {
-      const answer = Promise.withResolvers<HttpResponse>();
-      const asked = Promise.withResolvers<void>();
+    test("lets a pending response finish", async () => {
+      const reply = Promise.withResolvers<HttpResponse>();
+      const requested = Promise.withResolvers<void>();
       handler = () => {
-        asked.resolve();
-        return answer.promise;
+        requested.resolve();
+        return reply.promise;
       };
       await using connection = await RawConnection.open(listener.url);
       connection.send(GET);
-      await asked.promise;
+      await requested.promise;
 
       const closed = listener.close();
-      answer.resolve(text("late"));
+      reply.resolve(text("late"));
       await closed;
 
       expect(await connection.untilClosed()).toMatch(/Connection: close\r\n.*late$/s);
     });
 
-    test("may be called twice, and frees the port", async () => {
+    test("is idempotent and frees the port", async () => {
       const port = Number(new URL(listener.url).port);
 
       await Promise.all([listener.close(), listener.close()]);
@@ -871,7 +869,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     });
   });
 
-  test("the common name of a client with a certificate is known", async () => {
+  test("exposes the common name of a client certificate", async () => {
     const asking = {
       key: TEST_KEY,
       cert: TEST_CERTIFICATE,
@@ -899,7 +897,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     expect(JSON.parse(named)).toEqual({ address: "127.0.0.1", commonName: "alice" });
   });
 
-  test("a request knows whether its connection has TLS", async () => {
+  test("reports whether a request came over TLS", async () => {
     handler = (request) => text(`secure: ${request.isSecure}`);
     await using connection = await RawConnection.open(listener.url);
 
@@ -908,7 +906,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     expect(await connection.until("secure: ")).toContain(`secure: ${tls !== null}`);
   });
 
-  test("an address that is taken is an error of the system", async () => {
+  test("rejects with EADDRINUSE if the address is in use", async () => {
     const port = Number(new URL(listener.url).port);
 
     const second = listen(handler, { host: "127.0.0.1", port, tls, logger: silentLogger });
@@ -922,7 +920,7 @@ function getSecurely(url: string, options: RequestOptions): Promise<string> {
     const request = get(url, { ...options, agent: false }, (response) => {
       let body = "";
       response.setEncoding("utf8");
-      response.on("data", (piece: string) => (body += piece));
+      response.on("data", (part: string) => (body += part));
       response.on("end", () => resolve(body));
     });
     request.on("error", reject);

@@ -1,34 +1,27 @@
-// Pages that the engine answers by itself, when a request never reaches a handler. The bytes behind
-// such a request cannot be trusted: the connection ends.
+// Responses that an engine generates without calling a handler. After a malformed request the remaining
+// input cannot be trusted, so the connection is closed.
 
+import { STATUS_CODES } from "node:http";
 import type { HttpResponse } from "@kv/rafthttp/http";
 
-/** Why a connection is ended with a page instead of an answer. */
-export type RefusalStatus = 400 | 408 | 431 | 501 | 505;
+/** Status codes with which the engine rejects a request and closes the connection. */
+export type ErrorStatus = 400 | 408 | 431 | 501 | 505;
 
-const REASONS: Readonly<Record<RefusalStatus, string>> = {
-  400: "Bad Request",
-  408: "Request Timeout",
-  431: "Request Header Fields Too Large",
-  501: "Not Implemented",
-  505: "HTTP Version Not Supported",
-};
-
-/** Head and body of the page; without a Date, as Go's server writes it. */
-export function refusalPage(status: RefusalStatus): string {
-  const line = `${status} ${REASONS[status]}`;
+/** Returns the complete error response. Like Go's server, it omits the Date header. */
+export function errorPage(status: ErrorStatus): string {
+  const line = `${status} ${STATUS_CODES[status]}`;
   return `HTTP/1.1 ${line}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n${line}`;
 }
 
-/** The answer when a handler fails; it says nothing about why. */
+/** The response when a handler fails. It reveals no details. */
 export const INTERNAL_ERROR: HttpResponse = {
   status: 500,
   headers: [["Content-Type", "text/plain; charset=utf-8"]],
   body: "Internal Server Error\n",
 };
 
-/** The answer to `OPTIONS *`. */
+/** The response to `OPTIONS *`. */
 export const SERVER_OPTIONS: HttpResponse = { status: 200, headers: [], body: null };
 
-/** The answer to an expectation that is not 100-continue. */
+/** The response to an Expect header other than 100-continue. */
 export const EXPECTATION_FAILED: HttpResponse = { status: 417, headers: [], body: null };

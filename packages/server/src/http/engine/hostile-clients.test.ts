@@ -1,14 +1,15 @@
 import { Duplex } from "node:stream";
 import type { Socket } from "node:net";
 import { assert as assertProperty, asyncProperty, string } from "fast-check";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { WarningLimiter } from "@kv/rafthttp";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { RawConnection } from "../testing/raw-connection.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { SMUGGLING_VECTORS } from "../testing/smuggling-vectors.ts";
-import { Departures } from "./kv/departures.ts";
+import { Admission } from "./admission.ts";
+import { WriteBatcher } from "./kv/write-batcher.ts";
 import { Deadlines, SWEEP_INTERVAL_MS } from "./kv/deadlines.ts";
 import type { Listener } from "./engine.ts";
 import { KvConnection } from "./kv/kv-connection.ts";
@@ -22,6 +23,7 @@ import {
   LINGER_MS,
   PIPELINE_MAX_BYTES,
 } from "./limits.ts";
+import { scheduler } from "./scheduler.ts";
 
 const GET = "GET /a HTTP/1.1\r\nHost: h\r\n\r\n";
 const SECOND_MS = 1_000;
@@ -30,15 +32,17 @@ const DAY_MS = 86_400_000;
 let clock: ManualClock;
 let listener: Listener;
 let handler: HttpHandler;
-let askedCount: number;
+let requestCount: number;
 
 beforeEach(async () => {
+  // The scheduler defers requests by real time, which would break the tests that count iterations.
+  vi.spyOn(scheduler, "mayRun").mockReturnValue(true);
   clock = new ManualClock();
-  askedCount = 0;
+  requestCount = 0;
   handler = () => text("ok");
   const listen = kvEngineWith(clock);
   const options = { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger };
-  listener = await listen(countAndAsk, options);
+  listener = await listen(countAndHandle, options);
 });
 
 afterEach(async () => {
@@ -49,7 +53,7 @@ function text(body: string): HttpResponse {
   return { status: 200, headers: [], body };
 }
 
-/** A connection without a network: what is pushed comes in, what goes out is kept until it is let go. */
+/** An in-memory socket. Pushed data is input, and writes stay pending until `release`. */
 class FakeSocket extends Duplex {
   writtenCount = 0;
   #release: (() => void) | null = null;
@@ -70,35 +74,36 @@ class FakeSocket extends Duplex {
     this.#release = done;
   }
 
-  /** The client reads what was written last. */
+  /** Completes the last write, as if the client had read it. */
   release(): void {
     this.#release?.();
   }
 }
 
-function countAndAsk(request: HttpRequest): HttpResponse | Promise<HttpResponse> {
-  askedCount++;
+function countAndHandle(request: HttpRequest): HttpResponse | Promise<HttpResponse> {
+  requestCount++;
   return handler(request);
 }
 
 function connectionOn(socket: FakeSocket): KvConnection {
   const context = {
-    handler: countAndAsk,
+    handler: countAndHandle,
     logger: silentLogger,
     warnings: new WarningLimiter(silentLogger, clock),
     deadlines: new Deadlines(clock),
-    departures: new Departures(),
+    batcher: new WriteBatcher(),
+    admission: new Admission(),
     isLeaving: false,
     isClosing: false,
   };
   return new KvConnection(socket as unknown as Socket, context);
 }
 
-async function turn(): Promise<void> {
+async function iteration(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-test("the answer before a stream arrives although the stream is cut in the same turn", async () => {
+test("delivers the response before a stream that is aborted in the same iteration", async () => {
   handler = (request) => ({
     status: 200,
     headers: [],
@@ -109,37 +114,34 @@ test("the answer before a stream arrives although the stream is cut in the same 
 
   socket.push("GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /a?wait HTTP/1.1\r\nHost: h\r\n\r\n");
   socket.push(null);
-  await turn();
+  await iteration();
 
   expect(socket.writtenCount).toBeGreaterThan("HTTP/1.1 200 OK".length);
 });
 
-describe("smuggling", () => {
-  test.each(SMUGGLING_VECTORS)(
-    "%s is %i, and nothing behind it is a request",
-    async (_name, status, head) => {
-      await using connection = await RawConnection.open(listener.url);
+describe("request smuggling", () => {
+  test.each(SMUGGLING_VECTORS)("%s returns %i and later input is not parsed", async (_name, status, head) => {
+    await using connection = await RawConnection.open(listener.url);
 
-      connection.send(`${head}\r\nGET /hidden HTTP/1.1\r\nHost: h\r\n\r\n`);
+    connection.send(`${head}\r\nGET /hidden HTTP/1.1\r\nHost: h\r\n\r\n`);
 
-      // An empty line in front of a request is allowed; then this one is good.
-      const isGood = head.startsWith("\r\n");
-      if (isGood) {
-        expect(await connection.until("ok")).toContain("200 OK");
-        return;
-      }
-      const answer = await connection.untilClosed();
-      expect(answer).toMatch(new RegExp(`^HTTP/1\\.1 ${status} [^\\r]+\\r\\n`));
-      expect(answer.split("HTTP/1.1 ")).toHaveLength(2);
-      expect(askedCount).toBe(0);
-    },
-  );
+    // An empty line before a request is allowed, so this request is valid.
+    const isGood = head.startsWith("\r\n");
+    if (isGood) {
+      expect(await connection.until("ok")).toContain("200 OK");
+      return;
+    }
+    const response = await connection.untilClosed();
+    expect(response).toMatch(new RegExp(`^HTTP/1\\.1 ${status} [^\\r]+\\r\\n`));
+    expect(response.split("HTTP/1.1 ")).toHaveLength(2);
+    expect(requestCount).toBe(0);
+  });
 
   test.each([
     ["a size that is no number", "zz\r\n"],
     ["a bare LF", "1\na\r\n0\r\n\r\n"],
     ["data longer than its size", "1\r\nab\r\n0\r\n\r\n"],
-  ])("chunks with %s are 400", async (_name, body) => {
+  ])("returns 400 for chunks with %s", async (_name, body) => {
     handler = async (request) => text(String((await request.body(100)).length));
     await using connection = await RawConnection.open(listener.url);
     const head = "PUT /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -150,18 +152,18 @@ describe("smuggling", () => {
   });
 });
 
-/** Sends one byte per second, each in a turn of its own, until `durationMs` have passed. */
+/** Sends one byte per simulated second, each in its own iteration, for `durationMs`. */
 async function trickle(socket: FakeSocket, bytes: string, durationMs: number): Promise<void> {
   for (let at = 0; at * SECOND_MS < durationMs && !socket.destroyed; at++) {
     if (!socket.readableEnded) socket.push(bytes.charAt(at % bytes.length));
     clock.advance(SECOND_MS);
     socket.release();
-    await turn();
+    await iteration();
   }
 }
 
 describe("slow clients", () => {
-  test("a head that comes byte by byte is complete in time or 408", async () => {
+  test("times out a head that arrives byte by byte", async () => {
     const socket = new FakeSocket();
     connectionOn(socket);
 
@@ -171,10 +173,10 @@ describe("slow clients", () => {
 
     expect(socket.writtenCount).toBeGreaterThan(0);
     expect(socket.destroyed).toBe(true);
-    expect(askedCount).toBe(0);
+    expect(requestCount).toBe(0);
   });
 
-  test("a body that comes byte by byte is cut after a step, and its reader told", async () => {
+  test("aborts a body that arrives byte by byte and notifies the handler", async () => {
     const { promise: failed, resolve } = Promise.withResolvers<unknown>();
     handler = async (request) => {
       await Promise.resolve(request.body(10_000)).catch(resolve);
@@ -183,7 +185,7 @@ describe("slow clients", () => {
     const socket = new FakeSocket();
     connectionOn(socket);
     socket.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9999\r\n\r\n");
-    await turn();
+    await iteration();
 
     await trickle(socket, "x", BODY_STEP_MS + SECOND_MS);
 
@@ -191,48 +193,48 @@ describe("slow clients", () => {
     expect(await failed).toMatchObject({ code: "aborted" });
   });
 
-  test("a body may take any number of steps that bring enough", async () => {
+  test("accepts a body of any duration if it keeps the minimum rate", async () => {
     handler = async (request) => text(String((await request.body(1_000_000)).length));
     const socket = new FakeSocket();
     connectionOn(socket);
     const size = 100 * BODY_STEP_BYTES;
     socket.push(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: ${size}\r\n\r\n`);
     for (let sent = 0; sent < size; sent += BODY_STEP_BYTES) {
-      await turn();
+      await iteration();
       clock.advance(BODY_STEP_MS - SECOND_MS);
       socket.push("x".repeat(BODY_STEP_BYTES));
     }
-    await turn();
+    await iteration();
 
     expect(socket.destroyed).toBe(false);
     expect(socket.writtenCount).toBeGreaterThan(0);
   });
 
-  test("a client that waits to be told to go on, for an answer or for nothing has all the time", async () => {
-    const answer = Promise.withResolvers<HttpResponse>();
-    handler = () => answer.promise;
+  test("does not time out a client that is idle or waits for 100 Continue or a response", async () => {
+    const response = Promise.withResolvers<HttpResponse>();
+    handler = () => response.promise;
     const expecting = new FakeSocket();
     const idle = new FakeSocket();
     connectionOn(expecting);
     connectionOn(idle);
     expecting.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n");
-    await turn();
+    await iteration();
 
     clock.advance(DAY_MS);
     expect([expecting.destroyed, idle.destroyed]).toEqual([false, false]);
-    answer.resolve(text("late"));
-    await turn();
+    response.resolve(text("late"));
+    await iteration();
 
     expect(expecting.writtenCount).toBeGreaterThan(0);
   });
 
-  test("a body that its handler does not read is not the client's fault", async () => {
+  test("does not time out a body that the handler is not reading", async () => {
     handler = () => Promise.withResolvers<HttpResponse>().promise;
     const socket = new FakeSocket();
     connectionOn(socket);
     socket.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9999999\r\n\r\n");
     socket.push("x".repeat(BODY_QUEUE_MAX_BYTES));
-    await turn();
+    await iteration();
     expect(socket.isPaused()).toBe(true);
 
     clock.advance(DAY_MS);
@@ -240,13 +242,13 @@ describe("slow clients", () => {
     expect(socket.destroyed).toBe(false);
   });
 
-  test("a refused client that does not close is cut", async () => {
+  test("destroys the socket of a rejected client that does not close", async () => {
     const socket = new FakeSocket();
     connectionOn(socket);
     socket.push("GARBAGE\r\n\r\n");
-    await turn();
+    await iteration();
     socket.release();
-    await turn();
+    await iteration();
 
     expect(socket.destroyed).toBe(false);
     clock.advance(LINGER_MS + SWEEP_INTERVAL_MS);
@@ -256,46 +258,46 @@ describe("slow clients", () => {
 });
 
 describe("clients that do not read", () => {
-  test("get no further answers made for them", async () => {
+  test("get no further responses until they read", async () => {
     const socket = new FakeSocket();
     handler = () => text("x".repeat(10_000));
     connectionOn(socket);
 
     socket.push(GET.repeat(1_000));
-    await turn();
+    await iteration();
 
-    expect(askedCount).toBeLessThan(10);
+    expect(requestCount).toBeLessThan(10);
     expect(socket.isPaused()).toBe(true);
-    const before = askedCount;
+    const before = requestCount;
     socket.release();
-    await turn();
+    await iteration();
     socket.release();
-    await turn();
-    expect(askedCount).toBeGreaterThan(before);
+    await iteration();
+    expect(requestCount).toBeGreaterThan(before);
   });
 
-  test("are not read from without bound while an answer takes long", async () => {
+  test("are paused when pipelined input piles up during a slow response", async () => {
     handler = () => Promise.withResolvers<HttpResponse>().promise;
     const socket = new FakeSocket();
     connectionOn(socket);
     socket.push(GET);
-    await turn();
+    await iteration();
 
     socket.push(GET.repeat(Math.ceil(PIPELINE_MAX_BYTES / GET.length)));
-    await turn();
+    await iteration();
 
     expect(socket.isPaused()).toBe(true);
-    expect(askedCount).toBe(1);
+    expect(requestCount).toBe(1);
   });
 
-  test("stop a stream's source, which is asked again when they have read", async () => {
-    let pieceCount = 0;
+  test("apply backpressure to a stream's source", async () => {
+    let chunkCount = 0;
     handler = () => ({
       status: 200,
       headers: [],
       body: (async function* () {
         for (;;) {
-          pieceCount++;
+          chunkCount++;
           yield Buffer.alloc(10_000);
         }
       })(),
@@ -303,20 +305,20 @@ describe("clients that do not read", () => {
     const socket = new FakeSocket();
     const connection = connectionOn(socket);
     socket.push(GET);
-    for (let count = 0; count < 100; count++) await turn();
+    for (let count = 0; count < 100; count++) await iteration();
 
-    expect(pieceCount).toBeLessThan(20);
-    const before = pieceCount;
+    expect(chunkCount).toBeLessThan(20);
+    const before = chunkCount;
     for (let count = 0; count < 20; count++) {
       socket.release();
-      await turn();
+      await iteration();
     }
 
-    expect(pieceCount).toBeGreaterThan(before);
+    expect(chunkCount).toBeGreaterThan(before);
     connection.destroy();
   });
 
-  test("and send a body that nobody wants are cut after a bound", async () => {
+  test("are disconnected if an unread body exceeds the discard limit", async () => {
     handler = () => text("no");
     await using connection = await RawConnection.open(listener.url);
     const size = 2 * BODY_DROP_MAX_BYTES;
@@ -324,12 +326,12 @@ describe("clients that do not read", () => {
     connection.send(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: ${size}\r\n\r\n`);
     connection.send("x".repeat(size));
 
-    // Without a word about it a good client would send its next request there.
+    // Without Connection: close, a well-behaved client would reuse the connection.
     expect(await connection.untilClosed()).toMatch(/200 OK.*\r\nConnection: close\r\n.*no$/s);
   });
 });
 
-test("a thousand pipelined requests are answered in their order", async () => {
+test("responds to a thousand pipelined requests in order", async () => {
   handler = (request) =>
     request.path.endsWith("0") ? Promise.resolve(text(request.path)) : text(request.path);
   await using connection = await RawConnection.open(listener.url);
@@ -338,49 +340,49 @@ test("a thousand pipelined requests are answered in their order", async () => {
   connection.send(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(""));
   connection.send("GET /last HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
 
-  const answers = await connection.untilClosed();
-  expect([...answers.matchAll(/\r\n\r\n(\/(?:\d+|last))/g)].map((match) => match[1])).toEqual([
+  const responses = await connection.untilClosed();
+  expect([...responses.matchAll(/\r\n\r\n(\/(?:\d+|last))/g)].map((match) => match[1])).toEqual([
     ...paths,
     "/last",
   ]);
 });
 
-test("a read behind a write on one connection sees it", async () => {
+test("a pipelined read sees the preceding write", async () => {
   let value = "old";
   const write = Promise.withResolvers<HttpResponse>();
   handler = (request) => (request.method === "PUT" ? write.promise : text(`<${value}>`));
   await using connection = await RawConnection.open(listener.url);
 
   connection.send(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n${GET}`);
-  await turn();
+  await iteration();
   value = "new";
   write.resolve(text("written"));
 
   expect(await connection.until(">")).toMatch(/written.*<new>$/s);
 });
 
-test("five hundred idle connections stay usable, and cost no timer", async () => {
+test("five hundred idle connections stay usable and need no timer", async () => {
   const connections: RawConnection[] = [];
   for (let count = 0; count < 500; count++) connections.push(await RawConnection.open(listener.url));
   clock.advance(DAY_MS);
 
   for (const connection of connections) connection.send(GET);
-  const answers = await Promise.all(connections.map((connection) => connection.until("ok")));
+  const responses = await Promise.all(connections.map((connection) => connection.until("ok")));
 
-  expect(answers.every((answer) => answer.endsWith("ok"))).toBe(true);
+  expect(responses.every((response) => response.endsWith("ok"))).toBe(true);
   expect(clock.timerCount).toBe(0);
   for (const connection of connections) await connection[Symbol.asyncDispose]();
 });
 
-describe("a client that ends its half", () => {
-  test("still gets the answers to what it has sent", async () => {
+describe("a client that half-closes", () => {
+  test("still receives the responses to its requests", async () => {
     const { promise, resolve } = Promise.withResolvers<HttpResponse>();
     handler = (request) => (request.path === "/slow" ? promise : text("fast"));
     await using connection = await RawConnection.open(listener.url);
 
     connection.send(`GET /slow HTTP/1.1\r\nHost: h\r\n\r\n${GET}`);
     connection.endHalf();
-    await turn();
+    await iteration();
     resolve(text("slow"));
 
     expect(await connection.untilClosed()).toMatch(/slow.*fast$/s);
@@ -395,7 +397,7 @@ describe("a client that ends its half", () => {
     expect(await connection.untilClosed()).toMatch(/^HTTP\/1\.1 400 /);
   });
 
-  test("inside a body gets 400, and its handler no body", async () => {
+  test("inside a body gets 400, and the handler's read is aborted", async () => {
     const { promise: failed, resolve } = Promise.withResolvers<unknown>();
     handler = async (request) => {
       await Promise.resolve(request.body(100)).catch(resolve);
@@ -410,7 +412,7 @@ describe("a client that ends its half", () => {
     expect(await failed).toMatchObject({ code: "aborted" });
   });
 
-  test("while it waits for events ends its stream", async () => {
+  test("during a watch stops the stream", async () => {
     const { promise: stopped, resolve } = Promise.withResolvers<void>();
     handler = () => ({
       status: 200,
@@ -436,39 +438,39 @@ describe("a client that ends its half", () => {
   });
 });
 
-test("a connection that is reset aborts its request", async () => {
+test("a connection reset aborts the request", async () => {
   const { promise: aborted, resolve } = Promise.withResolvers<void>();
-  const asked = Promise.withResolvers<void>();
+  const requested = Promise.withResolvers<void>();
   handler = (request) => {
     request.signal.addEventListener("abort", () => resolve());
-    asked.resolve();
+    requested.resolve();
     return Promise.withResolvers<HttpResponse>().promise;
   };
   await using connection = await RawConnection.open(listener.url);
   connection.send(GET);
-  await asked.promise;
+  await requested.promise;
 
   connection.reset();
 
   await aborted;
 });
 
-test("a late answer for a client that is gone is let go", async () => {
+test("releases a response that arrives after the client disconnected", async () => {
   const { promise: stopped, resolve } = Promise.withResolvers<void>();
-  const asked = Promise.withResolvers<void>();
+  const requested = Promise.withResolvers<void>();
   const gone = Promise.withResolvers<void>();
-  const answer = Promise.withResolvers<HttpResponse>();
+  const response = Promise.withResolvers<HttpResponse>();
   handler = (request) => {
     request.signal.addEventListener("abort", () => gone.resolve());
-    asked.resolve();
-    return answer.promise;
+    requested.resolve();
+    return response.promise;
   };
   const connection = await RawConnection.open(listener.url);
   connection.send(GET);
-  await asked.promise;
+  await requested.promise;
   connection.reset();
   await gone.promise;
-  await turn();
+  await iteration();
 
   const end = { done: true as const, value: undefined };
   const source = {
@@ -478,12 +480,12 @@ test("a late answer for a client that is gone is let go", async () => {
       return Promise.resolve(end);
     },
   };
-  answer.resolve({ status: 200, headers: [], body: { [Symbol.asyncIterator]: () => source } });
+  response.resolve({ status: 200, headers: [], body: { [Symbol.asyncIterator]: () => source } });
 
   await stopped;
 });
 
-test("whatever a handler puts into a header, there is one answer with one head", async () => {
+test("rejects header injection by a handler with a 500", async () => {
   const unit = string({ unit: "binary", maxLength: 12 });
   await assertProperty(
     asyncProperty(unit, unit, async (before, behind) => {
@@ -496,9 +498,9 @@ test("whatever a handler puts into a header, there is one answer with one head",
 
       connection.send("GET / HTTP/1.0\r\n\r\n");
 
-      const answer = await connection.untilClosed();
-      expect(answer.startsWith("HTTP/1.1 500 ")).toBe(true);
-      expect(answer).not.toContain("Evil");
+      const response = await connection.untilClosed();
+      expect(response.startsWith("HTTP/1.1 500 ")).toBe(true);
+      expect(response).not.toContain("Evil");
     }),
     { numRuns: 50 },
   );

@@ -1,9 +1,9 @@
-// The Date header, made once per second: building it costs about as much as parsing a request head.
+// Caches the Date header for one second, because formatting it costs about as much as parsing a request head.
 
 let cachedSecond = -1;
 let cachedDate = "";
 
-/** Now, as in a Date header. */
+/** Returns the current time in HTTP date format. */
 export function httpDate(): string {
   const nowMs = Date.now();
   const second = Math.floor(nowMs / 1_000);

@@ -1,10 +1,10 @@
-// Who is at the other end of a socket, as far as TLS has made sure of it.
+// Identifies the client of a socket.
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import type { HttpRequest } from "@kv/rafthttp/http";
 
-/** The address, and the common name of a certificate that was checked. */
+/** Returns the remote address and, if the client certificate was verified, its common name. */
 export function remoteOf(socket: Socket): HttpRequest["remote"] {
   const address = socket.remoteAddress ?? "";
   if (!(socket instanceof TLSSocket) || !socket.authorized) return { address };

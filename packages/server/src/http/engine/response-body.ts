@@ -1,59 +1,60 @@
-// The kinds of response bodies, and long ones cut into pieces. Hot path.
+// Response body types, and splitting of long bodies into chunks. Hot path.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { PIECE_SIZE_BYTES } from "./limits.ts";
+import { CHUNK_SIZE_BYTES } from "./limits.ts";
 
-/** A body that comes as it is made. */
+/** A streaming body. */
 export type StreamBody = AsyncIterable<Uint8Array | string>;
 
-/** Whether the source of a stream says that nothing follows the piece it gave last. Not all sources can tell. */
+/** Reports whether the source has yielded its last chunk. False if the source does not support `isOver`. */
 export function isOver(source: AsyncIterator<Uint8Array | string>): boolean {
   return "isOver" in source && source.isOver === true;
 }
 
-/** A body that is there. */
-export type WholeBody = string | Uint8Array | Pieces;
+/** A body that is completely in memory. */
+export type WholeBody = string | Uint8Array | Chunks;
 
-/** A body in pieces. */
-export type Pieces = readonly (Uint8Array | string)[];
+/** A body that consists of several chunks. */
+export type Chunks = readonly (Uint8Array | string)[];
 
-/** Whether a body comes as it is made. */
+/** Reports whether a body is a stream. */
 export function isStream(body: HttpResponse["body"]): body is StreamBody {
   return typeof body === "object" && body !== null && !(body instanceof Uint8Array) && !Array.isArray(body);
 }
 
-/** All pieces together, in bytes. */
-export function sizeOf(pieces: Pieces): number {
+/** Releases a response that can no longer be sent. */
+export function discard({ body }: HttpResponse): void {
+  if (isStream(body)) stopSource(body[Symbol.asyncIterator]());
+}
+
+/** Stops a stream whose client is gone. An error during cleanup cannot be reported to that client. */
+export function stopSource(source: AsyncIterator<unknown>): void {
+  source.return?.().catch(() => undefined);
+}
+
+/** Returns the total size in bytes. */
+export function sizeOf(chunks: Chunks): number {
   let size = 0;
-  for (const piece of pieces) size += typeof piece === "string" ? Buffer.byteLength(piece) : piece.length;
+  for (const chunk of chunks) size += typeof chunk === "string" ? Buffer.byteLength(chunk) : chunk.length;
   return size;
 }
 
-/** The pieces of a long body. */
-export function piecesOf(body: WholeBody): Iterable<string | Uint8Array> {
-  if (typeof body === "string") return textPieces(body);
-  return body instanceof Uint8Array ? bytePieces(body) : cutPieces(body);
+/** Splits a long body into chunks, without copying. */
+export function* chunksOf(body: WholeBody): Generator<string | Uint8Array> {
+  if (typeof body === "string") yield* textChunks(body);
+  else if (body instanceof Uint8Array) {
+    for (let start = 0; start < body.length; start += CHUNK_SIZE_BYTES)
+      yield body.subarray(start, start + CHUNK_SIZE_BYTES);
+  } else for (const part of body) yield* chunksOf(part);
 }
 
-/** A piece may be long, too. */
-function* cutPieces(pieces: Pieces): Generator<string | Uint8Array> {
-  for (const piece of pieces) yield* piecesOf(piece);
-}
-
-/** Cuts a long text; each piece can be encoded by itself. */
-function* textPieces(text: string): Generator<string> {
+/** Splits a long string into chunks that can be encoded independently. */
+function* textChunks(text: string): Generator<string> {
   for (let start = 0; start < text.length;) {
-    let end = Math.min(start + PIECE_SIZE_BYTES, text.length);
+    let end = Math.min(start + CHUNK_SIZE_BYTES, text.length);
     const last = text.charCodeAt(end - 1);
-    if (last >= 0xd800 && last <= 0xdbff && end < text.length) end--; // pairs stay together
+    if (last >= 0xd800 && last <= 0xdbff && end < text.length) end--; // do not split a surrogate pair
     yield text.slice(start, end);
     start = end;
-  }
-}
-
-/** Cuts long bytes; the pieces are views. */
-function* bytePieces(bytes: Uint8Array): Generator<Uint8Array> {
-  for (let start = 0; start < bytes.length; start += PIECE_SIZE_BYTES) {
-    yield bytes.subarray(start, start + PIECE_SIZE_BYTES);
   }
 }

@@ -1,8 +1,8 @@
-// The target of a request line, taken apart. Hot path.
+// Parses the target of a request line. Hot path.
 
 import { decodePath, findBadEscape } from "../percent.ts";
 
-/** A request target taken apart. */
+/** A parsed request target. */
 export interface Target {
   readonly rawPath: string;
   readonly path: string;
@@ -10,9 +10,9 @@ export interface Target {
 }
 
 /**
- * Takes a request target apart: `/path?query`, or absolute as proxies send it.
+ * Parses a target in origin form (`/path?query`) or absolute form.
  *
- * @returns null when it has no path or a bad escape in it.
+ * @returns null if it has no path or the path has an invalid escape.
  */
 export function parseTarget(url: string): Target | null {
   const start = url.startsWith("/") ? 0 : pathStart(url);
@@ -23,7 +23,7 @@ export function parseTarget(url: string): Target | null {
   return { rawPath, path: decodePath(rawPath), query: mark < 0 ? "" : url.slice(mark + 1) };
 }
 
-/** Where the path of `http://host:port/path` starts, or -1. Only proxies send such a target, and only with these schemes. */
+/** Returns the offset of the path in an absolute http or https URL, or -1. Only proxies send this form. */
 function pathStart(url: string): number {
   const origin = /^https?:\/\/[\x21-\x2e\x30-\x7e]*(?=\/)/i.exec(url);
   return origin === null ? -1 : origin[0].length;

@@ -19,7 +19,7 @@ const handler: HttpHandler = () => ({ status: 200, headers: [], body: "ok" });
 test.each([
   ["kv", listenKv],
   ["node", listenNode],
-])("%s: why a client was refused is in the log, once for many", async (_, listen) => {
+])("%s: logs why a client was rejected, with rate limiting", async (_, listen) => {
   const lines: [string, LogFields | undefined][] = [];
   const logger = { ...silentLogger, warn: (text: string, fields?: LogFields) => lines.push([text, fields]) };
 
@@ -28,17 +28,25 @@ test.each([
 
   for (const own of [{ key: TEST_KEY, cert: TEST_CERTIFICATE }, {}, {}]) {
     const socket = connect({ host: "127.0.0.1", port, rejectUnauthorized: false, ...own });
-    socket.on("error", () => undefined).resume(); // to be refused is what it is here for
+    socket.on("error", () => undefined).resume(); // the rejection is expected
     await new Promise((resolve) => socket.once("close", resolve));
   }
 
   await expect.poll(() => lines).toHaveLength(2);
   const from = "127.0.0.1";
   expect(lines).toStrictEqual([
-    ["refused a client's certificate", { reason: "DEPTH_ZERO_SELF_SIGNED_CERT", from, suppressedCount: 0 }],
     [
-      "a TLS handshake failed",
-      { reason: "ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE", from, suppressedCount: 0 },
+      "rejected client certificate",
+      { code: "client-cert-rejected", reason: "DEPTH_ZERO_SELF_SIGNED_CERT", from, suppressedCount: 0 },
+    ],
+    [
+      "TLS handshake failed",
+      {
+        code: "tls-handshake-failed",
+        reason: "ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE",
+        from,
+        suppressedCount: 0,
+      },
     ],
   ]);
 });
@@ -46,7 +54,7 @@ test.each([
 test.each([
   ["kv", listenKv],
   ["node", listenNode],
-])("%s: who leaves in the middle of a handshake leaves nothing behind", async (_, listen) => {
+])("%s: closes the socket if the client disconnects during the handshake", async (_, listen) => {
   const tls = { key: TEST_KEY, cert: TEST_CERTIFICATE };
   await using listener = await listen(handler, {
     host: "127.0.0.1",
@@ -60,13 +68,13 @@ test.each([
 
   socket.end();
 
-  await closed; // by the server: this side has only said that it sends no more
+  await closed; // closed by the server, since the client only half-closed
 });
 
 test.each([
   ["kv", listenKv],
   ["node", listenNode],
-])("%s: who never begins a handshake does not keep a descriptor", async (_, listen) => {
+])("%s: closes a connection that never starts its handshake", async (_, listen) => {
   const tls = { key: TEST_KEY, cert: TEST_CERTIFICATE, handshakeTimeout: 50 };
   await using listener = await listen(handler, { host: "127.0.0.1", port: 0, tls, logger: silentLogger });
   const socket = connectTcp({ host: "127.0.0.1", port: Number(new URL(listener.url).port) });
@@ -78,7 +86,7 @@ test.each([
 test.each([
   ["kv", listenKv],
   ["node", listenNode],
-])("%s: a session does not outlive the certificate that it began with", async (_, listen) => {
+])("%s: rejects a resumed session whose certificate has expired", async (_, listen) => {
   const warnings: (LogFields | undefined)[] = [];
   const logger = { ...silentLogger, warn: (_text: string, fields?: LogFields) => warnings.push(fields) };
   await using listener = await listen(handler, {
@@ -89,7 +97,7 @@ test.each([
   });
   const own = { key: TEST_KEY, cert: TEST_CERTIFICATE, ca: [TEST_CERTIFICATE] };
   let session: Buffer | undefined;
-  const ask = async (): Promise<string> => {
+  const send = async (): Promise<string> => {
     const socket = connect({
       host: "127.0.0.1",
       port: Number(new URL(listener.url).port),
@@ -100,16 +108,19 @@ test.each([
     let isResumed = false;
     socket.once("secureConnect", () => (isResumed = socket.isSessionReused()));
     socket.write("GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    let answer = "";
-    socket.setEncoding("latin1").on("data", (part: string) => (answer += part));
+    let response = "";
+    socket.setEncoding("latin1").on("data", (part: string) => (response += part));
     await new Promise((resolve) => socket.once("close", resolve));
-    return `${isResumed ? "resumed" : "new"}: ${answer.split("\r\n")[0]}`;
+    return `${isResumed ? "resumed" : "new"}: ${response.split("\r\n")[0]}`;
   };
 
-  expect(await ask()).toBe("new: HTTP/1.1 200 OK");
-  expect(await ask()).toBe("resumed: HTTP/1.1 200 OK");
-  vi.useFakeTimers({ toFake: ["Date"], now: Date.parse("2127-01-01T00:00:00Z") }); // OpenSSL has its own clock
+  expect(await send()).toBe("new: HTTP/1.1 200 OK");
+  expect(await send()).toBe("resumed: HTTP/1.1 200 OK");
+  // does not affect OpenSSL's clock
+  vi.useFakeTimers({ toFake: ["Date"], now: Date.parse("2127-01-01T00:00:00Z") });
 
-  expect(await ask()).toBe("resumed: ");
-  expect(warnings).toStrictEqual([{ reason: "CERT_HAS_EXPIRED", from: "127.0.0.1", suppressedCount: 0 }]);
+  expect(await send()).toBe("resumed: ");
+  expect(warnings).toStrictEqual([
+    { code: "client-cert-rejected", reason: "CERT_HAS_EXPIRED", from: "127.0.0.1", suppressedCount: 0 },
+  ]);
 });

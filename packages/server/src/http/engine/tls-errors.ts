@@ -1,5 +1,5 @@
-// Why somebody could not connect with TLS: nobody else can tell, because who was refused sees a closed
-// connection. Node.js looks at a client's certificate behind the handshake, when no alert can name the reason.
+// Logs failed TLS connections. Only the server knows the reason: Node verifies the client certificate after
+// the handshake, too late for a TLS alert, so the client sees only a closed connection.
 
 import { Socket, type Server } from "node:net";
 import { TLSSocket } from "node:tls";
@@ -7,12 +7,12 @@ import { WarningLimiter } from "@kv/rafthttp";
 import { systemClock } from "../../clock.ts";
 import type { Logger } from "../../logger.ts";
 
-/** What port scanners and health checks without TLS leave behind. */
+/** Errors caused by port scanners and plain TCP health checks. */
 const HARMLESS = new Set(["ECONNRESET", "EPIPE"]);
 
 /**
- * What a word does not say. Most authorities sign for servers only unless they are asked; and for what is too weak, as
- * certificates from before 2017 often are, Node.js has no word.
+ * Hints for unclear verification errors. Most CAs issue server-only certificates by default, and Node has no
+ * specific code for weak certificates, which are common from before 2017.
  */
 const HELP: ReadonlyMap<string, string> = new Map([
   [
@@ -25,39 +25,50 @@ const HELP: ReadonlyMap<string, string> = new Map([
   ],
 ]);
 
-/** OpenSSL's word, as the log has it for a certificate that ended before the first handshake. */
+/** OpenSSL's code for an expired certificate, so that resumed and new sessions log the same reason. */
 const EXPIRED = "CERT_HAS_EXPIRED";
 
 /**
- * Tells the log about handshakes that fail, each kind once a minute, and refuses who resumes a session with a
- * certificate that has ended since: OpenSSL looks at certificates only when a session begins.
+ * Logs each kind of handshake failure at most once a minute. Also rejects a resumed session whose certificate
+ * has expired, because OpenSSL verifies certificates only in a full handshake.
  */
-export function tellRefusedClients(server: Server, logger: Logger): void {
+export function logHandshakeFailures(server: Server, logger: Logger): void {
   const warnings = new WarningLimiter(logger, systemClock);
-  server.on("connection", (socket: Socket) => socket.remoteAddress); // once asked for, it is known to the end
+  server.on("connection", (socket: Socket) => socket.remoteAddress); // reading the address caches it
   server.on("tlsClientError", (error: NodeJS.ErrnoException, socket: TLSSocket) => {
     const from = addressOf(socket);
-    // The types say Error; what stands there is a code, or null.
-    const refusal: unknown = socket.authorizationError;
-    if (typeof refusal === "string") {
-      const help = HELP.get(refusal);
-      const reason = help === undefined ? refusal : `${refusal}: ${help}`;
-      warnings.warn("refused a client's certificate", { reason, from });
+    // Typed as Error, but the value is a code string or null.
+    const rejection: unknown = socket.authorizationError;
+    if (typeof rejection === "string") {
+      const help = HELP.get(rejection);
+      const reason = help === undefined ? rejection : `${rejection}: ${help}`;
+      warnings.warn("rejected client certificate", { code: "client-cert-rejected", reason, from });
     } else if (!HARMLESS.has(error.code ?? "")) {
-      warnings.warn("a TLS handshake failed", { reason: error.code ?? error.message, from });
+      warnings.warn("TLS handshake failed", {
+        code: "tls-handshake-failed",
+        reason: error.code ?? error.message,
+        from,
+      });
     }
-    socket.destroy(); // a TLS server leaves one open whose time is over
+    socket.destroy(); // a TLS server does not close the socket on a handshake timeout
   });
   server.prependListener("secureConnection", (socket: unknown) => {
     if (!(socket instanceof TLSSocket) || !socket.isSessionReused()) return;
     const certificate = socket.getPeerX509Certificate();
     if (certificate === undefined || Date.parse(certificate.validTo) > Date.now()) return;
-    warnings.warn("refused a client's certificate", { reason: EXPIRED, from: addressOf(socket) });
-    socket.destroy(); // before anybody reads from it; a new session is refused by the handshake
+    warnings.warn("rejected client certificate", {
+      code: "client-cert-rejected",
+      reason: EXPIRED,
+      from: addressOf(socket),
+    });
+    socket.destroy(); // before any read; a new session fails in the handshake
   });
 }
 
-/** A socket that was refused has forgotten its address; the one below it, which has no public name, has not. */
+/**
+ * Returns the remote address. A rejected TLS socket has lost it, but the private underlying TCP socket has
+ * not.
+ */
 function addressOf(socket: TLSSocket): string {
   const below: unknown = Reflect.get(socket, "_parent");
   return socket.remoteAddress ?? (below instanceof Socket ? below.remoteAddress : undefined) ?? "";

@@ -1,12 +1,13 @@
-// What a listener is given for TLS. Node takes most slips here without a word, and then lets in everybody, or nobody.
+// Validates a listener's TLS options. Node silently accepts most mistakes and then admits either every client
+// or none.
 
 import type { TlsOptions } from "node:tls";
 
-const NONE_DEMANDED =
+const CERT_NOT_REQUESTED =
   "this listener lets in who has no certificate, although it has a ca: say requestCert: true, or false if that is meant";
-const NO_AUTHORITY =
+const NO_CA =
   "this listener has no ca, so it lets in a certificate from any authority that Node.js trusts, public ones too";
-const NONE_REFUSED =
+const CERT_NOT_VERIFIED =
   "this listener asks for certificates, but with rejectUnauthorized: false it lets in everybody";
 
 const PFX_TRUSTED =
@@ -16,51 +17,57 @@ const CRL_PASSED =
 const CRL_EMPTY =
   "this listener has an empty crl, so it lets in revoked certificates: look at its file, or say crl: [] if nothing is revoked";
 
-/** @throws {TypeError} for what Node would take for something else */
+/**
+ * Checks for options that Node would misinterpret.
+ *
+ * @throws {TypeError} if an option is invalid.
+ */
 export function checkTls(tls: TlsOptions): void {
-  // "true" from the environment is false to Node.
+  // Node treats the string "true", for example from an environment variable, as false.
   check(typeof (tls.requestCert ?? false) === "boolean", "requestCert has to be true or false");
-  // As from a file that is being written. Node takes it for none, and without a ca it trusts all whom the machine trusts.
-  // Beside an own certificate in one form, the other one may well be left blank.
+  // An empty value may come from a file that is being written. Node treats it as unset, and an unset ca means
+  // the default trust store. If the certificate is given in one form (cert or pfx), the other may be blank.
   if (!isFilled(tls.cert) && !isFilled(tls.pfx))
     for (const option of ["cert", "key", "pfx"] as const) check(!isEmpty(tls[option]), `${option} is empty`);
   if (isFilled(tls.cert)) check(!isEmpty(tls.key), "key is empty");
   if (tls.requestCert === true) {
     check(isWholePem(tls.ca), "ca is empty, or not whole PEM");
-    // Programs say "" for none, as Node lets them.
+    // Node accepts "" for no CRL, and callers rely on that.
     check(
       tls.crl === "" || isWholePem(tls.crl),
       "crl is empty, or not whole PEM; [] says that nothing is revoked",
     );
-    // Node reads the first list of each text.
+    // Node reads only the first CRL in each string.
     const isSplit = textsOf(tls.crl).every((text) => text.split("-----BEGIN ").length <= 2);
     check(isSplit, "crl has several lists in one text: give them as an array");
   }
   check(isFilled(tls.cert) === isFilled(tls.key), "cert and tls.key go together");
 }
 
-/** Whom a listener lets in although its options look as if it did not. */
-export function doubtsAbout(tls: TlsOptions): readonly string[] {
+/** Returns warnings for options that admit more clients than they appear to. */
+export function tlsWarnings(tls: TlsOptions): readonly string[] {
   const { ca, crl, requestCert, rejectUnauthorized } = tls;
-  if (requestCert !== true) return isGiven(ca) && !isGiven(requestCert) ? [NONE_DEMANDED] : [];
-  if (rejectUnauthorized === false) return [NONE_REFUSED];
-  const doubts: string[] = [];
-  if (!isGiven(ca)) doubts.push(NO_AUTHORITY);
-  if (isFilled(tls.pfx)) doubts.push(PFX_TRUSTED);
-  if (crl === "") doubts.push(CRL_EMPTY);
-  else if (isGiven(crl) && isGiven(tls.SNICallback ?? tls.ticketKeys)) doubts.push(CRL_PASSED);
-  return doubts;
+  if (requestCert !== true) return isGiven(ca) && !isGiven(requestCert) ? [CERT_NOT_REQUESTED] : [];
+  if (rejectUnauthorized === false) return [CERT_NOT_VERIFIED];
+  const warnings: string[] = [];
+  if (!isGiven(ca)) warnings.push(NO_CA);
+  if (isFilled(tls.pfx)) warnings.push(PFX_TRUSTED);
+  if (crl === "") warnings.push(CRL_EMPTY);
+  else if (isGiven(crl) && isGiven(tls.SNICallback ?? tls.ticketKeys)) warnings.push(CRL_PASSED);
+  return warnings;
 }
 
 /**
- * `inUse` with what `change` names. Node itself forgets all that it is not told again.
+ * Merges `change` into `inUse`, because Node resets every option that is not passed again.
  *
- * @throws {TypeError} as {@link checkTls}, and for a demand for certificates, which Node reads only at the start
+ * @throws {TypeError} like {@link checkTls}, and if `change` enables client verification, which Node reads
+ *   only at startup.
  */
 export function changedTls(inUse: TlsOptions, change: TlsOptions): TlsOptions {
   const named: TlsOptions = Object.fromEntries(Object.entries(change).filter(([, value]) => isGiven(value)));
   const next = { ...inUse, ...named };
-  // An own certificate comes in one of two forms, and the old one would be shown beside the new one.
+  // Remove the certificate's other form (cert or pfx), or the old certificate would be served alongside the
+  // new one.
   if (isGiven(named.pfx)) Object.assign(next, { cert: named.cert, key: named.key });
   else if (isGiven(named.cert) || isGiven(named.key)) delete next.pfx;
   check(!named.requestCert || inUse.requestCert === true, "requestCert cannot be added while listening");
@@ -88,7 +95,7 @@ function isEmpty(value: unknown): boolean {
   return value === "" || (ArrayBuffer.isView(value) && value.byteLength === 0);
 }
 
-/** True of what is not given, too, and of an empty list. */
+/** Reports whether the PEM data is complete. Also true for an unset value or an empty list. */
 function isWholePem(value: TlsOptions["ca"]): boolean {
   const parts = textsOf(value);
   const text = parts.join("\n");

@@ -1,4 +1,4 @@
-// A server that was set back gives the same indexes to other values: what was printed for them before must not come again.
+// After a rollback the server reuses indexes for different values, so cached responses must be discarded.
 
 import { expect, test } from "vitest";
 import { clientHandler } from "../client-handler.ts";
@@ -6,10 +6,10 @@ import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 
-/** So long that both the value and the list of its directory are kept as they were printed. */
+/** Long enough for both the value and its directory listing to be cached. */
 const LENGTH = 270_000;
 
-test.each(["/d/a", "/d"])("%s shows what was written since", async (path) => {
+test.each(["/d/a", "/d"])("%s returns the value written after a rollback", async (path) => {
   const server = new MemoryServer(() => 0n);
   const handler = clientHandler(server, { logger: silentLogger });
   const write = async (letter: string): Promise<void> => {
@@ -18,7 +18,7 @@ test.each(["/d/a", "/d"])("%s shows what was written since", async (path) => {
   const read = async (): Promise<string> => bodyOf(await handler(fakeRequest("GET", `/v2/keys${path}`)));
   await write("a");
   const before = await read();
-  server.setBack();
+  server.rollBack();
   await write("b");
 
   const since = await read();

@@ -21,7 +21,7 @@ test("watchers of one event share one line", () => {
   expect(lines.lineOf(event)).toBe("shared\n");
 });
 
-test("long lines do not stay as long as their events", () => {
+test("evicts long lines while their events are still alive", () => {
   const lines = new EventLines();
   const all = events(1_000, 100_000);
 

@@ -1,22 +1,23 @@
-// Events as lines for those who watch: printed once for all of them, and kept with the event while they take it. The history
-// holds a thousand events for much longer: with a line each, long values would take three times their memory. Hot path.
+// Serializes each watch event once for all watchers and caches the line on the event. Long lines are evicted
+// early: the history retains a thousand events, and keeping a line for each would triple the memory of large
+// values. Hot path.
 
 import type { StoreEvent } from "@kv/store";
 import { keyEventJson } from "./write-key-event.ts";
 
-/** So short that a line may stay as long as its event. */
+/** Lines up to this length stay cached for the lifetime of their event. */
 const SHORT_LINE_UNITS = 1_024;
 
-/** All longer ones that are kept. Those who watch one event take it within a few turns of the event loop. */
-const ROOM_UNITS = 4 * 1024 * 1024;
+/** Total length of cached long lines. All watchers consume an event within a few event-loop iterations. */
+const CAPACITY_UNITS = 4 * 1024 * 1024;
 
-/** The lines of the events that were watched last. */
+/** Caches the serialized lines of recent events. */
 export class EventLines {
-  /** Those with long lines, the oldest first. */
+  /** Events with long cached lines, oldest first. */
   readonly #events: StoreEvent[] = [];
   #units = 0;
 
-  /** The line of an event, with its nodes and a line feed. */
+  /** Returns the event as JSON with a trailing newline. */
   lineOf(event: StoreEvent): string {
     if (event.encoded !== null) return event.encoded;
     const line = keyEventJson(event);
@@ -28,7 +29,7 @@ export class EventLines {
   #keep(event: StoreEvent, units: number): void {
     this.#events.push(event);
     this.#units += units;
-    while (this.#units > ROOM_UNITS) {
+    while (this.#units > CAPACITY_UNITS) {
       const oldest = this.#events.shift();
       if (oldest === undefined) return;
       this.#units -= oldest.encoded?.length ?? 0;

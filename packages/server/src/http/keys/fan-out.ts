@@ -1,34 +1,41 @@
-// Wakes the bodies of watches after an event: in the next turn of the loop, so that the writer is
-// answered first, and some at a time, so that nothing else waits long. Hot path.
+// Wakes watch responses after an event. Waking is deferred to the next event-loop iteration, so that the
+// writer gets its response first, and is done in batches to bound the latency of other work. Hot path.
 
-/** Bodies woken per turn of the loop; each costs one system call. */
+import { scheduler } from "../engine/scheduler.ts";
+
+/** Watches woken per iteration. Each costs one system call. */
 const WAKE_SLICE = 256;
 
-/** Something that waits for its watcher. */
+/** Events that the bodies woken in one iteration may send in total, so that a burst does not delay heartbeats. */
+export const EVENTS_PER_SLICE = 16_384;
+
+/** A watch response that waits for its watcher. */
 export interface Sleeper {
-  wake(): void;
+  /** `quota` is the number of events that the sleeper may send before it must queue up again. */
+  wake(quota: number): void;
 }
 
-/** The queue of those to be woken, in the order in which their events happened. */
+/** The queue of watches to wake, in event order. */
 export class FanOut {
   #sleepers: Sleeper[] = [];
   #next = 0;
   #isScheduled = false;
 
-  /** Wakes a sleeper soon. It may be here twice: waking it for nothing is harmless. */
+  /** Schedules a wake-up. Duplicates are allowed, because a spurious wake-up is harmless. */
   add(sleeper: Sleeper): void {
     this.#sleepers.push(sleeper);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(this.#wakeSlice);
+    scheduler.defer(this.#wakeSlice);
   }
 
   readonly #wakeSlice = (): void => {
     const end = Math.min(this.#next + WAKE_SLICE, this.#sleepers.length);
-    while (this.#next < end) this.#sleepers[this.#next++]?.wake();
+    const quota = Math.ceil(EVENTS_PER_SLICE / (end - this.#next));
+    while (this.#next < end) this.#sleepers[this.#next++]?.wake(quota);
     this.#isScheduled = this.#next < this.#sleepers.length;
     if (this.#isScheduled) {
-      setImmediate(this.#wakeSlice);
+      scheduler.defer(this.#wakeSlice);
       return;
     }
     this.#sleepers = [];

@@ -1,5 +1,5 @@
-// The short way for plain reads beside the ordinary one: the same requests on one connection, where it is taken after
-// the first, and each on a connection of its own, where it never is. All bytes must be the same.
+// Compares the GET fast path with the normal path. The same requests are sent on one connection, which uses
+// the fast path, and on separate connections, which never do. The responses must be identical.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
@@ -30,7 +30,7 @@ const VALUES: Readonly<Record<string, string>> = {
   "/ä": "name beyond ASCII",
 };
 
-/** Targets that are plain, and all that look nearly so. */
+/** Targets that qualify for the fast path, and near misses. */
 const TARGETS = [
   "/a /a /a /a.b /dir/deep/er /dir/_hidden /beyond /long /longer /b&c /ttl",
   "/dir /dir/ /a/ //a /./a /dir/../a /dir/.. /a/b /none /none/at/all /",
@@ -49,7 +49,7 @@ beforeAll(async () => {
   server = await startedServer();
   for (const [key, val] of Object.entries(VALUES)) await write(key, val, 0n);
   await write("/ttl", "short", BigInt(Date.now() + 3_600_000) * 1_000_000n);
-  const handler = clientHandler(server, { logger: silentLogger, metrics, repeatsReads: true });
+  const handler = clientHandler(server, { logger: silentLogger, metrics, getFastPath: true });
   listener = await listen((request) => {
     handledCount++;
     return handler(request);
@@ -73,9 +73,9 @@ function get(target: string, fields = FIELDS): string {
   return `GET ${target} HTTP/1.1\r\n${fields}\r\n`;
 }
 
-/** The answers to `requests`, each sent when the one before is answered; `isAlone`: on a connection of its own. */
-async function answersTo(requests: readonly string[], isAlone: boolean): Promise<string[]> {
-  const answers: string[] = [];
+/** Sends `requests` sequentially and returns the responses. If `isAlone`, each uses a new connection. */
+async function responsesTo(requests: readonly string[], isAlone: boolean): Promise<string[]> {
+  const responses: string[] = [];
   let connection: RawConnection | null = null;
   let start = 0;
   for (const request of requests) {
@@ -85,24 +85,26 @@ async function answersTo(requests: readonly string[], isAlone: boolean): Promise
     }
     connection.send(request);
     const received = await connection.enough((text) => isWhole(text.slice(start)));
-    const answer = received.slice(start);
+    const response = received.slice(start);
     start = received.length;
-    answers.push(answer.replace(/^(Date|X-Raft-Index): .*$/gm, "$1: now").replace(/"ttl":\d+/, '"ttl":0'));
-    if (!isAlone && !/^Connection: close/im.test(answer)) continue;
+    responses.push(
+      response.replace(/^(Date|X-Raft-Index): .*$/gm, "$1: now").replace(/"ttl":\d+/, '"ttl":0'),
+    );
+    if (!isAlone && !/^Connection: close/im.test(response)) continue;
     await connection[Symbol.asyncDispose]();
     connection = null;
   }
   await connection?.[Symbol.asyncDispose]();
-  return answers;
+  return responses;
 }
 
-function isWhole(answer: string): boolean {
-  const bodyStart = answer.indexOf("\r\n\r\n") + 4;
+function isWhole(response: string): boolean {
+  const bodyStart = response.indexOf("\r\n\r\n") + 4;
   if (bodyStart < 4) return false;
-  const length = /^Content-Length: (\d+)/m.exec(answer)?.[1];
+  const length = /^Content-Length: (\d+)/m.exec(response)?.[1];
   return length === undefined
-    ? answer.endsWith("\r\n0\r\n\r\n")
-    : answer.length >= bodyStart + Number(length);
+    ? response.endsWith("\r\n0\r\n\r\n")
+    : response.length >= bodyStart + Number(length);
 }
 
 function counts(): number[] {
@@ -110,26 +112,26 @@ function counts(): number[] {
   return [metrics.byMethod.GET.received, reads, store.getsSuccess];
 }
 
-test("whatever is asked is answered with the same bytes, with the short way and without it", async () => {
+test("returns identical bytes with and without the fast path", async () => {
   const random = randomFrom(7);
   const requests = Array.from({ length: REQUEST_COUNT }, () =>
     get(`/v2/keys${TARGETS[Math.floor(random() * TARGETS.length)]!}`),
   );
 
   const before = counts();
-  const without = await answersTo(requests, true);
+  const without = await responsesTo(requests, true);
   const between = counts();
   const ordinaryCount = handledCount;
-  const withIt = await answersTo(requests, false);
+  const withIt = await responsesTo(requests, false);
 
-  for (const [i, answer] of withIt.entries()) expect(answer, requests[i]).toBe(without[i]);
+  for (const [i, response] of withIt.entries()) expect(response, requests[i]).toBe(without[i]);
   expect(counts().map((count, i) => count - between[i]!)).toEqual(
     between.map((count, i) => count - before[i]!),
   );
   expect(handledCount - ordinaryCount).toBeLessThan(ordinaryCount * 0.9);
 });
 
-test("a check in front of the handler sees every read, unless the short way was asked for", async () => {
+test("middleware sees every read unless the fast path is enabled", async () => {
   const handler = clientHandler(server, { logger: silentLogger });
   await using guarded = await listen((request) =>
     request.path === "/v2/keys/a" ? handler(request) : { status: 403, headers: [], body: "" },
@@ -144,8 +146,8 @@ test("a check in front of the handler sees every read, unless the short way was 
   expect(both.slice(length)).toMatch(/^HTTP\/1.1 403/);
 });
 
-test("a head that was not the one before, and rights or origins that are looked at, take the ordinary way", async () => {
-  const handler = clientHandler(server, { logger: silentLogger, repeatsReads: true });
+test("uses the normal path if the headers change or middleware modifies the response", async () => {
+  const handler = clientHandler(server, { logger: silentLogger, getFastPath: true });
   const paths: string[] = [];
   const counted = (request: HttpRequest): ReturnType<HttpHandler> => {
     paths.push(request.path);
@@ -153,25 +155,25 @@ test("a head that was not the one before, and rights or origins that are looked 
   };
   await using withOrigins = await listen(withCors(counted, ["http://page"]));
   await using connection = await RawConnection.open(withOrigins.url);
-  const ask = async (request: string): Promise<string> => {
+  const send = async (request: string): Promise<string> => {
     const start = connection.received.length;
     connection.send(request);
     return (await connection.enough((text) => isWhole(text.slice(start)))).slice(start);
   };
 
   for (const _ of [1, 2]) {
-    expect(await ask(get("/v2/keys/a", `${FIELDS}Origin: http://page\r\n`))).toContain(
+    expect(await send(get("/v2/keys/a", `${FIELDS}Origin: http://page\r\n`))).toContain(
       "Access-Control-Allow-Origin: http://page",
     );
   }
   expect(paths).toHaveLength(2);
-  for (const _ of [1, 2, 3]) expect(await ask(get("/v2/keys/a"))).not.toContain("Access-Control");
+  for (const _ of [1, 2, 3]) expect(await send(get("/v2/keys/a"))).not.toContain("Access-Control");
   expect(paths).toHaveLength(3);
-  expect(await ask(get("/v2/keys/a", `${FIELDS}Connection: close\r\n`))).toContain("Connection: close");
+  expect(await send(get("/v2/keys/a", `${FIELDS}Connection: close\r\n`))).toContain("Connection: close");
   expect(paths).toHaveLength(4);
 });
 
-test("requests that come together, or in parts, are answered in their order", async () => {
+test("responds in order to pipelined and fragmented requests", async () => {
   await using connection = await RawConnection.open(listener.url);
   const one = get("/v2/keys/a");
   const other = get("/v2/keys/a.b");
@@ -185,8 +187,8 @@ test("requests that come together, or in parts, are answered in their order", as
   ]) {
     const count = connection.received.split("HTTP/1.1 200").length;
     connection.send(sent);
-    const isAnswered = sent.endsWith("\r\n\r\n");
-    if (isAnswered)
+    const hasResponse = sent.endsWith("\r\n\r\n");
+    if (hasResponse)
       await connection.enough((text) => text.split("HTTP/1.1 200").length > count && text.endsWith("}\n"));
   }
   await connection.enough((text) => text.split("}\n").length === 7);

@@ -1,8 +1,8 @@
-// Reads of one file after the other, as most clients send them: only the path changes. Hot path.
+// Fast path for consecutive GETs of single keys that differ only in the path. Hot path.
 
 import { MAX_PATH_DEPTH } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../auth/guard.ts";
+import type { Guard } from "../../auth/authorizer.ts";
 import type { Server } from "../../server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
 import { KEYS_NAMESPACE } from "./parse-key-request.ts";
@@ -11,15 +11,15 @@ import { readFileJson } from "./write-key-event.ts";
 const PREFIX = "/v2/keys";
 
 /**
- * Keys that mean what they look like: nothing to decode, to clean or to redirect, no query. Longer ones may have too
- * many levels.
+ * Matches paths that need no decoding, cleaning or redirect and have no query. The caller checks the length,
+ * because a long path may exceed the depth limit.
  */
 const PLAIN_PATH = new RegExp(`^${PREFIX}(?:/[A-Za-z0-9_~$+,:;=@!*'()-][A-Za-z0-9_~$+,:;=@!*'().-]*)+$`);
 
-/** Longer values are answered by who keeps them quoted. */
+/** Longer values take the normal path, which caches their quoted form. */
 const VALUE_UNITS_MAX = 4_096;
 
-/** What a plain read needs of the handler of keys. */
+/** What the fast path needs from the keys handler. */
 export interface PlainReadsDeps {
   readonly server: Server;
   readonly guard: Pick<Guard, "isEnabled">;
@@ -28,8 +28,8 @@ export interface PlainReadsDeps {
 }
 
 /**
- * Answers plain reads by their path alone, byte for byte as the handler does; null: the handler has to. null instead of
- * a function: this server has no quick way to a file.
+ * Returns a function that serves a GET from its path alone, with the same bytes as the handler, or returns
+ * null to fall back. Returns null instead of a function if the server has no direct key lookup.
  */
 export function plainReads(deps: PlainReadsDeps): NonNullable<HttpResponse["again"]> | null {
   const { server, guard, metrics, headers } = deps;

@@ -1,5 +1,5 @@
-// The parameters of a key request, from its form body and its query.
-// One pass over the text, no regular expression, no map. Hot path.
+// Parses the parameters of a key request from its form body and query, in one pass without regular
+// expressions or maps. Hot path.
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import {
@@ -9,18 +9,21 @@ import {
   findBadEscape,
   findBadEscapeInSlices,
 } from "../percent.ts";
-import { SLICE_UNITS } from "./slices.ts";
+import { SLICE_UNITS } from "./time-slicing.ts";
 
-/** Parameters of one request, in query and body together; clients send at most a dozen, etcd takes any number. */
+/** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
 const PARAMETERS_MAX = 10_000;
 
-/** The longest name, with all of its characters escaped. */
+/** Length of the longest known name with every character escaped. */
 const NAME_MAX_CHARS = "noValueOnSuccess".length * 3;
 
-/** So much beside the value in its form is no matter. */
+/** A stored value may retain this much of the rest of its form without being copied. */
 const FORM_REST_UNITS = 4_096;
 
-/** Every parameter that means something, decoded; null: not given. Body values win over query values, then the first wins. */
+/**
+ * The decoded known parameters, null if absent. The body takes precedence over the query, and the first
+ * occurrence wins.
+ */
 export class KeyForm {
   value: string | null = null;
   ttl: string | null = null;
@@ -36,15 +39,15 @@ export class KeyForm {
   waitIndex: string | null = null;
   stream: string | null = null;
   noValueOnSuccess: string | null = null;
-  /** Very long texts among them as bytes, where those had to be made. */
+  /** The UTF-8 bytes of very long values, if decoding produced them anyway. */
   encodedTexts: Map<string, Uint8Array> | null = null;
   #count = 0;
   #formUnits = 0;
 
   /**
-   * Takes over what is not there yet from `a=b&c=d`, one character per byte.
+   * Parses the latin1 string `a=b&c=d` and sets the parameters that are still unset.
    *
-   * @throws {EtcdError} 210 for a bad escape or a raw semicolon, anywhere in the text, and for too many parameters.
+   * @throws {EtcdError} 210 for an invalid escape, an unescaped semicolon or too many parameters.
    */
   read(raw: string): void {
     this.#formUnits = raw.length;
@@ -56,7 +59,7 @@ export class KeyForm {
     }
   }
 
-  /** The same for a long text, a slice in each step. */
+  /** Like `read`, but yields after each slice of a long input. */
   *readInSlices(raw: string): Generator<void, void, void> {
     let weight = 0;
     this.#formUnits = raw.length;
@@ -77,7 +80,7 @@ export class KeyForm {
     this.#check(pair, findBadEscape(pair));
     const equals = pair.indexOf("=");
     const nameEnd = equals < 0 ? pair.length : equals;
-    if (nameEnd > NAME_MAX_CHARS) return; // nothing that is known; its escapes have been checked
+    if (nameEnd > NAME_MAX_CHARS) return; // unknown name; its escapes were checked above
     const name = decodeFormText(pair.slice(0, nameEnd));
     this.#offer(name, equals < 0 ? "" : pair.slice(equals + 1), decodeFormText);
   }
@@ -94,7 +97,7 @@ export class KeyForm {
   #check(pair: string, badEscape: number): void {
     if (++this.#count > PARAMETERS_MAX) throw invalidForm(`more than ${PARAMETERS_MAX} parameters`);
     if (pair.includes(";")) throw invalidForm("invalid semicolon separator in query");
-    // An escape never reaches across the equals sign, so the pair as a whole may be looked at.
+    // An escape cannot span the equals sign, so the pair can be checked as a whole.
     if (badEscape >= 0) throw invalidForm(describeBadEscape(cutAtEquals(pair, badEscape), badEscape));
   }
 
@@ -142,17 +145,17 @@ export class KeyForm {
       case "noValueOnSuccess":
         this.noValueOnSuccess ??= decode(raw);
         return;
-      // Unknown names are ignored; their escapes have been checked all the same.
+      // Unknown names are ignored, but their escapes have been checked.
     }
   }
 
   /**
-   * A value is stored, and a slice of a text keeps all of it alive. That may be the form with a `prevValue` of the same
-   * length, and so twice the memory.
+   * Copies a value out of a large form. A substring retains its parent string, so a form with an equally long
+   * `prevValue` would double the memory of the stored value.
    */
   #withoutForm(value: string, raw: string): string {
     if (this.#formUnits - raw.length <= FORM_REST_UNITS || value !== raw) return value;
-    // What was decoded is a text of its own, and may have characters that are no bytes.
+    // A non-ASCII value was decoded into a new string already, and latin1 could not represent it.
     return Buffer.byteLength(value) === value.length
       ? Buffer.from(value, "latin1").toString("latin1")
       : value;
@@ -163,12 +166,14 @@ function asItIs(text: string): string {
   return text;
 }
 
-/** The error for a form that cannot be read. */
+/** Returns the error for a malformed form. */
 export function invalidForm(cause: string): EtcdError {
   return new EtcdError(ErrorCode.InvalidForm, cause, 0);
 }
 
-/** Name and value are decoded apart: an escape cut short by the equals sign is shown without it. */
+/**
+ * Names and values are decoded separately, so an escape truncated by the equals sign is reported without it.
+ */
 function cutAtEquals(pair: string, badEscape: number): string {
   const equals = pair.indexOf("=");
   return equals > badEscape ? pair.slice(0, equals) : pair;

@@ -21,7 +21,7 @@ async function countsOf(requests: readonly (readonly [method: string, url: strin
 
 const now = () => 0n;
 
-test("requests are counted by method, refusals by status, and only successes are timed", async () => {
+test("counts requests by method and failures by status, and times only successes", async () => {
   const counts = await countsOf([
     ["PUT", "/a?value=1"],
     ["PUT", "/a?value=2&prevValue=3"],
@@ -50,7 +50,7 @@ test("requests are counted by method, refusals by status, and only successes are
   ]);
 });
 
-test("watches and requests that cannot be read are not counted", async () => {
+test("does not count watches or malformed requests", async () => {
   expect(
     await countsOf([
       ["GET", "/a?wait=true"],

@@ -1,26 +1,26 @@
-// What the keys API counts: requests by method, refusals by status, time taken.
-// Watches are not counted. Hot path.
+// Metrics of the keys API: requests by method, failures by status, and latency. Watches are not counted. Hot
+// path.
 
 import { fastHistogram, type DurationHistogram } from "../../stats/metrics.ts";
 
-/** The labels of methods: a read through the log counts apart. */
+/** Method labels. Quorum reads are counted separately as QGET. */
 export type CountedMethod = "GET" | "QGET" | "HEAD" | "PUT" | "POST" | "DELETE";
 
-/** The key requests of one method. */
+/** Metrics for one method. */
 export class KeyMethodMetrics {
-  /** Those that could be read and were allowed. */
+  /** Requests that were valid and authorized. */
   received: number = 0;
   readonly durations: DurationHistogram = fastHistogram();
-  /** Of those received, the refused ones by HTTP status. */
+  /** Received requests that failed, by HTTP status. */
   readonly failed: Map<number, number> = new Map();
 
-  /** Counts a refusal. */
+  /** Counts a failure. */
   fail(status: number): void {
     this.failed.set(status, (this.failed.get(status) ?? 0) + 1);
   }
 }
 
-/** The key requests of one member. */
+/** The keys API metrics of one member. */
 export class KeyMetrics {
   readonly byMethod: Readonly<Record<CountedMethod, KeyMethodMetrics>> = {
     GET: new KeyMethodMetrics(),

@@ -1,9 +1,9 @@
-// /v2/keys: parse, let the server do it, write what happened. A read from
-// memory is answered at once; what goes through the log is a promise. Hot path.
+// HTTP handler for /v2/keys: parses the request, passes it to the server and serializes the result. Local
+// reads respond synchronously, and requests that go through raft return a promise. Hot path.
 
 import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../auth/guard.ts";
+import type { Guard } from "../../auth/authorizer.ts";
 import type { Result, Server } from "../../server-api.ts";
 import type { ClientHandlerDeps } from "../client-handler.ts";
 import {
@@ -13,12 +13,13 @@ import {
   keyErrorResponse,
   methodNotAllowed,
 } from "../responses.ts";
-import { hasBody, wholeRequest } from "../whole-request.ts";
+import { hasBody, drainBody } from "../drain-body.ts";
+import { mayBeLarge, Upload } from "../upload.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
 import { Listings } from "./listings.ts";
-import { LongValues } from "./long-values.ts";
-import { plainReads } from "./plain-reads.ts";
+import { LongValues } from "./large-values.ts";
+import { plainReads } from "./get-fast-path.ts";
 import { parseMediaType } from "./media-type.ts";
 import {
   isLongKeyRequest,
@@ -28,20 +29,18 @@ import {
   type KeyRequest,
   type RawKeyRequest,
 } from "./parse-key-request.ts";
-import { inTurns } from "./slices.ts";
+import { runSliced } from "./time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
 import { WatchBody } from "./watch.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
-/** The largest form body. */
+/** Maximum size of a form body. */
 const FORM_SIZE_MAX_BYTES = 10_485_760;
-
-const LONG_FORM_BYTES = 65_536;
 
 const FORM_TYPE = "application/x-www-form-urlencoded";
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
 
-/** Answers `/v2/keys` and everything below. */
+/** Serves `/v2/keys` and all paths under it. */
 export class KeysHandler {
   readonly #server: Server;
   readonly #deps: ClientHandlerDeps;
@@ -49,12 +48,12 @@ export class KeysHandler {
   readonly #fanOut = new FanOut();
   #longValues = new LongValues();
   #listings = new Listings();
-  /** That of the server when these two began. */
+  /** The server's `reloadCount` when the two caches above were created. */
   #reloadCount: number | undefined;
   readonly #metrics: KeyMetrics;
   readonly #clusterId: readonly [string, string];
   readonly #plainReads: ReturnType<typeof plainReads>;
-  readonly #repeatsReads: boolean;
+  readonly #getFastPath: boolean;
   #lastHeaders = { etcdIndex: -1, raftIndex: -1, raftTerm: -1, headers: [] as HttpHeaders };
 
   constructor(server: Server, deps: ClientHandlerDeps, guard: Guard) {
@@ -64,7 +63,7 @@ export class KeysHandler {
     this.#guard = guard;
     this.#metrics = deps.metrics ?? new KeyMetrics();
     this.#clusterId = clusterIdHeader(server.clusterId);
-    this.#repeatsReads = deps.repeatsReads === true;
+    this.#getFastPath = deps.getFastPath === true;
     this.#plainReads = plainReads({
       server,
       guard,
@@ -73,7 +72,7 @@ export class KeysHandler {
     });
   }
 
-  /** `key` is the clean path behind `/v2/keys`, decoded. */
+  /** Handles a request. `key` is the decoded, clean path after `/v2/keys`. */
   handle(request: HttpRequest, key: string): HttpResponse | Promise<HttpResponse> {
     switch (request.method) {
       case "GET":
@@ -89,19 +88,19 @@ export class KeysHandler {
     }
   }
 
-  /** Only a form is read; a Content-Type that is none at all is refused. */
+  /** Parses the body only if it is a form. Rejects a malformed Content-Type. */
   #runWithForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
     const contentType = request.header("content-type") ?? "";
     if (contentType === FORM_TYPE) return this.#readForm(request, method, key);
     if (contentType === "") return this.#runWithoutForm(request, method, key);
     const media = parseMediaType(contentType);
-    if (media.error !== null) return this.#refuse(invalidForm(media.error));
+    if (media.error !== null) return this.#reject(invalidForm(media.error));
     return media.type === FORM_TYPE
       ? this.#readForm(request, method, key)
       : this.#runWithoutForm(request, method, key);
   }
 
-  /** A body that is no form means nothing, but a request without its end is none. */
+  /** Ignores the body but waits for its end, so that a truncated request is not executed. */
   #runWithoutForm(
     request: HttpRequest,
     method: KeyMethod,
@@ -109,12 +108,12 @@ export class KeysHandler {
   ): HttpResponse | Promise<HttpResponse> {
     if (!hasBody(request)) return this.#run(request, method, key, null);
     return this.#runLater(request, method, key, async () => {
-      await wholeRequest(request);
+      await drainBody(request);
       return null;
     });
   }
 
-  /** Who may not write the key is told so before a long body is read. */
+  /** Checks write permission before reading a body that may be large. */
   async #runLater(
     request: HttpRequest,
     method: KeyMethod,
@@ -122,44 +121,46 @@ export class KeysHandler {
     body: () => string | null | Promise<string | null>,
   ): Promise<HttpResponse> {
     try {
-      // Whoever may do more, as writing all below the key, may do this too.
+      // This is the minimum permission: any broader one, such as recursive write, implies it.
       const access = { key, isWrite: true, recursive: false };
       if (!(await this.#guard.mayAccess(request.header("authorization"), access, request)))
-        return await this.#refuse(unauthorized());
+        return await this.#reject(unauthorized());
     } catch (error) {
-      return this.#refuse(error);
+      return this.#reject(error);
     }
     let form: string | null;
     try {
       form = await body();
     } catch (error) {
-      return this.#refuseForm(error);
+      return this.#rejectForm(error);
     }
     return this.#run(request, method, key, form);
   }
 
-  /** Most forms have come with their heads; then nothing is promised. */
+  /** Reads the form, synchronously if it arrived with the head, as most do. */
   #readForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
-    if (this.#guard.isEnabled && isLong(request))
-      return this.#runLater(request, method, key, () => request.latin1(FORM_SIZE_MAX_BYTES));
+    if (mayBeLarge(request)) {
+      const upload = new Upload(request, FORM_SIZE_MAX_BYTES);
+      return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
+    }
     let form: string | Promise<string>;
     try {
       form = request.latin1(FORM_SIZE_MAX_BYTES);
     } catch (error) {
-      return this.#refuseForm(error);
+      return this.#rejectForm(error);
     }
     if (typeof form === "string") return this.#run(request, method, key, form);
     return form.then(
       (late) => this.#run(request, method, key, late),
-      (error: unknown) => this.#refuseForm(error),
+      (error: unknown) => this.#rejectForm(error),
     );
   }
 
-  #refuseForm(error: unknown): HttpResponse | Promise<HttpResponse> {
+  #rejectForm(error: unknown): HttpResponse | Promise<HttpResponse> {
     if (error instanceof HttpBodyError && error.code === "too_large") {
-      return this.#refuse(invalidForm("http: POST too large"));
+      return this.#reject(invalidForm("http: POST too large"));
     }
-    throw error; // the client is gone: there is nobody to answer
+    throw error; // the client has disconnected
   }
 
   #run(
@@ -170,19 +171,19 @@ export class KeysHandler {
   ): HttpResponse | Promise<HttpResponse> {
     const raw = { method, key, query: http.query, form };
     try {
-      if (isLongKeyRequest(raw)) return this.#runInTurns(http, raw);
+      if (isLongKeyRequest(raw)) return this.#runInSlices(http, raw);
       return this.#runParsed(http, method, key, parseKeyRequest(raw, this.#deps.now));
     } catch (error) {
-      return this.#refuse(error);
+      return this.#reject(error);
     }
   }
 
-  async #runInTurns(http: HttpRequest, raw: RawKeyRequest): Promise<HttpResponse> {
+  async #runInSlices(http: HttpRequest, raw: RawKeyRequest): Promise<HttpResponse> {
     try {
-      const parsed = await inTurns(parseInSlices(raw, this.#deps.now));
+      const parsed = await runSliced(parseInSlices(raw, this.#deps.now));
       return await this.#runParsed(http, raw.method, raw.key, parsed);
     } catch (error) {
-      return this.#refuse(error);
+      return this.#reject(error);
     }
   }
 
@@ -192,12 +193,12 @@ export class KeysHandler {
     key: string,
     parsed: KeyRequest,
   ): HttpResponse | Promise<HttpResponse> {
-    if (method === "GET" && parsed.request.quorum) return this.#readThroughLog(http, parsed, key);
-    if (!this.#guard.isEnabled) return this.#carryOut(http, method, parsed);
-    return this.#carryOutIfAllowed(http, method, parsed, key);
+    if (method === "GET" && parsed.request.quorum) return this.#quorumRead(http, parsed, key);
+    if (!this.#guard.isEnabled) return this.#execute(http, method, parsed);
+    return this.#executeIfAllowed(http, method, parsed, key);
   }
 
-  /** The key is compared as it was sent: `/p/` is not `/p`. */
+  /** Checks permissions against the key as sent: `/p/` differs from `/p`. */
   #mayAccess(
     http: HttpRequest,
     method: KeyMethod,
@@ -215,38 +216,38 @@ export class KeysHandler {
     );
   }
 
-  #carryOutIfAllowed(
+  #executeIfAllowed(
     http: HttpRequest,
     method: KeyMethod,
     parsed: KeyRequest,
     key: string,
   ): HttpResponse | Promise<HttpResponse> {
     const isAllowed = this.#mayAccess(http, method, parsed, key);
-    if (isAllowed === true) return this.#carryOut(http, method, parsed);
-    if (isAllowed === false) return this.#refuse(unauthorized());
+    if (isAllowed === true) return this.#execute(http, method, parsed);
+    if (isAllowed === false) return this.#reject(unauthorized());
     return isAllowed.then(
-      (allowed) => (allowed ? this.#carryOut(http, method, parsed) : this.#refuse(unauthorized())),
-      (error: unknown) => this.#refuse(error),
+      (allowed) => (allowed ? this.#execute(http, method, parsed) : this.#reject(unauthorized())),
+      (error: unknown) => this.#reject(error),
     );
   }
 
   /**
-   * A read through the log shows what others have written before it, and so it heeds what rights they have taken
-   * away, which this member may have learned only on the way.
+   * Serves a quorum read and then checks permissions again. The read reflects all earlier writes, so it must
+   * also respect revocations that this member applied while the read was in flight.
    */
-  async #readThroughLog(http: HttpRequest, parsed: KeyRequest, key: string): Promise<HttpResponse> {
-    const response = await this.#carryOutIfAllowed(http, "GET", parsed, key);
+  async #quorumRead(http: HttpRequest, parsed: KeyRequest, key: string): Promise<HttpResponse> {
+    const response = await this.#executeIfAllowed(http, "GET", parsed, key);
     try {
       return (await this.#mayAccess(http, "GET", parsed, key))
         ? response
-        : await this.#refuse(unauthorized());
+        : await this.#reject(unauthorized());
     } catch (error) {
-      return this.#refuse(error);
+      return this.#reject(error);
     }
   }
 
-  /** Watches are neither counted nor timed. */
-  #carryOut(http: HttpRequest, method: KeyMethod, parsed: KeyRequest): HttpResponse | Promise<HttpResponse> {
+  /** Executes the request and records metrics, except for watches. */
+  #execute(http: HttpRequest, method: KeyMethod, parsed: KeyRequest): HttpResponse | Promise<HttpResponse> {
     const { request } = parsed;
     const counts = request.wait
       ? null
@@ -272,7 +273,7 @@ export class KeysHandler {
     counts: KeyMethodMetrics | null,
     startMs: number,
   ): HttpResponse | Promise<HttpResponse> {
-    const response = this.#answer(http, parsed, result);
+    const response = this.#respond(http, parsed, result);
     if (response instanceof Promise) return this.#whenPrinted(response, counts, startMs);
     counts?.durations.observe((performance.now() - startMs) / 1_000);
     return response;
@@ -294,17 +295,17 @@ export class KeysHandler {
 
   #fail(error: unknown, counts: KeyMethodMetrics | null): HttpResponse | Promise<HttpResponse> {
     counts?.fail(error instanceof EtcdError ? statusOf(error.errorCode) : 500);
-    return this.#refuse(error);
+    return this.#reject(error);
   }
 
-  /** What was printed is found again by its indexes, and they mean something else now. */
+  /** Clears the caches after a store reload, because they are keyed by indexes that may now be reused. */
   #forgetPrinted(): void {
     this.#reloadCount = this.#server.reloadCount;
     this.#longValues = new LongValues();
     this.#listings = new Listings();
   }
 
-  #answer(http: HttpRequest, parsed: KeyRequest, result: Result): HttpResponse | Promise<HttpResponse> {
+  #respond(http: HttpRequest, parsed: KeyRequest, result: Result): HttpResponse | Promise<HttpResponse> {
     if (this.#server.reloadCount !== this.#reloadCount) this.#forgetPrinted();
     if (result.watcher !== null) {
       const headers = this.#successHeaders(result.watcher.startIndex);
@@ -321,15 +322,15 @@ export class KeysHandler {
       parsed.noValueOnSuccess && isWrite(event)
         ? keyEventJsonWithoutNodes(event)
         : this.#longValues.body(event);
-    if (body instanceof Promise) return body.then((pieces) => ({ status, headers, body: pieces }));
-    // Where nobody asks who reads, nothing but the path matters.
+    if (body instanceof Promise) return body.then((chunks) => ({ status, headers, body: chunks }));
+    // With auth disabled and no query, the response depends only on the path.
     const isPlain = http.method === "GET" && http.query === "" && !this.#guard.isEnabled;
-    return isPlain && this.#repeatsReads && this.#plainReads !== null
+    return isPlain && this.#getFastPath && this.#plainReads !== null
       ? { status, headers, body, again: this.#plainReads }
       : { status, headers, body };
   }
 
-  /** X-Etcd-Index is of the moment that is shown, not of the one in which all of it is printed. */
+  /** Serves a directory listing. X-Etcd-Index is the index of the read, not of the end of serialization. */
   #list(
     { signal }: HttpRequest,
     { request: { recursive, sorted } }: KeyRequest,
@@ -338,14 +339,16 @@ export class KeysHandler {
     const headers = this.#successHeaders(listing.index);
     const body = this.#listings.body(listing, { recursive, sorted, signal });
     if (!(body instanceof Promise)) return { status: 200, headers, body };
-    // Given up when this server stops, or the client ends its half of the connection. Whoever still reads must not take
-    // that for a directory without keys.
-    return body.then((pieces) =>
-      pieces.length === 0 ? this.#refuse(notPrinted(listing.index)) : { status: 200, headers, body: pieces },
+    // An empty result means that the listing was aborted by a shutdown or half-close. A client that is still
+    // reading must not mistake that for an empty directory.
+    return body.then((chunks) =>
+      chunks.length === 0 ? this.#reject(notPrinted(listing.index)) : { status: 200, headers, body: chunks },
     );
   }
 
-  /** The same list as long as the indexes stand still, so that an engine need not look at it again. */
+  /**
+   * Returns the same array while the indexes are unchanged, so that the engine can reuse its serialized form.
+   */
   #successHeaders(etcdIndex: number): HttpHeaders {
     const { raftIndex, raftTerm } = this.#server;
     const last = this.#lastHeaders;
@@ -363,16 +366,14 @@ export class KeysHandler {
     return headers;
   }
 
-  #refuse(error: unknown): HttpResponse | Promise<HttpResponse> {
+  #reject(error: unknown): HttpResponse | Promise<HttpResponse> {
     if (error instanceof EtcdError) return keyErrorResponse(error, this.#server.clusterId);
-    this.#deps.logger.error("key request failed unexpectedly", { error: String(error) });
+    this.#deps.logger.error("key request failed unexpectedly", {
+      code: "request-failed",
+      error: String(error),
+    });
     return internalError([this.#clusterId]);
   }
-}
-
-/** Whether a body is or may be so long that reading it for nothing costs something. */
-function isLong(request: HttpRequest): boolean {
-  return hasBody(request) && !(Number(request.header("content-length")) < LONG_FORM_BYTES);
 }
 
 function unauthorized(): EtcdError {
@@ -380,11 +381,11 @@ function unauthorized(): EtcdError {
 }
 
 function notPrinted(index: number): EtcdError {
-  const cause = "the connection was given up before this large directory was printed";
+  const cause = "the connection closed before the listing of this large directory was complete";
   return new EtcdError(ErrorCode.RaftInternal, cause, index);
 }
 
-/** The actions that `noValueOnSuccess` shortens; deletions keep their nodes. */
+/** Reports whether `noValueOnSuccess` applies to the event. Deletions keep their nodes. */
 function isWrite(event: StoreEvent): boolean {
   const action = event.action;
   return action === "set" || action === "create" || action === "update" || action === "compareAndSwap";

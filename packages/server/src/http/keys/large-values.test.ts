@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { StoreEvent, type NodeExtern } from "@kv/store";
-import { LongValues } from "./long-values.ts";
+import { LongValues } from "./large-values.ts";
 import { keyEventJson } from "./write-key-event.ts";
 
 const MEGABYTE = 1024 * 1024;
@@ -20,7 +20,7 @@ function read(fields: Partial<NodeExtern>): StoreEvent {
   return new StoreEvent("get", node, null, 9, { refresh: false });
 }
 
-/** The event of a write in place of what `read` gives. */
+/** Returns a set event that overwrites the node from `read`. */
 function write(fields: Partial<NodeExtern>, before: Partial<NodeExtern> = {}): StoreEvent {
   const event = read({ value: "w".repeat(MEGABYTE), modifiedIndex: 6, createdIndex: 6, ...fields });
   return new StoreEvent("set", event.node, read(before).node, 10, { refresh: false });
@@ -29,13 +29,13 @@ function write(fields: Partial<NodeExtern>, before: Partial<NodeExtern> = {}): S
 type Body = Awaited<ReturnType<LongValues["body"]>>;
 
 function textOf(body: Body): string {
-  return typeof body === "string" ? body : body.map((piece) => Buffer.from(piece).toString()).join("");
+  return typeof body === "string" ? body : body.map((chunk) => Buffer.from(chunk).toString()).join("");
 }
 
-/** The first bytes in a body of a quoted value that consists of `letter`. */
+/** Returns the first buffer in `body` that holds a quoted value made of `letter`. */
 function valueIn(body: Body, letter: string): Uint8Array | undefined {
-  const isOfLetter = (piece: string | Uint8Array): boolean =>
-    typeof piece !== "string" && piece.length > 1 && piece.at(-2) === letter.charCodeAt(0);
+  const isOfLetter = (chunk: string | Uint8Array): boolean =>
+    typeof chunk !== "string" && chunk.length > 1 && chunk.at(-2) === letter.charCodeAt(0);
   const found = typeof body === "string" ? undefined : body.find(isOfLetter);
   return typeof found === "string" ? undefined : found;
 }
@@ -55,7 +55,7 @@ const FIELDS: readonly [string, Partial<NodeExtern>][] = [
   ["a directory", { value: null, dir: true }],
 ];
 
-test.each(FIELDS)("%s reads as it is printed, the second time too", async (_, fields) => {
+test.each(FIELDS)("serializes %s correctly, also from the cache", async (_, fields) => {
   const values = new LongValues();
   const event = read(fields);
 
@@ -65,8 +65,8 @@ test.each(FIELDS)("%s reads as it is printed, the second time too", async (_, fi
   for (const body of [...bodies, later]) expect(textOf(body) === keyEventJson(event)).toBe(true);
 });
 
-describe.each(FIELDS)("in place of %s", (_, before) => {
-  test.each(FIELDS)("%s is printed with what was there", async (__, fields) => {
+describe.each(FIELDS)("overwriting %s", (_, before) => {
+  test.each(FIELDS)("serializes %s with the previous node", async (__, fields) => {
     const key = fields.key ?? before.key ?? "/1/a";
     const events = [
       read({ ...before, key }),
@@ -79,7 +79,7 @@ describe.each(FIELDS)("in place of %s", (_, before) => {
   });
 });
 
-test("a version of a long value is quoted once: by who reads it, writes it or writes over it", async () => {
+test("quotes each version of a large value once across reads, writes and overwrites", async () => {
   const values = new LongValues();
 
   const first = await values.body(read({}));
@@ -100,7 +100,7 @@ test("a version of a long value is quoted once: by who reads it, writes it or wr
   }
 });
 
-test("what needs escapes is kept when it is shown again, and then holds no memory beyond its own", async () => {
+test("caches a value that needs escaping on its second use, in an exactly sized buffer", async () => {
   const values = new LongValues();
   const event = read({ value: `"${"v".repeat(16_384)}` });
 
@@ -111,7 +111,7 @@ test("what needs escapes is kept when it is shown again, and then holds no memor
   expect(valueIn(await third, "v") === valueIn(await second, "v")).toBe(true);
 });
 
-test("what needs none is never copied", async () => {
+test("never copies a value that needs no escaping", async () => {
   const values = new LongValues();
   const event = read({ value: "v".repeat(16_384) });
   await values.body(event);
@@ -123,14 +123,14 @@ test.each<[string, Partial<NodeExtern>]>([
   ["a later version", { value: "w".repeat(MEGABYTE), modifiedIndex: 6 }],
   ["a file made anew", { value: "w".repeat(MEGABYTE), modifiedIndex: 5, createdIndex: 5 }],
   ["another file", { key: "/1/b", value: "w".repeat(MEGABYTE) }],
-])("%s is not taken for the one that is kept", async (_, fields) => {
+])("does not confuse %s with the cached value", async (_, fields) => {
   const values = new LongValues();
   await values.body(read({}));
 
   expect(textOf(await values.body(read(fields)))).toBe(keyEventJson(read(fields)));
 });
 
-test("at most 16 MiB are kept: who was read least recently goes, and longer ones never come", async () => {
+test("caches at most 16 MiB, evicts the least recently used and skips oversized values", async () => {
   const values = new LongValues();
   const keys = Array.from({ length: 15 }, (_, n) => `/1/${n}`);
   const quoted = async (key: string): Promise<Uint8Array | undefined> =>
@@ -142,7 +142,7 @@ test("at most 16 MiB are kept: who was read least recently goes, and longer ones
 
   await quoted("/1/one-more");
 
-  // Reading "/1/1" again to look at it puts "/1/2" out, and so on: only the one that was used is still there.
+  // Reading "/1/1" again evicts "/1/2", and so on. Only the recently used entry is certain to remain.
   expect((await quoted("/1/0")) === first[0]).toBe(true);
   expect((await quoted("/1/1")) === first[1]).toBe(false);
 });

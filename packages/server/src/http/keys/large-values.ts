@@ -1,91 +1,100 @@
-// Long values in answers. Quoting 64 KB costs more than all the rest of a request, so it is remembered which versions of
-// a value are quoted as they are, and the bytes of others are kept when they are shown again. Not when they are shown for
-// the first time: fresh memory costs more than quoting. Hot path.
+// Caches the JSON quoting of large values. Quoting 64 KB costs more than the rest of a request, so the cache
+// records which versions need no escaping, and keeps the bytes of the others on their second use. It does not
+// keep them on first use, because allocation costs more than quoting. Hot path.
 
 import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
 import { sizeOf } from "../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
-import { KeptBodies } from "./kept-bodies.ts";
+import { ResponseCache } from "./response-cache.ts";
 import { quotedSlices, quotedText } from "./quoted-text.ts";
-import { SLICE_UNITS } from "./slices.ts";
-import { keyEventJson, keyEventPieces } from "./write-key-event.ts";
+import { SLICE_UNITS } from "./time-slicing.ts";
+import { keyEventJson, keyEventChunks } from "./write-key-event.ts";
 
-/** So long that found bytes are clearly cheaper than printed ones (pnpm bench); few of them fill the room. */
+/**
+ * Length from which a cache hit is clearly cheaper than quoting (pnpm bench). It also keeps the number of
+ * entries small.
+ */
 const LONG_VALUE_UNITS = 16_384;
 
-/** What it takes to remember a version. */
+/** Approximate memory overhead of a cache entry. */
 const VERSION_BYTES = 256;
 
-/** For one key these two tell a version of its value from all others, on every member alike. */
+/** Identifies a version of a key's value, consistently across members. */
 interface Version {
   readonly modifiedIndex: number;
   readonly createdIndex: number;
 }
 
-/** The version of a file's value that was shown last. */
+/** The most recently served version of a key's value. */
 interface Kept extends Version {
-  /** `plain`: the value between quotation marks. `once`: not kept, it was shown once. */
+  /**
+   * The quoted bytes, or `plain` if the value needs no escaping, or `once` if it was served once and is not
+   * cached yet.
+   */
   readonly quoted: Quoted | "plain" | "once";
-  /** Of what is kept; after `once`, of what would be. */
+  /** Size of the cached data. For `once`, the size that it would have. */
   readonly sizeBytes: number;
 }
 
-/** A version that is being quoted, for all who want it meanwhile. */
-interface Coming extends Version {
+/** A version that is being quoted, shared by concurrent requests. */
+interface InflightQuote extends Version {
   readonly quoted: Promise<Quoted>;
 }
 
 type Quoted = readonly Uint8Array[];
-type Pieces = readonly (string | Uint8Array)[];
+type Chunks = readonly (string | Uint8Array)[];
 type LongNode = NodeExtern & { readonly value: string };
 
-/** The bodies of answers, and of events for watchers. */
+/** Builds the bodies of responses and watch events. */
 export class LongValues {
-  /** For events that are not very long. */
+  /** Line cache for events that are not very long. */
   readonly lines: EventLines = new EventLines();
-  readonly #kept = new KeptBodies<Kept>();
-  readonly #coming = new Map<string, Coming>();
+  readonly #kept = new ResponseCache<Kept>();
+  readonly #inflight = new Map<string, InflightQuote>();
 
-  /** The body for an event: text or, with a long value, pieces that must not be changed. Promised where it takes time. */
-  body(event: StoreEvent): string | Pieces | Promise<Pieces> {
+  /**
+   * Returns the body for an event: a string or, for a large value, chunks that must not be modified. Returns
+   * a promise if quoting is time-sliced.
+   */
+  body(event: StoreEvent): string | Chunks | Promise<Chunks> {
     const { node, prevNode } = event;
     if (!isLong(node) && (prevNode === null || !isLong(prevNode))) return keyEventJson(event);
-    // The value before comes first: the other one takes its place.
+    // Look up the previous value first, because the new one replaces it in the cache.
     const prevQuoted = prevNode === null || !isLong(prevNode) ? null : this.#quoted(prevNode, false);
     const quoted = isLong(node) ? this.#quoted(node, true) : null;
     return quoted instanceof Promise || prevQuoted instanceof Promise
       ? bodyLater(event, quoted, prevQuoted)
-      : keyEventPieces(event, quoted, prevQuoted);
+      : keyEventChunks(event, quoted, prevQuoted);
   }
 
-  #quoted(node: LongNode, mayComeAgain: boolean): Pieces | Promise<Quoted> {
+  #quoted(node: LongNode, isCacheable: boolean): Chunks | Promise<Quoted> {
     const { key, value } = node;
     const last = this.#kept.find(key);
     const kept = last !== null && isVersionOf(last, node) ? last.quoted : null;
     if (kept === "plain") return ['"', value, '"'];
     if (kept !== null && kept !== "once") return kept;
-    if (value.length > SLICE_UNITS) return this.#quotedLater(node, mayComeAgain);
-    if (kept === "once" && mayComeAgain) return this.#keep(node, [...quotedSlices(value)]);
+    if (value.length > SLICE_UNITS) return this.#quotedLater(node, isCacheable);
+    if (kept === "once" && isCacheable) return this.#keep(node, [...quotedSlices(value)]);
     const quoted = quoteJson(value);
-    if (mayComeAgain) this.#remember(node, quoted);
+    if (isCacheable) this.#remember(node, quoted);
     return [quoted];
   }
 
-  #quotedLater(node: LongNode, mayComeAgain: boolean): Promise<Quoted> {
-    const coming = this.#coming.get(node.key);
-    if (coming !== undefined && isVersionOf(coming, node)) return coming.quoted;
+  #quotedLater(node: LongNode, isCacheable: boolean): Promise<Quoted> {
+    const inflight = this.#inflight.get(node.key);
+    if (inflight !== undefined && isVersionOf(inflight, node)) return inflight.quoted;
     const quoted = Promise.resolve(quotedText(node.value));
-    return mayComeAgain ? this.#share(node, quoted) : quoted;
+    return isCacheable ? this.#share(node, quoted) : quoted;
   }
 
   async #share(node: LongNode, quoted: Promise<Quoted>): Promise<Quoted> {
     const { key, modifiedIndex, createdIndex } = node;
-    const coming = { modifiedIndex, createdIndex, quoted };
-    this.#coming.set(key, coming);
-    const pieces = await quoted;
-    if (this.#coming.get(key) !== coming) return pieces; // there is a later version
-    this.#coming.delete(key);
-    return this.#keep(node, pieces);
+    const inflight = { modifiedIndex, createdIndex, quoted };
+    this.#inflight.set(key, inflight);
+    const chunks = await quoted;
+    if (this.#inflight.get(key) !== inflight) return chunks; // superseded by a later version
+    this.#inflight.delete(key);
+    return this.#keep(node, chunks);
   }
 
   #keep({ key, modifiedIndex, createdIndex }: LongNode, quoted: Quoted): Quoted {
@@ -106,14 +115,14 @@ function isVersionOf(version: Version, node: NodeExtern): boolean {
 
 async function bodyLater(
   event: StoreEvent,
-  quoted: Pieces | Promise<Quoted> | null,
-  prevQuoted: Pieces | Promise<Quoted> | null,
-): Promise<Pieces> {
+  quoted: Chunks | Promise<Quoted> | null,
+  prevQuoted: Chunks | Promise<Quoted> | null,
+): Promise<Chunks> {
   const [value, prevValue] = await Promise.all([quoted, prevQuoted]);
-  return keyEventPieces(event, value, prevValue);
+  return keyEventChunks(event, value, prevValue);
 }
 
-/** Whether printing an event would hold the event loop for long. */
+/** Reports whether serializing the event in one step would block the event loop for too long. */
 export function isVeryLong({ node, prevNode }: StoreEvent): boolean {
   return lengthOf(node) > SLICE_UNITS || (prevNode !== null && lengthOf(prevNode) > SLICE_UNITS);
 }

@@ -1,40 +1,40 @@
-// A listing as clients read it, byte for byte what write-key-event.ts prints for the event of a get, but node by node
-// and with what the nodes of a directory have in common put together once. Hot path.
+// Serializes a directory listing incrementally. The output is identical to that of write-key-event.ts, but is
+// produced node by node, and each directory's key prefix is built only once. Hot path.
 
 import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
 import { quotedSlices } from "./quoted-text.ts";
-import { SLICE_UNITS } from "./slices.ts";
+import { SLICE_UNITS } from "./time-slicing.ts";
 import { KEYS_NAMESPACE } from "./parse-key-request.ts";
 
-/** Text is encoded when there is this much of it. */
-const PIECE_CHARS = 65_536;
+/** Buffered text is encoded when it reaches this length. */
+const CHUNK_CHARS = 65_536;
 
-/** Prints a listing. */
+/** Serializes one listing. */
 export class ListingPrinter implements ListingSink {
-  /** How the keys in the directories that are open begin: `{"key":"/a/b/`, escaped. */
-  readonly #beginnings: string[] = [];
+  /** The escaped key prefix of each open directory, such as `{"key":"/a/b/`. */
+  readonly #keyPrefixes: string[] = [];
   readonly #rootKey: string;
-  readonly #pieces: Uint8Array[] = [];
-  /** What follows behind `#pieces` as soon as the value before it is quoted. */
+  readonly #chunks: Uint8Array[] = [];
+  /** Output that follows `#chunks` once the pending large values are quoted. */
   #late: (Uint8Array | Generator<Uint8Array, void, void>)[] = [];
   #text = '{"action":"get","node":';
-  /** What stands before the next node. */
+  /** The text to emit before the next node. */
   #separator = "";
   #hasTtl = false;
   #sizeBytes = 0;
 
-  /** `path`: of the directory, in the store. */
+  /** `path` is the directory's path in the store. */
   constructor(path: string) {
     this.#rootKey = path.slice(KEYS_NAMESPACE.length);
   }
 
-  /** Whether one of the nodes so far has a TTL, so that the text is true only now. */
+  /** Whether any node so far has a TTL, which makes the output time-dependent. */
   get hasTtl(): boolean {
     return this.#hasTtl;
   }
 
   file(name: string, fields: NodeFields, ttl: number): void {
-    const key = `${this.#separator}${this.#beginnings.at(-1) ?? ""}${escaped(name)}"`;
+    const key = `${this.#separator}${this.#keyPrefixes.at(-1) ?? ""}${escaped(name)}"`;
     const time = fields.expiration === null ? "" : this.#time(fields.expiration, ttl);
     this.#separator = ",";
     if (fields.value.length > SLICE_UNITS) {
@@ -46,34 +46,37 @@ export class ListingPrinter implements ListingSink {
   }
 
   enter(name: string, fields: NodeFields, ttl: number): void {
-    const above = this.#beginnings.at(-1);
-    const beginning = above === undefined ? `{"key":"${escaped(this.#rootKey)}` : above + escaped(name);
-    // For clients the root has an empty key, and an empty key is not printed.
+    const above = this.#keyPrefixes.at(-1);
+    const keyPrefix = above === undefined ? `{"key":"${escaped(this.#rootKey)}` : above + escaped(name);
+    // Clients see the root with an empty key, which is omitted.
     const isRoot = above === undefined && this.#rootKey === "";
-    this.#text += this.#separator + (isRoot ? '{"dir":true' : `${beginning}","dir":true`);
+    this.#text += this.#separator + (isRoot ? '{"dir":true' : `${keyPrefix}","dir":true`);
     if (fields.expiration !== null) this.#text += this.#time(fields.expiration, ttl);
-    this.#beginnings.push(`${beginning}/`);
+    this.#keyPrefixes.push(`${keyPrefix}/`);
     this.#separator = ',"nodes":[';
   }
 
   leave(fields: NodeFields): void {
-    // Still what stands before a first child: there was none.
+    // If the separator is still the one for a first child, the directory is empty.
     this.#text += (this.#separator === "," ? "]" : "") + indexes(fields);
-    this.#beginnings.pop();
+    this.#keyPrefixes.pop();
     this.#separator = ",";
   }
 
-  /** Encodes what there is, if it is enough; between slices. */
+  /** Encodes the buffered text if it is long enough. Called between slices. */
   cut(): void {
-    if (this.#text.length >= PIECE_CHARS) this.#encode();
+    if (this.#text.length >= CHUNK_CHARS) this.#encode();
   }
 
-  /** Whether something is left to `quote`. */
+  /** Whether `quote` has work left. */
   get isQuoting(): boolean {
     return this.#late.length > 0;
   }
 
-  /** Quotes a slice of a very long value; false: there is none. To be called until then before more is printed. */
+  /**
+   * Quotes one slice of a very large value. Must be called until it returns false before more nodes are
+   * added.
+   */
   quote(): boolean {
     for (const [n, next] of this.#late.entries()) {
       if (next instanceof Uint8Array) {
@@ -90,11 +93,11 @@ export class ListingPrinter implements ListingSink {
     return false;
   }
 
-  /** The whole text, and how long it is; at the end, when nothing is left to `quote`. */
-  finish(): { readonly pieces: readonly Uint8Array[]; readonly sizeBytes: number } {
+  /** Returns the complete output and its size. `isQuoting` must be false. */
+  finish(): { readonly chunks: readonly Uint8Array[]; readonly sizeBytes: number } {
     this.#text += "}\n";
     this.#encode();
-    return { pieces: this.#pieces, sizeBytes: this.#sizeBytes };
+    return { chunks: this.#chunks, sizeBytes: this.#sizeBytes };
   }
 
   #time(expiration: bigint, ttl: number): string {
@@ -102,22 +105,22 @@ export class ListingPrinter implements ListingSink {
     return `,"expiration":"${formatTimestamp(expiration)}"${ttl === 0 ? "" : `,"ttl":${ttl}`}`;
   }
 
-  /** In memory of its own: a piece may be kept, and must not hold a slab of the runtime's pool. */
+  /** Encodes into an unpooled buffer, because a cached chunk must not retain a slab of Node's buffer pool. */
   #encode(): void {
-    const piece = Buffer.allocUnsafeSlow(Buffer.byteLength(this.#text));
-    piece.write(this.#text);
+    const chunk = Buffer.allocUnsafeSlow(Buffer.byteLength(this.#text));
+    chunk.write(this.#text);
     this.#text = "";
-    if (this.#late.length > 0) this.#late.push(piece);
-    else this.#add(piece);
+    if (this.#late.length > 0) this.#late.push(chunk);
+    else this.#add(chunk);
   }
 
-  #add(piece: Uint8Array): void {
-    this.#pieces.push(piece);
-    this.#sizeBytes += piece.length;
+  #add(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
+    this.#sizeBytes += chunk.length;
   }
 }
 
-/** The end of a node. Indexes of 0, which the roots of new stores have, are not printed. */
+/** Returns the end of a node. Zero indexes, as on the root of a new store, are omitted. */
 function indexes({ modifiedIndex, createdIndex }: NodeFields): string {
   const modified = modifiedIndex === 0 ? "" : `,"modifiedIndex":${modifiedIndex}`;
   return `${modified}${createdIndex === 0 ? "" : `,"createdIndex":${createdIndex}`}}`;

@@ -1,4 +1,4 @@
-// Bodies of large directories: byte for byte those of a whole answer, a slice a turn, shared and kept.
+// Tests that large listings match the unsliced output, are time-sliced, and are shared and cached.
 
 import * as fc from "fast-check";
 import { afterEach, expect, test, vi } from "vitest";
@@ -17,12 +17,12 @@ afterEach(() => void (now = NOW));
 
 const newStore = (): Store => new Store({ namespaces: ["/1"], now: () => now });
 
-/** Turns of an event loop that are called for. */
-class Turns {
+/** A manually stepped event loop. */
+class ManualLoop {
   readonly #callbacks: (() => void)[] = [];
   readonly defer = (callback: () => void): void => void this.#callbacks.push(callback);
 
-  /** One turn; false when nothing was deferred. */
+  /** Runs one iteration. Returns false if nothing was deferred. */
   next(): boolean {
     const callback = this.#callbacks.shift();
     callback?.();
@@ -42,19 +42,19 @@ function listing(store: Store, path: string, shown: ListingRequest): Listing {
   return read;
 }
 
-function textOf(pieces: readonly Uint8Array[]): string {
-  return Buffer.concat(pieces).toString();
+function textOf(chunks: readonly Uint8Array[]): string {
+  return Buffer.concat(chunks).toString();
 }
 
-/** The body, with as many turns as it takes. */
+/** Serializes a listing to completion. */
 async function print(store: Store, path: string, shown: ListingRequest): Promise<string> {
-  const turns = new Turns();
-  const body = new Listings(turns.defer).body(listing(store, path, shown), shown);
-  turns.all();
+  const iterations = new ManualLoop();
+  const body = new Listings(iterations.defer).body(listing(store, path, shown), shown);
+  iterations.all();
   return textOf(await body);
 }
 
-test("a body is the text of a get, whatever the names, values and TTLs", async () => {
+test("matches the output of a get for any names, values and TTLs", async () => {
   const name = fc.oneof(
     fc.constantFrom("a", "b", "_hidden"),
     fc
@@ -93,25 +93,25 @@ test("a body is the text of a get, whatever the names, values and TTLs", async (
   );
 });
 
-test("a long body comes in pieces that join without a seam", async () => {
+test("splits a long body into chunks that concatenate correctly", async () => {
   const store = newStore();
   for (let i = 0; i < 10_000; i++) store.set(`/1/d/é${i}`, PLAIN);
-  const turns = new Turns();
+  const iterations = new ManualLoop();
 
-  const body = new Listings(turns.defer).body(listing(store, "/1/d", ALL), ALL);
-  turns.all();
-  const pieces = await body;
+  const body = new Listings(iterations.defer).body(listing(store, "/1/d", ALL), ALL);
+  iterations.all();
+  const chunks = await body;
 
-  expect(pieces.length).toBeGreaterThan(3);
-  expect(textOf(pieces)).toBe(keyEventJson(store.get("/1/d", ALL)));
+  expect(chunks.length).toBeGreaterThan(3);
+  expect(textOf(chunks)).toBe(keyEventJson(store.get("/1/d", ALL)));
 });
 
-test("listings take turns: a short one is not kept waiting by a long one", async () => {
+test("interleaves listings, so a long one does not block a short one", async () => {
   const store = newStore();
   for (let i = 0; i < 50_000; i++) store.set(`/1/long/${i}`, PLAIN);
   for (let i = 0; i < 2_000; i++) store.set(`/1/short/${i}`, PLAIN);
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const done: string[] = [];
   const long = Promise.resolve(listings.body(listing(store, "/1/long", ALL), ALL)).then(() =>
     done.push("long"),
@@ -120,100 +120,100 @@ test("listings take turns: a short one is not kept waiting by a long one", async
     done.push("short"),
   );
 
-  for (let turn = 0; turn < 10; turn++) turns.next();
+  for (let iteration = 0; iteration < 10; iteration++) iterations.next();
   await short;
   expect(done).toEqual(["short"]);
 
-  expect(turns.all()).toBeGreaterThan(20);
+  expect(iterations.all()).toBeGreaterThan(20);
   await long;
 });
 
-test("readers at the same index share a body, while it is printed and afterwards, and cost the store nothing", async () => {
+test("readers at the same index share one body, during and after serialization", async () => {
   const store = newStore();
   for (let i = 0; i < 5_000; i++) store.set(`/1/d/${i}`, PLAIN);
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const closes: ReturnType<typeof vi.spyOn>[] = [];
-  const ask = (shown = ALL): ReturnType<Listings["body"]> => {
-    const asked = listing(store, "/1/d", shown);
-    closes.push(vi.spyOn(asked, "close"));
-    return listings.body(asked, shown);
+  const send = (shown = ALL): ReturnType<Listings["body"]> => {
+    const requested = listing(store, "/1/d", shown);
+    closes.push(vi.spyOn(requested, "close"));
+    return listings.body(requested, shown);
   };
 
-  const first = ask();
-  turns.next();
-  const second = ask();
+  const first = send();
+  iterations.next();
+  const second = send();
   expect(closes[1]).toHaveBeenCalledOnce();
-  turns.all();
+  iterations.all();
   expect(await second).toBe(await first);
   expect(closes[0]).toHaveBeenCalledOnce();
-  expect(ask()).toBe(await first);
+  expect(send()).toBe(await first);
   expect(closes[2]).toHaveBeenCalledOnce();
 
   for (const other of [{ sorted: false }, { recursive: false }]) {
-    expect(ask({ ...ALL, ...other })).toBeInstanceOf(Promise);
+    expect(send({ ...ALL, ...other })).toBeInstanceOf(Promise);
   }
   store.set("/1/d/0", { ...PLAIN, value: "new" });
-  const after = ask();
-  turns.all();
+  const after = send();
+  iterations.all();
   expect(textOf(await after)).toBe(keyEventJson(store.get("/1/d", ALL)));
 });
 
-test("what nobody waits for any more is dropped, what somebody still waits for is not", async () => {
+test("cancels a listing only when its last reader disconnects", async () => {
   const store = newStore();
   for (let i = 0; i < 50_000; i++) store.set(`/1/d/${i}`, PLAIN);
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const [one, other] = [new AbortController(), new AbortController()];
   const printed = listing(store, "/1/d", ALL);
   const close = vi.spyOn(printed, "close");
   const bodies = [one, other].map((reader, n) => {
-    const asked = n === 0 ? printed : listing(store, "/1/d", ALL);
-    return listings.body(asked, { ...ALL, signal: reader.signal });
+    const requested = n === 0 ? printed : listing(store, "/1/d", ALL);
+    return listings.body(requested, { ...ALL, signal: reader.signal });
   });
 
-  turns.next();
+  iterations.next();
   one.abort();
-  turns.next();
+  iterations.next();
   expect(close).not.toHaveBeenCalled();
   other.abort();
 
   expect(close).toHaveBeenCalledOnce();
-  expect(turns.all()).toBeLessThanOrEqual(1);
+  expect(iterations.all()).toBeLessThanOrEqual(1);
   for (const body of bodies) expect(await body).toEqual([]);
   const gone = listings.body(listing(store, "/1/d", ALL), { ...ALL, signal: AbortSignal.abort() });
-  expect(turns.all()).toBeLessThanOrEqual(1);
+  expect(iterations.all()).toBeLessThanOrEqual(1);
   expect(await gone).toEqual([]);
 });
 
-test("of many listings four take turns, and all are printed", async () => {
+test("runs four listings at a time and completes all of them", async () => {
   const store = newStore();
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const done: number[] = [];
   const bodies = Array.from({ length: 10 }, (_, n) => {
     for (let i = 0; i < 5_000; i++) store.set(`/1/${n}/${i}`, PLAIN);
     const body = listings.body(listing(store, `/1/${n}`, ALL), ALL);
-    return Promise.resolve(body).then((pieces) => {
+    return Promise.resolve(body).then((chunks) => {
       done.push(n);
-      return textOf(pieces);
+      return textOf(chunks);
     });
   });
 
-  // Each takes more than two slices, so the first four are done before the last one begins.
-  turns.all();
+  // Each takes more than two slices, so the first four finish before the last one starts.
+  iterations.all();
   const texts = await Promise.all(bodies);
 
   expect(new Set(done.slice(0, 4))).toEqual(new Set([0, 1, 2, 3]));
   expect(texts).toEqual(Array.from({ length: 10 }, (_, n) => keyEventJson(store.get(`/1/${n}`, ALL))));
 });
 
-test("one that cannot be printed fails by itself", async () => {
+test("a failing listing does not affect others", async () => {
   const store = newStore();
   for (let i = 0; i < 5_000; i++) store.set(`/1/d/${i}`, PLAIN);
   for (let i = 0; i < 5_000; i++) store.set(`/1/e/${i}`, PLAIN);
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const broken = listing(store, "/1/d", ALL);
   vi.spyOn(broken, "slices").mockImplementation(function* () {
     yield;
@@ -222,34 +222,34 @@ test("one that cannot be printed fails by itself", async () => {
   const failing = expect(listings.body(broken, ALL)).rejects.toThrow("Invalid string length");
   const whole = listings.body(listing(store, "/1/e", ALL), ALL);
 
-  turns.all();
+  iterations.all();
 
   await failing;
   expect(textOf(await whole)).toBe(keyEventJson(store.get("/1/e", ALL)));
   const again = listings.body(listing(store, "/1/d", ALL), ALL);
-  turns.all();
+  iterations.all();
   expect(textOf(await again)).toBe(keyEventJson(store.get("/1/d", ALL)));
 });
 
-test("a body with a TTL is true only now: it is not kept, nor shared once the TTL is printed", async () => {
+test("does not cache a body with a TTL, or share it once the TTL is serialized", async () => {
   const store = newStore();
   store.set("/1/d/0", { ...PLAIN, expiration: NOW + 10_000_000_000n });
   for (let i = 1; i < 5_000; i++) store.set(`/1/d/${i}`, PLAIN);
-  const turns = new Turns();
-  const listings = new Listings(turns.defer);
+  const iterations = new ManualLoop();
+  const listings = new Listings(iterations.defer);
   const early = listings.body(listing(store, "/1/d", ALL), ALL);
-  turns.next();
-  turns.next();
-  turns.next();
+  iterations.next();
+  iterations.next();
+  iterations.next();
 
   now = NOW + 2_000_000_000n;
   const late = listings.body(listing(store, "/1/d", ALL), ALL);
-  turns.all();
+  iterations.all();
 
   expect(textOf(await early)).toContain('"ttl":10,');
   expect(textOf(await late)).toContain('"ttl":8,');
   now = NOW + 5_000_000_000n;
   const later = listings.body(listing(store, "/1/d", ALL), ALL);
-  turns.all();
+  iterations.all();
   expect(textOf(await later)).toContain('"ttl":5,');
 });

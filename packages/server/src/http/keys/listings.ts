@@ -1,19 +1,20 @@
-// Bodies of large directories: printed a slice in each turn of the event loop, some listings by turns, so that a
-// million keys hold nobody up. Readers of the same directory at the same index share one body, and later ones have it
-// too until something is written, unless it is longer than 16 MiB or has a TTL in it.
+// Serializes large directories one slice per event-loop iteration, round-robin, so that a million keys do not
+// block other requests. Readers of the same directory at the same index share one body. The body is cached
+// until the next write, unless it exceeds 16 MiB or contains a TTL.
 
 import type { Listing } from "@kv/store";
-import { KeptBodies } from "./kept-bodies.ts";
+import { scheduler } from "../engine/scheduler.ts";
+import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
 
-/** Listings that take turns; more wait until one of them is done, so that not all are in memory half printed. */
-const TURNS_MAX = 4;
+/** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
+const ACTIVE_JOBS_MAX = 4;
 
-/** Who asks, and for what beside the path. */
+/** The options of a listing request. */
 export interface ListingRequest {
   readonly recursive: boolean;
   readonly sorted: boolean;
-  /** Aborted when the client is gone. */
+  /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 }
 
@@ -21,40 +22,40 @@ type Body = readonly Uint8Array[];
 
 interface Kept {
   readonly index: number;
-  readonly pieces: Body;
+  readonly chunks: Body;
   readonly sizeBytes: number;
 }
 
-/** A listing that is being printed, or is to be. */
+/** A listing that is in progress or queued. */
 interface Job {
   readonly key: string;
   readonly listing: Listing;
   readonly printer: ListingPrinter;
   readonly slices: Generator<void, void, void>;
   readonly body: PromiseWithResolvers<Body>;
-  /** All nodes are printed, but perhaps not all of their values. */
+  /** Whether all nodes were visited. Large values may still need quoting. */
   isWalked: boolean;
-  /** Who still waits for it. */
+  /** Number of requests waiting for the body. */
   readerCount: number;
 }
 
-/** Prints listings. */
+/** Schedules and caches the serialization of listings. */
 export class Listings {
   readonly #defer: (callback: () => void) => void;
-  readonly #kept = new KeptBodies<Kept>();
-  /** In the order in which they came; the first ones take turns. */
+  readonly #kept = new ResponseCache<Kept>();
+  /** Jobs in arrival order. The first few run round-robin. */
   #jobs: Job[] = [];
-  #turn = 0;
+  #cursor = 0;
   #isDeferred = false;
 
-  /** `defer` calls back in the next turn of the event loop. */
-  constructor(defer: (callback: () => void) => void = setImmediate) {
+  /** `defer` must run its callback in the next event-loop iteration. */
+  constructor(defer: (callback: () => void) => void = (callback) => scheduler.defer(callback)) {
     this.#defer = defer;
   }
 
   /**
-   * The body for a listing, in pieces that must not be changed. The listing is walked, or closed, here. Empty when all
-   * who wait for it are gone.
+   * Returns the body of a listing as chunks that must not be modified. Takes ownership of `listing`. The
+   * result is empty if all readers have disconnected.
    */
   body(listing: Listing, request: ListingRequest): Body | Promise<Body> {
     const { index, path } = listing;
@@ -62,9 +63,9 @@ export class Listings {
     const kept = this.#kept.find(key);
     if (kept?.index === index) {
       listing.close();
-      return kept.pieces;
+      return kept.chunks;
     }
-    // What is printed from now on has TTLs of now; what was printed before might not.
+    // A job that has already serialized a TTL cannot be shared, because that TTL may be stale.
     const shared = this.#jobs.find(
       (job) => job.key === key && job.listing.index === index && !job.printer.hasTtl,
     );
@@ -79,11 +80,11 @@ export class Listings {
     const body = Promise.withResolvers<Body>();
     const job = { key, listing, printer, slices, body, isWalked: false, readerCount: 0 };
     this.#jobs.push(job);
-    this.#goOn();
+    this.#resume();
     return job;
   }
 
-  /** A job goes on as long as somebody waits for it. */
+  /** Adds a reader to a job. The job is cancelled when its last reader disconnects. */
   #wait(job: Job, { signal }: ListingRequest): Promise<Body> {
     const leave = (): void => {
       if (--job.readerCount === 0) this.#drop(job);
@@ -100,20 +101,20 @@ export class Listings {
     job.body.resolve([]);
   }
 
-  #goOn(): void {
+  #resume(): void {
     if (this.#isDeferred || this.#jobs.length === 0) return;
     this.#isDeferred = true;
     this.#defer(() => {
       this.#isDeferred = false;
       this.#step();
-      this.#goOn();
+      this.#resume();
     });
   }
 
-  /** One slice of the listing whose turn it is. */
+  /** Runs one slice of the next job. */
   #step(): void {
-    this.#turn = (this.#turn + 1) % Math.min(TURNS_MAX, Math.max(this.#jobs.length, 1));
-    const job = this.#jobs[this.#turn];
+    this.#cursor = (this.#cursor + 1) % Math.min(ACTIVE_JOBS_MAX, Math.max(this.#jobs.length, 1));
+    const job = this.#jobs[this.#cursor];
     if (job === undefined) return;
     try {
       if (job.printer.quote()) return;
@@ -129,9 +130,9 @@ export class Listings {
   #finish(job: Job): void {
     const { key, listing, printer, body } = job;
     this.#remove(job);
-    const { pieces, sizeBytes } = printer.finish();
-    if (!printer.hasTtl) this.#kept.keep(key, { index: listing.index, pieces, sizeBytes });
-    body.resolve(pieces);
+    const { chunks, sizeBytes } = printer.finish();
+    if (!printer.hasTtl) this.#kept.keep(key, { index: listing.index, chunks, sizeBytes });
+    body.resolve(chunks);
   }
 
   #remove(job: Job): void {

@@ -4,9 +4,9 @@ import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { encodeRequest } from "../../requests/request-codec.ts";
 import { isLongKeyRequest, parseInSlices, parseKeyRequest, type RawKeyRequest } from "./parse-key-request.ts";
-import { SLICE_UNITS } from "./slices.ts";
+import { SLICE_UNITS } from "./time-slicing.ts";
 
-/** Longer than two slices, which end at another place of `unit` for each `shift`. */
+/** Returns input longer than two slices. `shift` moves the slice boundaries within `unit`. */
 function long(unit: string, shift: number): string {
   return "a".repeat(shift) + unit.repeat(Math.ceil((2 * SLICE_UNITS) / unit.length));
 }
@@ -35,7 +35,7 @@ function atOnce(request: RawKeyRequest): unknown {
   }
 }
 
-/** Megabytes are not to be printed. */
+/** Compares buffers without printing megabytes on failure. */
 function isSame(one: unknown, other: unknown): boolean {
   return Buffer.isBuffer(one) && Buffer.isBuffer(other) && one.equals(other);
 }
@@ -50,15 +50,18 @@ const UNITS: readonly [what: string, unit: string][] = [
   ["bytes that are no text, escaped", "%FFa%C3"],
 ];
 
-test.each(UNITS)("a long value of %s is taken in slices as it is at once, wherever these end", (_, unit) => {
-  for (let shift = 0; shift < 5; shift++) {
-    const request = raw(`value=${long(unit, shift)}&ttl=5&prevValue=${long(unit, 0)}`);
-    const { outcome } = inSlices(request);
+test.each(UNITS)(
+  "sliced and unsliced parsing agree on a long value of %s, for any slice boundary",
+  (_, unit) => {
+    for (let shift = 0; shift < 5; shift++) {
+      const request = raw(`value=${long(unit, shift)}&ttl=5&prevValue=${long(unit, 0)}`);
+      const { outcome } = inSlices(request);
 
-    expect(isLongKeyRequest(request)).toBe(true);
-    expect(isSame(outcome, atOnce(request))).toBe(true);
-  }
-});
+      expect(isLongKeyRequest(request)).toBe(true);
+      expect(isSame(outcome, atOnce(request))).toBe(true);
+    }
+  },
+);
 
 test.each([
   ["a bad escape", `value=${long("%41", 1)}%4`],
@@ -66,15 +69,16 @@ test.each([
   ["a semicolon", `value=${long("a", 0)};`],
   ["too many parameters", "a=%41&".repeat(50_000)],
   ["a number that is none", `ttl=${long("9", 0)}`],
-])("%s in a long form is refused in the same words", (_, form) => {
+])("sliced and unsliced parsing give the same error for %s", (_, form) => {
   expect(inSlices(raw(form)).outcome).toStrictEqual(atOnce(raw(form)));
   expect(atOnce(raw(form))).toBeInstanceOf(Error);
 });
 
-test("a long form takes as many steps as it has slices", () => {
+test("yields once per slice of a long form", () => {
   const ten = "\xff".repeat(10 * SLICE_UNITS);
 
-  expect(inSlices(raw(`value=${ten}`)).stepCount).toBeGreaterThanOrEqual(20); // bytes, then text
+  // one pass for the bytes and one for the text
+  expect(inSlices(raw(`value=${ten}`)).stepCount).toBeGreaterThanOrEqual(20);
   expect(inSlices(raw(`${"a=%FF&".repeat(9_000)}value=${ten}`)).stepCount).toBeGreaterThanOrEqual(20);
 });
 
@@ -85,7 +89,7 @@ function collectedHeapBytes(): number {
   return process.memoryUsage().heapUsed;
 }
 
-test("a value that is stored does not keep the one before it, which came in the same form", () => {
+test("a stored value does not retain the prevValue from the same form", () => {
   const [value, prevValue] = ["v".repeat(SLICE_UNITS / 2), "p".repeat(SLICE_UNITS / 2)];
   const before = collectedHeapBytes();
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseMediaType } from "./media-type.ts";
 
-// Both tables were observed on 3.4.23, as answers to PUT requests.
+// Both tables were observed in the responses of etcd 3.4.23 to PUT requests.
 test.each([
   ["a", "a"],
   ["text/plain", "text/plain"],
@@ -12,7 +12,7 @@ test.each([
   ['text/plain; x="a"', "text/plain"],
   ['text/plain; x="a\\"b"; y=c', "text/plain"],
   ["application/x-www-form-urlencoded ; charset=a", "application/x-www-form-urlencoded"],
-])("%s is %s", (header, type) => {
+])("parses %s as %s", (header, type) => {
   expect(parseMediaType(header)).toEqual({ type, error: null });
 });
 
@@ -33,6 +33,6 @@ test.each([
   ["text/plain; x=1,y", "mime: invalid media parameter"],
   ["text/plain; ===", "mime: invalid media parameter"],
   ["text/plain; x=1; X=2", "mime: duplicate parameter name"],
-])("%s is refused: %s", (header, error) => {
+])("rejects %s with %s", (header, error) => {
   expect(parseMediaType(header)).toEqual({ type: null, error });
 });

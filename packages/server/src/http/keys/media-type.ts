@@ -1,14 +1,14 @@
-// The Content-Type of a write, judged as Go's parser judges it: only a form's body is read, and a
-// header that cannot be parsed is an error of its own.
+// Parses Content-Type with the same results and error messages as Go's mime package. Only form bodies are
+// read, and a malformed header is an error.
 
-/** A media type in lower case, or why the header is none. */
+/** A lower-case media type, or a parse error. */
 export type MediaType =
   | { readonly type: string; readonly error: null }
   | { readonly type: null; readonly error: string };
 
 const TOKEN = /^[!#$%&'*+\-.^_`|~0-9A-Za-z]+/;
 
-/** Parses a Content-Type header; parameters are checked and dropped. */
+/** Parses a Content-Type header. Parameters are validated and discarded. */
 export function parseMediaType(header: string): MediaType {
   const semicolon = header.indexOf(";");
   const type = (semicolon < 0 ? header : header.slice(0, semicolon)).trim().toLowerCase();
@@ -27,7 +27,7 @@ function typeError(type: string): string | null {
   return rest.length === sub.length + 1 ? null : "mime: unexpected content after media subtype";
 }
 
-/** Checks `; name=value; name="value"`; one semicolon at the end is fine. */
+/** Validates `; name=value; name="value"`. One trailing semicolon is allowed. */
 function parametersError(text: string): string | null {
   const names = new Set<string>();
   let rest = text.trim();
@@ -43,7 +43,7 @@ function parametersError(text: string): string | null {
   return null;
 }
 
-/** The length of a token or quoted string at the start, or null when there is none. */
+/** Returns the length of the leading token or quoted string, or null if there is none. */
 function parameterValueLength(text: string): number | null {
   const match = text.startsWith('"') ? /^"(?:[^"\\\r\n]|\\[^\r\n])*"/.exec(text) : TOKEN.exec(text);
   return match === null ? null : match[0].length;

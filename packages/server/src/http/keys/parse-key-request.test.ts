@@ -10,7 +10,7 @@ function parse(method: KeyMethod, query: string, form: string | null = null, key
   return parseKeyRequest({ method, key, query, form }, () => NOW).request;
 }
 
-function refusal(
+function rejection(
   method: KeyMethod,
   query: string,
   form: string | null = null,
@@ -81,27 +81,27 @@ test.each([
   ["wait", "true", "false"],
   ["waitIndex", "1", "2"],
   ["stream", "true", "false"],
-])("the first %s counts", (name, first, second) => {
+])("uses the first occurrence of %s", (name, first, second) => {
   expect(parse("GET", `${name}=${first}&${name}=${second}`)).toEqual(parse("GET", `${name}=${first}`));
 });
 
-test("a value of the form comes before one of the query", () => {
+test("form values take precedence over query values", () => {
   expect(parse("PUT", "value=q&ttl=9", "value=b").val).toBe("b");
   expect(parse("PUT", "value=q&ttl=9", "value=b").expiration).toBe(NOW + 9_000_000_000n);
-  expect(refusal("PUT", "dir=true", "dir=x").code).toBe(209);
+  expect(rejection("PUT", "dir=true", "dir=x").code).toBe(209);
 });
 
-// The instant is a signed 64-bit count of nanoseconds and wraps around.
+// The expiration is a signed 64-bit count of nanoseconds and wraps around.
 test.each([
   ["7400000000", NOW + 7_400_000_000_000_000_000n],
   ["7500000000", NOW + 7_500_000_000_000_000_000n - (1n << 64n)],
   ["9223372036", NOW + 9_223_372_036_000_000_000n - (1n << 64n)],
   ["18446744073709551615", NOW - 1_000_000_000n],
-])("a ttl of %s s expires at the instant that 64 bits hold", (ttl, expiration) => {
+])("a ttl of %s s gives an expiration truncated to 64 bits", (ttl, expiration) => {
   expect(parse("PUT", `ttl=${ttl}`).expiration).toBe(expiration);
 });
 
-test("the clock is asked only when there is a ttl", () => {
+test("reads the clock only if there is a ttl", () => {
   const now = vi.fn(() => NOW);
 
   parseKeyRequest({ method: "PUT", key: "/a", query: "value=1", form: null }, now);
@@ -118,7 +118,7 @@ test("noValueOnSuccess is not part of the request", () => {
   });
 });
 
-describe("refusals", () => {
+describe("errors", () => {
   test.each<[KeyMethod, string, number, string]>([
     ["GET", "a=%zz", 210, 'invalid URL escape "%zz"'],
     ["GET", "a=%z", 210, 'invalid URL escape "%z"'],
@@ -155,12 +155,12 @@ describe("refusals", () => {
     ["PUT", "refresh=true&value=x&ttl=1", 211, "A value was provided on a refresh"],
     ["GET", "refresh=true", 212, "No TTL value set"],
     ["PUT", "refresh=true&ttl=", 212, "No TTL value set"],
-  ])("%s ?%s is %i", (method, query, code, cause) => {
-    expect(refusal(method, query)).toEqual({ code, cause, index: 0 });
+  ])("%s ?%s fails with %i", (method, query, code, cause) => {
+    expect(rejection(method, query)).toEqual({ code, cause, index: 0 });
   });
 
-  // etcd's order: with all of them wrong, then from the first on put right one by one.
-  test("the first wrong parameter of the documented order is the one reported", () => {
+  // Checks etcd's order: start with all parameters invalid, then fix them one by one.
+  test("reports the first invalid parameter in etcd's order", () => {
     const wrong: [name: string, bad: string, good: string, cause: string][] = [
       ["x", "%zz", "", "invalid URL escape"],
       ["prevIndex", "x", "1", "prevIndex"],
@@ -186,7 +186,7 @@ describe("refusals", () => {
     for (const [name, bad, good, cause] of wrong) {
       values.set(name, bad);
       const query = [...values].map((pair) => pair.join("=")).join("&");
-      expect(refusal("PUT", query).cause).toContain(cause);
+      expect(rejection("PUT", query).cause).toContain(cause);
       values.set(name, good);
     }
     expect(parse("PUT", [...values].map((pair) => pair.join("=")).join("&")).expiration).toBe(
@@ -194,19 +194,19 @@ describe("refusals", () => {
     );
   });
 
-  test("an error of the form comes before one of the query", () => {
-    expect(refusal("PUT", "a=%qq", "a=%zz").cause).toBe('invalid URL escape "%zz"');
+  test("reports a form error before a query error", () => {
+    expect(rejection("PUT", "a=%qq", "a=%zz").cause).toBe('invalid URL escape "%zz"');
   });
 
-  test("a key below the deepest level is refused", () => {
-    const deepest = "/x".repeat(MAX_PATH_DEPTH - 1); // one level is the namespace
+  test("rejects a key that exceeds the depth limit", () => {
+    const deepest = "/x".repeat(MAX_PATH_DEPTH - 1); // the namespace takes one level
 
     expect(parse("PUT", "", null, deepest).path).toBe(`/1${deepest}`);
     expect(() => parse("PUT", "", null, `${deepest}/x`)).toThrow(EtcdError);
   });
 });
 
-describe("any bytes", () => {
+describe("arbitrary bytes", () => {
   const names = ["value", "ttl", "prevIndex", "waitIndex", "recursive", "wait", "refresh", "prevExist", "x"];
   const raw = fc.oneof(
     fc.uint8Array({ maxLength: 60 }).map((bytes) => Buffer.from(bytes).toString("latin1")),
@@ -221,7 +221,7 @@ describe("any bytes", () => {
       .map((pairs) => pairs.map((pair) => pair.join("")).join("&")),
   );
 
-  test("are parsed or refused with an EtcdError of index 0, never anything else", () => {
+  test("are parsed or rejected with an EtcdError at index 0", () => {
     fc.assert(
       fc.property(
         fc.constantFrom<KeyMethod>("GET", "HEAD", "PUT", "POST", "DELETE"),
@@ -247,14 +247,14 @@ describe("any bytes", () => {
     ["UTF-8 as it is", "\xc3\xa4", "ä"],
     ["a stray byte", "\xff", "\udcff"],
     ["nothing special", "b", "b"],
-  ])("a long value with %s in it is decoded as a short one is", (_, encoded, decoded) => {
+  ])("decodes a long value containing %s like a short one", (_, encoded, decoded) => {
     const [before, behind] = ["a".repeat(300), "z".repeat(300)];
 
     expect(parse("PUT", `value=${encoded}`).val).toBe(decoded);
     expect(parse("PUT", `value=${before}${encoded}${behind}`).val).toBe(before + decoded + behind);
   });
 
-  test("percent-encoding of a value is undone", () => {
+  test("decodes percent-encoded values", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         const encoded = [...bytes].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
@@ -270,11 +270,11 @@ function isUtf8(bytes: Uint8Array): boolean {
     new TextDecoder("utf-8", { fatal: true }).decode(bytes);
     return true;
   } catch {
-    return false; // that is the answer
+    return false; // invalid UTF-8
   }
 }
 
-describe("work grows with the length of the input and not faster", () => {
+describe("parsing work is linear in the input length", () => {
   afterEach(() => {
     vi.restoreAllMocks();
   });
@@ -297,7 +297,7 @@ describe("work grows with the length of the input and not faster", () => {
   });
 });
 
-/** Characters looked at, so that the result does not depend on the machine. */
+/** Counts the characters examined, so that the result does not depend on the machine. */
 function workOf(query: string): number {
   const charCodeAt = vi.spyOn(String.prototype, "charCodeAt");
   const indexOf = vi.spyOn(String.prototype, "indexOf");

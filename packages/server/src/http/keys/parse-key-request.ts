@@ -1,40 +1,43 @@
-// A key request's path, query and form become the Request that is proposed.
-// The order of the checks is part of the API: the first failure is the one reported. Hot path.
+// Converts the path, query and form of a key request into a Request. The order of the checks is part of the
+// API, because the first failure is reported. Hot path.
 
 import { ErrorCode, EtcdError, MAX_PATH_DEPTH } from "@kv/store";
 import { newRequest, type Request, type RequestMethod, type Uint64 } from "../../requests/request.ts";
 import { KeyForm } from "./key-form.ts";
-import { SLICE_UNITS } from "./slices.ts";
+import { SLICE_UNITS } from "./time-slicing.ts";
 
 /** The namespace of client keys in the store. */
 export const KEYS_NAMESPACE = "/1";
 
-/** The methods that keys answer to. */
+/** HTTP methods of the keys API. */
 export type KeyMethod = Exclude<RequestMethod, "QGET" | "SYNC">;
 
-/** What a key request consists of, still undecoded but for the key. */
+/** A key request in which only the key is decoded. */
 export interface RawKeyRequest {
   readonly method: KeyMethod;
-  /** The decoded, clean path behind `/v2/keys`: "" or starting with a slash, perhaps ending with one. */
+  /** The decoded, clean path after `/v2/keys`. It is empty or starts with a slash, and may end with one. */
   readonly key: string;
-  /** One character per byte. */
+  /** The raw query as a latin1 string. */
   readonly query: string;
-  /** A form body, one character per byte; null when there is none or it is not a form. */
+  /** The form body as a latin1 string, or null if there is no form. */
   readonly form: string | null;
 }
 
-/** A key request that may be carried out. */
+/** A validated key request. */
 export interface KeyRequest {
   readonly request: Request;
-  /** Answer a successful write without nodes. 2.3.8 does not know it; this is what 3.4.23 does. */
+  /**
+   * Omit the nodes from the response to a successful write, as etcd 3.4.23 does. etcd 2.3.8 lacks this
+   * option.
+   */
   readonly noValueOnSuccess: boolean;
 }
 
 /**
- * Checks and decodes a key request.
+ * Validates and decodes a key request.
  *
- * `now` is the wall clock in Unix nanoseconds; it is asked only when a TTL is given. The expiry is
- * a signed 64-bit number that wraps around, as etcd's does: it is replicated.
+ * `now` returns Unix nanoseconds and is called only if there is a TTL. The expiration is replicated, so it
+ * wraps around as a signed 64-bit number, like etcd's.
  *
  * @throws {EtcdError} 201, 202, 203, 209, 210, 211 or 212, with index 0.
  */
@@ -50,8 +53,8 @@ export function parseKeyRequest(raw: RawKeyRequest, now: () => bigint): KeyReque
   return keyRequestOf(raw, form, now);
 }
 
-/** Whether a read with this query goes through the log. One that is refused does not. */
-export function asksForQuorum(query: string): boolean {
+/** Reports whether the query requests a quorum read. False for a malformed query. */
+export function requestsQuorum(query: string): boolean {
   const form = new KeyForm();
   try {
     form.read(query);
@@ -62,12 +65,12 @@ export function asksForQuorum(query: string): boolean {
   return form.quorum !== null && parseBoolean(form.quorum) === true;
 }
 
-/** Whether what is to be decoded is so long that others should have their turn meanwhile. */
+/** Reports whether the request is long enough to need time-sliced parsing. */
 export function isLongKeyRequest({ query, form }: RawKeyRequest): boolean {
   return query.length + (form === null ? 0 : form.length) > SLICE_UNITS;
 }
 
-/** `parseKeyRequest` for a long one, a slice in each step. */
+/** Like `parseKeyRequest`, but yields after each slice. */
 export function* parseInSlices(raw: RawKeyRequest, now: () => bigint): Generator<void, KeyRequest, void> {
   const form = new KeyForm();
   if (raw.form !== null) yield* form.readInSlices(raw.form);
@@ -102,15 +105,15 @@ function keyRequestOf(raw: RawKeyRequest, form: KeyForm, now: () => bigint): Key
   return { request, noValueOnSuccess };
 }
 
-/** The store's path of a key: in its namespace, without a slash at the end. */
+/** Returns the store path of a key: with the namespace, and without a trailing slash. */
 function storePath(key: string): string {
   const end = key.endsWith("/") ? key.length - 1 : key.length;
   return KEYS_NAMESPACE + key.slice(0, end);
 }
 
-/** The store would refuse it too, but only after it has been through the log. */
+/** Rejects a path that is too deep. The store would too, but only after replicating the request. */
 function checkDepth(path: string): void {
-  if (path.length <= MAX_PATH_DEPTH) return; // not even if all of it were slashes
+  if (path.length <= MAX_PATH_DEPTH) return; // too short to exceed the limit
   let count = 0;
   for (let at = path.indexOf("/"); at >= 0; at = path.indexOf("/", at + 1)) count++;
   if (count > MAX_PATH_DEPTH) throw invalidField(`key has more than ${MAX_PATH_DEPTH} levels`);
@@ -153,7 +156,8 @@ function parseFlag(name: string, text: string | null): boolean {
 function parseOptionalFlag(name: string, text: string | null): boolean | null {
   if (text === null) return null;
   const flag = parseBoolean(text);
-  if (flag === null) throw invalidField(`invalid value for ${name}`); // without quotes, unlike the others
+  // etcd omits the quotes for these parameters
+  if (flag === null) throw invalidField(`invalid value for ${name}`);
   return flag;
 }
 
@@ -185,7 +189,7 @@ function parseBoolean(text: string): boolean | null {
 const UINT64_MAX_DIGITS = 20;
 const UINT64_MAX = (1n << 64n) - 1n;
 
-/** Decimal digits only, at most 2^64 − 1; leading zeros are fine. */
+/** Parses a decimal number up to 2^64 − 1. Leading zeros are allowed. */
 function parseUint64(text: string): Uint64 | null {
   if (text === "") return null;
   let value = 0;

@@ -1,24 +1,30 @@
-// Long text as a JSON string in bytes, a slice at a time: ten megabytes of which every character is escaped are sixty as
-// text, which is more than the heap may have at once, and a good part of a second that the event loop may not have.
+// Encodes a long string as JSON bytes, one slice at a time. Fully escaped, 10 MB become 60 MB. Doing that in
+// one step could exhaust the heap and block the event loop for much of a second.
 
 import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "@kv/store";
-import { nextTurn, SLICE_UNITS, sliceEnd } from "./slices.ts";
+import { nextIteration, SLICE_UNITS, sliceEnd } from "./time-slicing.ts";
 
-/** What `quoteJson` makes of the text: at once if it is one slice, else with turns of the event loop in between. */
+/**
+ * Returns the bytes of `quoteJson(text)`. Synchronous for one slice; otherwise yields to the event loop
+ * between slices.
+ */
 export function quotedText(text: string): readonly Uint8Array[] | Promise<readonly Uint8Array[]> {
   return text.length <= SLICE_UNITS ? [...quotedSlices(text)] : quotedLater(text);
 }
 
 async function quotedLater(text: string): Promise<readonly Uint8Array[]> {
-  const pieces: Uint8Array[] = [];
-  for (const piece of quotedSlices(text)) {
-    pieces.push(piece);
-    await nextTurn();
+  const chunks: Uint8Array[] = [];
+  for (const chunk of quotedSlices(text)) {
+    chunks.push(chunk);
+    await nextIteration();
   }
-  return pieces;
+  return chunks;
 }
 
-/** The same, a slice in each step. The pieces are in memory of their own: kept ones hold no slab of the runtime's pool. */
+/**
+ * Yields the quoted bytes slice by slice. The buffers are unpooled, so cached ones do not retain a slab of
+ * Node's pool.
+ */
 export function* quotedSlices(text: string): Generator<Uint8Array, void, void> {
   if (text.length <= SLICE_UNITS) {
     const quoted = quoteJson(text);
@@ -28,12 +34,12 @@ export function* quotedSlices(text: string): Generator<Uint8Array, void, void> {
     return;
   }
   yield QUOTE;
-  const room = Buffer.allocUnsafeSlow(SLICE_UNITS * QUOTED_UNIT_MAX_BYTES);
+  const scratch = Buffer.allocUnsafeSlow(SLICE_UNITS * QUOTED_UNIT_MAX_BYTES);
   for (let start = 0; start < text.length;) {
     const end = sliceEnd(text, start);
-    const size = quoteJsonInto(room, text, start, end);
+    const size = quoteJsonInto(scratch, text, start, end);
     const bytes = Buffer.allocUnsafeSlow(size);
-    room.copy(bytes, 0, 0, size);
+    scratch.copy(bytes, 0, 0, size);
     yield bytes;
     start = end;
   }

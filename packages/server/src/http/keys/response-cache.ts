@@ -1,20 +1,19 @@
-// Bodies, and long parts of them, that may be asked for again: a room of some bytes, from which what was used least
-// recently goes first. Hot path.
+// A size-bounded LRU cache for response bodies and their large parts. Hot path.
 
-/** All that one room holds, with the keys. */
-const ROOM_BYTES = 16 * 1024 * 1024;
+/** Capacity of one cache, including keys. */
+const CAPACITY_BYTES = 16 * 1024 * 1024;
 
-/** What is kept, and by what its user knows that it is still the right one. */
+/** A cache entry. Callers add the fields that they need to detect staleness. */
 interface Kept {
   readonly sizeBytes: number;
 }
 
-/** What is kept, by key. */
-export class KeptBodies<T extends Kept> {
+/** An LRU cache by string key. */
+export class ResponseCache<T extends Kept> {
   readonly #kept = new Map<string, T>();
   #sizeBytes = 0;
 
-  /** What the key has, which is then the last to go; null: nothing. */
+  /** Returns the entry for `key` and marks it as recently used, or returns null. */
   find(key: string): T | null {
     const kept = this.#kept.get(key);
     if (kept === undefined) return null;
@@ -23,15 +22,15 @@ export class KeptBodies<T extends Kept> {
     return kept;
   }
 
-  /** Keeps something instead of what the key had. What does not fit into the room is not kept. */
+  /** Replaces the entry for `key`. An entry larger than the capacity is not stored. */
   keep(key: string, body: T): void {
     const old = this.#kept.get(key);
     if (old !== undefined) this.#forget(key, old);
-    if (key.length + body.sizeBytes > ROOM_BYTES) return;
+    if (key.length + body.sizeBytes > CAPACITY_BYTES) return;
     this.#kept.set(key, body);
     this.#sizeBytes += key.length + body.sizeBytes;
     for (const [oldest, kept] of this.#kept) {
-      if (this.#sizeBytes <= ROOM_BYTES) return;
+      if (this.#sizeBytes <= CAPACITY_BYTES) return;
       this.#forget(oldest, kept);
     }
   }

@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { Store, WATCHER_QUEUE_LIMIT, type Watcher } from "@kv/store";
-import { FanOut } from "./fan-out.ts";
-import { LongValues } from "./long-values.ts";
+import { Store, type Watcher } from "@kv/store";
+import { EVENTS_PER_SLICE, FanOut } from "./fan-out.ts";
+import { LongValues } from "./large-values.ts";
 import { WatchBody } from "./watch.ts";
+
+/** With its previous value, an event of this value counts as just over 128 KiB. */
+const LARGE_VALUE = "v".repeat(65_536);
 
 function newStore(): Store {
   return new Store({ namespaces: ["/1"], now: () => 0n });
@@ -25,8 +28,14 @@ async function nextLine(body: WatchBody): Promise<unknown> {
   return done === true ? "end" : JSON.parse(String(value));
 }
 
-function turn(): Promise<void> {
+function iteration(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
+}
+
+async function countLines(body: WatchBody): Promise<number> {
+  let count = 0;
+  while ((await body.next()).done !== true) count++;
+  return count;
 }
 
 function laterSnapshot(): Uint8Array {
@@ -36,7 +45,7 @@ function laterSnapshot(): Uint8Array {
 }
 
 describe("a watch body", () => {
-  test("of a one-shot is its event and the end", async () => {
+  test("of a one-shot watch ends after one event", async () => {
     const store = newStore();
     const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LongValues());
 
@@ -49,7 +58,7 @@ describe("a watch body", () => {
     expect(store.stats().watchers).toBe(0);
   });
 
-  test("of a stream is every event in order, waited for or not", async () => {
+  test("of a stream delivers every event in order", async () => {
     const store = newStore();
     set(store, "/a", "0");
     const body = new WatchBody(watch(store, { stream: true, since: 1 }), new FanOut(), new LongValues());
@@ -62,7 +71,7 @@ describe("a watch body", () => {
     expect(await nextLine(body)).toMatchObject({ node: { value: "2" } });
   });
 
-  test("says that events are missing, and is cut off", async () => {
+  test("reports missed events and then aborts", async () => {
     const store = newStore();
     const snapshot = laterSnapshot();
     const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LongValues());
@@ -79,7 +88,7 @@ describe("a watch body", () => {
     await expect(body.next()).rejects.toMatchObject({ errorCode: 401 });
   });
 
-  test("of a poll from an index on is cut off without a line where events are missing, and asking again tells", async () => {
+  test("of an indexed long poll aborts silently on missed events, and the retry gets 401", async () => {
     const store = newStore();
     const body = new WatchBody(
       watch(store, { stream: false, since: 1 }),
@@ -97,19 +106,40 @@ describe("a watch body", () => {
     );
   });
 
-  test("of a consumer that is too slow ends behind what was queued", async () => {
+  test("delivers a burst to a client that keeps up, a limited number of events per iteration", async () => {
     const store = newStore();
     const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
+    let count = 0;
+    const reading = (async () => {
+      while ((await body.next()).done !== true) count++;
+    })();
 
-    for (let i = 0; i <= WATCHER_QUEUE_LIMIT; i++) set(store, "/a", String(i));
-    const values: unknown[] = [];
-    for await (const json of body) values.push(JSON.parse(String(json)));
+    for (let i = 0; i < EVENTS_PER_SLICE + 300; i++) set(store, "/a", String(i));
 
-    expect(values).toHaveLength(WATCHER_QUEUE_LIMIT);
-    expect(store.stats().watchers).toBe(0);
+    await iteration();
+    expect(count).toBe(EVENTS_PER_SLICE);
+    await iteration();
+    expect(count).toBe(EVENTS_PER_SLICE + 300);
+    expect(store.stats().watchers).toBe(1);
+    await body.return();
+    await reading;
   });
 
-  test("that is left is ended, and its watcher closed", async () => {
+  test("closes after the queued events if 16 MiB arrive while the socket is not draining", async () => {
+    const store = newStore();
+    set(store, "/a", LARGE_VALUE);
+    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
+    const first = body.next();
+    set(store, "/a", LARGE_VALUE);
+    await first;
+
+    for (let i = 0; i < 200; i++) set(store, "/a", LARGE_VALUE);
+
+    expect(store.stats().watchers).toBe(0);
+    expect(await countLines(body)).toBe(128);
+  });
+
+  test("ends and closes its watcher on return", async () => {
     const store = newStore();
     const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
     const pending = nextLine(body);
@@ -124,7 +154,7 @@ describe("a watch body", () => {
 });
 
 describe("fan-out", () => {
-  test("wakes nobody before the writer's turn is over, then in order", async () => {
+  test("wakes watches in order, in the next iteration", async () => {
     const woken: string[] = [];
     const fanOut = new FanOut();
 
@@ -132,25 +162,25 @@ describe("fan-out", () => {
     fanOut.add({ wake: () => woken.push("b") });
     expect(woken).toEqual([]);
 
-    await turn();
+    await iteration();
     expect(woken).toEqual(["a", "b"]);
   });
 
-  test("wakes a limited number per turn, those added meanwhile included", async () => {
+  test("wakes a limited number per iteration, including late additions", async () => {
     let woken = 0;
     const fanOut = new FanOut();
     for (let i = 0; i < 600; i++) fanOut.add({ wake: () => woken++ });
 
-    await turn();
+    await iteration();
     expect(woken).toBe(256);
     fanOut.add({ wake: () => woken++ });
-    await turn();
+    await iteration();
     expect(woken).toBe(512);
-    await turn();
+    await iteration();
     expect(woken).toBe(601);
 
     fanOut.add({ wake: () => woken++ });
-    await turn();
+    await iteration();
     expect(woken).toBe(602);
   });
 });

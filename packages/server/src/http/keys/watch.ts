@@ -1,40 +1,52 @@
-// The body of a watch: one JSON line per event, one chunk per line unless a value is very long, from the watcher's
-// queue to the client. It ends when the watcher has ended and is empty. Where events are missing it says so and is cut off, not
-// ended: a client must not take it for an answer. Who polls from an index is cut off without a word, and learns it when asking
-// again, if the next member does not have the events: behind a proxy that hides the cut the error looks like an event, and ends
-// some programs. Hot path.
+// The response body of a watch: one JSON line per event, and one chunk per line unless the value is very
+// large. The body ends when the watcher has ended and its queue is empty. Hot path.
+//
+// If events were missed, it sends an error line and aborts the connection, so that the response does not look
+// complete. A long poll with a waitIndex is aborted without the error line, because behind a proxy that hides
+// the abort the error looks like an event and crashes some clients. Such a client gets the error on its retry
+// if the next member also lacks the events.
 
 import type { StoreEvent, Watcher } from "@kv/store";
 import type { FanOut, Sleeper } from "./fan-out.ts";
 import { keyErrorJson } from "../responses.ts";
-import { isVeryLong, type LongValues } from "./long-values.ts";
+import { isVeryLong, type LongValues } from "./large-values.ts";
 
 type Line = IteratorResult<string | Uint8Array, undefined>;
+
+/** Events that a new watch may send from the history before it queues up in the fan-out. */
+const FIRST_QUOTA = 64;
 
 const END: Line = { done: true, value: undefined };
 
 /**
- * The events of a watcher as a response body. `return` closes the watcher: engines call it when the client
- * leaves, also when the body was never opened. Thousands wait at once, so nothing is kept that need not be.
+ * Adapts a watcher to a response body. `return` closes the watcher; engines call it on disconnect, even if
+ * the body was never read. Thousands can be open at a time, so the state is kept minimal.
  */
 export class WatchBody implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper {
   readonly #watcher: Watcher;
+  readonly #fanOut: FanOut;
   readonly #longValues: LongValues;
-  /** Of a line in pieces, those that are still to come, the next one last. */
+  /** Events that may still be sent before other work gets to run. */
+  #quota = FIRST_QUOTA;
+  /** Whether the fan-out is going to call `wake`. */
+  #isWakeDue = false;
+  /** The remaining chunks of the current line, in reverse order. */
   #rest: (string | Uint8Array)[] | null = null;
   #resolve: ((line: Line | Promise<Line>) => void) | null = null;
-  #hasToldError = false;
+  #hasSentError = false;
   readonly #isPoll: boolean;
 
-  /** `isPoll`: the client asks again for what it has not got, from an index on. */
+  /** `isPoll` is true for a long poll with a waitIndex, which the client will retry from that index. */
   constructor(watcher: Watcher, fanOut: FanOut, longValues: LongValues, isPoll: boolean = false) {
     this.#watcher = watcher;
     this.#isPoll = isPoll;
     this.#longValues = longValues;
-    watcher.onReady = (): void => fanOut.add(this);
+    this.#fanOut = fanOut;
+    watcher.onReady = (): void => this.#requestWake();
+    watcher.setDraining?.(false);
   }
 
-  /** Nothing follows the line that was given last. */
+  /** Whether the last line has been returned. */
   get isOver(): boolean {
     return this.#rest === null && this.#watcher.isOver === true;
   }
@@ -43,10 +55,12 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
     return this;
   }
 
-  /** At most one call at a time, as engines and `for await` do. */
+  /** Returns the next line. Calls must not overlap. */
   next(): Promise<Line> {
     const line = this.#take();
     if (line !== null) return Promise.resolve(line);
+    // Engines request the next line only while the socket has capacity.
+    this.#watcher.setDraining?.(true);
     return new Promise<Line>((resolve) => {
       this.#resolve = resolve;
     });
@@ -58,30 +72,43 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
     return Promise.resolve(END);
   }
 
-  /** There is an event or the end. */
-  wake(): void {
+  /** Called by the fan-out when the watcher has an event or has ended. */
+  wake(quota: number): void {
+    this.#isWakeDue = false;
+    this.#quota = quota;
     if (this.#resolve === null) return;
     const line = this.#take();
     if (line !== null) this.#settle(line);
   }
 
+  #requestWake(): void {
+    if (this.#isWakeDue) return;
+    this.#isWakeDue = true;
+    this.#fanOut.add(this);
+  }
+
   #take(): Line | Promise<Line> | null {
-    const piece = this.#rest?.pop();
-    if (piece !== undefined) return { done: false, value: piece };
+    const chunk = this.#rest?.pop();
+    if (chunk !== undefined) return { done: false, value: chunk };
     this.#rest = null;
+    if (this.#quota === 0) {
+      this.#requestWake();
+      return null;
+    }
     const event = this.#watcher.take();
+    if (event !== null) this.#quota--;
     if (event !== null && isVeryLong(event)) return this.#begin(event);
     if (event !== null) return { done: false, value: this.#longValues.lines.lineOf(event) };
     if (!this.#watcher.ended) return null;
     const { error } = this.#watcher;
     if (error === undefined || error === null) return END;
-    // Whoever cuts the connection must not overtake the line before.
-    if (this.#hasToldError || this.#isPoll) return new Promise((_, reject) => setImmediate(reject, error));
-    this.#hasToldError = true;
+    // Defer the rejection, so that the previous line is written before the connection is aborted.
+    if (this.#hasSentError || this.#isPoll) return new Promise((_, reject) => setImmediate(reject, error));
+    this.#hasSentError = true;
     return { done: false, value: keyErrorJson(error) };
   }
 
-  /** Watchers of one event share its pieces. */
+  /** Starts a very long line. Its chunks are shared by all watchers of the event. */
   async #begin(event: StoreEvent): Promise<Line> {
     const body = await this.#longValues.body(event);
     if (typeof body === "string") return { done: false, value: body };
@@ -92,6 +119,7 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
   #settle(line: Line | Promise<Line>): void {
     const resolve = this.#resolve;
     this.#resolve = null;
+    this.#watcher.setDraining?.(false);
     resolve?.(line);
   }
 }

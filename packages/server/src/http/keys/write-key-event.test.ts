@@ -19,7 +19,7 @@ function node(key: string, fields: Partial<NodeExtern> = {}): NodeExtern {
   };
 }
 
-/** What JSON.stringify would print for an event in etcd's shape. */
+/** Returns a plain object in etcd's shape, as a reference for JSON.stringify. */
 function plainNode(extern: NodeExtern): Record<string, unknown> {
   return {
     ...(extern.key === "/1" ? {} : { key: extern.key.slice(2) }),
@@ -68,7 +68,7 @@ test.each<[string, Action, NodeExtern, NodeExtern | null, string]>([
     null,
     '{"action":"get","node":{"key":"/\\u003c\\u0026\\u003e","value":"\\u0008\\u000c\\u2028\\ufffd\\"\\\\\\n","modifiedIndex":1,"createdIndex":1}}\n',
   ],
-])("%s prints as etcd prints it", (_name, action, shown, prevNode, expected) => {
+])("serializes %s as etcd does", (_name, action, shown, prevNode, expected) => {
   expect(keyEventJson(new StoreEvent(action, shown, prevNode, 9, PLAIN))).toBe(expected);
 });
 
@@ -89,14 +89,14 @@ const extern = fc.letrec<{ node: NodeExtern }>((tie) => ({
   }),
 })).node;
 
-test("any event reads back as the value that JSON.stringify would have printed", () => {
+test("any event parses to the same value as the JSON.stringify reference", () => {
   const action = fc.constantFrom<Action>("get", "set", "expire", "compareAndSwap");
   fc.assert(
     fc.property(action, extern, fc.option(extern), (name, shown, prevNode) => {
       const event = new StoreEvent(name, shown, prevNode, 1, PLAIN);
       const json = keyEventJson(event);
 
-      // Member order counts, so texts are compared; the two differ in escapes only.
+      // Compare strings, because field order matters. Re-encoding normalizes the escapes.
       expect(JSON.stringify(JSON.parse(json))).toBe(JSON.stringify(plainEvent(event)));
       expect(json.endsWith("}\n")).toBe(true);
       expect(json.isWellFormed()).toBe(true);
@@ -104,7 +104,7 @@ test("any event reads back as the value that JSON.stringify would have printed",
   );
 });
 
-test("without nodes only the action is left", () => {
+test("serializes only the action if nodes are omitted", () => {
   const event = new StoreEvent("update", node("/1/a", { value: "x" }), node("/1/a"), 1, PLAIN);
 
   expect(keyEventJsonWithoutNodes(event)).toBe('{"action":"update"}\n');

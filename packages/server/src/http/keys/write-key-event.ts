@@ -1,52 +1,52 @@
-// A key event as clients read it, byte for byte as etcd prints it: fixed member order, nothing that
-// is empty, zero or false. Put together by hand. Hot path.
+// Serializes key events byte for byte as etcd does: fields in a fixed order, with empty, zero and false
+// values omitted. Hot path.
 
 import { formatTimestamp, quoteJson, type NodeFields, type NodeExtern, type StoreEvent } from "@kv/store";
 import { KEYS_NAMESPACE } from "./parse-key-request.ts";
 
-/** The event with its nodes, and a line feed. */
+/** Serializes an event with its nodes and a trailing newline. */
 export function keyEventJson(event: StoreEvent): string {
   const prevNode = event.prevNode === null ? "" : `,"prevNode":${nodeJson(event.prevNode)}`;
   return `{"action":"${event.action}","node":${nodeJson(event.node)}${prevNode}}\n`;
 }
 
-/** The same for the read of a file without a TTL, by its path for clients. */
+/** Serializes a get of a key without a TTL. `key` is the path that clients see. */
 export function readFileJson(key: string, { value, modifiedIndex, createdIndex }: NodeFields): string {
   const indexes = `"modifiedIndex":${modifiedIndex},"createdIndex":${createdIndex}`;
   return `{"action":"get","node":{"key":${quoteJson(key)},"value":${quoteJson(value)},${indexes}}}\n`;
 }
 
-/** The event without its nodes, for `noValueOnSuccess`. */
+/** Serializes an event without its nodes, for `noValueOnSuccess`. */
 export function keyEventJsonWithoutNodes(event: StoreEvent): string {
   return `{"action":"${event.action}"}\n`;
 }
 
 /**
- * The event with its nodes in pieces: text, and in place of values that are long what they are quoted, as it is.
- * null: the value is printed.
+ * Serializes an event as chunks, inserting the already quoted values without copying. A value whose argument
+ * is null is quoted here.
  */
-export function keyEventPieces(
+export function keyEventChunks(
   event: StoreEvent,
   quotedValue: readonly (string | Uint8Array)[] | null,
   quotedPrevValue: readonly (string | Uint8Array)[] | null,
 ): readonly (string | Uint8Array)[] {
-  const pieces: (string | Uint8Array)[] = [];
-  let text = nodePieces(pieces, `{"action":"${event.action}","node":`, event.node, quotedValue);
+  const chunks: (string | Uint8Array)[] = [];
+  let text = nodeChunks(chunks, `{"action":"${event.action}","node":`, event.node, quotedValue);
   if (event.prevNode !== null)
-    text = nodePieces(pieces, `${text},"prevNode":`, event.prevNode, quotedPrevValue);
-  pieces.push(`${text}}\n`);
-  return pieces;
+    text = nodeChunks(chunks, `${text},"prevNode":`, event.prevNode, quotedPrevValue);
+  chunks.push(`${text}}\n`);
+  return chunks;
 }
 
-/** Adds what ends with the quoted value; returns the text behind it. */
-function nodePieces(
-  pieces: (string | Uint8Array)[],
+/** Appends the chunks up to and including the quoted value, and returns the remaining text. */
+function nodeChunks(
+  chunks: (string | Uint8Array)[],
   before: string,
   node: NodeExtern,
   quoted: readonly (string | Uint8Array)[] | null,
 ): string {
   if (quoted === null) return before + nodeJson(node);
-  pieces.push(`${before}${keyJson(node)},"value":`, ...quoted); // a few: each is a megabyte
+  chunks.push(`${before}${keyJson(node)},"value":`, ...quoted); // few enough to spread: each is large
   return nodeRest(node);
 }
 
@@ -55,12 +55,12 @@ function nodeJson(node: NodeExtern): string {
   return keyJson(node) + value + nodeRest(node);
 }
 
-/** For clients the root has an empty key, and an empty key is not printed. It is always a directory. */
+/** Clients see the root with an empty key, which is omitted. The root is always a directory. */
 function keyJson({ key }: NodeExtern): string {
   return isRoot(key) ? '{"dir":true' : `{"key":${quoteJson(key.slice(KEYS_NAMESPACE.length))}`;
 }
 
-/** What follows the value. */
+/** Serializes the fields after the value. */
 function nodeRest(node: NodeExtern): string {
   let json = node.dir && !isRoot(node.key) ? ',"dir":true' : "";
   if (node.expiration !== null) json += `,"expiration":"${formatTimestamp(node.expiration)}"`;

@@ -1,9 +1,9 @@
-// The process around a member, for tests of handlers.
+// Fake admin hooks for handler tests.
 
-import type { ProcessView } from "../process-view.ts";
+import type { AdminHooks } from "../process-view.ts";
 
-/** A process whose log has the levels INFO and DEBUG; `levels` gets what was set. */
-export function fakeProcess(levels: string[] = []): ProcessView {
+/** Returns hooks that accept the levels INFO and DEBUG and record them in `levels`. */
+export function fakeProcess(levels: string[] = []): AdminHooks {
   return {
     commandLine: ["kvd", "--name", "<one>"],
     fileDescriptorLimit: 1024,

@@ -1,17 +1,17 @@
-// A request without a socket, for tests of handlers.
+// Socketless requests for handler tests.
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { parseTarget } from "../engine/target.ts";
 
-/** What a test says about a request; the rest is empty. */
+/** Optional parts of a fake request. */
 export interface FakeRequestOptions {
   readonly headers?: Readonly<Record<string, string>>;
-  /** Sent as a form unless `headers` say otherwise. */
+  /** Sent as a form unless `headers` sets a Content-Type. */
   readonly body?: string;
   readonly signal?: AbortSignal;
 }
 
-/** A request as an engine would make it from a request line. */
+/** Builds a request as an engine would. */
 export function fakeRequest(method: string, url: string, options: FakeRequestOptions = {}): HttpRequest {
   const target = parseTarget(url);
   if (target === null) throw new Error(`not a target: ${url}`);
@@ -20,9 +20,7 @@ export function fakeRequest(method: string, url: string, options: FakeRequestOpt
   const bytes = Buffer.from(options.body ?? "");
   return {
     method,
-    path: target.path,
-    rawPath: target.rawPath,
-    query: target.query,
+    ...target,
     header: (name) => headers[name],
     headers: Object.entries(headers),
     body: () => Promise.resolve(bytes),
@@ -35,22 +33,16 @@ export function fakeRequest(method: string, url: string, options: FakeRequestOpt
   };
 }
 
-/** The first value of a response header, by its exact name. */
+/** Returns the first value of a response header. The name is case-sensitive. */
 export function headerOf(response: HttpResponse, name: string): string | undefined {
   return response.headers.find(([candidate]) => candidate === name)?.[1];
 }
 
-/** A whole body as text. */
-export async function bodyOf(response: HttpResponse): Promise<string> {
-  if (response.body === null) return "";
-  if (typeof response.body === "string") return response.body;
-  if (response.body instanceof Uint8Array) return Buffer.from(response.body).toString("utf8");
-  if (Array.isArray(response.body)) {
-    const pieces: readonly (string | Uint8Array)[] = response.body;
-    return Buffer.concat(pieces.map((piece) => Buffer.from(piece))).toString("utf8");
-  }
-  let text = "";
-  for await (const piece of response.body)
-    text += typeof piece === "string" ? piece : Buffer.from(piece).toString("utf8");
-  return text;
+/** Reads the whole body as text. */
+export async function bodyOf({ body }: HttpResponse): Promise<string> {
+  if (typeof body === "string") return body;
+  const chunks: Buffer[] = [];
+  for await (const chunk of body instanceof Uint8Array ? [body] : (body ?? []))
+    chunks.push(Buffer.from(chunk));
+  return Buffer.concat(chunks).toString("utf8");
 }

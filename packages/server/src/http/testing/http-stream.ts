@@ -1,10 +1,10 @@
-// Streams of requests as a client, a careless one or an attacker might send them, made from a seed: for
-// comparing engines. Mostly valid, with mutations of what a parser has to look at.
+// Generates seeded request streams for differential testing of the engines. Most are valid, and some are
+// mutated.
 
-/** Numbers that repeat with their seed; below 1. */
+/** A deterministic source of numbers in [0, 1). */
 export type Random = () => number;
 
-/** A generator of 32 bits (mulberry32). */
+/** Returns a 32-bit PRNG (mulberry32). */
 export function randomFrom(seed: number): Random {
   let state = seed >>> 0;
   return () => {
@@ -50,7 +50,7 @@ const ODD_FIELDS = [
 ];
 const ODD_BYTES = ["\0", "\t", "\n", "\r", " ", ":", ";", ",", "/", "\x7f", "\x80", "\xff", "0", "g"];
 
-/** One to three requests, with a mutation in every third stream. */
+/** Returns one to three requests. A third of the streams are mutated. */
 export function requestStream(random: Random): string {
   let stream = "";
   const count = 1 + below(random, 3);
@@ -58,7 +58,7 @@ export function requestStream(random: Random): string {
   return below(random, 3) === 0 ? mutated(random, stream) : stream;
 }
 
-/** A request in portions of their own, and again with other targets: what a client does all day. Every third is mutated. */
+/** Returns a request followed by repeats with other targets. A third of the repeats are mutated. */
 export function repeatedRequest(random: Random): string[] {
   const first = request(random);
   const portions = [first];
@@ -69,7 +69,7 @@ export function repeatedRequest(random: Random): string[] {
   return portions;
 }
 
-/** Cuts a stream into one to four portions. */
+/** Splits a stream into one to four portions. */
 export function cutAnywhere(random: Random, stream: string): string[] {
   const cuts = Array.from({ length: below(random, 4) }, () => below(random, stream.length + 1));
   const bounds = [0, ...cuts.toSorted((a, b) => a - b), stream.length];
@@ -98,10 +98,10 @@ function request(random: Random): string {
 function chunked(random: Random, data: string): string {
   let body = "";
   for (let at = 0; at < data.length;) {
-    const piece = data.slice(at, at + 1 + below(random, 8));
+    const chunk = data.slice(at, at + 1 + below(random, 8));
     const extension = below(random, 6) === 0 ? ";a=b" : "";
-    body += `${piece.length.toString(16)}${extension}\r\n${piece}\r\n`;
-    at += piece.length;
+    body += `${chunk.length.toString(16)}${extension}\r\n${chunk}\r\n`;
+    at += chunk.length;
   }
   return `${body}0\r\n${below(random, 8) === 0 ? "T: t\r\n" : ""}\r\n`;
 }

@@ -1,5 +1,5 @@
-// A member without raft, log and network: what is asked is done at once in a store in memory. For tests of the
-// HTTP face that set odd states; those that only need answers ask a real member, from started-server.ts.
+// A fake member without raft, WAL or network, for HTTP tests that need unusual states. Other tests use the
+// real member from started-server.ts.
 
 import { parseNodeId } from "@kv/raft/codec";
 import { ProgressState, Role, type NodeId } from "@kv/raft";
@@ -26,7 +26,7 @@ export class MemoryServer implements Server {
   leader: NodeId = SELF;
   readonly version = "2.3.8";
   clusterVersion: string | null = "2.3.0";
-  isWell = true;
+  healthy = true;
   followers: ReadonlyMap<NodeId, FollowerStats> | null = new Map();
   raftIndex = 4;
   reloadCount = 0;
@@ -52,8 +52,8 @@ export class MemoryServer implements Server {
     return this.store.index;
   }
 
-  /** Sets it back to the time before the first key, as a gateway is whose etcd was restored. */
-  setBack(): void {
+  /** Resets the store to empty, like a gateway whose etcd was restored from a backup. */
+  rollBack(): void {
     this.reloadCount++;
     this.store.adopt(new StoreImage(0, { namespaces: NAMESPACES }));
   }
@@ -62,13 +62,13 @@ export class MemoryServer implements Server {
     return this.#members;
   }
 
-  /** Reads and watches at once, the rest as a promise, as the real server does. */
+  /** As in the real server, reads and watches are synchronous and other requests return a promise. */
   do(request: Request): Result | Promise<Result> {
     if (request.method === "GET" && request.wait && !request.quorum) {
       return { event: null, listing: null, watcher: this.store.watch(request.path, request) };
     }
-    if (request.method === "GET" && !request.quorum) return resultOf(this.#get(request));
-    if (request.method === "HEAD") return resultOf(this.#get(request));
+    if (request.method === "GET" && !request.quorum) return resultOf(this.store.read(request.path, request));
+    if (request.method === "HEAD") return resultOf(this.store.read(request.path, request));
     this.raftIndex++;
     return this.#apply(request);
   }
@@ -82,7 +82,7 @@ export class MemoryServer implements Server {
   }
 
   isHealthy(): boolean {
-    return this.isWell;
+    return this.healthy;
   }
 
   async addMember(peerUrls: readonly string[]): Promise<Member> {
@@ -158,10 +158,6 @@ export class MemoryServer implements Server {
     return resultOf(this.#write(request));
   }
 
-  #get(request: Request): StoreEvent | Listing {
-    return this.store.read(request.path, request);
-  }
-
   #write(request: Request): StoreEvent | Listing {
     const expiration = request.expiration === 0n ? null : request.expiration;
     const options = {
@@ -179,7 +175,7 @@ export class MemoryServer implements Server {
       if (isCompare) return this.store.compareAndDelete(request.path, options);
       return this.store.delete(request.path, options);
     }
-    if (request.method !== "PUT") return this.#get(request);
+    if (request.method !== "PUT") return this.store.read(request.path, request);
     if (request.prevExist === false) return this.store.create(request.path, { ...options, unique: false });
     if (isCompare) return this.store.compareAndSwap(request.path, options);
     if (request.prevExist === true) return this.store.update(request.path, options);

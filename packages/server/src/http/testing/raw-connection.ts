@@ -1,10 +1,10 @@
-// A connection on which a test says exactly what is sent and sees exactly what comes back.
+// A raw client connection for byte-exact tests.
 
 import { connect, type Socket } from "node:net";
 import { connect as connectSecurely, TLSSocket } from "node:tls";
 import { TEST_CERTIFICATE } from "./test-certificate.ts";
 
-/** A socket with everything received so far, one character per byte. */
+/** A socket that accumulates its input as a latin1 string. */
 export class RawConnection implements AsyncDisposable {
   readonly #socket: Socket;
   #received = "";
@@ -22,7 +22,7 @@ export class RawConnection implements AsyncDisposable {
       this.#isEnded = true;
       this.#onChange?.();
     });
-    socket.on("error", () => undefined); // a reset is an end like any other
+    socket.on("error", () => undefined); // a reset is treated as a close
   }
 
   static open(url: string): Promise<RawConnection> {
@@ -46,30 +46,29 @@ export class RawConnection implements AsyncDisposable {
     this.#socket.write(text, "latin1");
   }
 
-  /** Everything received, as soon as it contains `text`. */
-  async until(text: string): Promise<string> {
-    await this.#when(() => this.#received.includes(text) || this.#isEnded);
-    return this.#received;
+  /** Waits until the input contains `text`, and returns it. */
+  until(text: string): Promise<string> {
+    return this.enough((received) => received.includes(text));
   }
 
-  /** Everything received, as soon as that is enough or no more comes. */
+  /** Waits until `isEnough` holds or the connection closes, and returns the input. */
   async enough(isEnough: (received: string) => boolean): Promise<string> {
-    await this.#when(() => isEnough(this.#received) || this.#isEnded);
+    while (!isEnough(this.#received) && !this.#isEnded)
+      await new Promise<void>((resolve) => (this.#onChange = resolve));
     return this.#received;
   }
 
-  /** Everything received, as soon as the other side has closed. */
-  async untilClosed(): Promise<string> {
-    await this.#when(() => this.#isEnded);
-    return this.#received;
+  /** Waits until the connection closes, and returns the input. */
+  untilClosed(): Promise<string> {
+    return this.enough(() => false);
   }
 
-  /** Says that there are no more requests. */
+  /** Half-closes the connection. */
   endHalf(): void {
     this.#socket.end();
   }
 
-  /** Breaks the connection; with TLS without a word of goodbye. */
+  /** Resets the connection. With TLS, closes without close_notify. */
   reset(): void {
     if (this.#socket instanceof TLSSocket) this.#socket.destroy();
     else this.#socket.resetAndDestroy();
@@ -83,18 +82,9 @@ export class RawConnection implements AsyncDisposable {
     this.#socket.resume();
   }
 
-  /** Leaves without a word. */
+  /** Destroys the socket. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#socket.destroy();
     await this.untilClosed();
-  }
-
-  #when(isTrue: () => boolean): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onChange = () => {
-        if (isTrue()) resolve();
-      };
-      this.#onChange();
-    });
   }
 }

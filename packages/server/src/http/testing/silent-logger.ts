@@ -1,10 +1,10 @@
-// A log that nobody reads.
+// A no-op logger for tests.
 
 import type { Logger } from "../../logger.ts";
 
 const nothing = (): void => undefined;
 
-/** Drops everything. */
+/** Discards all messages. */
 export const silentLogger: Logger = {
   debug: nothing,
   info: nothing,

@@ -1,9 +1,12 @@
-// The real member, kept in memory, for tests of the HTTP face that only need its answers.
+// A real in-memory member for HTTP tests.
 
 import { createMemoryServer, type EtcdServer } from "../../server.ts";
 import { silentLogger } from "./silent-logger.ts";
 
-/** A lone member that leads and has published itself, so that nothing changes any more but what a test asks for. */
+/**
+ * Starts a single-member cluster and waits until it has published its attributes, so that only the test
+ * changes its state.
+ */
 export async function startedServer(): Promise<EtcdServer> {
   const advertiseClientUrls = ["http://127.0.0.1:2379"];
   const server = createMemoryServer({ name: "memory", advertiseClientUrls }, { logger: silentLogger });

@@ -1,4 +1,4 @@
-// A certificate for 127.0.0.1 that signed itself, for tests only; its common name is alice.
+// A self-signed test certificate for 127.0.0.1 with the common name alice.
 
 /** The private key, PEM. */
 export const TEST_KEY = `-----BEGIN PRIVATE KEY-----

@@ -1,9 +1,9 @@
-// What the console needs beside the public API: names without values, a search, a count, a value's bytes, changes that
-// proxies pass on, who one is, and how the members are. These paths belong to the page of the same build and change with it.
+// The web console's private API: key names, search, counts, raw values, proxy-friendly watches, the current
+// user and cluster status. These paths are tied to the console build and may change.
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError, textToBytes } from "@kv/store";
-import type { Guard } from "../../auth/guard.ts";
+import type { Guard } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
 import { newRequest } from "../../requests/request.ts";
@@ -18,34 +18,34 @@ import {
 } from "../responses.ts";
 import { clusterView } from "./cluster-view.ts";
 import { SECURITY_HEADERS } from "./console.ts";
-import { PulsingBody } from "./pulse.ts";
+import { KeepaliveBody } from "./keepalive-body.ts";
 import { Search } from "./search.ts";
 import { Walker, type NodeVisitor } from "./walk.ts";
 
 const TEXT_LIMIT_UNITS = 1_000;
-/** More than these are not looked at one by one. */
-const BEGINNINGS_MAX = 200;
-const BEGINNING_UNITS = 200;
+/** Directories with more entries than this get no value previews. */
+const PREVIEWS_MAX = 200;
+const PREVIEW_UNITS = 200;
 
-/** What the handler of `/ui/api` needs. */
+/** Dependencies of the `/ui/api` handler. */
 export interface ConsoleApiDeps {
   readonly guard: Guard;
   readonly logger: Logger;
   readonly now: () => bigint;
   readonly isReadOnly: boolean;
-  /** Answers as `/v2/keys` does. */
-  readonly keys: Answer;
+  /** The `/v2/keys` handler. */
+  readonly keys: Handler;
 }
 
-type Answer = (request: HttpRequest, key: string) => HttpResponse | Promise<HttpResponse>;
+type Handler = (request: HttpRequest, key: string) => HttpResponse | Promise<HttpResponse>;
 
-/** Answers everything below `/ui/api`. */
+/** Serves all paths under `/ui/api`. */
 export class ConsoleApi {
   readonly #server: Server;
   readonly #deps: ConsoleApiDeps;
   readonly #walker = new Walker();
-  /** What is asked about keys: `/names/a/b` is about the key `/a/b`. */
-  readonly #aboutKeys: ReadonlyMap<string, Answer> = new Map<string, Answer>([
+  /** Routes that take a key. For example, `/names/a/b` refers to the key `/a/b`. */
+  readonly #aboutKeys: ReadonlyMap<string, Handler> = new Map<string, Handler>([
     ["names", (request, key) => this.#names(request, key)],
     ["count", (request, key) => this.#count(request, key)],
     ["find", (request, key) => this.#find(request, key)],
@@ -58,16 +58,16 @@ export class ConsoleApi {
     this.#deps = deps;
   }
 
-  /** `path` is what follows `/ui/api/`; `headers` go with each answer. */
+  /** Handles the `path` after `/ui/api/` and adds `headers` to the response. */
   async handle(request: HttpRequest, path: string, headers: HttpHeaders): Promise<HttpResponse> {
-    const response = await this.#answer(request, path);
+    const response = await this.#respond(request, path);
     return {
       ...response,
       headers: [...response.headers, ["Cache-Control", "no-store"], ...SECURITY_HEADERS, ...headers],
     };
   }
 
-  async #answer(request: HttpRequest, path: string): Promise<HttpResponse> {
+  async #respond(request: HttpRequest, path: string): Promise<HttpResponse> {
     const slash = path.indexOf("/");
     const name = slash < 0 ? path : path.slice(0, slash);
     const aboutKey = this.#aboutKeys.get(name);
@@ -79,7 +79,10 @@ export class ConsoleApi {
       return await aboutKey(request, slash < 0 ? "" : path.slice(slash));
     } catch (error) {
       if (error instanceof EtcdError) return keyErrorResponse(error, this.#server.clusterId);
-      this.#deps.logger.error("a request of the console failed unexpectedly", { error: String(error) });
+      this.#deps.logger.error("console request failed unexpectedly", {
+        code: "request-failed",
+        error: String(error),
+      });
       return internalError();
     }
   }
@@ -91,8 +94,8 @@ export class ConsoleApi {
   }
 
   /**
-   * Directories have a slash at the end; a file has no names. Of a small directory the beginnings of the values come
-   * with them, in the same order.
+   * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
+   * value previews in the same order.
    */
   async #names(request: HttpRequest, key: string): Promise<HttpResponse> {
     const names: string[] = [];
@@ -104,13 +107,13 @@ export class ConsoleApi {
         if (isRoot) isFile = value !== null;
         else {
           names.push(JSON.stringify(value === null ? `${name}/` : name));
-          if (names.length <= BEGINNINGS_MAX) beginnings.push(value?.slice(0, BEGINNING_UNITS) ?? null);
+          if (names.length <= PREVIEWS_MAX) beginnings.push(value?.slice(0, PREVIEW_UNITS) ?? null);
         }
         isRoot = false;
       },
     });
     if (isFile) return this.#json({ index, names: null });
-    const shown = names.length > BEGINNINGS_MAX ? "null" : JSON.stringify(beginnings);
+    const shown = names.length > PREVIEWS_MAX ? "null" : JSON.stringify(beginnings);
     return this.#jsonText(`{"index":${index},"names":[${names.join(",")}],"beginnings":${shown}}`);
   }
 
@@ -132,7 +135,7 @@ export class ConsoleApi {
     return this.#json({ hits: search.hits, hasMore: search.hasMore });
   }
 
-  /** The bytes as they are stored. Never shown by the browser itself, whatever they look like. */
+  /** Returns the raw value as an attachment, so that the browser never renders it. */
   async #value(request: HttpRequest, key: string): Promise<HttpResponse> {
     let bytes: Uint8Array | null = null;
     const index = await this.#walk(request, key, false, {
@@ -149,15 +152,15 @@ export class ConsoleApi {
     return { status: 200, headers, body: bytes };
   }
 
-  /** A watch of `/v2/keys` that is not held back: nginx collects what it passes on unless it is told otherwise. */
+  /** Serves a `/v2/keys` watch with proxy buffering disabled, which nginx enables by default. */
   async #changes(request: HttpRequest, key: string): Promise<HttpResponse> {
     const { status, headers, body } = await this.#deps.keys(request, key);
     if (body === null || typeof body === "string" || !(Symbol.asyncIterator in body))
       return { status, headers, body };
-    return { status, headers: [...headers, ["X-Accel-Buffering", "no"]], body: new PulsingBody(body) };
+    return { status, headers: [...headers, ["X-Accel-Buffering", "no"]], body: new KeepaliveBody(body) };
   }
 
-  /** Reads as `GET /v2/keys` does, with the same rights. @returns the store index of what was seen. */
+  /** Walks a key with the same permission checks as `GET /v2/keys`. Returns the store index of the read. */
   async #walk(request: HttpRequest, key: string, recursive: boolean, visitor: NodeVisitor): Promise<number> {
     const access = { key, isWrite: false, recursive };
     if (!(await this.#deps.guard.mayAccess(request.header("authorization"), access, request))) {

@@ -1,4 +1,4 @@
-// Who leads, when members contradict each other.
+// Tests which leader is reported when members disagree.
 
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
@@ -6,54 +6,56 @@ import { expect, test } from "vitest";
 import { memberStatus, parseMemberStatus, type MemberStatus } from "../../cluster/member-status.ts";
 import { ManualClock } from "../../server.test.support.ts";
 import { Stats } from "../../stats/stats.ts";
-import type { Member, MemberAnswer } from "../../server-api.ts";
+import type { Member, MemberProbeResult } from "../../server-api.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { clusterView } from "./cluster-view.ts";
 
 const IDS = ["a", "b", "c"].map(parseNodeId);
 const [A, B, C] = IDS as [NodeId, NodeId, NodeId];
-const AWAY: MemberAnswer = { isReachable: false, status: null };
-const ETCD: MemberAnswer = { isReachable: true, status: null };
+const UNREACHABLE: MemberProbeResult = { isReachable: false, status: null };
+const ETCD: MemberProbeResult = { isReachable: true, status: null };
 
-/** The server that is asked takes `known` for the leader. */
-class AskedServer extends MemoryServer {
-  readonly #answers: readonly MemberAnswer[];
+/** The queried server, which considers `known` the leader. */
+class ProbingServer extends MemoryServer {
+  readonly #answers: readonly MemberProbeResult[];
 
-  constructor(known: NodeId, answers: readonly MemberAnswer[]) {
+  constructor(known: NodeId, responses: readonly MemberProbeResult[]) {
     super(() => 0n);
     this.leader = known;
-    this.#answers = answers;
+    this.#answers = responses;
   }
 
   override members(): readonly Member[] {
     return IDS.map((id) => ({ id, name: id, peerUrls: [], clientUrls: [] }));
   }
 
-  async askMembers(): Promise<ReadonlyMap<NodeId, MemberAnswer>> {
-    return new Map(IDS.map((id, at) => [id, this.#answers[at] ?? AWAY]));
+  async memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
+    return new Map(IDS.map((id, at) => [id, this.#answers[at] ?? UNREACHABLE]));
   }
 }
 
 const status: MemberStatus = memberStatus(new MemoryServer(() => 0n), 1_800_000_000_000);
-const follows = (leader: NodeId | null): MemberAnswer => ({
+const follows = (leader: NodeId | null): MemberProbeResult => ({
   isReachable: true,
   status: { ...status, leader },
 });
 
-test.each<readonly [what: string, known: NodeId, answers: readonly MemberAnswer[], leader: NodeId | null]>([
+test.each<
+  readonly [what: string, known: NodeId, responses: readonly MemberProbeResult[], leader: NodeId | null]
+>([
   ["all agree", A, [follows(A), follows(A), follows(A)], A],
-  ["one is away", A, [follows(A), follows(A), AWAY], A],
-  ["the leader is away, and nobody has missed it yet", C, [follows(C), follows(C), AWAY], null],
-  ["the leader has lost the others", A, [follows(A), AWAY, AWAY], null],
+  ["one is away", A, [follows(A), follows(A), UNREACHABLE], A],
+  ["the leader is away, and nobody has missed it yet", C, [follows(C), follows(C), UNREACHABLE], null],
+  ["the leader has lost the others", A, [follows(A), UNREACHABLE, UNREACHABLE], null],
   ["an old leader does not know of the new one", A, [follows(A), follows(B), follows(B)], B],
   ["they are choosing", A, [follows(null), follows(null), follows(A)], null],
   ["a member of etcd leads", B, [follows(B), ETCD, follows(B)], B],
   ["all others are members of etcd", B, [follows(B), ETCD, ETCD], B],
-])("%s", async (_, known, answers, leader) => {
-  expect((await clusterView(new AskedServer(known, answers))).leader).toBe(leader);
+])("%s", async (_, known, responses, leader) => {
+  expect((await clusterView(new ProbingServer(known, responses))).leader).toBe(leader);
 });
 
-test("how quickly a member answers its leader is what a probe took, not how soon a message had left", () => {
+test("reports the probe round trip as follower latency, not the send time", () => {
   class Leader extends MemoryServer {
     override raftStatus(): ReturnType<MemoryServer["raftStatus"]> {
       const alone = super.raftStatus();
@@ -72,7 +74,7 @@ test("how quickly a member answers its leader is what a probe took, not how soon
   expect([followers?.[B]?.latencyMs, followers?.[C]?.latencyMs]).toStrictEqual([250, null]);
 });
 
-test("a status that cannot be read is none, and one of a later release may have more in it", () => {
+test("rejects a malformed status and ignores unknown fields", () => {
   expect(parseMemberStatus(JSON.stringify({ ...status, more: 1 }))).toEqual(status);
   expect(parseMemberStatus("{}")).toBeNull();
   expect(parseMemberStatus("<html>")).toBeNull();

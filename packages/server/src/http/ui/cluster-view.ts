@@ -1,33 +1,34 @@
-// How the cluster is, for people: each member in its own words, and who leads if a majority says so.
+// Cluster status for the console: each member's own report, and the leader if a majority agrees on one.
 
 import type { NodeId } from "@kv/raft";
 import { memberStatus } from "../../cluster/member-status.ts";
-import type { MemberAnswer, Server } from "../../server-api.ts";
+import type { MemberProbeResult, Server } from "../../server-api.ts";
 
-/** What `/ui/api/cluster` tells. */
+/** The response of `/ui/api/cluster`. */
 export interface ClusterView {
   readonly clusterId: string;
-  /** The member that was asked. */
+  /** The member that served the request. */
   readonly answeredBy: NodeId;
-  /** Null when nobody leads: no write succeeds then. */
+  /** null if there is no leader, in which case writes fail. */
   readonly leader: NodeId | null;
-  /** Of this member's clients. */
+  /** Number of watchers on this member. */
   readonly watchers: number;
-  readonly members: readonly (MemberAnswer & {
+  readonly members: readonly (MemberProbeResult & {
     readonly id: NodeId;
     readonly name: string;
     readonly clientUrls: readonly string[];
-    /** Only of one without a vote. */
+    /** Set only for a learner. */
     readonly isLearner?: true;
   })[];
 }
 
-/** Asks the members, or tells of this one alone where it has no way to ask. */
+/** Queries all members, or reports only this member if the server cannot query its peers. */
 export async function clusterView(server: Server): Promise<ClusterView> {
-  const answers = (await server.askMembers?.()) ?? new Map([[server.id, ownAnswer(server)]]);
+  const responses =
+    (await (server.memberStatuses?.() ?? server.askMembers?.())) ?? new Map([[server.id, ownStatus(server)]]);
   const learners = server.learners?.() ?? [];
   const members = server.members().map(({ id, name, clientUrls }) => {
-    const { isReachable, status } = answers.get(id) ?? { isReachable: false, status: null };
+    const { isReachable, status } = responses.get(id) ?? { isReachable: false, status: null };
     return {
       id,
       name,
@@ -46,14 +47,17 @@ export async function clusterView(server: Server): Promise<ClusterView> {
   };
 }
 
-function ownAnswer(server: Server): MemberAnswer {
+function ownStatus(server: Server): MemberProbeResult {
   return { isReachable: true, status: memberStatus(server, Date.now()) };
 }
 
-/** Members name a leader that is gone until they miss it, and one that was cut off takes itself for the leader. */
+/**
+ * Finds the leader by majority. Followers report a dead leader until they time out, and a partitioned leader
+ * still reports itself.
+ */
 function leaderOf(known: NodeId, members: ClusterView["members"]): NodeId | null {
   const leads = ({ id }: { readonly id: NodeId }): boolean => {
-    // Members of etcd do not tell whom they follow: as long as they answer, they are taken to agree with this one.
+    // etcd members do not report their leader, so reachable ones are assumed to agree with this member.
     const followers = members.filter(({ isReachable, status }) =>
       status === null ? isReachable && id === known : status.leader === id,
     );

@@ -1,26 +1,28 @@
-// The built console: a few files that are packed once, when they are built, and sent as they are.
+// Serves the web console's static files, which are compressed at build time.
 
 import { gunzipSync } from "node:zlib";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { methodNotAllowed, notFound } from "../responses.ts";
 
-/** A page that people look at keys and members with, and what they may do with it. */
+/** Configuration of the web console. */
 export interface Console {
-  /** Takes away what writes. It protects from slips, not from people: whoever sees the page can send requests. */
+  /**
+   * Hides the write controls. This prevents mistakes but is not access control: users can still call the API.
+   */
   readonly isReadOnly: boolean;
-  /** Reads the files; called with the first visit and, after a failure, again. */
+  /** Loads the files. Called on the first request, and again after a failure. */
   readonly load: () => Promise<ConsoleFiles>;
 }
 
-/** What a build of the console consists of. */
+/** The files of a console build. */
 export interface ConsoleFiles {
-  /** Another one for each build. */
+  /** Unique build ID. */
   readonly build: string;
-  /** Packed with gzip, by name: `index.html`. */
+  /** Gzipped contents by file name, such as `index.html`. */
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
-/** Names the build that answers, so that a page of another one can ask to be loaded again. */
+/** Header with the server's build ID, which lets a page from another build prompt for a reload. */
 export const BUILD_HEADER = "X-Kv-Console";
 
 const START_PAGE = "index.html";
@@ -33,7 +35,7 @@ const TYPES: ReadonlyMap<string, string> = new Map([
   ["txt", "text/plain; charset=utf-8"],
 ]);
 
-/** Nothing from elsewhere, nothing inline, and no other page around it. */
+/** Forbids external resources, inline code and framing. */
 export const SECURITY_HEADERS: HttpHeaders = [
   [
     "Content-Security-Policy",
@@ -46,7 +48,7 @@ export const SECURITY_HEADERS: HttpHeaders = [
   ["Cross-Origin-Resource-Policy", "same-origin"],
 ];
 
-/** Answers a request for a file; `name` is the path behind `/ui/`. */
+/** Serves a file. `name` is the path after `/ui/`. */
 export function fileResponse(
   { build, files }: ConsoleFiles,
   request: HttpRequest,
@@ -57,7 +59,7 @@ export function fileResponse(
   const type = TYPES.get(fileName.slice(fileName.lastIndexOf(".") + 1));
   if (packed === undefined || type === undefined) return notFound();
   if (request.method !== "GET" && request.method !== "HEAD") return methodNotAllowed("HEAD,GET");
-  // Weak: the same file is sent packed and unpacked.
+  // The ETag is weak because it covers both the gzipped and the plain form.
   const tag = `W/"${build}"`;
   const headers: HttpHeaders = [
     ["Content-Type", type],

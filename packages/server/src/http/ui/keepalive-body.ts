@@ -1,24 +1,24 @@
-// Keeps a body moving on which nothing may happen for hours. Proxies hold back the head of an answer until something
-// of its body comes, and cut connections that are silent; and whoever reads knows that the server is there.
+// Adds keepalive lines to a stream that may be idle for hours. Proxies withhold the headers until body data
+// arrives and close idle connections. The lines also show the client that the server is alive.
 
-type Piece = string | Uint8Array;
-type Line = IteratorResult<Piece, undefined>;
+type Chunk = string | Uint8Array;
+type Line = IteratorResult<Chunk, undefined>;
 
 const BLANK: Line = { done: false, value: "\n" };
 const END: Line = { done: true, value: undefined };
-/** Balancers wait a minute, some half of it. */
+/** Keepalive interval. Load balancers time out after 30 to 60 s. */
 const PULSE_MS = 15_000;
 
-/** A body of lines, with a blank one at once and whenever nothing else has come for a while. */
-export class PulsingBody implements AsyncIterableIterator<Piece, undefined> {
-  readonly #lines: AsyncIterator<Piece, undefined>;
+/** Wraps a body of lines, and sends a blank line first and after each idle interval. */
+export class KeepaliveBody implements AsyncIterableIterator<Chunk, undefined> {
+  readonly #lines: AsyncIterator<Chunk, undefined>;
   #hasBegun = false;
-  #isAsked = false;
-  /** What has come when a blank line had just been given in its place. */
+  #isReading = false;
+  /** A result that arrived after a blank line was returned in its place. */
   #early: (() => Promise<Line>) | null = null;
-  #give: ((outcome: () => Promise<Line>) => void) | null = null;
+  #deliver: ((outcome: () => Promise<Line>) => void) | null = null;
 
-  constructor(lines: AsyncIterable<Piece>) {
+  constructor(lines: AsyncIterable<Chunk>) {
     this.#lines = lines[Symbol.asyncIterator]();
   }
 
@@ -26,7 +26,7 @@ export class PulsingBody implements AsyncIterableIterator<Piece, undefined> {
     return this;
   }
 
-  /** At most one call at a time, as engines and `for await` do. */
+  /** Returns the next line. Calls must not overlap. */
   next(): Promise<Line> {
     const early = this.#early;
     this.#early = null;
@@ -36,13 +36,13 @@ export class PulsingBody implements AsyncIterableIterator<Piece, undefined> {
       return Promise.resolve(BLANK);
     }
     return new Promise((resolve) => {
-      const timer = setTimeout(() => this.#give?.(() => Promise.resolve(BLANK)), PULSE_MS);
-      this.#give = (outcome): void => {
+      const timer = setTimeout(() => this.#deliver?.(() => Promise.resolve(BLANK)), PULSE_MS);
+      this.#deliver = (outcome): void => {
         clearTimeout(timer);
-        this.#give = null;
+        this.#deliver = null;
         resolve(outcome());
       };
-      if (!this.#isAsked) this.#ask();
+      if (!this.#isReading) this.#read();
     });
   }
 
@@ -51,12 +51,12 @@ export class PulsingBody implements AsyncIterableIterator<Piece, undefined> {
     return END;
   }
 
-  #ask(): void {
-    this.#isAsked = true;
+  #read(): void {
+    this.#isReading = true;
     const take = (outcome: () => Promise<Line>): void => {
-      this.#isAsked = false;
-      if (this.#give === null) this.#early = outcome;
-      else this.#give(outcome);
+      this.#isReading = false;
+      if (this.#deliver === null) this.#early = outcome;
+      else this.#deliver(outcome);
     };
     this.#lines.next().then(
       (line) => take(() => Promise.resolve(line)),

@@ -1,36 +1,36 @@
-// Finds a text in keys and values, at any depth.
+// Recursive text search in key names and values.
 
 import type { NodeVisitor } from "./walk.ts";
 
-/** More than anybody reads. */
+/** Maximum number of hits returned. */
 const HIT_LIMIT = 100;
-/** Characters shown on both sides of a hit in a value. */
+/** Characters of context on each side of a match in a value. */
 const AROUND_UNITS = 60;
 
-/** A key that has the text in its name or in its value. */
+/** A key whose name or value matches. */
 export interface Hit {
   readonly key: string;
   readonly dir: boolean;
-  /** The value around the text; null when it was found in the name. */
+  /** The match with its context, or null if the name matched. */
   readonly around: readonly [before: string, found: string, after: string] | null;
 }
 
-/** Looks for a text; capital letters matter only when the text has some. */
+/** Searches for a string. The search is case-sensitive only if it contains upper case. */
 export class Search implements NodeVisitor {
   readonly hits: Hit[] = [];
   readonly #pattern: RegExp;
-  /** The names of the directories that are open, joined. */
+  /** Path prefixes of the open directories. */
   readonly #prefixes: string[] = [];
   readonly #root: string;
   #hasMore = false;
 
-  /** `root`: the key of the directory that is searched, "" for all. */
+  /** `root` is the directory to search, or "" for all keys. */
   constructor(text: string, root: string) {
     this.#root = root;
     this.#pattern = new RegExp(literal(text), text === text.toLowerCase() ? "i" : "");
   }
 
-  /** Whether there may be more than the hits that are kept. */
+  /** Whether the hit limit was exceeded. */
   get hasMore(): boolean {
     return this.#hasMore;
   }
@@ -66,7 +66,7 @@ export class Search implements NodeVisitor {
   }
 }
 
-/** A pattern that matches this text only. */
+/** Escapes a string for use in a regular expression. */
 function literal(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 }

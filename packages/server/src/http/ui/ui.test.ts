@@ -1,4 +1,4 @@
-// The console as browsers ask for it: its files, and what they ask for.
+// Tests the console's static files and private API.
 
 import { gzipSync } from "node:zlib";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
@@ -41,7 +41,7 @@ const as = (name: string, password = "pw"): Record<string, string> => ({
   authorization: `Basic ${btoa(`${name}:${password}`)}`,
 });
 
-test("the page is sent packed, once for each build, and nothing may be loaded into it from elsewhere", async () => {
+test("serves the page gzipped, with an ETag and a strict CSP", async () => {
   const packed = await get("/ui/", { "accept-encoding": "br, gzip;q=0.5" });
 
   expect(packed).toMatchObject({ status: 200, body: files.get("index.html") });
@@ -55,7 +55,7 @@ test("the page is sent packed, once for each build, and nothing may be loaded in
 });
 
 test.each([undefined, "br", "gzip;q=0", "gzip; q=0.0, br"])(
-  "a client that accepts %s gets the page unpacked",
+  "serves the page uncompressed for Accept-Encoding %s",
   async (accepted) => {
     const response = await get("/ui/", accepted === undefined ? {} : { "accept-encoding": accepted });
 
@@ -64,7 +64,7 @@ test.each([undefined, "br", "gzip;q=0", "gzip; q=0.0, br"])(
   },
 );
 
-test("other paths and methods are refused as everywhere", async () => {
+test("rejects unknown paths and methods", async () => {
   expect((await get("/ui")).status).toBe(301);
   expect((await get("/ui/nothing.js")).status).toBe(404);
   expect((await get("/ui/api/nothing")).status).toBe(404);
@@ -73,27 +73,27 @@ test("other paths and methods are refused as everywhere", async () => {
   expect((await handler(fakeRequest("PUT", "/ui/api/names/a"))).status).toBe(405);
 });
 
-test("without a console nothing is there", async () => {
+test("returns 404 if the console is disabled", async () => {
   handler = clientHandler(server, { now: () => 0n, logger: silentLogger });
 
   for (const url of ["/ui", "/ui/", "/ui/api/me"]) expect((await get(url)).status).toBe(404);
 });
 
-test("files that could not be read are tried again at the next visit", async () => {
+test("retries loading the files after a failure", async () => {
   load.mockRejectedValueOnce(new Error("EMFILE"));
 
   expect((await get("/ui/")).status).toBe(500);
   expect((await get("/ui/")).status).toBe(200);
 });
 
-test("each answer names the build, and is kept nowhere", async () => {
+test("API responses carry the build ID and are not cacheable", async () => {
   const response = await get("/ui/api/names/");
 
   expect(headerOf(response, "X-Kv-Console")).toBe("b1");
   expect(headerOf(response, "Cache-Control")).toBe("no-store");
 });
 
-test("a directory is a list of names, whatever their bytes are; a file has none", async () => {
+test("lists names with arbitrary bytes, and none for a file", async () => {
   await put("/v2/keys/d/%FF%C3%BC", "value=1");
   await put("/v2/keys/d/sub/x", "value=1");
   await put("/v2/keys/d/_hidden", "value=1");
@@ -107,7 +107,7 @@ test("a directory is a list of names, whatever their bytes are; a file has none"
   expect((await get("/ui/api/names/nothing")).status).toBe(404);
 });
 
-test("a large directory is listed and counted as a small one", async () => {
+test("lists, counts and searches a large directory", async () => {
   for (let i = 0; i < 5_000; i++)
     server.store.set(`/1/d/${i % 50}/${i}`, { dir: false, value: "v", expiration: null, refresh: false });
   await put("/v2/keys/e/f/g", "value=1");
@@ -127,7 +127,7 @@ test("a large directory is listed and counted as a small one", async () => {
   });
 });
 
-test("a text is found in names and values, and capital letters count when there are some", async () => {
+test("searches names and values with smart case", async () => {
   await put("/v2/keys/a/Timeout", "value=1");
   await put("/v2/keys/b", "value=the+timeout+(ms)");
   await put("/v2/keys/timeouts/x", "value=1");
@@ -147,7 +147,7 @@ test("a text is found in names and values, and capital letters count when there 
   expect((await get("/ui/api/find/?text=")).status).toBe(400);
 });
 
-test("a value is downloaded byte by byte, and never shown by the browser itself", async () => {
+test("serves a raw value as an attachment", async () => {
   await put("/v2/keys/b", "value=%FF%00%3Cscript%3E");
   await put("/v2/keys/d/x", "value=1");
 
@@ -157,7 +157,7 @@ test("a value is downloaded byte by byte, and never shown by the browser itself"
   expect((await get("/ui/api/value/d")).status).toBe(403);
 });
 
-test("who may not read a key with /v2 may not read it here", async () => {
+test("enforces the same permissions as /v2", async () => {
   await put("/v2/keys/config/a", "value=1");
   await put("/v2/keys/secret/a", "value=1");
   await send("/v2/auth/users/root", { user: "root", password: "pw" });
@@ -185,7 +185,7 @@ test("who may not read a key with /v2 may not read it here", async () => {
   }
 });
 
-test("changes come through proxies: something is sent at once, and while nothing happens", async () => {
+test("a watch sends keepalive lines immediately and while idle", async () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   await put("/v2/keys/d/a", "value=1");
@@ -210,18 +210,18 @@ test("changes come through proxies: something is sent at once, and while nothing
   expect(server.storeStats().watchers).toBe(0);
 });
 
-test("a search ends when nobody waits for it, and what it has seen does not pass for all", async () => {
+test("an aborted walk returns an error instead of a partial result", async () => {
   for (let i = 0; i < 50_000; i++)
     server.store.set(`/1/d/${i}`, { dir: false, value: "v", expiration: null, refresh: false });
   const client = new AbortController();
   const request: HttpRequest = fakeRequest("GET", "/ui/api/count/", { signal: client.signal });
-  const answer = handler(request);
+  const reply = handler(request);
   client.abort();
 
-  expect((await answer).status).toBe(500);
+  expect((await reply).status).toBe(500);
 });
 
-test("a member that knows no others tells of itself", async () => {
+test("a member without peers reports itself", async () => {
   expect(await json("/ui/api/cluster")).toMatchObject({
     clusterId: server.clusterId,
     leader: server.id,

@@ -1,4 +1,4 @@
-// /ui: the console, a page for people, and what it asks for.
+// HTTP handler for /ui: the web console and its API.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { internalError } from "../responses.ts";
@@ -8,7 +8,7 @@ import type { Server } from "../../server-api.ts";
 
 const API = "api/";
 
-/** The handler of `/ui/` and everything below. The files are read with the first visit. */
+/** Serves `/ui/` and all paths under it. Loads the files on the first request. */
 export function uiHandler(
   server: Server,
   console: Console,
@@ -16,7 +16,7 @@ export function uiHandler(
 ): HttpHandler {
   const api = new ConsoleApi(server, { ...deps, isReadOnly: console.isReadOnly });
   let loading: Promise<ConsoleFiles> | null = null;
-  const answer = async (request: HttpRequest): Promise<HttpResponse> => {
+  const serve = async (request: HttpRequest): Promise<HttpResponse> => {
     const name = request.path.slice("/ui/".length);
     let files: ConsoleFiles;
     try {
@@ -24,20 +24,26 @@ export function uiHandler(
       files = await loading;
     } catch (error) {
       loading = null;
-      deps.logger.error("the files of the console cannot be read", { error: String(error) });
+      deps.logger.error("cannot read console files", {
+        code: "console-files-unreadable",
+        error: String(error),
+      });
       return internalError();
     }
     return name.startsWith(API)
       ? api.handle(request, name.slice(API.length), [[BUILD_HEADER, files.build]])
       : fileResponse(files, request, name);
   };
-  return (request) => (request.path === "/ui" ? TO_START_PAGE : answer(request));
+  return (request) => (request.path === "/ui" ? TO_START_PAGE : serve(request));
 }
 
-/** Without a host: a proxy in front may have another name, and other paths before this one. */
+/** A relative redirect, because a reverse proxy may use another host name or path prefix. */
 const TO_START_PAGE: HttpResponse = { status: 301, headers: [["Location", "ui/"]], body: null };
 
-/** What needs no state of the cluster: the files, and how the members are, which one asks when they are not well. */
-export function isAlwaysAnswered(path: string): boolean {
+/**
+ * Reports whether a path is served before the member is ready: static files and the cluster status, which is
+ * needed most during an outage.
+ */
+export function isAlwaysServed(path: string): boolean {
   return path.startsWith("/ui") && (path === "/ui/api/cluster" || !path.startsWith("/ui/api/"));
 }

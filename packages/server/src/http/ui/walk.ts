@@ -1,5 +1,5 @@
-// Looks at what a read gives, node by node. A large directory is walked a slice a turn of the event loop, and several
-// take turns, so that a search in a million keys holds nobody up.
+// Visits the nodes of a read. Large directories are walked round-robin, one slice per event-loop iteration,
+// so that searching a million keys does not block other requests.
 
 import {
   ErrorCode,
@@ -10,31 +10,31 @@ import {
   type StoreEvent,
 } from "@kv/store";
 
-/** Receives files and directories; the directory that was asked for comes first, with the name "". */
+/** Visits files and directories. The requested node comes first, with the name "". */
 export interface NodeVisitor {
   /** `value` is null for a directory. */
   node(name: string, value: string | null): void;
-  /** The end of the directory entered last. */
+  /** Called at the end of the current directory. */
   leave?(): void;
-  /** Asked between slices: whether what was found is enough. */
+  /** Polled between slices. Returns true to stop early. */
   isDone?(): boolean;
 }
 
-const GIVEN_UP = "the connection was given up before all keys were seen";
+const ABORTED_MESSAGE = "the connection closed before all keys were read";
 
-/** Walks reads, one slice of one of them in each turn. */
+/** Runs one slice of one walk per event-loop iteration. */
 export class Walker {
   readonly #defer: (callback: () => void) => void;
-  #lastTurn: Promise<void> = Promise.resolve();
+  #lastYield: Promise<void> = Promise.resolve();
 
   constructor(defer: (callback: () => void) => void = setImmediate) {
     this.#defer = defer;
   }
 
   /**
-   * Resolves when all was seen, or the visitor has enough.
+   * Resolves when all nodes were visited or the visitor is done.
    *
-   * @throws {EtcdError} 300 when the client is gone or this server stops: whoever still reads must not take a part for all.
+   * @throws {EtcdError} 300 on disconnect or shutdown, so that a partial result does not look complete.
    */
   async walk(read: StoreEvent | Listing, visitor: NodeVisitor, signal: AbortSignal): Promise<void> {
     if (!("slices" in read)) {
@@ -48,19 +48,19 @@ export class Walker {
     };
     for (const _ of read.slices(sink)) {
       if (visitor.isDone?.() === true) return;
-      if (signal.aborted) throw new EtcdError(ErrorCode.RaftInternal, GIVEN_UP, 0);
-      await this.#turn();
+      if (signal.aborted) throw new EtcdError(ErrorCode.RaftInternal, ABORTED_MESSAGE, 0);
+      await this.#yield();
     }
   }
 
-  #turn(): Promise<void> {
-    const turn = this.#lastTurn.then(() => new Promise<void>((resolve) => this.#defer(resolve)));
-    this.#lastTurn = turn;
-    return turn;
+  #yield(): Promise<void> {
+    const yielded = this.#lastYield.then(() => new Promise<void>((resolve) => this.#defer(resolve)));
+    this.#lastYield = yielded;
+    return yielded;
   }
 }
 
-/** What was copied at once is small, and no deeper than paths may be. */
+/** Recursion is safe here: an eagerly copied tree is small and has limited depth. */
 function visitExtern(node: NodeExtern, name: string, visitor: NodeVisitor): void {
   if (!node.dir) {
     visitor.node(name, node.value ?? "");

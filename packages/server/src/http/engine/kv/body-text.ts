@@ -1,22 +1,22 @@
-// The pieces of a body as one text. Hot path.
+// Joins the chunks of a request body into one string. Hot path.
 
-/** Longer bodies are rare, and not worth keeping room for. */
-const ROOM_MAX_BYTES = 1024 * 1024;
+/** Maximum size of the scratch buffer. Larger bodies are too rare to keep memory for. */
+const SCRATCH_MAX_BYTES = 1024 * 1024;
 
-// Fresh memory is what joining 64 KB costs most: the system hands it out page by page, and the collector has to
-// find it again. So pieces are joined in the same room each time; the text that is made of them has its own.
-let room = Buffer.allocUnsafeSlow(128 * 1024);
+// Reused scratch buffer. Allocation dominates the cost of joining 64 KB, through page faults and garbage
+// collection. Reuse is safe because the resulting string is a copy.
+let scratch = Buffer.allocUnsafeSlow(128 * 1024);
 
-/** All pieces as a text of one character per byte. */
-export function joinLatin1(pieces: readonly Buffer[]): string {
-  const [first] = pieces;
+/** Joins the chunks into a string with one character per byte. */
+export function joinLatin1(chunks: readonly Buffer[]): string {
+  const [first] = chunks;
   if (first === undefined) return "";
-  if (pieces.length === 1) return first.toString("latin1");
+  if (chunks.length === 1) return first.toString("latin1");
   let size = 0;
-  for (const piece of pieces) size += piece.length;
-  if (size > ROOM_MAX_BYTES) return Buffer.concat(pieces, size).toString("latin1");
-  if (size > room.length) room = Buffer.allocUnsafeSlow(Math.min(2 * size, ROOM_MAX_BYTES));
+  for (const chunk of chunks) size += chunk.length;
+  if (size > SCRATCH_MAX_BYTES) return Buffer.concat(chunks, size).toString("latin1");
+  if (size > scratch.length) scratch = Buffer.allocUnsafeSlow(Math.min(2 * size, SCRATCH_MAX_BYTES));
   let end = 0;
-  for (const piece of pieces) end += piece.copy(room, end);
-  return room.toString("latin1", 0, size);
+  for (const chunk of chunks) end += chunk.copy(scratch, end);
+  return scratch.toString("latin1", 0, size);
 }

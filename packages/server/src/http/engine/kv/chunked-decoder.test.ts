@@ -5,7 +5,7 @@ import { CHUNK_EXTENSIONS_MAX_BYTES, TRAILERS_MAX_BYTES } from "../limits.ts";
 
 interface Decoded {
   readonly data: string;
-  /** Everything behind the body; null: not chunks. */
+  /** The input after the body, or null if the encoding is malformed. */
   readonly rest: string | null;
   readonly isDone: boolean;
 }
@@ -16,9 +16,9 @@ function decode(text: string, sizes: readonly number[] = [text.length]): Decoded
   const decoder = new ChunkedDecoder();
   let data = "";
   let at = 0;
-  for (let turn = 0; at < bytes.length && !decoder.isDone; turn++) {
-    const portion = bytes.subarray(at, at + (sizes[turn] ?? 1));
-    const used = decoder.decode(portion, 0, (piece) => (data += piece.toString("latin1")));
+  for (let iteration = 0; at < bytes.length && !decoder.isDone; iteration++) {
+    const portion = bytes.subarray(at, at + (sizes[iteration] ?? 1));
+    const used = decoder.decode(portion, 0, (part) => (data += part.toString("latin1")));
     if (used === MALFORMED) return { data, rest: null, isDone: decoder.isDone };
     at += used;
   }
@@ -33,7 +33,7 @@ test.each([
   ["extensions", "3;a=b;c=d\r\nabc\r\n0;x\r\n\r\n", "abc"],
   ["trailers", "3\r\nabc\r\n0\r\nA: b\r\nC: d\r\n\r\n", "abc"],
   ["data that looks like framing", "7\r\n0\r\n\r\n0\r\r\n0\r\n\r\n", "0\r\n\r\n0\r"],
-])("%s: decoded, byte by byte too, and what follows is left", (_name, body, data) => {
+])("decodes %s, also byte by byte, and leaves the remaining input", (_name, body, data) => {
   const expected = { data, rest: "GET /", isDone: true };
 
   expect(decode(`${body}GET /`)).toEqual(expected);
@@ -73,7 +73,7 @@ describe("malformed", () => {
   });
 });
 
-test("cut anywhere, the decoded body is the same", () => {
+test("the result does not depend on how the input is split", () => {
   const chunk = string({ unit: "binary-ascii", minLength: 1, maxLength: 40 });
   const sizes = array(integer({ min: 1, max: 9 }));
   assert(
@@ -87,7 +87,7 @@ test("cut anywhere, the decoded body is the same", () => {
   );
 });
 
-/** The same coding read off the whole text at once; null: wrong or not complete. */
+/** Reference decoder for a complete input. Returns null if it is malformed or incomplete. */
 function decodeAtOnce(text: string): Pick<Decoded, "data" | "rest"> | null {
   let data = "";
   let at = 0;
@@ -107,7 +107,7 @@ function decodeAtOnce(text: string): Pick<Decoded, "data" | "rest"> | null {
   return trailers === null ? null : { data, rest: text.slice(at + trailers[0].length) };
 }
 
-test("with any one byte changed, left out or added, a body is read as the grammar says or refused", () => {
+test("agrees with the grammar when any one byte is changed, removed or inserted", () => {
   const valid = "5;e=1\r\nhello\r\n1\r\n!\r\n0\r\nT: t\r\n\r\n";
   const bytes = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code));
   let acceptedCount = 0;

@@ -1,24 +1,19 @@
-// The chunked coding (RFC 9112 §7.1), strictly: hexadecimal sizes of at most eight digits, CR LF
-// exactly where it is due, extensions (without quotes: two readers could take them differently) and
-// trailers bounded and ignored. Hot path.
+// Strict decoder for the chunked transfer coding (RFC 9112 §7.1). Sizes have at most eight hex digits, and
+// every line must end in CRLF. Extensions and trailers are size-limited and ignored. Quoted extensions are
+// rejected because parsers could disagree about them. Hot path.
 //
 //   size ─CR LF→ data ─CR LF→ size … 0 ─CR LF→ (trailer ─CR LF→)* ─CR LF→ done
 
+import { hexValue } from "../../percent.ts";
 import { CHUNK_EXTENSIONS_MAX_BYTES, TRAILERS_MAX_BYTES } from "../limits.ts";
-import { isToken } from "./token.ts";
+import { COLON, CR, isFieldValue, isToken, LF } from "./characters.ts";
 
-/** What `decode` returns when the bytes are no chunks. */
+/** Returned by `decode` for invalid input. */
 export const MALFORMED = -1;
 
 const SIZE_DIGITS_MAX = 8;
-const TAB = 0x09;
-const LF = 0x0a;
-const CR = 0x0d;
-const BLANK = 0x20;
-const COLON = 0x3a;
 const SEMICOLON = 0x3b;
 const EQUALS = 0x3d;
-const DELETE = 0x7f;
 
 const State = {
   Size: 0,
@@ -36,28 +31,29 @@ const State = {
 } as const;
 type State = (typeof State)[keyof typeof State];
 
-/** One body in chunks. Bytes may come in any portions. */
+/** Incrementally decodes one chunked body. */
 export class ChunkedDecoder {
   #state: State = State.Size;
-  /** Of the size line first, then what is left of the data. */
+  /** The chunk size while it is parsed, then the number of data bytes remaining. */
   #size = 0;
   #digitCount = 0;
   #extensionCount = 0;
   #trailerCount = 0;
-  /** The trailer that is being read has a name. */
+  /** Whether the current trailer's name has been read. */
   #isTrailerNamed = false;
 
-  /** All of the body has been decoded. */
+  /** Whether the whole body has been decoded. */
   get isDone(): boolean {
     return this.#state === State.Done;
   }
 
   /**
-   * Takes `bytes[start, …)` as far as they belong to the body and hands its data to `sink` as views.
+   * Consumes `bytes` from `start` up to the end of the body, and passes the data to `sink` without copying.
    *
-   * @returns the offset behind the last byte taken, or `MALFORMED`; after that it must not be called again.
+   * @returns the offset after the last consumed byte, or `MALFORMED`, after which it must not be called
+   *   again.
    */
-  decode(bytes: Buffer, start: number, sink: (piece: Buffer) => void): number {
+  decode(bytes: Buffer, start: number, sink: (chunk: Buffer) => void): number {
     let at = start;
     while (at < bytes.length && this.#state !== State.Done) {
       if (this.#state === State.Data) {
@@ -73,37 +69,37 @@ export class ChunkedDecoder {
     return at;
   }
 
-  /** One byte of framing; false: it is wrong. */
+  /** Consumes one framing byte. Returns false if it is invalid. */
   #step(byte: number): boolean {
     switch (this.#state) {
       case State.Size:
         return this.#stepSize(byte);
       case State.ExtensionStart:
-        return isToken(byte) && this.#countExtension() && this.#go(State.Extension);
+        return isToken(byte) && this.#countExtension() && this.#transition(State.Extension);
       case State.Extension:
-        if (byte === CR) return this.#go(State.SizeLf);
-        if (byte === SEMICOLON) return this.#go(State.ExtensionStart);
+        if (byte === CR) return this.#transition(State.SizeLf);
+        if (byte === SEMICOLON) return this.#transition(State.ExtensionStart);
         return (byte === EQUALS || isToken(byte)) && this.#countExtension();
       case State.SizeLf:
         return byte === LF && this.#beginData();
       case State.DataCr:
-        return byte === CR && this.#go(State.DataLf);
+        return byte === CR && this.#transition(State.DataLf);
       case State.DataLf:
-        return byte === LF && this.#go(State.Size);
+        return byte === LF && this.#transition(State.Size);
       case State.TrailerStart:
         this.#isTrailerNamed = false;
-        if (byte === CR) return this.#go(State.LastLf);
+        if (byte === CR) return this.#transition(State.LastLf);
         return byte !== COLON && this.#stepTrailer(byte);
       case State.Trailer:
-        if (byte === CR) return this.#isTrailerNamed && this.#go(State.TrailerLf);
+        if (byte === CR) return this.#isTrailerNamed && this.#transition(State.TrailerLf);
         return this.#stepTrailer(byte);
       case State.TrailerLf:
-        return byte === LF && this.#go(State.TrailerStart);
+        return byte === LF && this.#transition(State.TrailerStart);
       case State.LastLf:
-        return byte === LF && this.#go(State.Done);
+        return byte === LF && this.#transition(State.Done);
       case State.Data:
       case State.Done:
-        return false; // `decode` does not come here
+        return false; // unreachable: `decode` handles these states
       default:
         return this.#state satisfies never;
     }
@@ -116,8 +112,8 @@ export class ChunkedDecoder {
       return ++this.#digitCount <= SIZE_DIGITS_MAX;
     }
     if (this.#digitCount === 0) return false;
-    if (byte === CR) return this.#go(State.SizeLf);
-    return byte === SEMICOLON && this.#go(State.ExtensionStart);
+    if (byte === CR) return this.#transition(State.SizeLf);
+    return byte === SEMICOLON && this.#transition(State.ExtensionStart);
   }
 
   #countExtension(): boolean {
@@ -126,28 +122,18 @@ export class ChunkedDecoder {
 
   #beginData(): boolean {
     this.#digitCount = 0;
-    return this.#go(this.#size === 0 ? State.TrailerStart : State.Data);
+    return this.#transition(this.#size === 0 ? State.TrailerStart : State.Data);
   }
 
   #stepTrailer(byte: number): boolean {
     this.#state = State.Trailer;
-    const isValid = this.#isTrailerNamed ? isText(byte) : byte === COLON || isToken(byte);
+    const isValid = this.#isTrailerNamed ? isFieldValue(byte) : byte === COLON || isToken(byte);
     if (byte === COLON) this.#isTrailerNamed = true;
     return isValid && ++this.#trailerCount <= TRAILERS_MAX_BYTES;
   }
 
-  #go(state: State): true {
+  #transition(state: State): true {
     this.#state = state;
     return true;
   }
-}
-
-function isText(byte: number): boolean {
-  return byte >= BLANK ? byte !== DELETE : byte === TAB;
-}
-
-function hexValue(byte: number): number {
-  if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
-  const small = byte | 0x20;
-  return small >= 0x61 && small <= 0x66 ? small - 0x61 + 10 : -1;
 }

@@ -9,7 +9,7 @@ class Item {
   }
 }
 
-test("who is late expires once, at the first look behind the deadline; who is cleared does not", () => {
+test("expires an item once, at the first sweep after its deadline, unless it was cleared", () => {
   const clock = new ManualClock();
   const deadlines = new Deadlines(clock);
   const [early, late, cleared] = [new Item(), new Item(), new Item()];
@@ -27,7 +27,7 @@ test("who is late expires once, at the first look behind the deadline; who is cl
   expect([early.expiredCount, late.expiredCount, cleared.expiredCount]).toEqual([1, 1, 0]);
 });
 
-test("any number of deadlines needs one timer, and none needs none", () => {
+test("uses one timer for all deadlines, and none when empty", () => {
   const clock = new ManualClock();
   const deadlines = new Deadlines(clock);
   const items = Array.from({ length: 1_000 }, () => new Item());
@@ -39,7 +39,7 @@ test("any number of deadlines needs one timer, and none needs none", () => {
   expect(clock.timerCount).toBe(0);
 });
 
-test("an item that asks for more time gets it", () => {
+test("an expiring item can set a new deadline", () => {
   const clock = new ManualClock();
   const deadlines = new Deadlines(clock);
   let leftCount = 2;
@@ -58,7 +58,7 @@ test("an item that asks for more time gets it", () => {
   expect(deadlines.has(item)).toBe(false);
 });
 
-test("closing forgets items and stops the timer", () => {
+test("close removes all items and stops the timer", () => {
   const clock = new ManualClock();
   const deadlines = new Deadlines(clock);
   const item = new Item();

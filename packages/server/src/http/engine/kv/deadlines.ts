@@ -1,18 +1,18 @@
-// The deadlines of all connections of a listener, with one timer for all of them: it runs only while
-// something waits, and is as exact as a time limit in minutes has to be.
+// Tracks the deadlines of a listener's connections with a single coarse timer, which is precise enough for
+// these timeouts. The timer runs only while a deadline is set.
 
 import type { Clock } from "../../../clock.ts";
 
-/** From one look at the deadlines to the next. */
+/** Interval between deadline checks. */
 export const SWEEP_INTERVAL_MS = 250;
 
-/** Something with at most one deadline. */
+/** An object with at most one deadline. */
 export interface Expiring {
-  /** The deadline has passed; it is cleared already. */
+  /** Called after the deadline has passed and been cleared. */
   expire(): void;
 }
 
-/** Who has to be done by when. Nothing is registered for a request that comes in one piece. */
+/** A set of deadlines. A request that arrives in a single read never registers one. */
 export class Deadlines {
   readonly #clock: Pick<Clock, "now" | "after">;
   readonly #deadlines = new Map<Expiring, number>();
@@ -26,7 +26,7 @@ export class Deadlines {
     return this.#deadlines.has(item);
   }
 
-  /** Replaces the item's deadline, if it has one. */
+  /** Sets the item's deadline, replacing any previous one. */
   set(item: Expiring, delayMs: number): void {
     this.#deadlines.set(item, this.#clock.now() + delayMs);
     this.#cancelSweep ??= this.#clock.after(SWEEP_INTERVAL_MS, this.#sweep);
@@ -36,7 +36,7 @@ export class Deadlines {
     this.#deadlines.delete(item);
   }
 
-  /** Forgets everything. */
+  /** Removes all deadlines and stops the timer. */
   close(): void {
     this.#deadlines.clear();
     this.#cancelSweep?.();

@@ -1,15 +1,15 @@
-// A request and what is still to be done about it: the answer's form, and its source while it streams.
+// Per-request state: how to frame the response, and the body source while it streams.
 
-import { HttpBodyError, ListenerClosingError, type HttpResponse } from "@kv/rafthttp/http";
-import type { AnswerForm } from "./answer.ts";
+import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
+import type { ResponseFormat } from "./response-writer.ts";
 import type { KvRequest } from "./kv-request.ts";
 import type { RequestHead } from "./request-head.ts";
-import { isStream, type StreamBody } from "../response-body.ts";
+import { stopSource, type StreamBody } from "../response-body.ts";
 
 type Source = AsyncIterator<Uint8Array | string>;
 
-/** One request on its way to its answer. */
-export class Exchange implements AnswerForm {
+/** One request and its pending response. */
+export class Exchange implements ResponseFormat {
   readonly request: KvRequest;
   readonly head: RequestHead;
   readonly isHead: boolean;
@@ -25,41 +25,31 @@ export class Exchange implements AnswerForm {
     this.isKeepAlive = head.isKeepAlive;
   }
 
-  /** The answer comes as it is made, and ends only when its source or its reader does. */
+  /** Whether the response is a stream, which ends only when its source ends or the client disconnects. */
   get isStreaming(): boolean {
     return this.#source !== null;
   }
 
-  /** Opens the source of a streaming answer. */
+  /** Opens the source of a streaming response. */
   open(body: StreamBody): Source {
     this.#source = body[Symbol.asyncIterator]();
     return this.#source;
   }
 
-  /** Nobody waits for the answer any more; its source is told, if it has one. */
+  /** Aborts the request and stops the source, if any. */
   abort(reason: string): void {
     this.request.abort(new HttpBodyError("aborted", reason));
     this.stop();
   }
 
-  /** The listener closes: an answer is still given, but a source is told that nobody listens. */
+  /** Signals that the listener is closing. A pending response is still sent, but a stream is stopped. */
   close(): void {
     this.request.abort(new ListenerClosingError());
     this.stop();
   }
 
-  /** Tells the source that nobody listens. */
+  /** Stops the source, if any. */
   stop(): void {
-    if (this.#source !== null) stop(this.#source);
+    if (this.#source !== null) stopSource(this.#source);
   }
-}
-
-/** Lets go of a response that comes too late to be sent. */
-export function discard(response: HttpResponse): void {
-  if (isStream(response.body)) stop(response.body[Symbol.asyncIterator]());
-}
-
-function stop(source: Source): void {
-  // A source that fails while it is told to stop has nobody left to tell.
-  source.return?.().catch(() => undefined);
 }

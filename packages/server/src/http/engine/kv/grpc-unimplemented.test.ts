@@ -21,16 +21,16 @@ async function start() {
   return { listener, warnings };
 }
 
-test("a client of the v3 API hears in its own protocol that there is none, and the log has a line", async () => {
+test("responds to a v3 client with gRPC UNIMPLEMENTED and logs a warning", async () => {
   const { listener, warnings } = await start();
   const session = connect(listener.url);
   const calls = Array.from({ length: 3 }, () => session.request(CALL));
 
-  const answers = await Promise.all(calls.map(async (call) => (await once(call, "response"))[0]));
+  const responses = await Promise.all(calls.map(async (call) => (await once(call, "response"))[0]));
   const ping = await new Promise((resolve) => session.ping((error) => resolve(error)));
 
-  for (const answer of answers) {
-    expect(answer).toMatchObject({
+  for (const response of responses) {
+    expect(response).toMatchObject({
       ":status": 200,
       "content-type": "application/grpc",
       "grpc-status": "12",
@@ -38,14 +38,14 @@ test("a client of the v3 API hears in its own protocol that there is none, and t
     });
   }
   expect(ping).toBeNull();
-  expect(warnings).toEqual(["a client asks for the v3 API, which is not here"]);
+  expect(warnings).toEqual(["rejected v3 API request"]);
 
   const closed = once(session, "close");
   await listener.close();
   await closed;
 });
 
-test("frames may come in any portions; what is none ends the connection", async () => {
+test("accepts frames split at any point and closes the connection on invalid input", async () => {
   const { listener } = await start();
   await using connection = await RawConnection.open(listener.url);
   const acknowledged = "\0\0\0\x04\x01\0\0\0\0";
@@ -69,7 +69,7 @@ test.each([
   ],
   ["another frame", "\0\0\0\x06\0\0\0\0\0"],
   ["a frame that is too long", "\x01\0\0\x04\0\0\0\0\0"],
-])("HTTP/2 that begins with %s is refused as any other version", async (_name, frames) => {
+])("returns 505 for HTTP/2 that starts with %s", async (_name, frames) => {
   const { listener, warnings } = await start();
   await using connection = await RawConnection.open(listener.url);
 

@@ -1,17 +1,17 @@
-// What a client of etcd's v3 API hears. It speaks gRPC, and takes an answer of HTTP/1.1 for a server that is down: it asks
-// again until its time is up, and etcdctl does so unless ETCDCTL_API=2 is set. So it is told in its own protocol, of which
-// this needs five kinds of frames (RFC 9113 section 6) and one answer to everything.
+// Responds to etcd v3 clients with the gRPC status UNIMPLEMENTED. A gRPC client treats an HTTP/1.1 response
+// as an unavailable server and retries until it times out, as etcdctl does without ETCDCTL_API=2. This file
+// implements just enough of HTTP/2 (RFC 9113 section 6) to send one fixed response to every call.
 
 import type { Duplex } from "node:stream";
 
-/** How a connection of HTTP/2 begins. */
+/** The HTTP/2 connection preface. */
 const PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 
 const REASON = "there is only etcd's v2 API here: for etcdctl set ETCDCTL_API=2";
 const UNIMPLEMENTED = "12";
 
 const HEAD_BYTES = 9;
-/** A client may not send longer frames unless it was told so. */
+/** The default SETTINGS_MAX_FRAME_SIZE, which a client must not exceed. */
 const PAYLOAD_MAX_BYTES = 16_384;
 
 const HEADERS = 1;
@@ -26,8 +26,8 @@ const END_STREAM_AND_HEADERS = 0x5;
 
 const NOTHING = Buffer.alloc(0);
 
-/** `:status: 200`, which is 8 in HPACK's own table, and three fields that are written out (RFC 7541 section 6). */
-const ANSWER = Buffer.concat([
+/** `:status: 200` (index 8 in the HPACK static table) and three literal fields (RFC 7541 section 6). */
+const RESPONSE = Buffer.concat([
   Buffer.from([0x88]),
   field("content-type", "application/grpc"),
   field("grpc-status", UNIMPLEMENTED),
@@ -35,10 +35,11 @@ const ANSWER = Buffer.concat([
 ]);
 
 /**
- * Whether a connection begins as those of etcd's clients do: with settings that do not mention pushes. Others do, among
- * them a gateway that looks for etcd 3. It would take the answer for etcd's, and not go on to its next endpoint.
+ * Reports whether a connection starts like an etcd v3 client, whose SETTINGS frame omits ENABLE_PUSH. Other
+ * clients send that setting, including a gateway that probes for etcd 3. The gateway would mistake our
+ * response for etcd's and not try its next endpoint.
  *
- * @returns null when more has to come first.
+ * @returns null if more input is needed.
  */
 export function isV3Client(bytes: Buffer): boolean | null {
   if (!bytes.subarray(0, PREFACE.length).equals(PREFACE)) return false;
@@ -52,19 +53,21 @@ export function isV3Client(bytes: Buffer): boolean | null {
   return true;
 }
 
-/** Refuses every call on one connection. */
-export class V3Refusal {
+/** Rejects every gRPC call on one connection. */
+export class GrpcUnimplemented {
   readonly #socket: Duplex;
   #rest: Buffer = NOTHING;
 
-  /** `bytes`: how the connection began, as `isV3Client` has seen it. */
+  /** `bytes` is the input that `isV3Client` accepted. */
   constructor(socket: Duplex, bytes: Buffer) {
     this.#socket = socket;
     this.#write(SETTINGS, 0, 0, NOTHING);
     this.read(bytes.subarray(PREFACE.length));
   }
 
-  /** Takes what follows, in any portions. Who sends no frames, or does not read the answers, is cut off. */
+  /**
+   * Consumes more input. Disconnects a client that sends an oversized frame or does not read the responses.
+   */
   read(chunk: Buffer): void {
     let bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     while (bytes.length >= HEAD_BYTES) {
@@ -74,16 +77,16 @@ export class V3Refusal {
         return;
       }
       if (bytes.length < end) break;
-      this.#answer(bytes.subarray(0, end));
+      this.#respond(bytes.subarray(0, end));
       bytes = bytes.subarray(end);
     }
     this.#rest = bytes;
   }
 
-  #answer(frame: Buffer): void {
+  #respond(frame: Buffer): void {
     const type = frame.readUInt8(3);
     const isAck = (frame.readUInt8(4) & ACK) !== 0;
-    if (type === HEADERS) this.#write(HEADERS, END_STREAM_AND_HEADERS, frame.readUInt32BE(5), ANSWER);
+    if (type === HEADERS) this.#write(HEADERS, END_STREAM_AND_HEADERS, frame.readUInt32BE(5), RESPONSE);
     else if (type === SETTINGS && !isAck) this.#write(SETTINGS, ACK, 0, NOTHING);
     else if (type === PING && !isAck) this.#write(PING, ACK, 0, frame.subarray(HEAD_BYTES));
   }
@@ -98,7 +101,10 @@ export class V3Refusal {
   }
 }
 
-/** Name and value are shorter than 127 bytes, so that each length is one byte. */
+/**
+ * Encodes a literal header field. Name and value must be under 127 bytes, so that each length fits in one
+ * byte.
+ */
 function field(name: string, value: string): Buffer {
   return Buffer.concat([
     Buffer.from([0, name.length]),

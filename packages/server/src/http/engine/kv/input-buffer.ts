@@ -1,32 +1,32 @@
-// Bytes that have come and are not consumed: the beginning of a head, or requests sent ahead. Usually
-// empty, or exactly what the last read brought, which is then not copied. Hot path.
+// Buffers unconsumed input: a partial head or pipelined requests. The buffer is usually empty or holds
+// exactly the last read, which is not copied. Hot path.
+
+import { CR, LF } from "./characters.ts";
 
 const NO_BYTES = Buffer.alloc(0);
-const CR = 0x0d;
-const LF = 0x0a;
 const CRLF = Buffer.from("\r\n");
 const HEAD_END = Buffer.from("\r\n\r\n");
 
-/** `headEnd`: more is needed. */
+/** Returned by `headEnd` if more input is needed. */
 export const INCOMPLETE = -1;
-/** `headEnd`: a line feed stands alone, there will be no head. */
+/** Returned by `headEnd` if the head has an LF without a CR. */
 export const BARE_LINE_FEED = -2;
 
-/** A queue of bytes. Handed-out views stay valid: what was appended is never overwritten. */
+/** A byte queue. Appended bytes are never overwritten, so returned views stay valid. */
 export class InputBuffer {
   #bytes: Buffer = NO_BYTES;
   #start = 0;
   #end = 0;
-  /** Up to here no end of a head was found. */
+  /** Offset up to which the input has been searched for the end of a head. */
   #searched = 0;
-  /** The buffer that was made by `#grow`; others belong to whoever read them. */
+  /** The buffer allocated by `#grow`. Other buffers belong to the caller and must not be written. */
   #owned: Buffer = NO_BYTES;
 
   get size(): number {
     return this.#end - this.#start;
   }
 
-  /** The buffer that `start` and `headEnd` are offsets into. */
+  /** The buffer that `start` and `headEnd` index into. */
   get bytes(): Buffer {
     return this.#bytes;
   }
@@ -35,12 +35,12 @@ export class InputBuffer {
     return this.#start;
   }
 
-  /** Everything that is there. */
+  /** Returns a view of all unconsumed bytes. */
   view(): Buffer {
     return this.#bytes.subarray(this.#start, this.#end);
   }
 
-  /** Keeps `chunk`, and copies only to join it to what is there already. */
+  /** Appends `chunk`. Copies only if the buffer is not empty. */
   append(chunk: Buffer): void {
     if (this.#start === this.#end) {
       this.#bytes = chunk;
@@ -49,9 +49,8 @@ export class InputBuffer {
       this.#searched = 0;
       return;
     }
-    const size = this.size;
-    const end = this.#end + chunk.length;
-    if (!this.#hasRoomOfItsOwn(end)) this.#grow(size + chunk.length);
+    const hasCapacity = this.#owned === this.#bytes && this.#end + chunk.length <= this.#bytes.length;
+    if (!hasCapacity) this.#grow(this.size + chunk.length);
     chunk.copy(this.#bytes, this.#end);
     this.#end += chunk.length;
   }
@@ -70,15 +69,18 @@ export class InputBuffer {
     this.#owned = NO_BYTES;
   }
 
-  /** Skips one empty line in front of a request: some clients send one too many behind a body (RFC 9112 section 2.2). */
+  /**
+   * Skips one empty line before a request. Some clients send an extra CRLF after a body (RFC 9112 section
+   * 2.2).
+   */
   skipEmptyLine(): void {
     if (this.size >= 2 && this.#bytes[this.#start] === CR && this.#bytes[this.#start + 1] === LF)
       this.consume(2);
   }
 
   /**
-   * Where the empty line behind a head starts, as an offset into `bytes`; its last line's CR LF lies
-   * before that. Bytes are looked at once, however they come.
+   * Returns the offset in `bytes` of the empty line that ends the head, just after the last header's CRLF.
+   * Each byte is scanned once, however the input is split.
    */
   headEnd(): number {
     const from = Math.max(this.#start, this.#searched - HEAD_END.length + 1);
@@ -89,11 +91,7 @@ export class InputBuffer {
     return isBroken ? BARE_LINE_FEED : INCOMPLETE;
   }
 
-  #hasRoomOfItsOwn(end: number): boolean {
-    return this.#owned === this.#bytes && end <= this.#bytes.length;
-  }
-
-  /** Doubles, so that a head that comes byte by byte is not copied for every byte. */
+  /** Doubles the capacity, so that a head that arrives byte by byte is not copied for every byte. */
   #grow(size: number): void {
     const grown = Buffer.alloc(size * 2);
     this.#bytes.copy(grown, 0, this.#start, this.#end);

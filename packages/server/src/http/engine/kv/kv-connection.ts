@@ -1,21 +1,22 @@
-// One connection: heads and bodies come in, answers go out, one request at a time and in order. What a
-// client sends ahead waits, so that a read behind a write sees it, as with etcd. Hot path.
+// The state machine of one HTTP/1.1 connection. It serves one request at a time, in order. Pipelined requests
+// wait, so that a read sees a preceding write, as in etcd. Hot path.
 //
-//   reading a head ──→ answering (and reading the body) ──→ reading a head …
-//         │                        │
-//         └── refused, last answer ┴──→ ended: nothing is read, lingers until the client closes
+//   reading head ──→ responding (and reading body) ──→ reading head …
+//        │                       │
+//        └─ error, last response ┴──→ ended: discards input until the client closes
 
 import type { Socket } from "node:net";
 import type { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { Logger } from "../../../logger.ts";
-import { areSafe, writeStream, writeStreamHead, writeWhole } from "./answer.ts";
+import type { Admission } from "../admission.ts";
+import { areSafe, writeStream, writeStreamHead, writeWhole } from "./response-writer.ts";
 import { MALFORMED } from "./chunked-decoder.ts";
 import type { Deadlines, Expiring } from "./deadlines.ts";
-import type { Departures } from "./departures.ts";
+import type { WriteBatcher } from "./write-batcher.ts";
 import { BARE_LINE_FEED, INCOMPLETE, InputBuffer } from "./input-buffer.ts";
-import { discard, Exchange } from "./exchange.ts";
+import { Exchange } from "./exchange.ts";
 import { KvRequest } from "./kv-request.ts";
 import {
   BODY_STEP_BYTES,
@@ -29,39 +30,40 @@ import { Output } from "./output.ts";
 import {
   EXPECTATION_FAILED,
   INTERNAL_ERROR,
-  refusalPage,
+  errorPage,
   SERVER_OPTIONS,
-  type RefusalStatus,
-} from "./refusal.ts";
+  type ErrorStatus,
+} from "../error-pages.ts";
 import { NO_BODY, RequestBody, type BodyOwner } from "./request-body.ts";
 import { parseHead, type RequestHead } from "./request-head.ts";
-import { isStream, type StreamBody } from "../response-body.ts";
-import { Repeats } from "./repeats.ts";
-import { isV3Client, V3Refusal } from "./v3-refusal.ts";
+import { discard, isStream, type StreamBody } from "../response-body.ts";
+import { HeadCache } from "./head-cache.ts";
+import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
 
-/** What all connections of a listener share. */
+/** State shared by all connections of a listener. */
 export interface ConnectionContext {
   readonly handler: HttpHandler;
   readonly logger: Logger;
-  /** For what happens to all clients at once. */
+  /** Rate-limits warnings that many clients can trigger at the same time. */
   readonly warnings: WarningLimiter;
   readonly deadlines: Deadlines;
-  readonly departures: Departures;
-  /** True from `drain` or `close` on: answers then say that their connection ends. */
+  readonly batcher: WriteBatcher;
+  readonly admission: Admission;
+  /** Set by `drain` and `close`. Responses then carry `Connection: close`. */
   isLeaving: boolean;
-  /** True from `close` on: nothing is streamed any more. */
+  /** Set by `close`. No new streams are started. */
   isClosing: boolean;
 }
 
-/** Reads requests from a socket, asks the handler and writes its answers. */
+/** Reads requests from a socket, calls the handler and writes the responses. */
 export class KvConnection implements BodyOwner, Expiring {
   readonly #socket: Socket;
   readonly #context: ConnectionContext;
   readonly #input = new InputBuffer();
   readonly #output: Output;
-  /** The request that is being answered. */
+  /** The request being served. */
   #exchange: Exchange | null = null;
-  /** The body that is being read, perhaps longer than its answer took. */
+  /** The body being read, which may outlast its response. */
   #body: RequestBody | null = null;
   #isContinueDue = false;
   #bodyStepCount = 0;
@@ -69,22 +71,27 @@ export class KvConnection implements BodyOwner, Expiring {
   #isEnded = false;
   #isPaused = false;
   #isAdvancing = false;
-  readonly #repeats = new Repeats();
-  /** The client speaks HTTP/2: nothing is a request any more. */
-  #v3Refusal: V3Refusal | null = null;
+  /** The next request is in `#input` and waits for admission. */
+  #isQueued = false;
+  /** The next request has passed admission. */
+  #isAdmitted = false;
+  #isFirstRequest = true;
+  readonly #repeats = new HeadCache();
+  /** Set if the client speaks gRPC. All further input goes to it. */
+  #grpc: GrpcUnimplemented | null = null;
 
   constructor(socket: Socket, context: ConnectionContext) {
     this.#socket = socket;
     this.#context = context;
-    this.#output = new Output(socket, context.departures);
+    this.#output = new Output(socket, context.batcher);
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("end", () => this.#onEnd());
     socket.on("drain", () => this.#onDrain());
-    socket.on("error", () => undefined); // a close follows, and that is all that matters
+    socket.on("error", () => undefined); // the close event that follows does the cleanup
     socket.on("close", () => this.#onClose());
   }
 
-  /** Ends the connection as soon as it owes nothing; cuts a stream, which owes nothing definite. */
+  /** Closes the connection after the pending response. A stream has no definite end, so it is aborted. */
   close(): void {
     const exchange = this.#exchange;
     if (this.#isEnded) return;
@@ -97,22 +104,21 @@ export class KvConnection implements BodyOwner, Expiring {
     if (exchange.isStreaming) this.#cut();
   }
 
-  /** Cuts a stream; the answers to the requests before it have been given and leave. */
+  /** Aborts a stream after flushing the responses to earlier requests. */
   #cut(): void {
     this.#output.flush();
     this.#socket.destroy();
   }
 
-  /** Cuts the connection. */
   destroy(): void {
     this.#socket.destroy();
   }
 
-  /** A deadline has passed: of a head, of a part of a body, or of the client's closing. */
+  /** Handles an expired head, body or linger timeout. */
   expire(): void {
     const body = this.#body;
     if (this.#isEnded) this.#socket.destroy();
-    else if (body === null || body.isComplete) this.#refuse(408);
+    else if (body === null || body.isComplete) this.#reject(408);
     else if (this.#isPaused || this.#isContinueDue || this.#bodyStepCount >= BODY_STEP_BYTES)
       this.#awaitBody();
     else this.#socket.destroy();
@@ -124,42 +130,71 @@ export class KvConnection implements BodyOwner, Expiring {
     this.#output.writeLatin1("HTTP/1.1 100 Continue\r\n\r\n");
   }
 
-  onRoom(): void {
+  onCapacity(): void {
     this.#updateReading();
   }
 
   #onData(chunk: Buffer): void {
     if (this.#isEnded) return;
-    if (this.#v3Refusal !== null) {
-      this.#v3Refusal.read(chunk);
+    if (this.#grpc !== null) {
+      this.#grpc.read(chunk);
       return;
     }
-    if (this.#isIdle() && this.#repeats.answer(chunk, this.#output)) {
-      if (this.#output.isStuck) this.#updateReading();
-      return;
-    }
+    if (this.#input.size === 0 && this.#isIdle() && this.#admit() && this.#serveRepeat(chunk)) return;
     this.#input.append(chunk);
     this.#advance();
   }
 
-  /** Nothing has come before that still has to be read or answered. */
+  /** Serves `bytes` on the fast path if they repeat the previous GET with another path. */
+  #serveRepeat(bytes: Buffer): boolean {
+    if (!this.#repeats.serve(bytes, this.#output)) return false;
+    this.#isAdmitted = false;
+    if (this.#output.isStuck) this.#updateReading();
+    return true;
+  }
+
+  /** Whether the next request may be served now. If not, queues the connection. */
+  #admit(): boolean {
+    if (this.#isAdmitted) return true;
+    if (this.#isQueued) return false;
+    const { admission } = this.#context;
+    this.#isAdmitted = admission.mayServe();
+    this.#isQueued = !this.#isAdmitted;
+    if (this.#isQueued) admission.enqueue(() => this.#serveQueued(), this.#isFirstRequest);
+    return this.#isAdmitted;
+  }
+
+  #serveQueued(): void {
+    if (!this.#isQueued) return;
+    this.#isQueued = false;
+    this.#isAdmitted = true;
+    if (this.#isEnded || this.#output.isGone) return;
+    if (this.#isIdle() && this.#serveRepeat(this.#input.view())) {
+      this.#input.clear();
+      this.#context.deadlines.clear(this); // set if the head arrived in parts
+    }
+    this.#advance();
+  }
+
+  /** No earlier request is still being read or answered. */
   #isIdle(): boolean {
-    const isFree = this.#exchange === null && this.#body === null && this.#input.size === 0;
+    const isFree = this.#exchange === null && this.#body === null;
     return isFree && !this.#isAdvancing && !this.#output.isStuck && !this.#context.isLeaving;
   }
 
-  /** The client sends no more. It may still read an answer, but it waits for no event. */
+  /** Handles a half-close. The client may still read a pending response, but streams are aborted. */
   #onEnd(): void {
+    if (this.#isQueued) {
+      // Serves the request first, as if it had not been queued. Otherwise a retry on a new connection could overtake it.
+      this.#serveQueued();
+      setImmediate(() => this.#onEnd());
+      return;
+    }
     this.#isInputEnded = true;
     const exchange = this.#exchange;
-    if (exchange !== null) {
-      exchange.abort("client went away");
-      if (exchange.isStreaming) {
-        this.#cut();
-        return;
-      }
-    }
-    this.#advance();
+    exchange?.abort("client went away");
+    if (exchange?.isStreaming === true) this.#cut();
+    else this.#advance();
   }
 
   #onDrain(): void {
@@ -180,7 +215,7 @@ export class KvConnection implements BodyOwner, Expiring {
     exchange?.abort("client went away");
   }
 
-  /** Does all that can be done with what is there. */
+  /** Processes as much buffered input as possible. */
   #advance(): void {
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
@@ -190,7 +225,7 @@ export class KvConnection implements BodyOwner, Expiring {
     if (!this.#isEnded) this.#updateReading();
   }
 
-  /** One step; false: something has to come first. */
+  /** Performs one step. Returns false if it must wait for input or for a response. */
   #advanceOnce(): boolean {
     const body = this.#body;
     if (body !== null) {
@@ -201,7 +236,7 @@ export class KvConnection implements BodyOwner, Expiring {
     return this.#readHead();
   }
 
-  /** Whether the body is complete. */
+  /** Feeds buffered input to the body. Returns whether the body is complete. */
   #readBody(body: RequestBody): boolean {
     if (body.isComplete) return true;
     if (this.#input.size > 0) {
@@ -213,7 +248,7 @@ export class KvConnection implements BodyOwner, Expiring {
       this.#input.consume(count);
       this.#bodyStepCount += count;
       if (body.isComplete) {
-        this.#isContinueDue = false; // the client has not waited for it
+        this.#isContinueDue = false; // the client did not wait for 100 Continue
         this.#context.deadlines.clear(this);
         return true;
       }
@@ -226,7 +261,7 @@ export class KvConnection implements BodyOwner, Expiring {
 
   #breakBody(body: RequestBody, reason: string): void {
     body.fail(reason);
-    this.#refuse(400);
+    this.#reject(400);
   }
 
   #awaitBody(): void {
@@ -234,7 +269,7 @@ export class KvConnection implements BodyOwner, Expiring {
     this.#context.deadlines.set(this, BODY_STEP_MS);
   }
 
-  /** Whether there was a head; then its request has been handed over. */
+  /** Parses a head and dispatches its request. Returns false if no request was dispatched. */
   #readHead(): boolean {
     const input = this.#input;
     input.skipEmptyLine();
@@ -242,14 +277,16 @@ export class KvConnection implements BodyOwner, Expiring {
       if (this.#isInputEnded) this.#end();
       return false;
     }
+    if (!this.#admit()) return false;
+    this.#isAdmitted = false;
     const end = input.headEnd();
     const size = end === INCOMPLETE ? input.size : end - input.start;
     if (end === BARE_LINE_FEED || (end === INCOMPLETE && this.#isInputEnded)) {
-      this.#refuse(400);
+      this.#reject(400);
       return false;
     }
     if (size > HEAD_SIZE_MAX_BYTES) {
-      this.#refuse(431);
+      this.#reject(431);
       return false;
     }
     if (end === INCOMPLETE) {
@@ -258,23 +295,23 @@ export class KvConnection implements BodyOwner, Expiring {
     }
     this.#context.deadlines.clear(this);
     const head = parseHead(input.bytes, input.start, end);
-    const isV3 = head === 505 && isV3Client(input.view());
-    if (isV3 === null) this.#context.deadlines.set(this, HEAD_TIME_MAX_MS);
-    else if (isV3) this.#refuseV3();
-    if (isV3 !== false) return false;
     if (typeof head === "number") {
-      this.#refuse(head);
+      const isV3 = head === 505 && isV3Client(input.view());
+      if (isV3 === null) this.#context.deadlines.set(this, HEAD_TIME_MAX_MS);
+      else if (isV3) this.#rejectV3();
+      else this.#reject(head);
       return false;
     }
     input.consume(size + 2);
+    this.#isFirstRequest = false;
     this.#begin(head);
     return true;
   }
 
-  #refuseV3(): void {
+  #rejectV3(): void {
     const from = this.#socket.remoteAddress ?? "";
-    this.#context.warnings.warn("a client asks for the v3 API, which is not here", { from });
-    this.#v3Refusal = new V3Refusal(this.#socket, this.#input.view());
+    this.#context.warnings.warn("rejected v3 API request", { code: "v3-api-unsupported", from });
+    this.#grpc = new GrpcUnimplemented(this.#socket, this.#input.view());
     this.#input.clear();
   }
 
@@ -283,19 +320,21 @@ export class KvConnection implements BodyOwner, Expiring {
     if (body !== null) {
       this.#body = body;
       this.#isContinueDue = head.expectation === "continue";
-      this.#readBody(body); // first, because most requests are complete then
+      this.#readBody(body); // before the handler runs, because most bodies have already arrived
       if (this.#isEnded || this.#output.isGone) return;
     }
-    if (this.#input.size > 0) this.#output.joinTurn();
+    if (this.#input.size > 0) this.#output.corkUntilIdle();
     const target = head.target ?? { path: "*", rawPath: "*", query: "" };
     const exchange = new Exchange(new KvRequest(head, target, body ?? NO_BODY, this.#socket), head);
     this.#exchange = exchange;
-    if (head.target === null) this.#answer(exchange, SERVER_OPTIONS);
-    else if (head.expectation === "unknown") this.#answerLast(exchange, EXPECTATION_FAILED);
-    else this.#ask(exchange);
+    if (head.target === null) this.#respond(exchange, SERVER_OPTIONS);
+    else if (head.expectation === "unknown") {
+      exchange.isKeepAlive = false;
+      this.#respond(exchange, EXPECTATION_FAILED);
+    } else this.#dispatch(exchange);
   }
 
-  #ask(exchange: Exchange): void {
+  #dispatch(exchange: Exchange): void {
     let response: HttpResponse | Promise<HttpResponse>;
     try {
       response = this.#context.handler(exchange.request);
@@ -304,32 +343,27 @@ export class KvConnection implements BodyOwner, Expiring {
       return;
     }
     if (!(response instanceof Promise)) {
-      this.#answer(exchange, response);
+      this.#respond(exchange, response);
       return;
     }
-    // Both branches end here: neither throws.
+    // Neither callback throws.
     void response.then(
-      (late) => this.#answer(exchange, late),
+      (late) => this.#respond(exchange, late),
       (error: unknown) => this.#fail(exchange, error),
     );
   }
 
   #fail(exchange: Exchange, error: unknown): void {
-    const isClientGone = error instanceof HttpBodyError && error.code === "aborted";
-    if (this.#exchange !== exchange || isClientGone) {
-      if (this.#exchange === exchange) this.#socket.destroy();
+    if (this.#exchange !== exchange) return;
+    if (error instanceof HttpBodyError && error.code === "aborted") {
+      this.#socket.destroy();
       return;
     }
-    this.#context.logger.error("request handler failed", { error: String(error) });
-    this.#answer(exchange, INTERNAL_ERROR);
+    this.#context.logger.error("request handler failed", { code: "request-failed", error: String(error) });
+    this.#respond(exchange, INTERNAL_ERROR);
   }
 
-  #answerLast(exchange: Exchange, response: HttpResponse): void {
-    exchange.isKeepAlive = false;
-    this.#answer(exchange, response);
-  }
-
-  #answer(exchange: Exchange, response: HttpResponse): void {
+  #respond(exchange: Exchange, response: HttpResponse): void {
     const body = response.body;
     if (this.#exchange !== exchange) {
       discard(response);
@@ -340,8 +374,8 @@ export class KvConnection implements BodyOwner, Expiring {
       this.#fail(exchange, new Error("a header is not printable"));
       return;
     }
-    // A body that was announced and never asked for may still come or not: the connection is of no more use.
-    // Nor is one that ends inside a long body: the client's next request would be lost on it.
+    // Two cases make the connection unusable. If 100 Continue was never sent, the body may or may not follow.
+    // If the unread body is too long to discard, the client's next request would be lost.
     if (this.#isContinueDue || this.#context.isLeaving || this.#body?.isTooLong === true)
       exchange.isKeepAlive = false;
     if (isStream(body)) {
@@ -350,13 +384,16 @@ export class KvConnection implements BodyOwner, Expiring {
     }
     if (response.again !== undefined && exchange.head.isPlainGet)
       this.#repeats.learn(exchange.head, response.again);
-    this.#output.beginAnswer();
+    this.#output.beginResponse();
     const written = writeWhole(this.#output, exchange, response, body);
     if (written === null) this.#finish(exchange);
     else void written.then(() => this.#finish(exchange));
   }
 
-  /** Never rejects. A source that fails cuts the connection: an end would look like the truth. */
+  /**
+   * Streams a response. Never rejects. If the source fails, destroys the socket so that the body does not
+   * look complete.
+   */
   async #stream(exchange: Exchange, response: HttpResponse, body: StreamBody): Promise<void> {
     const source = exchange.open(body);
     if (this.#context.isClosing || this.#isInputEnded) {
@@ -371,30 +408,33 @@ export class KvConnection implements BodyOwner, Expiring {
     }
     try {
       await writeStream(this.#output, exchange, source);
-      // The close of the socket, which would tell, comes later than the next piece.
+      // The socket's close event would abort the request too, but it comes after the next chunk.
       if (this.#output.isGone) exchange.abort("client went away");
       this.#finish(exchange);
     } catch (error) {
-      // A source that gives up because its reader has left is as it should be.
+      // A source is expected to fail after its client has disconnected.
       if (!this.#output.isGone)
-        this.#context.warnings.warn("a long answer, such as a watch, was cut off", { error: String(error) });
+        this.#context.warnings.warn("streaming response aborted", {
+          code: "stream-aborted",
+          error: String(error),
+        });
       this.#socket.destroy();
     }
   }
 
-  /** The answer is written. */
+  /** Completes an exchange after its response has been written. */
   #finish(exchange: Exchange): void {
     if (this.#exchange !== exchange) return;
     this.#exchange = null;
     this.#body?.drop();
-    // Some clients read the answer only when they have sent their body.
+    // Some clients read the response only after sending their whole body.
     const mayStillSend = !this.#isContinueDue && !this.#context.isLeaving && this.#body?.isTooLong === true;
     if (exchange.isKeepAlive || mayStillSend) this.#advance();
     else this.#end();
   }
 
-  /** Bytes that are no request: says so, if an answer is not under way already. */
-  #refuse(status: RefusalStatus): void {
+  /** Rejects malformed input with an error page, unless a streaming response has already started. */
+  #reject(status: ErrorStatus): void {
     const exchange = this.#exchange;
     if (exchange !== null && exchange.isStreaming) {
       this.#socket.destroy();
@@ -402,11 +442,11 @@ export class KvConnection implements BodyOwner, Expiring {
     }
     this.#exchange = null;
     exchange?.abort("request is malformed");
-    this.#output.writeLatin1(refusalPage(status));
+    this.#output.writeLatin1(errorPage(status));
     this.#end();
   }
 
-  /** No more is read or written. The client has a moment to read and to close its half. */
+  /** Half-closes the socket and gives the client `LINGER_MS` to read the response and close. */
   #end(): void {
     this.#isEnded = true;
     this.#input.clear();
@@ -419,10 +459,10 @@ export class KvConnection implements BodyOwner, Expiring {
     });
   }
 
-  /** Reads on unless somebody has more than enough to do. */
+  /** Applies backpressure: pauses the socket while an input or output buffer is full. */
   #updateReading(): void {
-    const isQueued = this.#exchange !== null && this.#input.size >= PIPELINE_MAX_BYTES;
-    const mustPause = isQueued || this.#body?.isFull === true || this.#output.isStuck;
+    const isInputFull = (this.#exchange !== null || this.#isQueued) && this.#input.size >= PIPELINE_MAX_BYTES;
+    const mustPause = isInputFull || this.#body?.isFull === true || this.#output.isStuck;
     if (mustPause === this.#isPaused || this.#isEnded) return;
     this.#isPaused = mustPause;
     if (mustPause) this.#socket.pause();

@@ -1,17 +1,16 @@
-// HttpRequest of the engine of our own. Fields, body, signal and remote address cost something only
-// when a handler asks. Hot path.
+// The kv engine's HttpRequest. Headers, body, signal and remote address are computed lazily. Hot path.
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import type { HttpBodyError, HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
-import { unlessGoneBehind } from "../held-body.ts";
+import { rejectIfDisconnected } from "../abort-check.ts";
 import { remoteOf } from "../remote.ts";
 import type { BodyReader } from "./request-body.ts";
 import type { RequestHead } from "./request-head.ts";
 import type { Target } from "../target.ts";
 
-/** One request. */
+/** A request parsed by the kv engine. */
 export class KvRequest implements HttpRequest {
   readonly method: string;
   readonly path: string;
@@ -50,7 +49,7 @@ export class KvRequest implements HttpRequest {
   }
 
   get chunks(): AsyncIterable<Uint8Array> {
-    return this.#body.pieces();
+    return this.#body.chunks();
   }
 
   get remote(): HttpRequest["remote"] {
@@ -69,9 +68,12 @@ export class KvRequest implements HttpRequest {
     return this.#controller.signal;
   }
 
-  /** The client has gone, or the listener closes. To be called before the answer is complete, or not at all. */
+  /**
+   * Aborts the signal on a disconnect or listener shutdown. Must not be called after the response is
+   * complete.
+   */
   abort(reason: HttpBodyError): void {
-    // Clients may leave while the listener closes, and that says more.
+    // A disconnect during shutdown replaces the shutdown as the reason, because it is more specific.
     if (this.#abortReason === null || this.#abortReason instanceof ListenerClosingError)
       this.#abortReason = reason;
     this.#controller?.abort(reason);
@@ -79,6 +81,6 @@ export class KvRequest implements HttpRequest {
 
   #ifWanted<T>(body: T | Promise<T>): T | Promise<T> {
     if (!this.#body.isHeld) return body;
-    return unlessGoneBehind(body, () => this.#socket.readableEnded || this.#socket.destroyed);
+    return rejectIfDisconnected(body, () => this.#socket.readableEnded || this.#socket.destroyed);
   }
 }

@@ -1,63 +1,60 @@
-// The engine of our own: HTTP/1.1 on plain sockets, strict about what it reads and with half of the
-// CPU time of node:http. Everything per request is in kv-connection.ts.
+// The kv engine: a strict HTTP/1.1 server on raw sockets that uses half the CPU time of node:http. Request
+// handling is in kv-connection.ts.
 
 import { createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
-import type { TlsOptions } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
 import { systemClock, type Clock } from "../../../clock.ts";
-import { bind, replaceCertificates, socketsRead } from "../bind.ts";
+import { Admission } from "../admission.ts";
+import { bind, type Shutdown } from "../bind.ts";
 import { Deadlines } from "./deadlines.ts";
-import { Departures } from "./departures.ts";
+import { WriteBatcher } from "./write-batcher.ts";
 import type { Engine, Listener } from "../engine.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
-import { CLOSE_GRACE_MS } from "../limits.ts";
 
 type Timers = Pick<Clock, "now" | "after">;
 
 const SOCKET_OPTIONS = {
-  allowHalfOpen: true, // a client that has sent all its requests may say so and still reads the answers
+  allowHalfOpen: true, // a client may half-close after its last request and still read the responses
   noDelay: true,
 };
 
-/** Opens a listener of the own engine, with TLS when certificates are given. */
-export const listenKv: Engine = kvEngineWith(systemClock);
+/** Opens a listener with the kv engine. Uses TLS if `options.tls` is set. */
+export const listenKv: Engine<Required<Listener>> = kvEngineWith(systemClock);
 
-/** The engine with another clock for its deadlines. */
-export function kvEngineWith(clock: Timers): Engine {
+/** Returns the kv engine with a custom clock for its timeouts. */
+export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
   return async (handler, options) => {
     const server =
       options.tls === null
         ? createTcpServer(SOCKET_OPTIONS)
         : createTlsServer({ ...options.tls, ...SOCKET_OPTIONS, allowHalfOpen: false });
+    const admission = new Admission();
+    admission.attach(server);
     const context: ConnectionContext = {
       handler,
       logger: options.logger,
       warnings: new WarningLimiter(options.logger, systemClock),
       deadlines: new Deadlines(clock),
-      departures: new Departures(),
+      batcher: new WriteBatcher(),
+      admission,
       isLeaving: false,
       isClosing: false,
     };
-    const listener = new KvListener(server, context, clock, options.tls !== null);
-    listener.url = await bind(server, options);
-    return listener;
+    return bind(server, options, new KvConnections(server, context, clock, options.tls !== null));
   };
 }
 
-class KvListener implements Listener {
-  url = "";
-  readonly #server: Server;
+/** The open connections of one listener. */
+class KvConnections implements Shutdown {
   readonly #context: ConnectionContext;
   readonly #clock: Timers;
-  /** Below the connections; with TLS also those that are still shaking hands. */
+  /** All TCP sockets, including those that are still in the TLS handshake. */
   readonly #sockets = new Set<Socket>();
   readonly #connections = new Set<KvConnection>();
   #onEmpty: (() => void) | null = null;
-  #closed: Promise<void> | null = null;
 
   constructor(server: Server, context: ConnectionContext, clock: Timers, isSecure: boolean) {
-    this.#server = server;
     this.#context = context;
     this.#clock = clock;
     server.on("connection", (socket: Socket) => this.#track(socket));
@@ -66,32 +63,28 @@ class KvListener implements Listener {
       return;
     }
     server.on("secureConnection", (socket: Socket) => {
-      // Not before: who leaves in a handshake, because the certificate does not please, would keep a descriptor until
-      // that times out after two minutes. Members dial ten times a second.
+      // Allow half-open only after the handshake. Otherwise a client that rejects the certificate and
+      // disconnects would hold a file descriptor until the two-minute handshake timeout, and peers dial ten
+      // times per second.
       socket.allowHalfOpen = SOCKET_OPTIONS.allowHalfOpen;
       this.#accept(socket);
     });
   }
 
-  useCertificates(tls: TlsOptions): void {
-    replaceCertificates(this.#server, tls);
+  drain(limitMs: number): Promise<void> {
+    this.#context.isLeaving = true;
+    return this.#untilEmpty(limitMs);
   }
 
-  async drain(limitMs: number): Promise<void> {
-    await socketsRead();
-    this.#server.close();
-    this.#context.isLeaving = true; // not before: whoever is sent away would come back here
-    await this.#untilEmpty(limitMs);
-    await socketsRead();
-  }
-
-  close(graceMs: number = CLOSE_GRACE_MS): Promise<void> {
-    this.#closed ??= this.#close(graceMs);
-    return this.#closed;
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+  async close(graceMs: number): Promise<void> {
+    this.#context.isLeaving = true;
+    this.#context.isClosing = true;
+    this.#context.admission.close();
+    for (const connection of this.#connections) connection.close();
+    await this.#untilEmpty(graceMs);
+    for (const connection of this.#connections) connection.destroy();
+    for (const socket of this.#sockets) socket.destroy();
+    this.#context.deadlines.close();
   }
 
   #track(socket: Socket): void {
@@ -108,21 +101,7 @@ class KvListener implements Listener {
     });
   }
 
-  async #close(graceMs: number): Promise<void> {
-    const stopped = new Promise<void>((resolve) => {
-      this.#server.close(() => resolve());
-    });
-    this.#context.isLeaving = true;
-    this.#context.isClosing = true;
-    for (const connection of this.#connections) connection.close();
-    await this.#untilEmpty(graceMs);
-    for (const connection of this.#connections) connection.destroy();
-    for (const socket of this.#sockets) socket.destroy();
-    await stopped;
-    this.#context.deadlines.close();
-  }
-
-  /** Resolves when the last connection is gone, or after `limitMs`. */
+  /** Resolves when the last connection has closed, or after `limitMs`. */
   async #untilEmpty(limitMs: number): Promise<void> {
     if (this.#connections.size === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -1,12 +1,12 @@
-// A connection to a listener without a socket in between, for tests that need very many: the listener's
-// server is handed one end of a pair of streams, as it is handed a socket that it has accepted.
+// In-memory connections for tests that need very many. The listener's server receives one end of a duplex
+// pair as if it were an accepted socket.
 
 import { Server } from "node:net";
 import { duplexPair, type Duplex } from "node:stream";
 import { vi } from "vitest";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
 
-/** Opens a listener; `server` is what accepts connections below it. */
+/** Opens a listener and also returns its underlying `net.Server`. */
 export async function openWithServer(
   listen: Engine,
   handler: Parameters<Engine>[0],
@@ -20,7 +20,7 @@ export async function openWithServer(
   return { listener, server };
 }
 
-/** Sends the portions, each in a turn of its own, then that there is no more; resolves with all that was answered. */
+/** Sends each portion in its own event-loop iteration, half-closes, and resolves with all output. */
 export async function exchange(server: Server, portions: readonly string[]): Promise<string> {
   const [client, accepted] = duplexPair();
   const answered = untilEnd(client);
@@ -39,7 +39,7 @@ function untilEnd(client: Duplex): Promise<string> {
   client.on("data", (text: string) => {
     received += text;
   });
-  client.on("error", () => undefined); // an end like any other
+  client.on("error", () => undefined); // treated as a normal close
   return new Promise((resolve) => {
     client.once("end", () => resolve(received));
     client.once("close", () => resolve(received));

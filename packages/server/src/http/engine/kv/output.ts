@@ -1,71 +1,73 @@
-// What leaves a connection. What is written in one turn of the loop goes out with one system call where
-// there is more than one write to join; a client that does not read is noticed. Hot path.
+// The output side of a connection. Coalesces the writes of one event-loop iteration into one system call and
+// reports backpressure. Hot path.
 
 import type { Socket } from "node:net";
 import process from "node:process";
-import type { Departing, Departures } from "./departures.ts";
+import type { Batched, WriteBatcher } from "./write-batcher.ts";
 
-/** The writing half of a socket. */
-export class Output implements Departing {
+/** The write half of a socket. */
+export class Output implements Batched {
   readonly #socket: Socket;
-  readonly #departures: Departures;
+  readonly #batcher: WriteBatcher;
   #isJoining = false;
   #isHeldBack = false;
   #waiting: (() => void)[] = [];
 
-  constructor(socket: Socket, departures: Departures) {
+  constructor(socket: Socket, batcher: WriteBatcher) {
     this.#socket = socket;
-    this.#departures = departures;
+    this.#batcher = batcher;
   }
 
-  /** The client reads more slowly than we write: write no more until `drained`. */
+  /** Whether the write buffer is full. If so, the caller must wait for `drained`. */
   get isStuck(): boolean {
     return this.#socket.writableNeedDrain;
   }
 
-  /** Nothing that is written arrives any more. */
+  /** Whether the socket is destroyed. */
   get isGone(): boolean {
     return this.#socket.destroyed;
   }
 
-  /** To be called before an answer is written: it may have to leave with those of other connections. */
-  beginAnswer(): void {
-    if (!this.#departures.countAnswer() || this.#isHeldBack) return;
+  /**
+   * Must be called before a response is written, so that it can be batched with those of other connections.
+   */
+  beginResponse(): void {
+    if (!this.#batcher.countResponse() || this.#isHeldBack) return;
     this.#isHeldBack = true;
     this.#socket.cork();
-    this.#departures.add(this);
+    this.#batcher.add(this);
   }
 
-  /** Writes text of which every character is one byte. */
+  /** Writes a string with one byte per character. */
   writeLatin1(text: string): void {
     this.#socket.write(text, "latin1");
   }
 
-  /** `bytes` must not change until they are sent. */
+  /** Writes `bytes`, which must not be modified until they are sent. */
   writeBytes(bytes: Uint8Array): void {
     this.#socket.write(bytes);
   }
 
-  /** Lets out everything that is held back, because the connection is about to be cut. */
+  /** Flushes all corked writes before the socket is destroyed. */
   flush(): void {
     while (this.#socket.writableCorked > 0) this.#socket.uncork();
   }
 
-  depart(): void {
+  flushBatch(): void {
     this.#isHeldBack = false;
     this.#socket.uncork();
   }
 
-  /** Joins what is written until all that can run now has run. */
-  joinTurn(): void {
+  /** Corks the socket until the microtask queue is empty. */
+  corkUntilIdle(): void {
     if (this.#isJoining) return;
     this.#isJoining = true;
     this.#socket.cork();
-    // A tick that is asked for in a microtask runs when no microtask is left.
+    // A nextTick scheduled from a microtask runs after all microtasks.
     queueMicrotask(this.#afterMicrotasks);
   }
 
-  /** Resolves when the client has caught up or is gone. */
+  /** Resolves when the socket has drained or closed. */
   drained(): Promise<void> {
     if (!this.isStuck || this.isGone) return Promise.resolve();
     return new Promise((resolve) => {
@@ -73,7 +75,7 @@ export class Output implements Departing {
     });
   }
 
-  /** To be called when the socket has drained or closed. */
+  /** Must be called when the socket has drained or closed. */
   release(): void {
     const waiting = this.#waiting;
     this.#waiting = [];

@@ -1,9 +1,9 @@
-// The body of one request, between the connection that reads it and the handler that may or may not ask
-// for it, as a whole or in pieces. What nobody asks for waits, up to a bound, and is dropped in the end.
+// Buffers a request body between the connection and the handler, which may read it whole, stream it or ignore
+// it. Unread data is queued up to a limit and discarded after the response.
 //
-//   waiting ─body(), latin1()→ collecting      what comes is for the handler
+//   waiting ─body(), latin1()→ collecting   input goes to the handler
 //      │ └───chunks→ streaming
-//      └────── drop() ──→ dropping   what comes is for nobody
+//      └────── drop() ──→ dropping          input is discarded
 
 import { HttpBodyError } from "@kv/rafthttp/http";
 import { assert } from "../../../assert.ts";
@@ -12,21 +12,21 @@ import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
 import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, USUAL_PAUSE_MS } from "../limits.ts";
 import { CHUNKED } from "./request-head.ts";
 
-/** What a body needs of its connection. */
+/** Callbacks from a body to its connection. */
 export interface BodyOwner {
-  /** Somebody asks for the body: the client may send it now. */
+  /** Called when the handler requests the body, so that 100 Continue can be sent. */
   onWanted(): void;
-  /** Whether more can be taken has changed. */
-  onRoom(): void;
+  /** Called when `isFull` may have changed. */
+  onCapacity(): void;
 }
 
-/** A body as a request sees it. */
+/** The request's view of its body. */
 export interface BodyReader {
-  /** Whether it has kept its socket from being read for longer than usual. */
+  /** Whether the body has kept its socket paused for unusually long. */
   readonly isHeld: boolean;
   read(limit: number): Uint8Array | Promise<Uint8Array>;
   readLatin1(limit: number): string | Promise<string>;
-  pieces(): AsyncIterable<Uint8Array>;
+  chunks(): AsyncIterable<Uint8Array>;
 }
 
 type Purpose = "waiting" | "collecting" | "streaming" | "dropping";
@@ -35,29 +35,29 @@ type Reader = PromiseWithResolvers<IteratorResult<Uint8Array>>;
 const NO_BYTES = new Uint8Array(0);
 const END: IteratorResult<Uint8Array> = { done: true, value: undefined };
 
-/** The body of a request that has none. */
+/** The body of a request without one. */
 export const NO_BODY: BodyReader = {
   isHeld: false,
   read: () => NO_BYTES,
   readLatin1: () => "",
-  pieces: () => ({ [Symbol.asyncIterator]: () => ({ next: () => Promise.resolve(END) }) }),
+  chunks: () => ({ [Symbol.asyncIterator]: () => ({ next: () => Promise.resolve(END) }) }),
 };
 
-/** Who waits for the whole body: one of the two is called, once. */
+/** Receives the complete body. Exactly one method is called, once. */
 interface Collector {
-  complete(pieces: readonly Buffer[]): void;
+  complete(chunks: readonly Buffer[]): void;
   fail(error: HttpBodyError): void;
 }
 
-/** One body; `read`, `readLatin1` and `pieces` exclude each other and happen at most once. */
+/** A request body. Only one of its read methods may be called, and only once. */
 export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReader {
   readonly #owner: BodyOwner;
   readonly #announced: number;
   readonly #decoder: ChunkedDecoder | null;
-  /** Of a body with a length. */
+  /** Bytes remaining of a body with a Content-Length. */
   #leftCount: number;
   #purpose: Purpose = "waiting";
-  #pieces: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #queuedCount = 0;
   #fullSinceMs: number | null = null;
   #droppedCount = 0;
@@ -66,7 +66,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
   #reader: Reader | null = null;
   #failure: HttpBodyError | null = null;
 
-  /** `length` as in `RequestHead.bodyLength`. */
+  /** `length` is `RequestHead.bodyLength`. */
   constructor(length: number, owner: BodyOwner) {
     this.#owner = owner;
     this.#announced = length;
@@ -74,12 +74,12 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     this.#leftCount = length === CHUNKED ? 0 : length;
   }
 
-  /** All of it has come. */
+  /** Whether the whole body has arrived. */
   get isComplete(): boolean {
     return this.#decoder === null ? this.#leftCount === 0 : this.#decoder.isDone;
   }
 
-  /** Nobody takes what is there: reading should pause. */
+  /** Whether the queue is full, so that the socket should be paused. */
   get isFull(): boolean {
     const isQueue = this.#purpose === "waiting" || this.#purpose === "streaming";
     return isQueue && this.#queuedCount >= BODY_QUEUE_MAX_BYTES;
@@ -89,20 +89,20 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     return this.#fullSinceMs !== null && performance.now() - this.#fullSinceMs > USUAL_PAUSE_MS;
   }
 
-  /** So much is still to come that dropping it will be more than keeping the connection is worth. */
+  /** Whether discarding the rest of the body would exceed `BODY_DROP_MAX_BYTES`. */
   get isTooLong(): boolean {
     return this.#droppedCount + this.#leftCount > BODY_DROP_MAX_BYTES;
   }
 
-  /** More was dropped than keeping the connection is worth. */
+  /** Whether more than `BODY_DROP_MAX_BYTES` have been discarded. */
   get isWasted(): boolean {
     return this.#droppedCount > BODY_DROP_MAX_BYTES;
   }
 
   /**
-   * Takes as much of `bytes` as belongs to the body.
+   * Consumes the part of `bytes` that belongs to the body.
    *
-   * @returns how many bytes that was, or `MALFORMED`.
+   * @returns the number of bytes consumed, or `MALFORMED`.
    */
   feed(bytes: Buffer): number {
     if (this.#decoder !== null) {
@@ -117,17 +117,17 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     return count;
   }
 
-  /** The whole body. See `HttpRequest.body`. */
+  /** Returns the whole body. See `HttpRequest.body`. */
   read(limit: number): Uint8Array | Promise<Uint8Array> {
     return this.#collect(limit, joinBytes);
   }
 
-  /** The whole body as text. See `HttpRequest.latin1`. */
+  /** Returns the whole body as a string. See `HttpRequest.latin1`. */
   readLatin1(limit: number): string | Promise<string> {
     return this.#collect(limit, joinLatin1);
   }
 
-  #collect<T>(limit: number, join: (pieces: readonly Buffer[]) => T): T | Promise<T> {
+  #collect<T>(limit: number, join: (chunks: readonly Buffer[]) => T): T | Promise<T> {
     assert(this.#purpose === "waiting" || this.#purpose === "dropping", "a body is read once");
     if (this.#failure !== null) throw this.#failure;
     if (this.#announced > limit || this.#queuedCount > limit) {
@@ -138,14 +138,15 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     if (this.isComplete) return join(this.#takeAll());
     this.#limit = limit;
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.#collector = { complete: (pieces) => resolve(join(pieces)), fail: reject };
+    this.#collector = { complete: (chunks) => resolve(join(chunks)), fail: reject };
     this.#owner.onWanted();
-    this.#owner.onRoom(); // reading has paused if much came before anybody asked, as while a password is checked
+    // resumes a socket that was paused before the read, for example during a password check
+    this.#owner.onCapacity();
     return promise;
   }
 
-  /** The body in pieces. See `HttpRequest.chunks`. */
-  pieces(): AsyncIterable<Uint8Array> {
+  /** Streams the body. See `HttpRequest.chunks`. */
+  chunks(): AsyncIterable<Uint8Array> {
     assert(this.#purpose === "waiting" || this.#purpose === "dropping", "a body is read once");
     if (this.#purpose === "waiting") this.#purpose = "streaming";
     if (!this.isComplete) this.#owner.onWanted();
@@ -156,13 +157,13 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     return this;
   }
 
-  /** The next piece; one call at a time, as `for await` does. */
+  /** Returns the next chunk. Calls must not overlap. */
   next(): Promise<IteratorResult<Uint8Array>> {
-    const piece = this.#pieces.shift();
-    if (piece !== undefined) {
-      this.#queuedCount -= piece.length;
-      this.#owner.onRoom();
-      return Promise.resolve({ done: false, value: piece });
+    const chunk = this.#chunks.shift();
+    if (chunk !== undefined) {
+      this.#queuedCount -= chunk.length;
+      this.#owner.onCapacity();
+      return Promise.resolve({ done: false, value: chunk });
     }
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (this.isComplete || this.#purpose === "dropping") return Promise.resolve(END);
@@ -175,18 +176,18 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     return Promise.resolve(END);
   }
 
-  /** From here on nobody wants it. A handler that is collecting still gets its body. */
+  /** Discards the rest of the body, unless the handler is already collecting it. */
   drop(): void {
     if (this.#purpose === "collecting" || this.#purpose === "dropping") return;
     this.#purpose = "dropping";
-    this.#pieces = [];
+    this.#chunks = [];
     this.#queuedCount = 0;
     this.#reader?.resolve(END);
     this.#reader = null;
-    this.#owner.onRoom();
+    this.#owner.onCapacity();
   }
 
-  /** There will be no more: the client is gone or its bytes make no sense. */
+  /** Fails an incomplete body because the client disconnected or sent malformed input. */
   fail(message: string): void {
     if (this.isComplete || this.#failure !== null) return;
     this.#failure = new HttpBodyError("aborted", message);
@@ -196,25 +197,25 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     this.#reader = null;
   }
 
-  readonly #take = (piece: Buffer): void => {
+  readonly #take = (chunk: Buffer): void => {
     if (this.#purpose === "dropping") {
-      this.#droppedCount += piece.length;
+      this.#droppedCount += chunk.length;
     } else if (this.#reader !== null) {
-      this.#reader.resolve({ done: false, value: piece });
+      this.#reader.resolve({ done: false, value: chunk });
       this.#reader = null;
     } else {
-      this.#pieces.push(piece);
-      this.#queuedCount += piece.length;
+      this.#chunks.push(chunk);
+      this.#queuedCount += chunk.length;
       if (this.isFull) this.#fullSinceMs ??= performance.now();
-      if (this.#collector !== null && this.#queuedCount > this.#limit) this.#refuse();
+      if (this.#collector !== null && this.#queuedCount > this.#limit) this.#reject();
     }
   };
 
-  #refuse(): void {
+  #reject(): void {
     this.#collector?.fail(tooLarge(this.#limit));
     this.#collector = null;
     this.#purpose = "dropping";
-    this.#pieces = [];
+    this.#chunks = [];
     this.#queuedCount = 0;
   }
 
@@ -226,15 +227,15 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
   }
 
   #takeAll(): readonly Buffer[] {
-    const pieces = this.#pieces;
-    this.#pieces = [];
-    return pieces;
+    const chunks = this.#chunks;
+    this.#chunks = [];
+    return chunks;
   }
 }
 
-function joinBytes(pieces: readonly Buffer[]): Uint8Array {
-  const [first] = pieces;
-  return pieces.length === 1 && first !== undefined ? first : Buffer.concat(pieces);
+function joinBytes(chunks: readonly Buffer[]): Uint8Array {
+  const [first] = chunks;
+  return chunks.length === 1 && first !== undefined ? first : Buffer.concat(chunks);
 }
 
 function tooLarge(limit: number): HttpBodyError {

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { array, assert, constantFrom, integer, oneof, property, string, tuple } from "fast-check";
 import { SMUGGLING_VECTORS } from "../../testing/smuggling-vectors.ts";
-import { CHUNKED, parseHead, type HeadRefusal, type RequestHead } from "./request-head.ts";
+import { CHUNKED, parseHead, type HeadError, type RequestHead } from "./request-head.ts";
 
 const HOST = "Host: h\r\n";
 
-function parse(head: string): RequestHead | HeadRefusal {
+function parse(head: string): RequestHead | HeadError {
   const bytes = Buffer.from(head, "latin1");
   return parseHead(bytes, 0, bytes.length);
 }
@@ -16,9 +16,9 @@ function understood(head: string): RequestHead {
   return parsed;
 }
 
-describe("what an attacker could make two readers disagree about is refused", () => {
-  test.each(SMUGGLING_VECTORS)("%s is %i", (_name, refusal, head) => {
-    expect(parse(head)).toBe(refusal);
+describe("rejects request smuggling vectors", () => {
+  test.each(SMUGGLING_VECTORS)("%s returns %i", (_name, rejection, head) => {
+    expect(parse(head)).toBe(rejection);
   });
 });
 
@@ -39,11 +39,11 @@ test.each<[string, string, Partial<RequestHead>]>([
   ["an expectation in any case", "Host: h\r\nExpect: 100-Continue\r\n", { expectation: "continue" }],
   ["another expectation", "Host: h\r\nExpect: x\r\n", { expectation: "unknown" }],
   ["bytes above ASCII in a value", "Host: h\r\nA: \xe4\xff\r\n", { bodyLength: 0 }],
-])("%s: understood", (_name, fields, expected) => {
+])("accepts %s", (_name, fields, expected) => {
   expect(understood(`PUT /a HTTP/1.1\r\n${fields}`)).toMatchObject(expected);
 });
 
-test("1.0 closes unless it is asked not to, and expects nothing", () => {
+test("HTTP/1.0 closes unless keep-alive is requested, and ignores Expect", () => {
   expect(understood("GET /a HTTP/1.0\r\n")).toMatchObject({ isHttp10: true, isKeepAlive: false });
   const kept = understood("GET /a HTTP/1.0\r\nConnection: Keep-Alive\r\nExpect: 100-continue\r\n");
   expect(kept).toMatchObject({ isKeepAlive: true, expectation: "nothing" });
@@ -53,7 +53,7 @@ test("OPTIONS * has no target", () => {
   expect(understood(`OPTIONS * HTTP/1.1\r\n${HOST}`).target).toBeNull();
 });
 
-test("fields are found by their lower-case names, the first one counts, and all can be listed", () => {
+test("looks up the first field by lower-case name and lists all fields", () => {
   const head = understood(
     "GET /a HTTP/1.1\r\nHost: h\r\nX-AB:  one two \r\nx-a: three\r\nX-ab: four\r\nE:\r\n",
   );
@@ -71,7 +71,7 @@ test("fields are found by their lower-case names, the first one counts, and all 
   ]);
 });
 
-test("any bytes are refused or understood, and a head that is understood means the same when it is sent on", () => {
+test("never throws, and an accepted head parses identically after being forwarded", () => {
   const byte = integer({ min: 0, max: 255 }).map((code) => String.fromCharCode(code));
   const garbage = string({ unit: byte, maxLength: 8 });
   const name = constantFrom("Host", "content-length", "Transfer-Encoding", "X-A", "Connection", "", "a b");

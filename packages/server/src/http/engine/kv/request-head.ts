@@ -1,44 +1,38 @@
-// Request line and headers. One pass over the head as a string: whatever is not exactly a token, a
-// field value or CR LF where it is due is refused, so that two readers of the same bytes cannot differ
-// about where a request ends. Hot path.
+// Single-pass parser for the request line and headers. It rejects anything that is not a valid token, field
+// value or CRLF, so that no other parser can disagree about where a request ends (request smuggling). Hot
+// path.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { parseTarget, type Target } from "../target.ts";
-import { isToken } from "./token.ts";
+import { BLANK, COLON, CR, DELETE, isFieldValue, isToken, LF, TAB } from "./characters.ts";
 
-/** Why a head is refused; the connection ends with it. */
-export type HeadRefusal = 400 | 501 | 505;
+/** Status code for a rejected head. The connection is then closed. */
+export type HeadError = 400 | 501 | 505;
 
-/** What the client expects before it sends its body. */
+/** The parsed Expect header. */
 export type Expectation = "nothing" | "continue" | "unknown";
 
-/** `bodyLength` of a body in chunks. */
+/** The `bodyLength` of a chunked body. */
 export const CHUNKED = -1;
 
 const VERSION_LENGTH = " HTTP/1.1".length;
 
-/** More digits than this are no length of anything. */
+/** Maximum number of digits in a Content-Length. */
 const LENGTH_DIGITS_MAX = 15;
 
-const TAB = 0x09;
-const LF = 0x0a;
-const CR = 0x0d;
-const BLANK = 0x20;
-const COLON = 0x3a;
-const DELETE = 0x7f;
 const DIGIT_0 = 0x30;
 const DIGIT_9 = 0x39;
-/** Turns a capital letter into a small one. */
+/** The bit that converts an ASCII letter to lower case. */
 const SMALL = 0x20;
 
-/** A head that was understood. Fields are looked up when somebody asks. */
+/** A parsed request head. Fields are looked up on demand. */
 export class RequestHead {
   readonly method: string;
-  /** null: `OPTIONS *`, a question to the server itself. */
+  /** null for `OPTIONS *`. */
   readonly target: Target | null;
   readonly isHttp10: boolean;
   readonly isKeepAlive: boolean;
-  /** In bytes; 0 when there is none, `CHUNKED` when only its chunks will tell. */
+  /** Body length in bytes: 0 if there is no body, or `CHUNKED`. */
   readonly bodyLength: number;
   readonly expectation: Expectation;
   readonly #text: string;
@@ -60,18 +54,21 @@ export class RequestHead {
     this.#fieldsStart = fieldsStart;
   }
 
-  /** Whether the answer says nothing about the connection and nothing but the request line and fields decides about it. */
+  /**
+   * Whether this is a keep-alive HTTP/1.1 GET without a body or Expect header, and so eligible for the fast
+   * path.
+   */
   get isPlainGet(): boolean {
     const isAlone = this.bodyLength === 0 && this.expectation === "nothing";
     return this.method === "GET" && !this.isHttp10 && this.isKeepAlive && isAlone;
   }
 
-  /** What was sent behind the target, up to and with the empty line. */
-  behindTarget(): string {
+  /** Returns the raw text after the target, including the final empty line. */
+  afterTarget(): string {
     return `${this.#text.slice(this.#fieldsStart - "\r\n".length - VERSION_LENGTH)}\r\n`;
   }
 
-  /** The first value of a field; `name` is lower case. */
+  /** Returns the first value of a field. `name` must be lower case. */
   field(name: string): string | undefined {
     const text = this.#text;
     for (let at = this.#fieldsStart; at < text.length; at = text.indexOf("\n", at) + 1) {
@@ -82,7 +79,7 @@ export class RequestHead {
     return undefined;
   }
 
-  /** All fields in the order and case in which they were sent. */
+  /** Returns all fields in their original order and case. */
   fields(): HttpHeaders {
     const text = this.#text;
     const fields: [string, string][] = [];
@@ -94,8 +91,8 @@ export class RequestHead {
   }
 }
 
-/** Reads the head in `bytes[start, end)`, its last line's CR LF included, the empty line not. */
-export function parseHead(bytes: Buffer, start: number, end: number): RequestHead | HeadRefusal {
+/** Parses the head in `bytes[start, end)`, which includes the last header's CRLF but not the empty line. */
+export function parseHead(bytes: Buffer, start: number, end: number): RequestHead | HeadError {
   const text = bytes.toString("latin1", start, end);
   const lineEnd = text.indexOf("\r\n");
   const methodEnd = tokenEnd(text, 0);
@@ -105,26 +102,29 @@ export function parseHead(bytes: Buffer, start: number, end: number): RequestHea
   if (!isTarget(text, targetStart, targetEnd)) return 400;
   const isHttp10 = text.startsWith(" HTTP/1.0", targetEnd);
   if (!isHttp10 && !text.startsWith(" HTTP/1.1", targetEnd))
-    return isVersion(text, targetEnd, lineEnd) ? 505 : 400;
+    return /^ HTTP\/\d\.\d$/.test(text.slice(targetEnd, lineEnd)) ? 505 : 400;
 
   const fields = readFields(text.slice(lineEnd + 2));
   if (typeof fields === "number") return fields;
-  const refusal = fields.check(isHttp10);
-  if (refusal !== null) return refusal;
+  const rejection = fields.check(isHttp10);
+  if (rejection !== null) return rejection;
 
   const method = methodIn(text, methodEnd);
-  // Decoded by itself: a slice of `text` in the store would keep the whole head alive.
+  // Decode separately: a slice of `text` that ends up in the store would retain the whole head.
   const url = bytes.toString("latin1", start + targetStart, start + targetEnd);
   const target = parseTarget(url);
   if (target === null && !(method === "OPTIONS" && url === "*")) return 400;
   return new RequestHead({ method, target, isHttp10 }, fields, text, lineEnd + 2);
 }
 
-/** The fields that were read last: a client sends the same ones with each request, and many clients are of one kind. */
+/**
+ * Cache of the most recently parsed fields. Consecutive requests often have identical headers, even across
+ * clients.
+ */
 let lastText = "";
 let lastFields: Fields | null = null;
 
-function readFields(text: string): Fields | HeadRefusal {
+function readFields(text: string): Fields | HeadError {
   if (lastFields !== null && text === lastText) return lastFields;
   const fields = new Fields();
   for (let at = 0; at < text.length;) {
@@ -132,8 +132,8 @@ function readFields(text: string): Fields | HeadRefusal {
     if (nameEnd === at || text.charCodeAt(nameEnd) !== COLON) return 400;
     const valueEnd = fieldValueEnd(text, nameEnd + 1);
     if (text.charCodeAt(valueEnd) !== CR || text.charCodeAt(valueEnd + 1) !== LF) return 400;
-    const refusal = fields.read(text, at, nameEnd, valueEnd);
-    if (refusal !== null) return refusal;
+    const rejection = fields.read(text, at, nameEnd, valueEnd);
+    if (rejection !== null) return rejection;
     at = valueEnd + 2;
   }
   lastText = text;
@@ -141,7 +141,7 @@ function readFields(text: string): Fields | HeadRefusal {
   return fields;
 }
 
-/** The fields that decide about framing and about the connection. */
+/** The fields that determine framing and connection reuse. */
 class Fields {
   bodyLength = 0;
   keepsAlive = false;
@@ -151,7 +151,7 @@ class Fields {
   #hasLength = false;
   #isChunked = false;
 
-  read(text: string, at: number, nameEnd: number, valueEnd: number): HeadRefusal | null {
+  read(text: string, at: number, nameEnd: number, valueEnd: number): HeadError | null {
     switch (nameEnd - at) {
       case 4:
         if (isName(text, at, "host")) this.#hostCount++;
@@ -173,10 +173,10 @@ class Fields {
     }
   }
 
-  /** What can be said only when all fields are known. */
-  check(isHttp10: boolean): HeadRefusal | null {
+  /** Runs the checks that need all fields. */
+  check(isHttp10: boolean): HeadError | null {
     if (this.#hostCount > 1 || (this.#hostCount === 0 && !isHttp10)) return 400;
-    // RFC 9112 §6.1: old intermediaries may not know chunks and forward what follows as a request.
+    // RFC 9112 §6.1: an old intermediary may not support chunking and would forward the body as a request.
     if (this.#isChunked && (this.#hasLength || isHttp10)) return 400;
     return null;
   }
@@ -194,8 +194,11 @@ class Fields {
     }
   }
 
-  /** Twice the same is refused too: somebody on the way may have taken the other one. */
-  #readLength(value: string): HeadRefusal | null {
+  /**
+   * Parses Content-Length. Rejects even an identical duplicate, because an intermediary may have used the
+   * other one.
+   */
+  #readLength(value: string): HeadError | null {
     if (this.#hasLength || value.length === 0 || value.length > LENGTH_DIGITS_MAX) return 400;
     let length = 0;
     for (let at = 0; at < value.length; at++) {
@@ -208,10 +211,13 @@ class Fields {
     return null;
   }
 
-  /** A tab around the coding is as good as a blank, but there are readers that take it for a part of the name. */
-  #readCoding(value: string): HeadRefusal | null {
+  /**
+   * Parses Transfer-Encoding. Tabs are valid whitespace but are rejected, because some parsers treat them as
+   * part of the name.
+   */
+  #readCoding(value: string): HeadError | null {
     if (this.#isChunked || value.includes("\t")) return 400;
-    // Not String.trim: it takes more for a blank than a header may have around its value.
+    // String.trim would strip more characters than HTTP allows as whitespace.
     if (trimmed(value, 0, value.length).toLowerCase() !== "chunked") return 501;
     this.#isChunked = true;
     this.bodyLength = CHUNKED;
@@ -219,7 +225,7 @@ class Fields {
   }
 }
 
-/** The common methods are strings of the program, so that comparing them is comparing pointers. */
+/** Returns the method. Common methods are interned literals, which compare by pointer. */
 function methodIn(text: string, end: number): string {
   switch (end) {
     case 3:
@@ -242,29 +248,23 @@ function tokenEnd(text: string, start: number): number {
   return at;
 }
 
-/** The first character that is not part of a field value. */
+/** Returns the index of the first character that is not part of a field value. */
 function fieldValueEnd(text: string, start: number): number {
   let at = start;
-  for (;;) {
-    const code = text.charCodeAt(at);
-    const isValue = code >= BLANK ? code !== DELETE : code === TAB; // NaN, the end, is neither
-    if (!isValue) return at;
-    at++;
-  }
+  while (isFieldValue(text.charCodeAt(at))) at++;
+  return at;
 }
 
-/** Not empty, without blanks and control characters. Raw bytes above 0x7f are accepted, as etcd does. */
+/**
+ * A target must be non-empty, without spaces or control characters. Bytes above 0x7f are accepted, as in
+ * etcd.
+ */
 function isTarget(text: string, start: number, end: number): boolean {
   for (let at = start; at < end; at++) {
     const code = text.charCodeAt(at);
     if (code <= BLANK || code === DELETE) return false;
   }
   return start < end;
-}
-
-/** ` HTTP/` and two digits with a dot between them. */
-function isVersion(text: string, start: number, end: number): boolean {
-  return /^ HTTP\/[0-9]\.[0-9]$/.test(text.slice(start, end));
 }
 
 function isName(text: string, start: number, name: string): boolean {
@@ -276,7 +276,7 @@ function isName(text: string, start: number, name: string): boolean {
   return true;
 }
 
-/** Without the blanks and tabs around it. */
+/** Returns the slice without leading and trailing spaces and tabs. */
 function trimmed(text: string, start: number, end: number): string {
   let from = start;
   let to = end;

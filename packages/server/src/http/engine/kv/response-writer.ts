@@ -1,42 +1,46 @@
-// HttpResponse as bytes, framed as etcd's answers are: a short body with its length, a longer one in
-// chunks, a stream as it comes. The pieces of a whole answer leave together. Hot path.
+// Serializes an HttpResponse with etcd's framing: Content-Length for short bodies, and chunked encoding for
+// long bodies and streams. The parts of a complete response are written together. Hot path.
 
 import { STATUS_CODES } from "node:http";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "../../../assert.ts";
 import { httpDate } from "../http-date.ts";
-import { LENGTH_MAX_BYTES, PIECE_SIZE_BYTES } from "../limits.ts";
+import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
+import { isFieldValue } from "./characters.ts";
 import type { Output } from "./output.ts";
-import { isOver, piecesOf, sizeOf, type Pieces, type WholeBody } from "../response-body.ts";
+import { isOver, chunksOf, sizeOf, type Chunks, type WholeBody } from "../response-body.ts";
 
-/** What the request and the connection say about how to answer. */
-export interface AnswerForm {
+/** Properties of the request and connection that affect response framing. */
+export interface ResponseFormat {
   readonly isHead: boolean;
   readonly isHttp10: boolean;
-  /** May become false when the end of the body can be told only by closing. */
+  /** Set to false if the end of the body can be signalled only by closing the connection. */
   isKeepAlive: boolean;
 }
 
-/** How the end of a body is told. */
-type Framing = "none" | "length" | "chunks" | "close";
+/** How the end of a body is signalled. */
+type Framing = "length" | "chunks" | "close";
 
-const TAB = 0x09;
-const BLANK = 0x20;
-const DELETE = 0x7f;
 const LATIN1_MAX = 0xff;
 const LAST_CHUNK = "0\r\n\r\n";
-/** Long enough that copying them costs more than handing over a second and a third piece; chosen, not measured. */
+/**
+ * Size from which a body is written separately instead of being copied next to the head. An estimate, not
+ * measured.
+ */
 const UNCOPIED_MIN_BYTES = 8_192;
 
 /**
- * The headers seen last, as text. Handlers keep the list of headers that many of their answers share, so
- * it is checked and put together once: that is a tenth of what a short answer costs.
+ * Cache of the most recently serialized headers. Handlers reuse one header list for many responses, so it is
+ * validated and serialized once. That saves a tenth of the cost of a short response.
  */
 let lastHeaders: HttpHeaders = [];
 let lastText: string | null = "";
 const lastLines: { readonly header: HttpHeaders[number]; readonly line: string }[] = [];
 
-/** Whether headers can be sent as they are. A line end in a value would begin a header, or a response, of the client's making. */
+/**
+ * Reports whether the headers are safe to send. A line break in a value would allow header injection or
+ * response splitting.
+ */
 export function areSafe(headers: HttpHeaders): boolean {
   if (headers !== lastHeaders) {
     lastHeaders = headers;
@@ -45,7 +49,10 @@ export function areSafe(headers: HttpHeaders): boolean {
   return lastText !== null;
 }
 
-/** Null: not printable. Handlers share what does not change between two lists, too. */
+/**
+ * Serializes headers, or returns null if one is not printable. Lines are cached too, because lists share
+ * entries.
+ */
 function textOf(headers: HttpHeaders): string | null {
   let text = "";
   for (let i = 0; i < headers.length; i++) {
@@ -65,29 +72,29 @@ function textOf(headers: HttpHeaders): string | null {
 }
 
 /**
- * Writes an answer whose body is there.
+ * Writes a non-streaming response.
  *
- * @returns null when all of it is handed over; for a long body a promise that resolves when it is, or
- *   when the client is gone. It does not reject.
+ * @returns null if everything was written. For a long body, a promise that resolves when it is written or the
+ *   client disconnects. It never rejects.
  */
 export function writeWhole(
   output: Output,
-  form: AnswerForm,
+  form: ResponseFormat,
   response: HttpResponse,
   body: WholeBody | null,
 ): Promise<void> | null {
-  if (body === null || isBodiless(response.status)) {
-    const length = isBodiless(response.status) ? -1 : 0;
-    output.writeLatin1(headText(form, response, "none", length));
+  const isBodiless = response.status === 204 || response.status === 304; // RFC 9110 §6.4.1
+  if (body === null || isBodiless) {
+    output.writeLatin1(headText(form, response, "length", isBodiless ? -1 : 0));
     return null;
   }
   if (typeof body !== "string" && !(body instanceof Uint8Array)) {
     const size = sizeOf(body);
-    if (size > PIECE_SIZE_BYTES) return writeLong(output, form, response, body);
+    if (size > CHUNK_SIZE_BYTES) return writeLong(output, form, response, body);
     writeTogether(output, form, response, body, size);
     return null;
   }
-  if (body.length > PIECE_SIZE_BYTES) return writeLong(output, form, response, body);
+  if (body.length > CHUNK_SIZE_BYTES) return writeLong(output, form, response, body);
   const length = typeof body === "string" ? Buffer.byteLength(body) : body.length;
   const framing = framingOf(form, length);
   let head = headText(form, response, framing, length);
@@ -96,21 +103,16 @@ export function writeWhole(
     return null;
   }
   if (framing === "chunks") head += `${length.toString(16)}\r\n`;
-  const tail = framing === "chunks" ? `\r\n${LAST_CHUNK}` : "";
-  // As many bytes as characters: plain ASCII, which goes out with the head without being encoded.
-  if (typeof body === "string" && length === body.length) output.writeLatin1(head + body + tail);
-  else if (typeof body === "string" || length < UNCOPIED_MIN_BYTES)
-    output.writeBytes(joined(head, body, length, tail));
-  else writeUncopied(output, head, body, tail);
+  writeFramed(output, head, body, length, framing === "chunks" ? `\r\n${LAST_CHUNK}` : "");
   return null;
 }
 
-/** Pieces as one body, joined only where they are short text. */
+/** Writes several parts as one body. Only short ASCII strings are concatenated. */
 function writeTogether(
   output: Output,
-  form: AnswerForm,
+  form: ResponseFormat,
   response: HttpResponse,
-  pieces: Pieces,
+  chunks: Chunks,
   size: number,
 ): void {
   const framing = framingOf(form, size);
@@ -119,119 +121,112 @@ function writeTogether(
     output.writeLatin1(text);
     return;
   }
-  output.joinTurn();
+  output.corkUntilIdle();
   if (framing === "chunks") text += `${size.toString(16)}\r\n`;
-  for (const piece of pieces) {
-    const isAscii = typeof piece === "string" && Buffer.byteLength(piece) === piece.length;
-    if (isAscii && piece.length < UNCOPIED_MIN_BYTES) {
-      text += piece;
+  for (const chunk of chunks) {
+    const isAscii = typeof chunk === "string" && Buffer.byteLength(chunk) === chunk.length;
+    if (isAscii && chunk.length < UNCOPIED_MIN_BYTES) {
+      text += chunk;
       continue;
     }
     if (text !== "") output.writeLatin1(text);
     text = "";
-    if (isAscii) output.writeLatin1(piece);
-    else output.writeBytes(typeof piece === "string" ? Buffer.from(piece) : piece);
+    if (isAscii) output.writeLatin1(chunk);
+    else output.writeBytes(typeof chunk === "string" ? Buffer.from(chunk) : chunk);
   }
   if (framing === "chunks") text += `\r\n${LAST_CHUNK}`;
   if (text !== "") output.writeLatin1(text);
 }
 
-/** Writes the head of a body that comes as it is made. */
-export function writeStreamHead(output: Output, form: AnswerForm, response: HttpResponse): void {
-  output.joinTurn();
+/** Writes the head of a streaming response. */
+export function writeStreamHead(output: Output, form: ResponseFormat, response: HttpResponse): void {
+  output.corkUntilIdle();
   output.writeLatin1(headText(form, response, framingOf(form, -1), -1));
 }
 
-/** Writes the pieces of a body as they come; ends early when the client is gone. Rejects when the source fails. */
+/**
+ * Writes chunks as the source yields them. Returns early if the client disconnects, and rejects if the source
+ * fails.
+ */
 export async function writeStream(
   output: Output,
-  form: AnswerForm,
+  form: ResponseFormat,
   iterator: AsyncIterator<Uint8Array | string>,
 ): Promise<void> {
   for (;;) {
     const { done, value } = await iterator.next();
     if (output.isGone) return;
     if (done !== true && !form.isHttp10 && typeof value === "string" && isOver(iterator)) {
-      writeLastPiece(output, value);
+      writeLastChunk(output, value);
       return;
     }
-    output.joinTurn();
+    output.corkUntilIdle();
     if (done === true) {
       if (!form.isHttp10) output.writeLatin1(LAST_CHUNK);
       return;
     }
-    writePiece(output, form, value);
+    writeChunk(output, form, value);
     if (output.isStuck) await output.drained();
   }
 }
 
-let lastPiece = "";
-let framedLastPiece: Uint8Array = Buffer.from(LAST_CHUNK);
+let lastChunk = "";
+let framedLastChunk: Uint8Array = Buffer.from(LAST_CHUNK);
 
-/** A piece with the end of the body in one write. Thousands who wait for one event get the same bytes. */
-function writeLastPiece(output: Output, piece: string): void {
-  if (piece !== lastPiece) {
-    const length = Buffer.byteLength(piece);
+/**
+ * Writes the last chunk and the terminator together. The bytes are cached, because thousands of watchers may
+ * get the same event.
+ */
+function writeLastChunk(output: Output, chunk: string): void {
+  if (chunk !== lastChunk) {
+    const length = Buffer.byteLength(chunk);
     const before = length === 0 ? "" : `${length.toString(16)}\r\n`;
-    framedLastPiece = joined(before, piece, length, length === 0 ? LAST_CHUNK : `\r\n${LAST_CHUNK}`);
-    lastPiece = piece;
+    framedLastChunk = joined(before, chunk, length, length === 0 ? LAST_CHUNK : `\r\n${LAST_CHUNK}`);
+    lastChunk = chunk;
   }
-  output.writeBytes(framedLastPiece);
+  output.writeBytes(framedLastChunk);
 }
 
 async function writeLong(
   output: Output,
-  form: AnswerForm,
+  form: ResponseFormat,
   response: HttpResponse,
   body: WholeBody,
 ): Promise<void> {
-  output.joinTurn();
-  output.writeLatin1(headText(form, response, framingOf(form, -1), -1));
+  writeStreamHead(output, form, response);
   if (form.isHead) return;
-  for (const piece of piecesOf(body)) {
+  for (const chunk of chunksOf(body)) {
     if (output.isGone) return;
-    writePiece(output, form, piece);
+    writeChunk(output, form, chunk);
     if (output.isStuck) await output.drained();
   }
   if (!form.isHttp10) output.writeLatin1(LAST_CHUNK);
 }
 
-/** An empty piece is nothing: as a chunk it would end the body. */
-function writePiece(output: Output, form: AnswerForm, piece: string | Uint8Array): void {
-  if (piece.length === 0) return;
-  const length = typeof piece === "string" ? Buffer.byteLength(piece) : piece.length;
-  const before = form.isHttp10 ? "" : `${length.toString(16)}\r\n`;
-  const behind = form.isHttp10 ? "" : "\r\n";
-  if (typeof piece === "string" && length === piece.length) {
-    output.writeLatin1(before + piece + behind);
-    return;
-  }
-  if (typeof piece === "string" || length < UNCOPIED_MIN_BYTES) {
-    output.writeBytes(joined(before, piece, length, behind));
-    return;
-  }
-  output.joinTurn();
-  if (before !== "") output.writeLatin1(before);
-  output.writeBytes(piece);
-  if (behind !== "") output.writeLatin1(behind);
+/** Writes one chunk. Skips an empty one, which would terminate the body. */
+function writeChunk(output: Output, form: ResponseFormat, chunk: string | Uint8Array): void {
+  if (chunk.length === 0) return;
+  const length = typeof chunk === "string" ? Buffer.byteLength(chunk) : chunk.length;
+  if (form.isHttp10) writeFramed(output, "", chunk, length, "");
+  else writeFramed(output, `${length.toString(16)}\r\n`, chunk, length, "\r\n");
 }
 
-/** `length` -1: unknown. Settles whether the connection can be kept. */
-function framingOf(form: AnswerForm, length: number): Framing {
+/** Chooses the framing for `length` (-1 if unknown), and disables keep-alive if necessary. */
+function framingOf(form: ResponseFormat, length: number): Framing {
   if (length >= 0 && length <= LENGTH_MAX_BYTES) return "length";
   if (!form.isHttp10) return "chunks";
   if (!form.isHead) form.isKeepAlive = false;
   return "close";
 }
 
-function headText(form: AnswerForm, response: HttpResponse, framing: Framing, length: number): string {
+function headText(form: ResponseFormat, response: HttpResponse, framing: Framing, length: number): string {
   assert(areSafe(response.headers), "headers are checked before they are written");
   let head = `${statusLine(response.status)}${lastText}Date: ${httpDate()}\r\n`;
   if (framing === "chunks" && !form.isHead) head += "Transfer-Encoding: chunked\r\n";
-  else if ((framing === "length" || framing === "none") && length >= 0)
-    head += `Content-Length: ${length}\r\n`;
+  else if (framing === "length" && length >= 0) head += `Content-Length: ${length}\r\n`;
   if (!form.isKeepAlive) head += "Connection: close\r\n";
-  else if (form.isHttp10) head += "Connection: keep-alive\r\n"; // 1.1 keeps connections anyway, and etcd does not say so
+  // HTTP/1.1 defaults to keep-alive, and etcd omits the header
+  else if (form.isHttp10) head += "Connection: keep-alive\r\n";
   return `${head}\r\n`;
 }
 
@@ -245,12 +240,24 @@ function statusLine(status: number): string {
   return line;
 }
 
-/** Joined, so that they leave together. */
-function writeUncopied(output: Output, head: string, body: Uint8Array, tail: string): void {
-  output.joinTurn();
-  output.writeLatin1(head);
-  output.writeBytes(body);
-  if (tail !== "") output.writeLatin1(tail);
+/** Writes `body`, which has `length` bytes, between its framing, so that the parts are sent together. */
+function writeFramed(
+  output: Output,
+  head: string,
+  body: string | Uint8Array,
+  length: number,
+  tail: string,
+): void {
+  // If the byte and character counts are equal, the body is ASCII and needs no encoding.
+  if (typeof body === "string" && length === body.length) output.writeLatin1(head + body + tail);
+  else if (typeof body === "string" || length < UNCOPIED_MIN_BYTES)
+    output.writeBytes(joined(head, body, length, tail));
+  else {
+    output.corkUntilIdle();
+    if (head !== "") output.writeLatin1(head);
+    output.writeBytes(body);
+    if (tail !== "") output.writeLatin1(tail);
+  }
 }
 
 function joined(head: string, body: string | Uint8Array, length: number, tail: string): Buffer {
@@ -262,15 +269,10 @@ function joined(head: string, body: string | Uint8Array, length: number, tail: s
   return bytes;
 }
 
-/** RFC 9110 §6.4.1. */
-function isBodiless(status: number): boolean {
-  return status === 204 || status === 304;
-}
-
 function isSafe(text: string): boolean {
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);
-    if (code > LATIN1_MAX || code === DELETE || (code < BLANK && code !== TAB)) return false;
+    if (code > LATIN1_MAX || !isFieldValue(code)) return false;
   }
   return true;
 }

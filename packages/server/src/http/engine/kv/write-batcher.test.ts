@@ -1,77 +1,77 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { Departures } from "./departures.ts";
+import { WriteBatcher } from "./write-batcher.ts";
 
-/** More than enough answers to be looked at once. */
+/** Enough responses for at least one to be sampled. */
 const MANY = 40;
 
-let departures: Departures;
+let batcher: WriteBatcher;
 let departed: string[];
 
 beforeEach(() => {
-  departures = new Departures();
+  batcher = new WriteBatcher();
   departed = [];
 });
 
-function turn(): Promise<void> {
+function iteration(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-function answer(name: string): boolean {
-  const mustWait = departures.countAnswer();
-  if (mustWait) departures.add({ depart: () => departed.push(name) });
+function response(name: string): boolean {
+  const mustWait = batcher.countResponse();
+  if (mustWait) batcher.add({ flushBatch: () => departed.push(name) });
   return mustWait;
 }
 
-/** A turn with some answers; how many of them had to wait. */
-async function turnOf(count: number): Promise<number> {
+/** Runs one iteration with `count` responses and returns how many were deferred. */
+async function iterationOf(count: number): Promise<number> {
   let waitingCount = 0;
-  for (let n = 0; n < count; n++) if (answer(`answer ${n}`)) waitingCount++;
-  await turn();
+  for (let n = 0; n < count; n++) if (response(`answer ${n}`)) waitingCount++;
+  await iteration();
   return waitingCount;
 }
 
 async function becomeCrowd(): Promise<void> {
-  await turnOf(MANY);
+  await iterationOf(MANY);
   departed = [];
 }
 
-describe("answers", () => {
-  test("that come one in a turn leave at once, however many turns there are", async () => {
-    for (let n = 0; n < 3 * MANY; n++) expect(await turnOf(1)).toBe(0);
+describe("responses", () => {
+  test("are written immediately if each iteration has only one", async () => {
+    for (let n = 0; n < 3 * MANY; n++) expect(await iterationOf(1)).toBe(0);
   });
 
-  test("of a crowd wait for the end of their turn, and leave in their order", async () => {
+  test("are deferred to the end of the iteration under load, and keep their order", async () => {
     await becomeCrowd();
 
-    expect(answer("first")).toBe(true);
-    expect(answer("second")).toBe(true);
+    expect(response("first")).toBe(true);
+    expect(response("second")).toBe(true);
     expect(departed).toEqual([]);
-    await turn();
+    await iteration();
 
     expect(departed).toEqual(["first", "second"]);
   });
 
-  test("leave at once again when the crowd has gone", async () => {
+  test("are written immediately again when the load drops", async () => {
     await becomeCrowd();
 
-    expect(await turnOf(2)).toBe(2);
-    expect(await turnOf(1)).toBe(0);
+    expect(await iterationOf(2)).toBe(2);
+    expect(await iterationOf(1)).toBe(0);
   });
 
-  test("of a crowd go on waiting while each turn has three", async () => {
+  test("stay batched while each iteration has three", async () => {
     await becomeCrowd();
 
-    for (let n = 0; n < 5; n++) expect(await turnOf(3)).toBe(3);
+    for (let n = 0; n < 5; n++) expect(await iterationOf(3)).toBe(3);
   });
 });
 
-test("what is added leaves at the end of the turn, crowd or not", async () => {
-  departures.add({ depart: () => departed.push("stream") });
+test("an added write is flushed at the end of the iteration regardless of load", async () => {
+  batcher.add({ flushBatch: () => departed.push("stream") });
   expect(departed).toEqual([]);
 
-  await turn();
+  await iteration();
 
   expect(departed).toEqual(["stream"]);
 });

@@ -1,33 +1,30 @@
-// The open connections of a listener, and how they end when it closes: streams in the middle of their
-// bodies, the others when their answers are out. Idle ones are ended by
-// node:http itself.
+// Tracks the open connections of a listener for graceful shutdown. Streams are aborted, and other connections
+// close after their responses. node:http closes idle connections itself.
 
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
 
 interface Connection {
-  /** Answers that were promised and are not written yet. */
+  /** Number of asynchronous responses not yet written. */
   pendingCount: number;
-  /** Bodies that end only when their source or their reader does. */
+  /** Number of streaming responses. */
   streamCount: number;
-  /** Told when the client is gone. Kept here and not on the socket or the response: of pipelined
-   * requests node:http tells only the first. */
+  /**
+   * Called when the client disconnects. They are kept here because node:http notifies only the first of
+   * several pipelined requests.
+   */
   readonly listeners: Set<() => void>;
 }
 
-/** All connections of one listener. Answers that are given at once pass without being counted. */
+/** The connections of one listener. Synchronous responses are not counted. */
 export class Connections {
+  /** Set by `drain` and `close`. Responses then carry `Connection: close`. */
+  isLeaving = false;
   readonly #connections = new Map<Socket, Connection>();
   readonly #controllers = new Set<AbortController>();
-  #isLeaving = false;
   #isClosing = false;
   #onEmpty: (() => void) | null = null;
-
-  /** True from `drain` or `close` on: answers then say that their connection ends. */
-  get isLeaving(): boolean {
-    return this.#isLeaving;
-  }
 
   add(socket: Socket): void {
     const connection: Connection = { pendingCount: 0, streamCount: 0, listeners: new Set() };
@@ -39,18 +36,18 @@ export class Connections {
     });
   }
 
-  /** Whether an answer is on its way, so that nothing else may be written. */
+  /** Whether a response is pending, in which case nothing else may be written to the socket. */
   isBusy(socket: Socket): boolean {
     const connection = this.#connections.get(socket);
     return connection !== undefined && connection.pendingCount + connection.streamCount > 0;
   }
 
-  beginAnswer(socket: Socket): void {
+  beginResponse(socket: Socket): void {
     const connection = this.#connections.get(socket);
     if (connection !== undefined) connection.pendingCount++;
   }
 
-  endAnswer(socket: Socket): void {
+  endResponse(socket: Socket): void {
     const connection = this.#connections.get(socket);
     if (connection !== undefined) connection.pendingCount--;
   }
@@ -67,7 +64,7 @@ export class Connections {
     if (connection !== undefined) connection.streamCount--;
   }
 
-  /** Calls `listener` when the client goes away; at once if it is gone already. */
+  /** Calls `listener` when the client disconnects, or immediately if it already has. */
   onGone(socket: Socket, listener: () => void): void {
     const connection = this.#connections.get(socket);
     if (connection === undefined) listener();
@@ -79,8 +76,8 @@ export class Connections {
   }
 
   /**
-   * A signal that is aborted when the client goes away before its answer is complete, when somebody else has answered
-   * it, or at `close`.
+   * Returns a signal that aborts if the client disconnects before the response is complete, if the host
+   * application responds first, or on `close`.
    */
   signalOf(outgoing: ServerResponse, request: { readonly isHandled: boolean }): AbortSignal {
     const socket = outgoing.req.socket;
@@ -91,34 +88,34 @@ export class Connections {
     };
     this.#controllers.add(controller);
     this.onGone(socket, onGone);
-    const onAnswered = (): void => {
+    const onResponded = (): void => {
       this.#controllers.delete(controller);
       this.offGone(socket, onGone);
       if (!request.isHandled) onGone();
     };
-    if (outgoing.writableEnded) onAnswered();
-    else outgoing.once("finish", onAnswered);
-    if (this.#isClosing) abortForClose(controller);
+    if (outgoing.writableEnded) onResponded();
+    else outgoing.once("finish", onResponded);
+    if (this.#isClosing) controller.abort(new ListenerClosingError());
     return controller.signal;
   }
 
-  /** Ends each connection with its next answer; resolves when the last one is gone, or after `limitMs`. */
+  /** Closes each connection after its next response. Resolves when none is left, or after `limitMs`. */
   drain(limitMs: number): Promise<void> {
-    this.#isLeaving = true;
+    this.isLeaving = true;
     return this.#untilEmpty(limitMs);
   }
 
-  /** Cuts bodies without an end, now and from now on. Each connection ends with its next answer. */
+  /** Aborts current and future streams. Other connections close after their next response. */
   endStreams(): void {
-    this.#isLeaving = true;
+    this.isLeaving = true;
     this.#isClosing = true;
     for (const [socket, connection] of this.#connections) {
       if (connection.streamCount > 0) socket.destroy();
     }
-    for (const controller of this.#controllers) abortForClose(controller);
+    for (const controller of this.#controllers) controller.abort(new ListenerClosingError());
   }
 
-  /** Ends all connections that are not idle, with their answers or after `graceMs`. Called once. */
+  /** Closes all busy connections after their responses, or after `graceMs`. Must be called only once. */
   async close(graceMs: number): Promise<void> {
     this.endStreams();
     await this.#untilEmpty(graceMs);
@@ -133,8 +130,4 @@ export class Connections {
     await promise;
     clearTimeout(limit);
   }
-}
-
-function abortForClose(controller: AbortController): void {
-  controller.abort(new ListenerClosingError());
 }

@@ -1,29 +1,29 @@
-// HttpRequest on top of node:http. Most requests are read with method, path and query only: body,
-// signal and remote address are looked up when a handler asks. Hot path.
+// HttpRequest on top of node:http. Most handlers need only the method, path and query, so the body, signal
+// and remote address are computed lazily. Hot path.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
 import type { Connections } from "./connections.ts";
-import { unlessGoneBehind } from "../held-body.ts";
+import { rejectIfDisconnected } from "../abort-check.ts";
 import { remoteOf } from "../remote.ts";
 import type { Target } from "../target.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
-/** One request of node:http. */
+/** Wraps a node:http request. */
 export class NodeRequest implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly rawPath: string;
   readonly query: string;
-  /** Whether the handler has said what to answer. */
+  /** Whether the handler has returned a response. */
   isHandled = false;
+  /** Whether the client is still waiting for 100 Continue. */
+  isContinueDue: boolean;
   readonly #incoming: IncomingMessage;
   readonly #outgoing: ServerResponse;
   readonly #connections: Connections;
-  #isContinueDue: boolean;
   #signal: AbortSignal | null = null;
 
   constructor(
@@ -39,10 +39,10 @@ export class NodeRequest implements HttpRequest {
     this.#incoming = incoming;
     this.#outgoing = outgoing;
     this.#connections = context.connections;
-    this.#isContinueDue = context.expectsContinue;
+    this.isContinueDue = context.expectsContinue;
   }
 
-  /** The first value of a header; node:http joins repeated ones that may be lists. */
+  /** Returns the first value of a header. node:http joins repeated list-valued headers. */
   header(name: string): string | undefined {
     const value = this.#incoming.headers[name];
     return typeof value === "string" ? value : value?.[0];
@@ -64,8 +64,8 @@ export class NodeRequest implements HttpRequest {
     const { readableLength, readableHighWaterMark, socket } = this.#incoming;
     const body = readAll(this.#incoming, limit);
     if (readableLength < readableHighWaterMark) return body;
-    // However short the wait was: node:http answers nobody who has ended the own side.
-    return unlessGoneBehind(body, () => socket.writableEnded || socket.destroyed);
+    // Check regardless of the delay, because node:http never responds to a client that has half-closed.
+    return rejectIfDisconnected(body, () => socket.writableEnded || socket.destroyed);
   }
 
   async latin1(limit: number): Promise<string> {
@@ -75,7 +75,7 @@ export class NodeRequest implements HttpRequest {
 
   get chunks(): AsyncIterable<Uint8Array> {
     this.#sendContinue();
-    return piecesOf(this.#incoming);
+    return chunksOf(this.#incoming);
   }
 
   get remote(): HttpRequest["remote"] {
@@ -91,23 +91,16 @@ export class NodeRequest implements HttpRequest {
     return this.#signal;
   }
 
-  get socket(): Socket {
-    return this.#incoming.socket;
-  }
-
-  /** Whether the client still waits for a 100 before it sends its body. */
-  get isContinueDue(): boolean {
-    return this.#isContinueDue;
-  }
-
   #sendContinue(): void {
-    if (!this.#isContinueDue) return;
-    this.#isContinueDue = false;
+    if (!this.isContinueDue) return;
+    this.isContinueDue = false;
     this.#outgoing.writeContinue();
   }
 }
 
-/** HTTP/2, which an application around this member may speak, need not announce one. */
+/**
+ * Reports whether a request can have a body. HTTP/2, which a host application may use, need not declare one.
+ */
 export function mayHaveBody({ headers, httpVersionMajor }: IncomingMessage): boolean {
   return (
     httpVersionMajor > 1 ||
@@ -116,9 +109,9 @@ export function mayHaveBody({ headers, httpVersionMajor }: IncomingMessage): boo
   );
 }
 
-/** What is left of a body that is too large is read and dropped by node:http after the answer. */
+/** Reads the whole body. If it is too large, node:http discards the rest after the response. */
 function readAll(incoming: IncomingMessage, limit: number): Promise<Uint8Array> {
-  if (incoming.destroyed) return Promise.reject(clientGone()); // it tells nobody any more
+  if (incoming.destroyed) return Promise.reject(clientGone()); // a destroyed stream emits no more events
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let size = 0;
@@ -148,9 +141,9 @@ function readAll(incoming: IncomingMessage, limit: number): Promise<Uint8Array> 
   });
 }
 
-async function* piecesOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+async function* chunksOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
   try {
-    for await (const piece of incoming) yield piece;
+    for await (const part of incoming) yield part;
   } catch {
     throw clientGone();
   }

@@ -1,15 +1,15 @@
-// HttpResponse on top of node:http, framed as etcd's answers are: a short body with its length, a
-// longer one in chunks, a stream as it comes. Hot path.
+// Writes an HttpResponse through node:http with etcd's framing: Content-Length for short bodies, and chunked
+// encoding for long bodies and streams. Hot path.
 
 import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { httpDate } from "../http-date.ts";
-import { LENGTH_MAX_BYTES, PIECE_SIZE_BYTES } from "../limits.ts";
-import { piecesOf, sizeOf, type WholeBody } from "../response-body.ts";
+import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
+import { chunksOf, sizeOf, type WholeBody } from "../response-body.ts";
 
 /**
- * Writes an answer whose body is there. null: all of it is handed over. Else the promise resolves
- * when it is, or when the client is gone.
+ * Writes a non-streaming response. Returns null if everything was written, or else a promise that resolves
+ * when it is written or the client disconnects.
  */
 export function writeWhole(
   outgoing: ServerResponse,
@@ -22,15 +22,17 @@ export function writeWhole(
     return null;
   }
   if (typeof body === "string") return writeText(outgoing, response, body);
-  if (body instanceof Uint8Array) return writeBytes(outgoing, response, body);
-  const size = sizeOf(body);
+  const size = body instanceof Uint8Array ? body.length : sizeOf(body);
   writeHead(outgoing, response, size <= LENGTH_MAX_BYTES ? size : -1);
-  return writePieces(outgoing, body);
+  if (!(body instanceof Uint8Array)) return writeChunks(outgoing, body);
+  if (size > CHUNK_SIZE_BYTES) return writeChunks(outgoing, chunksOf(body));
+  outgoing.end(body);
+  return null;
 }
 
 /**
- * Writes the head at once and the body as it comes. Resolves at the end of the body or when the client
- * is gone; rejects when the body's source fails, and then the connection must be cut.
+ * Writes the head immediately and then streams the body. Resolves at the end of the body or on disconnect.
+ * Rejects if the source fails, and the caller must then destroy the connection.
  */
 export async function writeStream(
   outgoing: ServerResponse,
@@ -51,43 +53,32 @@ export async function writeStream(
       outgoing.end();
       return;
     }
-    const hasRoom = outgoing.write(value);
-    // What compresses the answers of an application keeps short pieces back until it is told so.
+    const hasCapacity = outgoing.write(value);
+    // Compression middleware buffers small chunks until it is flushed.
     if ("flush" in outgoing && typeof outgoing.flush === "function") outgoing.flush();
-    if (!hasRoom) await drained();
+    if (!hasCapacity) await drained();
   }
 }
 
-/** The client is gone, or the application around this member has ended the answer. */
+/** Whether the client has disconnected or the host application has ended the response. */
 function isOver(outgoing: ServerResponse): boolean {
   return outgoing.destroyed || outgoing.writableEnded;
 }
 
 function writeText(outgoing: ServerResponse, response: HttpResponse, text: string): Promise<void> | null {
-  // Text is at least as many bytes as characters; only short text is measured.
+  // A string has at least as many bytes as characters, so only short strings need measuring.
   const length = text.length > LENGTH_MAX_BYTES ? -1 : Buffer.byteLength(text);
   const hasLength = length >= 0 && length <= LENGTH_MAX_BYTES;
   writeHead(outgoing, response, hasLength ? length : -1);
-  if (text.length > PIECE_SIZE_BYTES) return writePieces(outgoing, piecesOf(text));
-  // Plain ASCII goes out together with the head, without being encoded.
+  if (text.length > CHUNK_SIZE_BYTES) return writeChunks(outgoing, chunksOf(text));
+  // ASCII is sent together with the head, without encoding.
   outgoing.end(text, length === text.length ? "latin1" : "utf8");
   return null;
 }
 
-function writeBytes(
-  outgoing: ServerResponse,
-  response: HttpResponse,
-  bytes: Uint8Array,
-): Promise<void> | null {
-  writeHead(outgoing, response, bytes.length <= LENGTH_MAX_BYTES ? bytes.length : -1);
-  if (bytes.length > PIECE_SIZE_BYTES) return writePieces(outgoing, piecesOf(bytes));
-  outgoing.end(bytes);
-  return null;
-}
-
-/** `length` -1: none is announced. */
+/** Writes the head. A `length` of -1 omits Content-Length. */
 function writeHead(outgoing: ServerResponse, response: HttpResponse, length: number): void {
-  // Not the flat list that node:http takes as well: middleware that wraps `writeHead` reads it as pairs.
+  // node:http also accepts a flat array, but middleware that wraps `writeHead` would misread it as pairs.
   const headers: OutgoingHttpHeaders = {};
   for (const [name, value] of response.headers) {
     headers[name] = Object.hasOwn(headers, name) ? [headers[name], value].flat().map(String) : value;
@@ -95,23 +86,26 @@ function writeHead(outgoing: ServerResponse, response: HttpResponse, length: num
   headers["Date"] = httpDate();
   if (length >= 0) headers["Content-Length"] = String(length);
   outgoing.sendDate = false;
-  // 1.1 keeps connections anyway, and etcd does not say so.
+  // HTTP/1.1 defaults to keep-alive, and etcd omits the header.
   if (outgoing.shouldKeepAlive && outgoing.req.httpVersionMinor === 1) outgoing.removeHeader("connection");
   outgoing.writeHead(response.status, headers);
 }
 
-async function writePieces(outgoing: ServerResponse, pieces: Iterable<string | Uint8Array>): Promise<void> {
+async function writeChunks(outgoing: ServerResponse, chunks: Iterable<string | Uint8Array>): Promise<void> {
   if (outgoing.req.method !== "HEAD") {
     const drained = drainsOf(outgoing);
-    for (const piece of pieces) {
+    for (const chunk of chunks) {
       if (isOver(outgoing)) return;
-      if (!outgoing.write(piece)) await drained();
+      if (!outgoing.write(chunk)) await drained();
     }
   }
   outgoing.end();
 }
 
-/** Gives what waits until there is room again, or the client is gone. It listens once: middleware may take no listener away. */
+/**
+ * Returns a function that waits for drain or close. Listeners are added only once, because middleware may not
+ * support removing them.
+ */
 function drainsOf(outgoing: ServerResponse): () => Promise<void> {
   let wake: (() => void) | null = null;
   const settle = (): void => wake?.();

@@ -7,13 +7,14 @@ import { rememberingLogger } from "../../../server.test.support.ts";
 import { Connections } from "./connections.ts";
 import { NodeFront } from "./node.ts";
 
-// The signal decides whether a write is repeated: after its client was told of a failure it must not be.
+// The signal controls whether a write is retried, which must not happen once the client has received an
+// error.
 test.each([
   ["the application", "before", true],
   ["the application", "after", true],
   ["the handler", "before", false],
   ["the handler", "after", false],
-])("when %s answers, a signal that was asked for %s that is aborted: %s", async (who, when, isAborted) => {
+])("if %s responds, a signal obtained %s the response has aborted=%s", async (who, when, isAborted) => {
   const connections = new Connections();
   const handled = Promise.withResolvers<HttpRequest>();
   const finished = Promise.withResolvers<void>();

@@ -1,0 +1,75 @@
+// Bugs from this repository's history, as edits that put them back. `run-mutations.ts` checks that the
+// simulator finds them.
+
+/** A past bug. */
+export interface Mutation {
+  /** The commit that fixed it. */
+  readonly commit: string;
+  readonly name: string;
+  /** Each edit is a file below `src`, a text that occurs once in it, and the replacement. */
+  readonly edits: readonly (readonly [file: string, find: string, replace: string])[];
+  /**
+   * The first seed that found it. The search starts there, and continues if other changes have moved it. Null
+   * marks a known miss, which is searched for but does not fail the run.
+   */
+  readonly seed: number | null;
+}
+
+export const MUTATIONS: readonly Mutation[] = [
+  {
+    commit: "5a3cecb3",
+    name: "a lost write is retried although its client has disconnected",
+    edits: [["requests/proposals.ts", "if (caller !== null && isCancelled(caller)) {", "if (false) {"]],
+    seed: 1,
+  },
+  {
+    commit: "e77de7d5",
+    name: "a restarted member serves reads before it has caught up",
+    edits: [["start/readiness.ts", 'return this.#isMet("state");', "return true;"]],
+    seed: 3,
+  },
+  {
+    commit: "31f4479b",
+    name: "a proposal that is lost with a connection is never retried",
+    edits: [["requests/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""]],
+    seed: 6,
+  },
+  {
+    commit: "528c46c3",
+    name: "a member that missed an addition receives no vote requests from the new member",
+    edits: [["replica/replica.ts", "(id) => this.#preVoteFallback.has(id)", "() => false"]],
+    seed: 106,
+  },
+  {
+    commit: "5c90460f",
+    name: "a member does not reply to a leader that joined while it was down",
+    edits: [["replica/replica.ts", 'this.transport.remoteDialect(id) === "kv"', "false"]],
+    seed: null,
+  },
+  {
+    commit: "deedb372",
+    name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
+    edits: [
+      ["server.ts", "digestLog(started.memory)", "digestLog(started.memory, this.raftStatus().commit)"],
+      [
+        "checks/log-divergence.ts",
+        "digestLog(log: MemoryStorage)",
+        "digestLog(log: MemoryStorage, commit: number)",
+      ],
+      ["checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
+    ],
+    seed: 25,
+  },
+  {
+    commit: "3e9d138b",
+    name: "request IDs start at the wall clock, which repeats on a machine without an RTC battery",
+    edits: [["replica/replica.ts", "deps.random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
+    seed: null,
+  },
+  {
+    commit: "3ebca947",
+    name: "a write that arrived during a pause is proposed although its client has disconnected",
+    edits: [["requests/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
+    seed: 218,
+  },
+];

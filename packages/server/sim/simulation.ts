@@ -1,0 +1,118 @@
+// Runs one simulation of whole members. The same seed and options always produce the same events.
+//
+//   faults and operations ─► heal ─► a quorum serves writes ─► all members converge ─► final checks
+
+import type { Violation } from "@kv/raft/sim";
+import { SimCluster } from "./cluster.ts";
+import type { Covered } from "./coverage.ts";
+import { World } from "./environment/world.ts";
+import { Faults } from "./faults.ts";
+import type { Machine } from "./machine.ts";
+import { drawPlan, drawShape, PLAN_END_MS, type Action } from "./plan.ts";
+import { minimize } from "./shared.ts";
+import { Workload } from "./workloads/workload.ts";
+
+/** After the faults end, the cluster must accept a write within this time. A pause may last 7 s of it. */
+const WRITABLE_WITHIN_MS = 30_000;
+/** Every member must then catch up within this time. Only TCP keepalive (30 s) ends a snapshot transfer to a rebooted machine. */
+const CONVERGED_WITHIN_MS = 60_000;
+const PROBE_TIMEOUT_MS = 1_000;
+const POLL_MS = 100;
+const SHRINK_RUN_LIMIT = 300;
+
+export interface SimulationOptions {
+  readonly seed: number;
+  /** The numbers of the plan's actions to execute. Default: all. */
+  readonly keep?: readonly number[] | undefined;
+  /** Receives the trace: faults, events, responses and the members' log output. */
+  readonly print?: ((line: string) => void) | undefined;
+}
+
+export interface SimulationResult {
+  readonly violation: Violation | null;
+  /** A hash of the faults, starts and store events with their exact times. */
+  readonly digest: string;
+  readonly coverage: ReadonlyMap<Covered, number>;
+  readonly actions: readonly Action[];
+  readonly stepCount: number;
+  readonly simulatedMs: number;
+  /** The time from the end of the faults to the first write, or null after an earlier violation. */
+  readonly recoveryMs: number | null;
+}
+
+/** Runs a simulation until it completes or violates an invariant. */
+export async function simulate({ seed, keep, print }: SimulationOptions): Promise<SimulationResult> {
+  const world = new World(seed, print ?? null);
+  const shape = drawShape(world.random("shape"));
+  const actions = drawPlan(world.random("plan")).filter(({ number }) => keep?.includes(number) ?? true);
+  const cluster = new SimCluster(world, shape);
+  const faults = new Faults(cluster);
+  const workload = new Workload(cluster);
+  world.record(JSON.stringify(shape));
+  for (const action of actions)
+    world.at(action.atMs, () =>
+      "fault" in action ? faults.inject(action.fault) : void workload.run(action.operation),
+    );
+
+  let recoveryMs: number | null = null;
+  await world.run(async () => {
+    await world.sleep(PLAN_END_MS + 1);
+    faults.heal();
+    await awaitWritable(cluster, workload, faults.lost);
+    recoveryMs = world.nowMs - PLAN_END_MS;
+    if (faults.lost?.isRemoved === false) faults.lost.startAfter(0);
+    await awaitConvergence(cluster, workload);
+    workload.check();
+  });
+  const { violation, coverage, stepCount, nowMs: simulatedMs } = world;
+  return { violation, digest: world.digest(), coverage, actions, stepCount, simulatedMs, recoveryMs };
+}
+
+/** Returns the numbers of a short subset of a failed plan that violates the same invariant. */
+export function shrink(seed: number, { actions, violation }: SimulationResult): Promise<readonly number[]> {
+  const numbers = actions.filter(({ atMs }) => atMs <= (violation?.timeMs ?? 0)).map(({ number }) => number);
+  const stillFails = async (keep: readonly number[]): Promise<boolean> =>
+    (await simulate({ seed, keep })).violation?.invariant === violation?.invariant;
+  return minimize(numbers, stillFails, SHRINK_RUN_LIMIT);
+}
+
+/** Checks that some member accepts a write, even while the lost machine is still down. */
+async function awaitWritable(cluster: SimCluster, workload: Workload, lost: Machine | null): Promise<void> {
+  const { world } = cluster;
+  const deadlineMs = world.nowMs + WRITABLE_WITHIN_MS;
+  while (!(await workload.probe(cluster.machine("leader"), PROBE_TIMEOUT_MS))) {
+    if (world.nowMs > deadlineMs) world.violate("liveness", `no member accepts writes: ${describe(cluster)}`);
+    await world.sleep(POLL_MS);
+  }
+  if (lost !== null) world.count("servedWithoutLostMachine");
+}
+
+/** Checks that membership changes and requests complete, and that every member accepts a write and catches up. */
+async function awaitConvergence(cluster: SimCluster, workload: Workload): Promise<void> {
+  const { world } = cluster;
+  const deadlineMs = world.nowMs + CONVERGED_WITHIN_MS;
+  const until = async (isDone: () => boolean | Promise<boolean>): Promise<void> => {
+    while (!(await isDone())) {
+      if (world.nowMs > deadlineMs) world.violate("convergence", describe(cluster));
+      await world.sleep(POLL_MS);
+    }
+  };
+  await until(() => !cluster.isChanging && workload.isIdle);
+  for (const machine of cluster.members) await until(() => workload.probe(machine, PROBE_TIMEOUT_MS));
+  await until(() => {
+    const index = cluster.mostAdvanced()?.server.etcdIndex;
+    return cluster.members.every(
+      ({ running }) => running?.server.readiness.isReady === true && running.server.etcdIndex === index,
+    );
+  });
+}
+
+function describe({ members }: SimCluster): string {
+  const lines = members.map(({ name, running }) => {
+    if (running === null) return `${name} is down`;
+    const { lead, term, commit } = running.server.raftStatus();
+    const known = running.server.members().map((member) => member.name || member.id);
+    return `${name} follows ${lead} in term ${term} at commit index ${commit} with members ${known.join(" ")}`;
+  });
+  return lines.join("; ");
+}

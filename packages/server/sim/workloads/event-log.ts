@@ -1,0 +1,105 @@
+// The cluster's history of changes, merged from all watches and responses. Two sources that disagree about an
+// index are a violation. Every write has a unique value, which identifies it in the history.
+
+import type { StoreEvent } from "@kv/store";
+import type { World } from "../environment/world.ts";
+
+/** The events by index. Refreshes are missing unless a client saw the response, because watches skip them. */
+export class EventLog {
+  /** False if some events may have left every member's history before a watch saw them. */
+  isComplete = true;
+  /** The highest index that a client has seen in a response. */
+  acknowledgedIndex = 0;
+  lastIndex = 0;
+  readonly #world: World;
+  readonly #events: (StoreEvent | undefined)[] = [];
+  readonly #indexByValue = new Map<string, number>();
+  readonly #dropped = new Set<string>();
+  readonly #listeners: ((event: StoreEvent) => void)[] = [];
+  #valueCount = 0;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** Returns a number that no write has used yet. */
+  nextValue(): number {
+    return ++this.#valueCount;
+  }
+
+  /** Calls `listener` when any member first reports an event. */
+  onEvent(listener: (event: StoreEvent) => void): void {
+    this.#listeners.push(listener);
+  }
+
+  add(event: StoreEvent, source: string): void {
+    const { key, value, modifiedIndex } = event.node;
+    const known = this.#events[modifiedIndex];
+    if (known !== undefined) {
+      if (isSame(known, event)) return;
+      return this.#world.violate(
+        "same-state",
+        `${source} has ${describe(event)} instead of ${describe(known)}`,
+      );
+    }
+    this.#events[modifiedIndex] = event;
+    this.lastIndex = Math.max(this.lastIndex, modifiedIndex);
+    this.#world.record(describe(event));
+    if (value !== null && key.startsWith("/1/") && !event.refresh) {
+      if (this.#indexByValue.has(value)) this.#world.violate("applied-twice", describe(event));
+      if (this.#dropped.has(value)) this.#appliedAfterDrop(value);
+      this.#indexByValue.set(value, modifiedIndex);
+    }
+    for (const listener of this.#listeners) listener(event);
+  }
+
+  /** Records that the write of `value` must never be applied. */
+  forbid(value: string): void {
+    this.#dropped.add(value);
+    if (this.has(value)) this.#appliedAfterDrop(value);
+  }
+
+  has(value: string): boolean {
+    return this.#indexByValue.has(value);
+  }
+
+  /** Returns the events that a recursive watch on `directory` receives between two indexes. */
+  between(directory: string, from: number, through: number): StoreEvent[] {
+    return this.#events
+      .slice(from, through + 1)
+      .filter((event) => event !== undefined)
+      .filter(({ refresh, node }) => !refresh && node.key.startsWith(directory));
+  }
+
+  /** Returns the values of the files below `directory` as of an index. */
+  filesAt(directory: string, index: number): Map<string, string> {
+    const files = new Map<string, string>();
+    for (const { node } of this.between(directory, 1, index)) {
+      if (node.value === null) files.delete(node.key);
+      else files.set(node.key, node.value);
+    }
+    return files;
+  }
+
+  #appliedAfterDrop(value: string): void {
+    this.#world.violate(
+      "abandoned-write",
+      `value ${value} was applied although its request was rejected or abandoned`,
+    );
+  }
+}
+
+function isSame({ action, node }: StoreEvent, other: StoreEvent): boolean {
+  const { key, value, expiration, createdIndex } = other.node;
+  return (
+    action === other.action &&
+    node.key === key &&
+    node.value === value &&
+    node.expiration === expiration &&
+    node.createdIndex === createdIndex
+  );
+}
+
+function describe({ action, node }: StoreEvent): string {
+  return `#${node.modifiedIndex} ${action} ${node.key} ${node.value ?? ""}`;
+}

@@ -1,0 +1,109 @@
+// Samples every member. It checks that members at the same index have the same state, and that the final state
+// is the result of the event log.
+
+import type { NodeExtern } from "@kv/store";
+import type { Incarnation } from "../machine.ts";
+import { eventOf, filesOf, requestOf, type WorkloadContext } from "./context.ts";
+
+const SAMPLE_INTERVAL_MS = 250;
+
+interface Sample {
+  readonly etcdIndex: number;
+  /** The term in which the member leads, or 0, and the time of the first sample that saw it. */
+  readonly leaderTerm: number;
+  readonly leaderSinceMs: number;
+}
+
+/** Compares the members' stores. */
+export class Replicas {
+  readonly #context: WorkloadContext;
+  readonly #samples = new Map<Incarnation, Sample>();
+  readonly #etcdIndexByRaftIndex = new Map<number, number>();
+  readonly #stateByEtcdIndex = new Map<number, string>();
+  /** The time at which each event was first seen. */
+  readonly #seen: { readonly atMs: number; readonly index: number }[] = [];
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    context.log.onEvent(({ node }) =>
+      this.#seen.push({ atMs: context.world.nowMs, index: node.modifiedIndex }),
+    );
+    this.#sampleAll();
+  }
+
+  /** Returns an index that was committed by the given time. */
+  indexAt(timeMs: number): number {
+    return this.#seen.findLast(({ atMs }) => atMs <= timeMs)?.index ?? 0;
+  }
+
+  /** Whether a member has led in one term, without a pause or a shutdown, from `sinceMs` until now. */
+  isSteadyLeader(member: Incarnation, sinceMs: number): boolean {
+    const sample = this.#samples.get(member);
+    if (sample === undefined || sample.leaderTerm === 0 || sample.leaderTerm !== leaderTermOf(member))
+      return false;
+    return !member.isStopping && Math.max(sample.leaderSinceMs, member.process.pausedUntilMs) < sinceMs;
+  }
+
+  /** Checks that no write is missing from the final state, and none is there without an event. */
+  check(): void {
+    const { world, cluster, log } = this.#context;
+    for (const { running } of cluster.members) {
+      if (running === null) continue;
+      this.#compare(running);
+      const { etcdIndex } = running.server;
+      const files = filesOf(read(running, "/1"));
+      const expected = log.filesAt("/1/", etcdIndex);
+      const isEqual =
+        files.length === expected.size && files.every(({ key, value }) => expected.get(key) === value);
+      if (etcdIndex < log.acknowledgedIndex || (log.isComplete && !isEqual))
+        world.violate(
+          "lost-write",
+          `the keys of ${running.machine.name} are not those of index ${log.lastIndex}`,
+        );
+    }
+  }
+
+  #sampleAll(): void {
+    const { world, cluster } = this.#context;
+    world.after(SAMPLE_INTERVAL_MS, () => this.#sampleAll());
+    for (const member of cluster.running) {
+      if (!member.server.readiness.isReady) continue;
+      const previous = this.#samples.get(member);
+      const { etcdIndex } = member.server;
+      const leaderTerm = leaderTermOf(member);
+      const leaderSinceMs = previous?.leaderTerm === leaderTerm ? previous.leaderSinceMs : world.nowMs;
+      this.#samples.set(member, { etcdIndex, leaderTerm, leaderSinceMs });
+      if (etcdIndex !== previous?.etcdIndex) this.#compare(member);
+    }
+  }
+
+  #compare(member: Incarnation): void {
+    const { world } = this.#context;
+    const { raftIndex, etcdIndex } = member.server;
+    const state = stateOf(read(member, "/"));
+    const known = this.#stateByEtcdIndex.get(etcdIndex);
+    if (known !== undefined) world.count("statesCompared");
+    if ((this.#etcdIndexByRaftIndex.get(raftIndex) ?? etcdIndex) !== etcdIndex || (known ?? state) !== state)
+      world.violate("same-state", `${member.machine.name} differs at raft index ${raftIndex}`);
+    this.#etcdIndexByRaftIndex.set(raftIndex, etcdIndex);
+    this.#stateByEtcdIndex.set(etcdIndex, state);
+  }
+}
+
+function leaderTermOf({ server }: Incarnation): number {
+  const { term, lead } = server.raftStatus();
+  return lead === server.id ? term : 0;
+}
+
+/** Reads a directory from the store of a member that is ready. */
+function read({ server }: Incarnation, path: string): NodeExtern {
+  const result = server.do(requestOf("GET", path, { recursive: true, sorted: true }));
+  if (result instanceof Promise) throw new Error("a member that is ready delayed a local read");
+  return eventOf(result).node;
+}
+
+function stateOf({ key, value, expiration, modifiedIndex, createdIndex, nodes }: NodeExtern): string {
+  let state = `${key} ${value} ${expiration} ${modifiedIndex} ${createdIndex}\n`;
+  for (const node of nodes ?? []) state += stateOf(node);
+  return state;
+}

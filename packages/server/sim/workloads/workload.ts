@@ -1,0 +1,91 @@
+// Executes the client operations of a plan, and runs the final checks of all workloads.
+
+import type { SimCluster } from "../cluster.ts";
+import type { Machine } from "../machine.ts";
+import type { Operation } from "../plan.ts";
+import { Clients, type Outcome } from "./clients.ts";
+import { requestOf, type WorkloadContext } from "./context.ts";
+import { EventLog } from "./event-log.ts";
+import { Keys, type Attempt } from "./keys.ts";
+import { Replicas } from "./replicas.ts";
+import { Ttls } from "./ttls.ts";
+import { Watches } from "./watches.ts";
+
+/** All clients of a simulation. */
+export class Workload {
+  readonly #context: WorkloadContext;
+  readonly #replicas: Replicas;
+  readonly #keys: Keys;
+  readonly #ttls: Ttls;
+  readonly #watches: Watches;
+  #pendingCount = 0;
+
+  constructor(cluster: SimCluster) {
+    const { world, shape } = cluster;
+    const context = {
+      world,
+      cluster,
+      clients: new Clients(world, shape.options.electionMs),
+      log: new EventLog(world),
+    };
+    this.#context = context;
+    this.#replicas = new Replicas(context);
+    this.#keys = new Keys(context);
+    this.#ttls = new Ttls(context, this.#keys, this.#replicas);
+    this.#watches = new Watches(context);
+  }
+
+  /** Whether every operation has returned. Watches do not count. */
+  get isIdle(): boolean {
+    return this.#pendingCount === 0;
+  }
+
+  /** Runs an operation. If it gets no response, the client tries once more on the next member. */
+  async run(operation: Operation): Promise<void> {
+    const { kind, target, variant, timeoutMs } = operation;
+    if (kind === "watch" || kind === "poll") return this.#watches.follow(operation);
+    this.#pendingCount++;
+    for (const next of [target, target + 1]) {
+      const outcome = await this.#attempt(kind, {
+        machine: this.#context.cluster.machine(next),
+        variant,
+        timeoutMs,
+      });
+      if (outcome.kind === "ok" || outcome.kind === "rejected") break;
+    }
+    this.#pendingCount--;
+  }
+
+  /** Returns whether a member accepts a write in time. */
+  async probe(machine: Machine, timeoutMs: number): Promise<boolean> {
+    const request = requestOf("PUT", "/1/probe", { val: `${this.#context.log.nextValue()}` });
+    return (await this.#keys.send({ machine, timeoutMs }, request)).kind === "ok";
+  }
+
+  /** Checks the invariants that need the whole history. All members must have converged. */
+  check(): void {
+    this.#keys.check();
+    this.#watches.check();
+    this.#replicas.check();
+  }
+
+  #attempt(kind: Exclude<Operation["kind"], "watch" | "poll">, attempt: Attempt): Promise<Outcome<unknown>> {
+    switch (kind) {
+      case "write":
+      case "cas":
+      case "read":
+        return this.#keys.register(kind, attempt);
+      case "localRead":
+      case "append":
+      case "delete":
+      case "burst":
+        return this.#keys[kind](attempt);
+      case "ttl":
+      case "refresh":
+        return this.#ttls.set(attempt, kind === "refresh");
+      case "checkExpiry":
+        break;
+    }
+    return this.#ttls.checkOnTime();
+  }
+}

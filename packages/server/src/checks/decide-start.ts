@@ -1,0 +1,194 @@
+// The decision table for start-up: whether this member may start, given what its peers report. A peer that
+// does not respond proves nothing, because that is normal while a cluster starts.
+
+import type { NodeId } from "@kv/raft";
+import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
+import { RELEASE, type Release } from "../config.ts";
+import { StartError, type ErrorFields, type StartErrorCode } from "../errors.ts";
+import type { Logger } from "../logger.ts";
+import type { Member } from "../server-api.ts";
+import type { PeerProbe } from "../start/probe-peers.ts";
+
+/** `new` and `join` start without a WAL. `force` is before --force-new-cluster rewrites it, `forced` after. */
+export type StartMode = "new" | "join" | "force" | "forced";
+
+/** What the starting member knows about itself. */
+export interface LocalState {
+  readonly id: NodeId;
+  readonly clusterId: NodeId;
+  readonly members: readonly Member[];
+  readonly release?: Release;
+  /** The previous start also had --force-new-cluster, and other members have run since. */
+  readonly isFlagRepeated?: boolean;
+}
+
+/** `warn` starts as requested, `ignore-flag` restarts normally, and an error code rejects the start. */
+export interface StartDecision {
+  readonly action: "warn" | "ignore-flag" | StartErrorCode;
+  readonly message: string;
+  readonly fields: ErrorFields;
+}
+
+interface Rule extends Omit<StartDecision, "fields"> {
+  readonly modes: readonly StartMode[];
+  readonly code: string;
+  readonly when: (probe: PeerProbe, local: LocalState, probes: readonly PeerProbe[]) => boolean;
+}
+
+/** The first rule that matches any probe decides. */
+const RULES: readonly Rule[] = [
+  {
+    // Without its WAL the member has forgotten its votes and acknowledgements, and no leader would notice.
+    modes: ["new", "join"],
+    code: "already-bootstrapped",
+    action: "E_BOOTSTRAPPED",
+    message: "member {id} has already been bootstrapped",
+    when: (probe, { id }) => membersOf(probe).some((member) => member.id === id && hasStarted(member)),
+  },
+  {
+    modes: ["new"],
+    code: "must-join-existing",
+    action: "E_BOOTSTRAPPED",
+    message: "this member was added to a running cluster: use --initial-cluster-state existing",
+    when: (probe, local) => isRunning(probe) && !lists(probe, local.id) && hasVacancy(probe, local),
+  },
+  {
+    modes: ["new"],
+    code: "removed-from-cluster",
+    action: "E_BOOTSTRAPPED",
+    message: "this member was removed from the running cluster and must be added again",
+    when: (probe, { id, clusterId }) =>
+      isRunning(probe) && !lists(probe, id) && probe.cluster?.clusterId === clusterId,
+  },
+  {
+    // Legitimate while that cluster is replaced member by member. After a restore, it means stale flags.
+    modes: ["new"],
+    code: "other-cluster-running",
+    action: "warn",
+    message: "bootstrapping an empty cluster although a peer belongs to another running cluster",
+    when: (probe, { clusterId }) => isRunning(probe) && probe.cluster?.clusterId !== clusterId,
+  },
+  {
+    modes: ["join"],
+    ...NEWER_KVD_REQUIRED,
+    action: "E_VERSION",
+    when: ({ versions }) => requiresNewerKvd(versions?.cluster ?? null),
+  },
+  {
+    // At least one peer must report a cluster version, and all reported versions must be supported.
+    modes: ["join"],
+    code: "incompatible-cluster-version",
+    action: "E_JOIN",
+    message: "incomptible with current running cluster", // etcd's spelling, which scripts match
+    when: ({ versions }, { release = RELEASE }, probes) =>
+      versions?.cluster
+        ? isLowerRelease(versions.cluster, release.minCluster) ||
+          isLowerRelease(release.version, versions.cluster)
+        : !probes.some((other) => other.versions?.cluster),
+  },
+  {
+    // A copy of the data directory has the marker too. It must not rejoin while the original member runs.
+    modes: ["force"],
+    code: "force-new-cluster-ignored",
+    action: "ignore-flag",
+    message: "ignoring --force-new-cluster: the previous start had it too, and the cluster has grown since",
+    when: (_, { id, isFlagRepeated }, probes) =>
+      isFlagRepeated === true && !probes.some(({ peer, status }) => peer.id === id && status?.id === id),
+  },
+  {
+    modes: ["force"],
+    code: "old-cluster-has-leader",
+    action: "E_BOOTSTRAPPED",
+    message: "--force-new-cluster would destroy a running cluster that has a leader",
+    when: (probe, { id }) => probe.peer.id !== id && hasLeader(probe),
+  },
+  {
+    // A joining member's raft log may end before the entry that adds it. A backup is not in its log either,
+    // but only another copy of that backup lists its ID, and the copy does not list the member it replaced.
+    modes: ["force"],
+    code: "old-cluster-expects-member",
+    action: "E_BOOTSTRAPPED",
+    message: "--force-new-cluster would destroy a running cluster that this member was added to",
+    when: (probe, local) =>
+      ownEntry(local) === undefined && lists(probe, local.id) && lists(probe, probe.peer.id),
+  },
+  {
+    modes: ["force"],
+    code: "old-cluster-has-quorum",
+    action: "E_BOOTSTRAPPED",
+    message: "--force-new-cluster would destroy a running cluster that has quorum with this member",
+    when: ({ peer }, local, probes) => {
+      const live = livePeers(local.id, probes);
+      return ownEntry(local) !== undefined && live.has(peer.id) && live.size + 1 > local.members.length / 2;
+    },
+  },
+  {
+    modes: ["forced"],
+    code: "backup-restored-twice",
+    action: "warn",
+    message: "split brain: the same backup runs as a separate cluster on another machine",
+    when: ({ status }, { id }) => status?.id === id,
+  },
+  {
+    modes: ["forced"],
+    code: "old-cluster-still-running",
+    action: "warn",
+    message: "split brain: the old cluster still runs alongside the forced one",
+    when: hasLeader,
+  },
+];
+
+/** Returns the decision of the first matching rule, or null to proceed. Pure. */
+export function decideStart(
+  mode: StartMode,
+  local: LocalState,
+  probes: readonly PeerProbe[],
+): StartDecision | null {
+  for (const { modes, code, action, message, when } of RULES) {
+    const match = modes.includes(mode) ? probes.find((probe) => when(probe, local, probes)) : undefined;
+    if (match === undefined) continue;
+    const version = match.versions?.cluster ? { clusterVersion: match.versions.cluster } : {};
+    const fields = { code, member: local.id, peerUrls: match.peer.peerUrls.join(","), ...version };
+    return { action, message: message.replace("{id}", local.id), fields };
+  }
+  return null;
+}
+
+/** Logs a decision that lets the start continue, and throws a {@link StartError} for a rejection. */
+export function enforce(decision: StartDecision | null, logger: Logger): void {
+  if (decision === null) return;
+  const { action, message, fields } = decision;
+  if (action !== "warn" && action !== "ignore-flag") throw new StartError(action, message, { fields });
+  logger.error(message, fields);
+}
+
+/**
+ * The IDs of the other members that are running. etcd and older releases report no status, so they count if
+ * they list this member, unless the original of this member runs too: a copy cannot harm an etcd cluster.
+ */
+export function livePeers(id: NodeId, probes: readonly PeerProbe[]): ReadonlySet<NodeId | undefined> {
+  const isCopy = probes.some((probe) => probe.peer.id === id && lists(probe, id));
+  const live = probes.filter((probe) => isExpectedMember(probe) || (!isCopy && lists(probe, id)));
+  return new Set(live.map(({ peer }) => peer.id).filter((peerId) => peerId !== id));
+}
+
+/** A member publishes its client URLs as soon as it runs. */
+export const hasStarted = ({ clientUrls }: Member): boolean => clientUrls.length > 0;
+
+const ownEntry = ({ id, members }: LocalState) => members.find((member) => member.id === id);
+const membersOf = ({ cluster }: PeerProbe) => cluster?.members ?? [];
+const lists = (probe: PeerProbe, id?: NodeId) => membersOf(probe).some((member) => member.id === id);
+const isRunning = (probe: PeerProbe) => membersOf(probe).some(hasStarted);
+
+/** If a member was added with a wrong URL, the process there may belong to another cluster. */
+const isExpectedMember = ({ peer, status }: PeerProbe) => peer.id !== undefined && status?.id === peer.id;
+
+function hasLeader(probe: PeerProbe): boolean {
+  return isExpectedMember(probe) && probe.status?.leader !== null;
+}
+
+/** Whether the peer's cluster waits for a member to start at one of this member's URLs. */
+function hasVacancy(probe: PeerProbe, local: LocalState): boolean {
+  const vacant = membersOf(probe).flatMap((member) => (hasStarted(member) ? [] : member.peerUrls));
+  return vacant.some((url) => ownEntry(local)?.peerUrls.includes(url));
+}

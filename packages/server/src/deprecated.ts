@@ -1,0 +1,35 @@
+// Released names that have been renamed. Each stays as an alias so that existing programs keep working.
+
+import type { AdminHooks } from "./http/process-view.ts";
+import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
+import { validateRequest } from "./requests/validate-request.ts";
+import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./server-api.ts";
+import type { PeerLinkStats } from "./stats/metrics.ts";
+import { waitUntilReady } from "./wait-ready.ts";
+
+/** @deprecated Use {@link RequestContext}. */
+export type Asker = RequestContext;
+
+/** @deprecated Use {@link ReadinessLevel}. */
+export type Need = ReadinessLevel;
+
+/** @deprecated Use {@link MemberProbeResult}. */
+export type MemberAnswer = MemberProbeResult;
+
+/** @deprecated Use {@link PeerLinkStats}. */
+export type PeerFigures = PeerLinkStats;
+
+/** @deprecated Use {@link AdminHooks}. */
+export type ProcessView = AdminHooks;
+
+/** @deprecated Use {@link waitUntilReady}. */
+export const whenKnown: typeof waitUntilReady = waitUntilReady;
+
+/** @deprecated Use {@link validateRequest}. */
+export const checkedRequest: typeof validateRequest = validateRequest;
+
+/** @deprecated Use {@link heapLimitBytes}. */
+export const heapRoomBytes: () => number = heapLimitBytes;
+
+/** @deprecated Use {@link heapUsageRatio}. */
+export const heapShare: () => number = heapUsageRatio;

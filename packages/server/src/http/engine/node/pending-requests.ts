@@ -1,0 +1,69 @@
+// Holds the requests that node:http has parsed on one connection until admission control has time for them. Hot path.
+
+import type { Socket } from "node:net";
+import type { Admission } from "../admission.ts";
+import { TaskQueue, type Task } from "../scheduler.ts";
+
+/** The requests of one connection, served in the order in which they arrived. */
+export class PendingRequests {
+  readonly #socket: Socket;
+  readonly #admission: Admission;
+  readonly #requests = new TaskQueue({ order: "fifo" });
+  #isFirstRequest = true;
+
+  /** node:http must have added its listeners to `socket` already. */
+  constructor(socket: Socket, admission: Admission) {
+    this.#socket = socket;
+    this.#admission = admission;
+    this.#delayHalfClose();
+  }
+
+  /** Whether the next request may be served immediately. If not, the caller must `add` it. */
+  admit(): boolean {
+    if (!this.#requests.isEmpty || !this.#admission.mayServe()) return false;
+    this.#isFirstRequest = false;
+    return true;
+  }
+
+  /** Calls `serve` after the earlier requests of this connection, unless the connection closes first. */
+  add(serve: Task): void {
+    if (this.#requests.isEmpty) this.#enqueue();
+    this.#requests.push(serve);
+  }
+
+  /** Serves all waiting requests immediately. */
+  flush(): void {
+    while (!this.#requests.isEmpty) this.#serveOldest();
+  }
+
+  /** Serves waiting requests before node:http sees a half-close, because it then aborts them and stops writing. */
+  #delayHalfClose(): void {
+    const socket = this.#socket;
+    const listeners = socket.listeners("end");
+    const notify = (): void => {
+      if (!socket.destroyed) for (const listener of listeners) listener.call(socket);
+    };
+    socket.allowHalfOpen = true; // a TLS socket would close by itself; node:http's listener closes it instead
+    socket.removeAllListeners("end").once("end", () => {
+      if (this.#requests.isEmpty) {
+        notify();
+        return;
+      }
+      this.flush();
+      setImmediate(notify);
+    });
+  }
+
+  #enqueue(): void {
+    this.#admission.enqueue(() => {
+      this.#serveOldest();
+      if (!this.#requests.isEmpty) this.#enqueue();
+    }, this.#isFirstRequest);
+    this.#isFirstRequest = false;
+  }
+
+  #serveOldest(): void {
+    const serve = this.#requests.take();
+    if (this.#socket.writable) serve?.();
+  }
+}

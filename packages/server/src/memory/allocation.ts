@@ -1,0 +1,68 @@
+// Derives the memory budget from the limits of the process, and divides it between its consumers.
+//
+//   budget:   | keys 80 % | event history 20 % |   estimated by @kv/store, wherever V8 puts the strings
+//   raft log: | as much again |                    entry payloads, outside the heap
+//
+// The rest of the memory is for the runtime, connections, requests in flight, garbage, and snapshots from the leader.
+// A new long-lived consumer takes its fraction from `allocate`, and evicts to stay within it.
+
+import type { ProcessLimits } from "./process-limits.ts";
+
+const MIB = 1024 * 1024;
+
+/** The smallest limits for which the budget prevents OOM. */
+export const MIN_LIMITS: ProcessLimits = { heapBytes: 64 * MIB, residentBytes: 256_000_000 };
+
+/** The heap of an idle member: 13 MiB on Node.js 26. */
+const BASE_HEAP_BYTES = 16 * MIB;
+
+/** The resident memory of an idle member (80 MiB on Node.js 26), plus the buffers of one 10 MiB request. */
+const BASE_RESIDENT_BYTES = 144 * MIB;
+
+/** Keeps a member usable below `MIN_LIMITS`. */
+const MIN_BUDGET_BYTES = 4 * MIB;
+
+/** Whether a member is alone or has peers. */
+export type BudgetMode = "single" | "clustered";
+
+/** The fractions of the remaining heap and resident memory that the budget gets. */
+const RATIOS: Readonly<Record<BudgetMode, { readonly heap: number; readonly resident: number }>> = {
+  // V8 aborts if GC frees too little above 80 % of the heap. Resident memory also holds the raft log and garbage.
+  single: { heap: 0.7, resident: 1 / 3 },
+  // A follower that receives a snapshot holds the old store, the new store, and the snapshot in chunks and joined.
+  clustered: { heap: 0.42, resident: 1 / 4 },
+};
+
+const KEYS_RATIO = 0.8;
+const HISTORY_RATIO = 0.2;
+
+/** Bytes for each consumer of the budget. */
+export interface MemoryAreas {
+  /** Keys, values and directories. Writes are rejected at this limit. */
+  readonly keysBytes: number;
+  /** The event history of watches. The oldest events are evicted at this limit. */
+  readonly historyBytes: number;
+  /** Raft log entries in memory. Snapshots keep them below this limit. */
+  readonly raftLogBytes: number;
+}
+
+/** Returns the budget of a member that is alone, or that has peers. */
+export function budgetBytes(limits: ProcessLimits, mode: BudgetMode): number {
+  const heapBytes = (limits.heapBytes - BASE_HEAP_BYTES) * RATIOS[mode].heap;
+  const residentBytes = (limits.residentBytes - BASE_RESIDENT_BYTES) * RATIOS[mode].resident;
+  return Math.floor(Math.max(MIN_BUDGET_BYTES, Math.min(heapBytes, residentBytes)));
+}
+
+/** Divides a budget between its consumers. */
+export function allocate(sizeBytes: number): MemoryAreas {
+  return {
+    keysBytes: Math.floor(sizeBytes * KEYS_RATIO),
+    historyBytes: Math.floor(sizeBytes * HISTORY_RATIO),
+    raftLogBytes: sizeBytes,
+  };
+}
+
+/** Returns the size of WAL segments. A restart reads whole segments into memory, so they must fit the budget too. */
+export function walSegmentBytes(limits: ProcessLimits, defaultBytes: number): number {
+  return Math.min(defaultBytes, Math.max(MIN_BUDGET_BYTES, Math.floor(limits.residentBytes / 32)));
+}

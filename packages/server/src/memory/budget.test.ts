@@ -1,0 +1,139 @@
+import { Store } from "@kv/store";
+import { expect, test } from "vitest";
+import type { LogFields, Logger } from "../logger.ts";
+import { newRequest, type Request } from "../requests/request.ts";
+import { MemoryBudget } from "./budget.ts";
+import type { ProcessLimits } from "./process-limits.ts";
+
+const MIB = 1024 * 1024;
+const SMALL_HEAP: ProcessLimits = { heapBytes: 64 * MIB, residentBytes: 16_384 * MIB };
+const LARGE_HEAP: ProcessLimits = { heapBytes: 4_096 * MIB, residentBytes: 16_384 * MIB };
+const SMALL_CONTAINER: ProcessLimits = { heapBytes: 250 * MIB, residentBytes: 256 * MIB };
+
+function put(path: string, val: string): Request {
+  return { ...newRequest("PUT", path), val };
+}
+
+/** A store with a budget. */
+class TestMember {
+  readonly store = new Store({ namespaces: ["/1"], now: () => 0n });
+  readonly codes: unknown[] = [];
+  readonly budget: MemoryBudget;
+
+  constructor(limits: ProcessLimits, peers: readonly (number | null)[] = []) {
+    const log = (message: string, fields?: LogFields): void =>
+      void this.codes.push(fields?.["code"] ?? message);
+    const logger: Logger = { debug: log, info: log, notice: log, warn: log, error: log, child: () => logger };
+    this.budget = new MemoryBudget({ limits, store: this.store, logger, now: () => 0 }, peers);
+  }
+
+  /** Applies the write if it is admitted. */
+  write(path: string, value: string): boolean {
+    const reservedBytes = this.budget.admit(put(path, value));
+    if (reservedBytes === null) return false;
+    this.store.set(path, { dir: false, value, expiration: null, refresh: false });
+    this.budget.release(reservedBytes);
+    return true;
+  }
+
+  /** Writes new keys until one is rejected, and returns their number. */
+  fill(value: string): number {
+    let count = 0;
+    while (this.write(`/1/dir/${count}`, value)) count++;
+    return count;
+  }
+}
+
+test.each([1, 1_000, 90_000, 1_100_000, 10 * MIB])(
+  "values of %i bytes are rejected at the limit, and admitted again after a delete",
+  (sizeBytes) => {
+    const member = new TestMember(SMALL_HEAP);
+    const value = "x".repeat(sizeBytes);
+
+    const count = member.fill(value);
+
+    const { limit, used, rejectedWrites } = member.budget.metrics(0);
+    expect(used.keysBytes).toBeLessThanOrEqual(limit.keysBytes);
+    expect(used.keysBytes).toBeGreaterThan(limit.keysBytes / 2);
+    expect(count * sizeBytes).toBeLessThan(SMALL_HEAP.heapBytes / 2);
+    expect(rejectedWrites).toBe(1);
+    member.store.delete("/1/dir", { dir: true, recursive: true });
+    expect(member.write("/1/new", value)).toBe(true);
+  },
+);
+
+test("the container limit bounds the budget if the heap limit does not", () => {
+  const { keysBytes, historyBytes, raftLogBytes } = new TestMember(SMALL_CONTAINER).budget.limit;
+
+  expect(keysBytes + historyBytes + raftLogBytes).toBeLessThan(SMALL_CONTAINER.residentBytes / 3);
+});
+
+test("rewriting one large key never fills the budget", () => {
+  const member = new TestMember(SMALL_HEAP);
+  const value = "x".repeat(300_000);
+
+  for (let n = 0; n < 1_000; n++) expect(member.write("/1/state", value)).toBe(true);
+
+  expect(member.store.historyBytes).toBeLessThanOrEqual(member.budget.limit.historyBytes);
+});
+
+test.each([
+  ["a TTL refresh", put("/1/dir/0", ""), true],
+  ["an overwrite of the same size", put("/1/dir/0", "y".repeat(50_000)), true],
+  ["a longer value", put("/1/dir/0", "y".repeat(100_000)), false],
+  ["a new empty key", put("/1/new", ""), false],
+  ["an in-order key", newRequest("POST", "/1/dir"), false],
+])("above the limit, only writes that do not grow the store are admitted: %s", (_, request, isAdmitted) => {
+  const member = new TestMember(SMALL_HEAP);
+  member.fill("x".repeat(50_000));
+  member.budget.setPeers([5 * MIB]);
+
+  expect(member.budget.admit(request) !== null).toBe(isAdmitted);
+});
+
+test("concurrent writes at all members together stay within the limit", () => {
+  const { budget } = new TestMember(SMALL_HEAP, [null, null]);
+  const request = put("/1/key", "x".repeat(500_000));
+  let reservedBytes = 0;
+
+  for (let bytes = budget.admit(request); bytes !== null; bytes = budget.admit(request))
+    reservedBytes += bytes;
+
+  expect(3 * reservedBytes).toBeLessThan(budget.limit.keysBytes);
+  budget.release(reservedBytes);
+  expect(budget.admit(request)).not.toBeNull();
+});
+
+test("a long value counts with its JSON escapes", () => {
+  const { budget } = new TestMember(SMALL_HEAP);
+
+  expect(budget.admit(put("/1/key", "\u0001".repeat(10 * MIB)))).toBeNull();
+  expect(budget.admit(put("/1/key", "x".repeat(10 * MIB)))).not.toBeNull();
+});
+
+test("all members enforce the budget of the smallest one, until it leaves", () => {
+  const small = new TestMember(SMALL_HEAP, [null]).budget;
+  const large = new TestMember(LARGE_HEAP, [small.advertisedBytes]).budget;
+  small.setPeers([large.advertisedBytes]);
+  expect(large.limit).toEqual(small.limit);
+
+  large.setPeers([null]);
+
+  expect(large.limit.keysBytes).toBeGreaterThan(1_024 * MIB);
+});
+
+test("logs the budget at start, and repeated rejections once", () => {
+  const member = new TestMember(SMALL_HEAP);
+
+  for (let n = 0; n < 3; n++) member.fill("x".repeat(MIB));
+
+  expect(member.codes).toEqual(["memory budget", "memory-budget-exceeded"]);
+});
+
+test.each([
+  [{ ...SMALL_HEAP, heapBytes: 48 * MIB }, true],
+  [{ ...SMALL_CONTAINER, residentBytes: 128 * MIB }, true],
+  [SMALL_CONTAINER, false],
+])("warns at start about the limits %j: %s", (limits, isTooLow) => {
+  expect(new TestMember(limits).codes.includes("memory-limit-too-low")).toBe(isTooLow);
+});

@@ -1,0 +1,80 @@
+// Forces a garbage collection when resident memory approaches the container limit.
+//
+// V8 paces GC by its heap limit, which Node.js never sets below about 256 MiB, and it tolerates 64 MiB or more of dead
+// buffers on top. In a small container the kernel would kill the process while most of its memory is garbage. The pacer
+// only frees memory; it takes no part in the decision to reject a write.
+
+import process from "node:process";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
+/** The pacer collects when less than this is left: the buffers of one 10 MiB request, and the page cache. */
+const HEADROOM_BYTES = 96 * 1024 * 1024;
+
+/** Above that threshold, memory must grow by this fraction of what was left after a collection before the next one. */
+const GROWTH_RATIO = 0.25;
+const MIN_GROWTH_BYTES = 4 * 1024 * 1024;
+
+/** Under write load, memory is also checked whenever this many bytes of entries have been applied. */
+const CHECK_INTERVAL_BYTES = 1024 * 1024;
+
+/** The parts of the runtime that the pacer uses. */
+export interface GcRuntime {
+  readonly residentBytes: () => number;
+  readonly collect: () => void;
+}
+
+/** Keeps garbage from filling the container. */
+export class GcPacer {
+  readonly #limitBytes: number;
+  readonly #runtime: GcRuntime;
+  /** The lowest resident size since the last collection. */
+  #floorBytes = 0;
+  #uncheckedBytes = 0;
+
+  constructor(limitBytes: number, runtime: GcRuntime = NODE_RUNTIME) {
+    this.#limitBytes = limitBytes;
+    this.#runtime = runtime;
+  }
+
+  /** Counts applied bytes, and calls `check` if enough have accumulated. Hot path. */
+  allocated(sizeBytes: number): void {
+    this.#uncheckedBytes += sizeBytes;
+    if (this.#uncheckedBytes >= CHECK_INTERVAL_BYTES) this.check();
+  }
+
+  /** Collects garbage if that is due. Call it several times per second. */
+  check(): void {
+    this.#uncheckedBytes = 0;
+    const residentBytes = this.#runtime.residentBytes();
+    this.#floorBytes = Math.min(this.#floorBytes, residentBytes);
+    if (residentBytes < this.#limitBytes - HEADROOM_BYTES) return;
+    const growthBytes = Math.max(MIN_GROWTH_BYTES, (this.#limitBytes - this.#floorBytes) * GROWTH_RATIO);
+    if (residentBytes < this.#floorBytes + growthBytes) return;
+    this.#runtime.collect();
+    this.#floorBytes = this.#runtime.residentBytes();
+  }
+}
+
+let gc: unknown = null;
+
+const NODE_RUNTIME: GcRuntime = {
+  residentBytes: residentMemoryBytes,
+  collect() {
+    if (gc === null) {
+      // The flag exposes `gc` only in contexts that are created afterwards.
+      setFlagsFromString("--expose-gc");
+      gc = runInNewContext("gc");
+    }
+    if (typeof gc === "function") gc();
+  },
+};
+
+/** Returns the resident size of this process, or its peak if /proc cannot be read, for example without a free descriptor. */
+export function residentMemoryBytes(): number {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    return process.resourceUsage().maxRSS * 1_024;
+  }
+}

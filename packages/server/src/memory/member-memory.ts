@@ -1,0 +1,36 @@
+// Connects the memory budget of a member to its peers and to the garbage collector.
+
+import type { NodeId } from "@kv/raft";
+import { MemoryBudget, type MemoryBudgetDeps } from "./budget.ts";
+import { GcPacer } from "./gc-pacer.ts";
+import { PeerBudgets, type PeerBudgetsDeps } from "./peer-budgets.ts";
+
+/** The memory management of one member. */
+export class MemberMemory {
+  readonly budget: MemoryBudget;
+  readonly pacer: GcPacer;
+  readonly #peers: PeerBudgets;
+
+  constructor(deps: MemoryBudgetDeps & PeerBudgetsDeps) {
+    this.#peers = new PeerBudgets(deps);
+    this.budget = new MemoryBudget(deps, this.#peers.current());
+    this.pacer = new GcPacer(deps.limits.residentBytes);
+  }
+
+  /** Follows membership changes and paces GC. Call it several times per second. */
+  tick(): void {
+    this.pacer.check();
+    void this.#refresh();
+  }
+
+  /** Queries the budget of a peer that has opened a stream. */
+  peerConnected(id: NodeId): void {
+    this.#peers.invalidate(id);
+    void this.#refresh();
+  }
+
+  async #refresh(): Promise<void> {
+    await this.#peers.refresh();
+    this.budget.setPeers(this.#peers.current());
+  }
+}
