@@ -1,28 +1,30 @@
-// Which API answers clients while keys are moved between v2 and v3, and the moment in which nobody may write. Hot path.
+// Routes requests to the v2 or v3 API during a migration, and holds writes during the cutover. Hot path.
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { Notices } from "./notices.ts";
+import type { ControlKeys } from "./cache/control-keys.ts";
 
-/** Where a request is answered: by this gateway from v3 keys, or by etcd's own v2 API. */
+/**
+ * The API that serves a request: "v3" is this gateway's mirror of the v3 keys, and "v2" is etcd's own v2 API.
+ */
 export type Api = "v2" | "v3";
 
 export interface GateDeps {
-  /** How long a request is held at most. */
+  /** The longest time that a request is held, in milliseconds. */
   readonly timeoutMs: number;
-  /** Whether who moves keys waits for this gateway, as it would have to. */
-  readonly isWaitedFor: () => boolean;
-  /** Told once for each hold, when no request is inside. */
-  readonly onStill: (heldAt: number) => void;
+  /** Whether the gateway is registered in etcd, so that a migration would wait for it. */
+  readonly isRegistered: () => boolean;
+  /** Called once per hold, when no request is in flight. */
+  readonly onDrained: (heldAt: number) => void;
   readonly onSwitch: (api: Api) => void;
 }
 
-/** What every request has to pass that may change keys or must not see old ones. */
+/** Admits requests that may change keys or must not read stale ones. */
 export class Gate {
-  /** Where requests are answered that only read. */
+  /** The API that serves non-quorum reads. */
   api: Api = "v3";
   readonly #deps: GateDeps;
   #heldAt = 0;
-  #inside = 0;
+  #inflightCount = 0;
   #opened = Promise.withResolvers<void>();
   #switched = new AbortController();
 
@@ -30,34 +32,36 @@ export class Gate {
     this.#deps = deps;
   }
 
-  /** Aborted when requests are answered elsewhere from then on. It is another one after that: ask for it with each request. */
+  /**
+   * Aborts when the serving API changes. Each switch creates a new signal, so read this for every request.
+   */
   get switched(): AbortSignal {
     return this.#switched.signal;
   }
 
   /**
-   * Says where the request is answered; `leave` must follow when it was. null: nowhere now, because keys are being moved
-   * for long, or might be.
+   * Returns the API that must serve the request. Call `leave` when the request is done. Returns null if the
+   * request must be rejected, because a hold has lasted too long or a migration could run unnoticed.
    */
   enter(): Api | null | Promise<Api | null> {
     if (this.#heldAt !== 0) return this.#wait();
-    if (this.api === "v2" && !this.#deps.isWaitedFor()) return null;
-    this.#inside++;
+    if (this.api === "v2" && !this.#deps.isRegistered()) return null;
+    this.#inflightCount++;
     return this.api;
   }
 
-  /** A request that has entered was answered, or never will be. */
+  /** Marks an admitted request as completed or aborted. */
   leave(): void {
-    this.#inside--;
-    this.#maybeTell();
+    this.#inflightCount--;
+    this.#maybeReportDrained();
   }
 
   /**
-   * Goes by what etcd says now.
+   * Updates the gate from the control keys in etcd.
    *
    * @internal
    */
-  follow({ servesV2, heldAt }: Notices): void {
+  follow({ servesV2, heldAt }: ControlKeys): void {
     const api = servesV2 ? "v2" : "v3";
     if (api === this.api && heldAt === this.#heldAt) return;
     if (api !== this.api) {
@@ -67,20 +71,20 @@ export class Gate {
       this.#deps.onSwitch(api);
     }
     this.#heldAt = heldAt;
-    if (heldAt !== 0) return this.#maybeTell();
+    if (heldAt !== 0) return this.#maybeReportDrained();
     this.#opened.resolve();
     this.#opened = Promise.withResolvers();
   }
 
   async #wait(): Promise<Api | null> {
     const timer = new AbortController();
-    const isOver = delay(this.#deps.timeoutMs, true, { signal: timer.signal }).catch(() => false);
-    if ((await Promise.race([this.#opened.promise, isOver])) === true) return null;
+    const isTimedOut = delay(this.#deps.timeoutMs, true, { signal: timer.signal }).catch(() => false);
+    if ((await Promise.race([this.#opened.promise, isTimedOut])) === true) return null;
     timer.abort();
     return this.enter();
   }
 
-  #maybeTell(): void {
-    if (this.#heldAt !== 0 && this.#inside === 0) this.#deps.onStill(this.#heldAt);
+  #maybeReportDrained(): void {
+    if (this.#heldAt !== 0 && this.#inflightCount === 0) this.#deps.onDrained(this.#heldAt);
   }
 }

@@ -1,18 +1,20 @@
-// What goes wrong, in the words of the v2 API and of the operator.
+// The gateway's errors, and the translation of etcd's gRPC errors for v2 clients.
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { RpcError, RpcStatus } from "./etcd/errors.ts";
 
 /**
- * Why a gateway does not start, or keys are not moved.
+ * Why a gateway failed to start or a migration failed.
  *
- * `E_KUBERNETES`: everything in etcd would be shown, secrets included. `E_REFUSED`: etcd lets this gateway do nothing.
- * `E_PREFIX`: others have a prefix, and that of this one was not named.
- * `E_ETCD`: etcd has failed while keys were moved. `E_MOVE`: somebody else moves them, or gateways do not follow.
+ * - `E_KUBERNETES`: etcd holds Kubernetes data, including secrets, and no prefix is set.
+ * - `E_REFUSED`: etcd rejected the gateway, for example because of its credentials.
+ * - `E_PREFIX`: other gateways use a prefix and this one has none configured.
+ * - `E_ETCD`: an etcd request failed during a migration.
+ * - `E_MOVE`: another migration is running, or the cutover could not complete.
  */
 export type GatewayErrorCode = "E_KUBERNETES" | "E_PREFIX" | "E_REFUSED" | "E_ETCD" | "E_MOVE";
 
-/** A reason not to start, or not to go on. */
+/** An error that stops a gateway from starting or aborts a migration. */
 export class GatewayError extends Error {
   override readonly name = "GatewayError";
   readonly code: GatewayErrorCode;
@@ -23,26 +25,22 @@ export class GatewayError extends Error {
   }
 }
 
-/** What a client of the v2 API is told when etcd fails; anything else is thrown on. */
+/** Converts an `RpcError` to v2 error 300. Returns other errors unchanged. */
 export function etcdErrorOf(error: unknown): unknown {
-  return error instanceof RpcError ? new EtcdError(ErrorCode.RaftInternal, causeOf(error), 0) : error;
+  if (!(error instanceof RpcError)) return error;
+  const reason = reasonOf(error).replace(/^etcdserver: /, "");
+  return new EtcdError(ErrorCode.RaftInternal, `etcdserver: ${reason}${hintFor(error)}`, 0);
 }
 
-function causeOf(error: RpcError): string {
-  const message = reasonOf(error);
-  const text = message.startsWith("etcdserver: ") ? message : `etcdserver: ${message}`;
-  return text + adviceOn(error);
+/** Returns a hint to append to etcd's authentication errors, or "" for other errors. */
+export function hintFor({ status, message }: RpcError): string {
+  if (status === RpcStatus.PermissionDenied) return ": the gateway's etcd user lacks the permission";
+  return message.includes("user name is empty") ? ": etcd requires authentication; set --gateway-user" : "";
 }
 
-/** What etcd's words leave open about the user that a gateway is there; "" for all else. */
-export function adviceOn({ status, message }: RpcError): string {
-  if (status === RpcStatus.PermissionDenied) return ": the gateway's user may not do this in etcd";
-  return message.includes("user name is empty")
-    ? ": etcd has users, and this gateway is none of them (--gateway-user)"
-    : "";
-}
-
-/** etcd's own words, also where gRPC has refused a request before etcd saw it. */
+/**
+ * Returns the error message, using etcd's wording if gRPC rejected an oversized request before etcd saw it.
+ */
 export function reasonOf({ message }: RpcError): string {
   return message.includes("message larger than max") ? "etcdserver: request is too large" : message;
 }

@@ -5,7 +5,7 @@ import { newRequest, type Logger } from "@kv/server";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Writer } from "./etcd/wire.ts";
 import { Gateway } from "./gateway.ts";
-import { Writer as KeyWriter } from "./writer.ts";
+import { Writer as KeyWriter } from "./write/writer.ts";
 
 const REVISION = 5;
 
@@ -19,44 +19,47 @@ const silentLogger: Logger = {
   child: () => silentLogger,
 };
 
-/** An answer of etcd with its head and no more. */
-function answerAt(revision: number): Writer {
+/** Returns a response that has only a header. */
+function responseAt(revision: number): Writer {
   return new Writer().message(1, (header) => header.number(3, revision));
 }
 
 let seen: { grants: number; watches: number; txns: number };
-/** Transactions are answered when it has resolved. */
-let txnsMayGo: Promise<void>;
-/** That of the request for a lease that fails; 0: none does. */
+/** The fake etcd responds to transactions once this resolves. */
+let txnsReleased: Promise<void>;
+/** The ordinal of the lease grant that fails, or 0 for none. */
 let failingGrant: number;
-let isCutOff: boolean;
+let isDisconnected: boolean;
 let sessions: Set<ServerHttp2Session>;
 let etcd: Http2Server;
 let gateway: Gateway;
 beforeEach(async () => {
   seen = { grants: 0, watches: 0, txns: 0 };
-  txnsMayGo = Promise.resolve();
+  txnsReleased = Promise.resolve();
   failingGrant = 0;
-  isCutOff = false;
+  isDisconnected = false;
   sessions = new Set();
   etcd = createServer();
   etcd.on("session", (session) => sessions.add(session));
   etcd.on("stream", (stream, headers) => {
     stream.on("error", () => undefined);
     const method = String(headers[":path"]).split("/").at(-1);
-    if (isCutOff || (method === "LeaseGrant" && ++seen.grants === failingGrant)) {
-      const why = isCutOff ? "etcdserver: no leader" : "gone";
-      stream.respond({ ":status": 200, "grpc-status": "14", "grpc-message": why }, { endStream: true });
+    if (isDisconnected || (method === "LeaseGrant" && ++seen.grants === failingGrant)) {
+      // etcd 3.4 reports a deadline with status Unknown.
+      const [status, message] = isDisconnected
+        ? ["14", "etcdserver: no leader"]
+        : ["2", "context deadline exceeded"];
+      stream.respond({ ":status": 200, "grpc-status": status, "grpc-message": message }, { endStream: true });
       return;
     }
     if (method === "Watch") {
       seen.watches++;
-      stream.once("close", () => seen.watches--); // one that only asks for the cluster is over at once
-      const change = answerAt(REVISION + 1).message(11, (event) =>
+      stream.once("close", () => seen.watches--); // the identity probe closes immediately
+      const change = responseAt(REVISION + 1).message(11, (event) =>
         event.message(2, (kv) => kv.bytes(1, Buffer.from(".kvd/x")).number(3, REVISION + 1)),
       );
       stream.respond({ ":status": 200 });
-      stream.write(answerAt(REVISION).flag(3, true).frame());
+      stream.write(responseAt(REVISION).flag(3, true).frame());
       stream.write(change.frame());
       return;
     }
@@ -64,11 +67,11 @@ beforeEach(async () => {
     if (isTxn) seen.txns++;
     stream.respond({ ":status": 200 }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
-    const answer = answerAt(isTxn ? REVISION + 1 : REVISION)
+    const response = responseAt(isTxn ? REVISION + 1 : REVISION)
       .flag(2, isTxn)
       .frame();
-    if (isTxn) void txnsMayGo.then(() => stream.end(answer));
-    else stream.end(answer);
+    if (isTxn) void txnsReleased.then(() => stream.end(response));
+    else stream.end(response);
   });
   etcd.listen(0, "127.0.0.1");
   await once(etcd, "listening");
@@ -91,36 +94,36 @@ afterEach(async () => {
   etcd.close();
 });
 
-test("a start that breaks off while it enters itself, and is tried again, leaves one watch", async () => {
-  failingGrant = 2; // the first one only asks whether there is room
+test("opens only one watch if startup is retried after a failed registration", async () => {
+  failingGrant = 2; // the first grant only probes the quota
 
   await gateway.started;
 
   await vi.waitFor(() => expect(seen).toMatchObject({ grants: 4, watches: 1 }));
 });
 
-test("a gateway that etcd has no entry of, as when it is full, is a member all the same", async () => {
+test("lists itself as a member even without a registry entry", async () => {
   await gateway.started;
 
   expect(gateway.members()).toMatchObject([{ id: gateway.id, clientUrls: ["http://127.0.0.1:1"] }]);
 });
 
-test("a gateway that has lost etcd leads nobody, so that clients who wait for changes go to another one", async () => {
+test("reports no leader while it is disconnected from etcd", async () => {
   await gateway.started;
   await vi.waitFor(() => expect(gateway.leader).toBe(gateway.id));
 
-  isCutOff = true;
+  isDisconnected = true;
   for (const session of sessions) session.destroy();
 
   await vi.waitFor(() => expect(gateway.leader).toBe("0"));
-  isCutOff = false;
+  isDisconnected = false;
 });
 
-test("a POST that has waited for etcd behind others is not carried out when its client has gone", async () => {
+test("drops a queued POST after its deadline", async () => {
   await gateway.started;
   const { txns } = seen;
   const { promise, resolve } = Promise.withResolvers<void>();
-  txnsMayGo = promise;
+  txnsReleased = promise;
   const post = (): Promise<unknown> => Promise.resolve(gateway.do(newRequest("POST", "/1/q")));
   const both = Promise.allSettled([post(), post()]);
   await vi.waitUntil(() => seen.txns > txns);
@@ -134,10 +137,10 @@ test("a POST that has waited for etcd behind others is not carried out when its 
   expect(seen.txns).toBe(txns + 1);
 });
 
-test("a write that has waited for etcd is not carried out when its client has gone, and may have written anew", async () => {
+test("drops a delayed write if its client has disconnected", async () => {
   await gateway.started;
   const { txns } = seen;
-  isCutOff = true;
+  isDisconnected = true;
   const client = new AbortController();
   const stays = new AbortController();
   const put = (key: string, { signal }: AbortController): Promise<unknown> =>
@@ -146,44 +149,44 @@ test("a write that has waited for etcd is not carried out when its client has go
   await delay(300);
 
   client.abort();
-  isCutOff = false;
+  isDisconnected = false;
   const [gone] = await both;
 
   expect(gone).toMatchObject({ status: "rejected", reason: { errorCode: 300 } });
   expect(seen.txns).toBe(txns + 1);
 });
 
-test("a write that has come while the process stood still is not carried out when its client has hung up since", async () => {
+test("drops a write that arrived during a process pause if its client has disconnected", async () => {
   await gateway.started;
   const { txns } = seen;
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 700);
   const client = new AbortController();
 
-  const givenUp = gateway.do(newRequest("PUT", "/1/given-up"), client);
+  const abandoned = gateway.do(newRequest("PUT", "/1/given-up"), client);
   client.abort();
 
-  await expect(givenUp).rejects.toMatchObject({ errorCode: 300 });
+  await expect(abandoned).rejects.toMatchObject({ errorCode: 300 });
   expect(seen.txns).toBe(txns);
 });
 
-test("a read before the start waits until etcd was read", async () => {
+test("blocks reads until the initial load completes", async () => {
   const read = Promise.resolve(gateway.do(newRequest("GET", "/1")));
 
   expect(await read.then(() => gateway.readiness.isReady)).toBe(true);
 });
 
-test("a request may be used again while its write waits", async () => {
+test("copies a request so that the caller can reuse it", async () => {
   await gateway.started;
-  const carryOut = vi.spyOn(KeyWriter.prototype, "carryOut");
+  const execute = vi.spyOn(KeyWriter.prototype, "execute");
   const request = newRequest("POST", "/1/q");
 
   await Promise.allSettled(["a", "b"].map(async (val) => gateway.do(Object.assign(request, { val }))));
 
-  expect(carryOut.mock.calls.map(([{ val }]) => val)).toEqual(["a", "b"]);
+  expect(execute.mock.calls.map(([{ val }]) => val)).toEqual(["a", "b"]);
 });
 
 test.each(["/config/color", "/1/../x", "/10/a", "/"])(
-  "%s is no key of a client, and is not written",
+  "rejects a write to %s, which is outside the key namespace",
   async (path) => {
     await gateway.started;
     const { txns } = seen;

@@ -1,18 +1,18 @@
-// A server of the v2 API without data of its own: reads come from the mirror, writes are transactions of etcd 3. Open
-// this file first.
+// A stateless server for the v2 API. Reads come from the mirror, and writes become etcd 3 transactions. Start
+// reading the package here.
 //
 //   request ─► Gateway ─► Writer ─► EtcdClient ─► etcd
 //                 ▲                                │ one watch
-//                 └── Progress ◄── Mirror ◄── Follower
+//                 └── RevisionWaiter ◄── Mirror ◄── MirrorWatcher
 
-import { setImmediate as nextTurn, setTimeout as delay } from "node:timers/promises";
+import { setImmediate as nextIteration, setTimeout as delay } from "node:timers/promises";
 import {
-  checkedRequest,
+  validateRequest,
   memberId,
   MemberError,
   RELEASE,
-  whenKnown,
-  type Asker,
+  waitUntilReady,
+  type RequestContext,
   type FollowerStats,
   type Logger,
   type Member,
@@ -27,58 +27,67 @@ import { cleanPath, ErrorCode, EtcdError, Listing, type StoreEvent, type StoreSt
 import { CALL_TIMEOUT_MS, EtcdClient, type EtcdUser } from "./etcd/client.ts";
 import type { EtcdHosts, EtcdTls } from "./etcd/connection.ts";
 import { RpcError } from "./etcd/errors.ts";
-import { adviceOn, etcdErrorOf, GatewayError } from "./errors.ts";
-import { Expiry } from "./expiry.ts";
-import { Follower } from "./follower.ts";
-import { Gate } from "./gate.ts";
-import { HistoryCheck } from "./history-check.ts";
-import { refuseKubernetes } from "./kubernetes.ts";
-import { hasPlace, KEYS_ROOT, Layout } from "./layout.ts";
-import { Leases } from "./leases.ts";
-import { Mirror } from "./mirror.ts";
-import { refuseOtherPrefix } from "./other-prefix.ts";
-import { Planner } from "./plan.ts";
-import { Progress, raftError } from "./progress.ts";
+import { hintFor, etcdErrorOf, GatewayError } from "./errors.ts";
+import { Expiry } from "./write/expiry.ts";
+import { MirrorWatcher } from "./cache/watcher.ts";
+import { Gate } from "./cutover.ts";
+import { CompactionCheck } from "./checks/compaction.ts";
+import { assertNoKubernetes } from "./checks/kubernetes.ts";
+import { isStorePath, KEYS_ROOT, Layout } from "./layout.ts";
+import { Leases } from "./write/leases.ts";
+import { Mirror } from "./cache/mirror.ts";
+import { assertNoPrefixedGateways } from "./checks/prefix-overlap.ts";
+import { Planner } from "./write/txn-planner.ts";
+import { RevisionWaiter, raftError } from "./cache/revision-waiter.ts";
 import { QuorumReader } from "./quorum-reader.ts";
 import { GatewayReadiness } from "./readiness.ts";
-import { IS_FULL, Refusals } from "./refusals.ts";
+import { EtcdErrorLog } from "./checks/write-errors.ts";
 import { Registry } from "./registry.ts";
-import { Standstill } from "./standstill.ts";
-import { Turns } from "./turns.ts";
-import { Writer } from "./writer.ts";
+import { PauseDetector } from "./write/pause-detector.ts";
+import { KeyMutex } from "./write/key-mutex.ts";
+import { Writer } from "./write/writer.ts";
 
-/** Where etcd is, and who this gateway is. */
+/** The configuration of a {@link Gateway}. */
 export interface GatewayOptions {
   /** etcd's client URLs. */
   readonly endpoints: readonly string[];
-  /** Asked for each new connection; null: only what the system trusts. */
+  /** Returns the TLS settings for each new connection to etcd. Return null to use the system trust store. */
   readonly tls: () => EtcdTls | null;
-  /** Where the names of the endpoints lead; default: the system is asked for each new connection. */
+  /** Resolves the endpoints' host names. By default, each new connection calls `dns.lookup`. */
   readonly hosts?: EtcdHosts;
-  /** The v3 user; null: nobody, or the name in the certificate. Whoever reaches this gateway has the rights of that one. */
+  /**
+   * The etcd v3 user. If null, the gateway is anonymous or is identified by its certificate's CN. Every
+   * client that reaches the gateway gets this user's permissions.
+   */
   readonly user: EtcdUser | null;
-  /** In front of all keys; "" is none. */
+  /** Prepended to all keys in etcd. Use "" for no prefix. */
   readonly prefix: string;
-  /** Nobody has said that `prefix` is none: the first such gateway does not start beside others that have one; default: no. */
+  /**
+   * Set if the empty `prefix` is a default rather than the operator's choice. The first such gateway then
+   * fails to start if prefixed gateways use the same etcd. Default: false.
+   */
   readonly isPrefixUnnamed?: boolean;
   readonly name: string;
-  /** Where clients reach this gateway. */
+  /** The URLs that this gateway advertises to clients. */
   readonly clientUrls: readonly string[];
-  /** Requests come through `gate`, so that keys can be moved while this gateway runs; default: no. */
+  /**
+   * Set if the caller routes requests through `gate`, so that keys can be migrated while the gateway runs.
+   * Default: false.
+   */
+  readonly supportsCutover?: boolean;
+  /** @deprecated Use {@link supportsCutover}. */
   readonly isGated?: boolean;
-  /** The wall clock in Unix nanoseconds. */
+  /** Returns the wall-clock time in Unix nanoseconds. */
   readonly now: () => bigint;
   readonly logger: Logger;
 }
 
-const ANSWERING = { v2: "etcd's own v2 API", v3: "this gateway, from v3 keys" } as const;
+const START_RETRY_MS = 500;
 
-const START_PAUSE_MS = 500;
+/** An upper bound on the normal write latency. */
+const DISCONNECT_GRACE_MS = 200;
 
-/** What a write takes at most while nothing is wrong, as a rule. */
-const USUAL_MS = 200;
-
-/** A move that was killed holds requests for 5 s more. */
+/** Longer than the 5 s for which a killed migration's hold persists. */
 const HELD_MAX_MS = 9_000;
 
 /** `Role.Leader` of @kv/raft. */
@@ -86,35 +95,35 @@ const LEADER = 2;
 
 /** `NONE` of @kv/raft. */
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the one id that is not made of a name
-const NOBODY = "0" as Member["id"];
+const NO_LEADER = "0" as Member["id"];
 
-/** A running gateway. */
+/** Serves the v2 API from the v3 keys of an etcd cluster. */
 export class Gateway implements Server, AsyncDisposable {
-  /** The same for all gateways of one prefix, and known before etcd is. */
+  /** Derived from the prefix, so it is the same on all gateways and is known before etcd responds. */
   readonly clusterId: string;
   readonly readiness: Readiness;
-  /** Resolves when requests are answered, or the gateway is closed; rejects with the reason why they never will be. */
+  /** Resolves when the gateway is ready or closed. Rejects if it can never start. */
   readonly started: Promise<void>;
-  /** For requests about keys and users, whose answers may have to come from etcd's v2 API. */
+  /** Admits key and auth requests, which may have to be proxied to etcd's v2 API. */
   readonly gate: Gate;
   readonly #readiness = new GatewayReadiness(CALL_TIMEOUT_MS);
   readonly #options: GatewayOptions;
   readonly #client: EtcdClient;
-  readonly #progress = new Progress(CALL_TIMEOUT_MS);
+  readonly #revisions = new RevisionWaiter(CALL_TIMEOUT_MS);
   readonly #mirror: Mirror;
   readonly #quorumReader: QuorumReader;
   readonly #writer: Writer;
-  readonly #follower: Follower;
+  readonly #mirrorWatcher: MirrorWatcher;
   readonly #expiry: Expiry;
   readonly #registry: Registry;
-  readonly #historyCheck: HistoryCheck;
-  readonly #turns = new Turns();
-  readonly #standstill = new Standstill();
-  readonly #refusals: Refusals;
+  readonly #compactionCheck: CompactionCheck;
+  readonly #postMutex = new KeyMutex();
+  readonly #pauseDetector = new PauseDetector();
+  readonly #errorLog: EtcdErrorLog;
   readonly #startTimeMs: number;
   #isClosed = false;
 
-  /** Begins to look for etcd at once. */
+  /** Starts connecting to etcd immediately. */
   constructor(options: GatewayOptions) {
     const { logger, now } = options;
     this.#options = options;
@@ -124,41 +133,51 @@ export class Gateway implements Server, AsyncDisposable {
     this.#client = new EtcdClient({
       ...options,
       onEndpoint: (endpoint, reason) => {
-        if (endpoint === null) logger.warn("no endpoint of etcd can be used; trying again", { reason });
-        else logger.info(`connected with etcd at ${endpoint}`);
+        if (endpoint === null)
+          logger.warn("no etcd endpoint is available; retrying", { code: "etcd-unreachable", reason });
+        else logger.info("connected to etcd", { endpoint });
       },
-      onStranger: (endpoint) =>
-        logger.warn("another cluster answers at one of the endpoints, which is left out", { endpoint }),
+      onClusterMismatch: (endpoint) =>
+        logger.warn("ignoring an endpoint that belongs to another cluster", {
+          code: "etcd-cluster-mismatch",
+          endpoint,
+        }),
     });
     const layout = new Layout(options.prefix);
-    this.#refusals = new Refusals(logger);
+    this.#errorLog = new EtcdErrorLog(logger);
     const deps = {
       client: this.#client,
       layout,
-      progress: this.#progress,
-      refusals: this.#refusals,
+      revisions: this.#revisions,
+      errorLog: this.#errorLog,
       logger,
       now,
     };
-    this.#mirror = new Mirror(layout, this.#progress, now);
+    this.#mirror = new Mirror(layout, this.#revisions, now);
     const planner = new Planner(this.#mirror, layout);
     const leases = new Leases(this.#client, now);
-    this.#quorumReader = new QuorumReader({ ...deps, mirror: this.#mirror, planner });
+    this.#quorumReader = new QuorumReader({
+      ...deps,
+      mirror: this.#mirror,
+      planner,
+      isFollowing: () => this.#mirrorWatcher.isFollowing,
+    });
     this.#writer = new Writer({ ...deps, planner, leases });
     this.#registry = new Registry(
-      { client: this.#client, layout, notices: () => this.#mirror.notices },
+      { client: this.#client, layout, controlKeys: () => this.#mirror.controlKeys },
       options,
     );
     this.gate = new Gate({
       timeoutMs: HELD_MAX_MS,
-      isWaitedFor: () => this.#registry.isConfirmed,
-      onStill: (heldAt) => {
-        if (options.isGated === true) void this.#registry.confirmHold(heldAt);
+      isRegistered: () => this.#registry.isConfirmed,
+      onDrained: (heldAt) => {
+        // oxlint-disable-next-line typescript/no-deprecated -- the released name of the option
+        if ((options.supportsCutover ?? options.isGated) === true) void this.#registry.confirmHold(heldAt);
       },
-      onSwitch: (api) => logger.notice(`requests about keys and users are answered by ${ANSWERING[api]}`),
+      onSwitch: (api) => logger.notice("switched the API that serves keys and users", { api }),
     });
-    this.#follower = new Follower({ ...deps, mirror: this.#mirror, gate: this.gate });
-    this.#historyCheck = new HistoryCheck(deps);
+    this.#mirrorWatcher = new MirrorWatcher({ ...deps, mirror: this.#mirror, gate: this.gate });
+    this.#compactionCheck = new CompactionCheck(deps);
     this.#expiry = new Expiry({
       mirror: this.#mirror,
       leases,
@@ -166,20 +185,20 @@ export class Gateway implements Server, AsyncDisposable {
       remove: (node) => this.#writer.expire(node),
     });
     this.started = this.#start();
-    this.started.catch(() => {}); // whoever awaits it gets the reason
+    this.started.catch(() => {}); // avoids an unhandled rejection if the caller does not await it
   }
 
-  /** Made from its name and the URLs of its clients. */
+  /** The member ID, derived from the name and client URLs. */
   get id(): Member["id"] {
     return this.#registry.self.id;
   }
 
   /**
-   * Each gateway can do all that any can: to clients it leads, and nobody follows. One that has lost etcd knows of no leader,
-   * as a member would, so that whoever waits there for changes goes to another one.
+   * Every healthy gateway reports itself as the leader. One that has lost etcd reports no leader, as a member
+   * would, so that watching clients fail over.
    */
   get leader(): Member["id"] {
-    return this.isHealthy() ? this.id : NOBODY;
+    return this.isHealthy() ? this.id : NO_LEADER;
   }
 
   get etcdIndex(): number {
@@ -210,31 +229,32 @@ export class Gateway implements Server, AsyncDisposable {
     return this.#registry.members;
   }
 
-  do(request: Request, asker?: Asker): Result | Promise<Result> {
+  do(request: Request, context?: RequestContext): Result | Promise<Result> {
     if (!this.#readiness.isReady) {
       const own = { ...request };
-      return whenKnown(this.#readiness, asker).then(() => this.do(own, asker));
+      return waitUntilReady(this.#readiness, context).then(() => this.do(own, context));
     }
-    const { store, notices } = this.#mirror;
-    if (notices.servesV2) throw raftError("etcdserver: the keys have gone back to etcd's own v2 API");
+    const { store, controlKeys } = this.#mirror;
+    if (controlKeys.servesV2) throw raftError("etcdserver: the keys were rolled back to etcd's v2 API");
     switch (request.method) {
       case "GET":
       case "HEAD":
-        // As etcd does: who asks for a quorum does not wait for changes, and HEAD is always answered from memory.
-        if (request.quorum && request.method === "GET") return this.#readFromEtcd(ownCopy(request));
+        // As in etcd, `quorum` takes precedence over `wait`, and HEAD is always served from memory.
+        if (request.quorum && request.method === "GET")
+          return this.#resultOf(this.#quorumReader.read(ownCopy(request)));
         if (request.wait && request.method === "GET")
           return { event: null, listing: null, watcher: this.#mirror.watch(request.path, request) };
         return resultOf(store.read(request.path, request));
       case "PUT":
       case "DELETE":
       case "POST":
-        return asker !== undefined && this.#standstill.isRecent
-          ? this.#changeIfWanted(ownCopy(request), asker)
-          : this.#change(ownCopy(request), asker);
+        return context !== undefined && this.#pauseDetector.isRecent
+          ? this.#changeIfConnected(ownCopy(request), context)
+          : this.#change(ownCopy(request), context);
       case "QGET":
       case "SYNC":
     }
-    throw new EtcdError(ErrorCode.InvalidField, `${request.method} is no request of a client`, 0);
+    throw new EtcdError(ErrorCode.InvalidField, `${request.method} is not a client method`, 0);
   }
 
   peek(path: string): string | null {
@@ -246,19 +266,19 @@ export class Gateway implements Server, AsyncDisposable {
   }
 
   isHealthy(): boolean {
-    return this.#readiness.isReady && this.#follower.isAlive && this.#registry.isAnswered;
+    return this.#readiness.isReady && this.#mirrorWatcher.isAlive && this.#registry.isEtcdResponding;
   }
 
   addMember(): Promise<Member> {
-    return Promise.reject(membersAreElsewhere());
+    return Promise.reject(membershipUnsupported());
   }
 
   removeMember(id: Member["id"]): Promise<void> {
-    return Promise.reject(this.#refusalFor(id));
+    return Promise.reject(this.#memberChangeError(id));
   }
 
   updateMember(id: Member["id"]): Promise<void> {
-    return Promise.reject(this.#refusalFor(id));
+    return Promise.reject(this.#memberChangeError(id));
   }
 
   selfStats(): SelfStats {
@@ -282,12 +302,12 @@ export class Gateway implements Server, AsyncDisposable {
     return new Map();
   }
 
-  /** Whether etcd can be reached, and its revision as this gateway knows it. */
+  /** Whether the gateway is connected to etcd, and the last revision that it applied. */
   get connection(): { readonly isConnected: boolean; readonly revision: number } {
-    return { isConnected: this.#client.endpoint !== null, revision: this.#progress.revision };
+    return { isConnected: this.#client.endpoint !== null, revision: this.#revisions.revision };
   }
 
-  /** Changes of all gateways; reads and refusals of this one. */
+  /** Counts the writes of all gateways, but only this gateway's reads and failures. */
   storeStats(): StoreStats {
     return this.#mirror.store.stats();
   }
@@ -297,152 +317,139 @@ export class Gateway implements Server, AsyncDisposable {
     return { id, term, vote: id, commit, lead: id, role: LEADER, progress: {} };
   }
 
-  /** Answers who waits, and tells the others that this gateway is gone. May be called twice. */
+  /** Deregisters the gateway and fails pending requests. Idempotent. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#expiry.stop();
-    this.#standstill.stop();
-    this.#historyCheck.stop();
-    this.#follower.close();
+    this.#pauseDetector.stop();
+    this.#compactionCheck.stop();
+    this.#mirrorWatcher.close();
     await this.#registry.close();
-    this.#progress.stop();
+    this.#revisions.stop();
     this.#client.close();
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  #refusalFor(id: Member["id"]): MemberError {
+  #memberChangeError(id: Member["id"]): MemberError {
     const isKnown = this.members().some((member) => member.id === id);
-    return isKnown ? membersAreElsewhere() : new MemberError("E_ID_NOT_FOUND", "membership: ID not found");
+    return isKnown ? membershipUnsupported() : new MemberError("E_ID_NOT_FOUND", "membership: ID not found");
   }
 
   async #start(): Promise<void> {
     while (!this.#isClosed) {
       try {
-        await this.#readEtcd();
-        return;
+        return await this.#initialSync();
       } catch (error) {
         if (!(error instanceof RpcError)) throw error;
-        if (!error.isOfEndpoint)
-          throw new GatewayError(
-            "E_REFUSED",
-            `etcd refuses this gateway: ${error.message}${adviceOn(error)}`,
-            {
-              cause: error,
-            },
-          );
-        await delay(START_PAUSE_MS);
+        const message = `etcd rejected the gateway: ${error.message}${hintFor(error)}`;
+        if (!error.isTransient) throw new GatewayError("E_REFUSED", message, { cause: error });
+        await delay(START_RETRY_MS);
       }
     }
   }
 
   /**
-   * Reads etcd as it was a while ago, and is ready when the watch has led up to what this gateway has written now. One that
-   * is full takes nothing, and is read as it is.
+   * Loads a recent revision, registers the gateway, and becomes ready once the watch delivers the
+   * registration. If etcd is out of space, loads the current revision and registers later.
    */
-  async #readEtcd(): Promise<void> {
-    await this.#refuseKeysOfOthers();
-    const hasRoom = await this.#registry.hasRoom();
-    await this.#follower.load({ hasHistory: hasRoom });
-    // Before the watch begins: what fails is tried again, and two watches would apply each change twice. On a slow line
-    // the answer would also stand behind all that the watch brings.
-    const entered = hasRoom ? await this.#registry.enter() : 0;
-    void this.#follower.run();
-    if (hasRoom) await this.#comeTo(entered);
+  async #initialSync(): Promise<void> {
+    await this.#assertNoForeignKeys();
+    const hasQuota = await this.#registry.hasQuota();
+    await this.#mirrorWatcher.load({ hasHistory: hasQuota });
+    // Register before the watch starts. A failed startup is retried, and two watches would apply each change
+    // twice. On a slow link, the response would also queue after the watch's backlog.
+    const registeredAt = hasQuota ? await this.#registry.register() : 0;
+    void this.#mirrorWatcher.run();
+    if (hasQuota) await this.#waitForRevision(registeredAt);
     else {
-      this.#options.logger.warn(IS_FULL);
-      this.#registry.enterLater();
+      this.#errorLog.reportNoSpace();
+      this.#registry.registerLater();
     }
     this.#readiness.becomeReady();
-    this.#historyCheck.start();
+    this.#compactionCheck.start();
   }
 
-  /** Resolves when the mirror shows a revision: on a slow line it takes long until all has come that led there. */
-  async #comeTo(revision: number): Promise<void> {
-    while (this.#progress.revision < revision && !this.#isClosed) {
+  /** Waits for the mirror to reach `revision`, which can take a long time on a slow link. */
+  async #waitForRevision(revision: number): Promise<void> {
+    while (this.#revisions.revision < revision && !this.#isClosed) {
       try {
-        await this.#progress.after(this.#progress.revision);
+        await this.#revisions.after(this.#revisions.revision);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
         if (!this.#isClosed)
-          this.#options.logger.warn("the watch of etcd brings nothing yet; clients wait for it", {
-            seen: this.#progress.revision,
-            wanted: revision,
+          this.#options.logger.warn("waiting for the etcd watch to catch up", {
+            code: "etcd-watch-slow",
+            revision: this.#revisions.revision,
+            targetRevision: revision,
           });
       }
     }
   }
 
-  /** v2 clients need no password unless somebody has set one up, and would read every secret. */
-  async #refuseKeysOfOthers(): Promise<void> {
+  /**
+   * Guards against exposing other applications' keys. By default v2 clients need no password and could read
+   * every secret.
+   */
+  async #assertNoForeignKeys(): Promise<void> {
     if (this.#options.prefix !== "") return;
-    const cure = "which everybody could read through the gateway: give it a --gateway-prefix";
-    await refuseKubernetes(this.#client, cure);
-    if (this.#options.isPrefixUnnamed === true) await refuseOtherPrefix(this.#client);
+    const hint = "which the gateway would expose: set --gateway-prefix";
+    await assertNoKubernetes(this.#client, hint);
+    if (this.#options.isPrefixUnnamed === true) await assertNoPrefixedGateways(this.#client);
   }
 
-  async #readFromEtcd(request: Request): Promise<Result> {
-    try {
-      return resultOf(await this.#quorumReader.read(request));
-    } catch (error) {
-      this.#refusals.tell(error);
-      throw etcdErrorOf(error);
-    }
-  }
-
-  /** To be called when it is its turn. Whoever has waited for too long has gone, and may have asked again since. */
-  #writeInTime(request: Request, isVain: () => boolean): () => Promise<Result> {
+  #change(request: Request, context?: RequestContext): Promise<Result> {
+    const isCancelled = cancellationCheck(context);
+    if (request.method !== "POST") return this.#resultOf(this.#writer.execute(request, isCancelled));
     const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
-    return async () => {
-      if (performance.now() < deadlineMs) return this.#write(request, isVain);
-      throw raftError("etcdserver: request timed out: those before it have waited for etcd");
-    };
+    return this.#postMutex.run(request.path, async () => {
+      // After the deadline, the client has timed out and may have retried.
+      if (performance.now() < deadlineMs) return this.#resultOf(this.#writer.execute(request, isCancelled));
+      throw raftError("etcdserver: request timed out waiting for earlier POSTs to this directory");
+    });
   }
 
-  #change(request: Request, asker?: Asker): Promise<Result> {
-    const isVain = isGivenUp(asker);
-    return request.method === "POST"
-      ? this.#turns.run(request.path, this.#writeInTime(request, isVain))
-      : this.#write(request, isVain);
-  }
-
-  /** That a client has hung up is read from its socket one turn after its request. */
-  async #changeIfWanted(request: Request, asker: Asker): Promise<Result> {
-    const { signal } = asker;
-    await nextTurn();
-    await nextTurn();
+  /**
+   * Drops the write if its client has disconnected. Node reads the disconnect one event-loop iteration after
+   * the request.
+   */
+  async #changeIfConnected(request: Request, context: RequestContext): Promise<Result> {
+    const { signal } = context;
+    await nextIteration();
+    await nextIteration();
     if (signal.aborted)
-      throw raftError("etcdserver: the client has gone before its request was sent to etcd");
-    return this.#change(request, asker);
+      throw raftError("etcdserver: the client disconnected before its request was sent to etcd");
+    return this.#change(request, context);
   }
 
-  async #write(request: Request, isVain: () => boolean): Promise<Result> {
+  async #resultOf(operation: Promise<StoreEvent | Listing>): Promise<Result> {
     try {
-      return resultOf(await this.#writer.carryOut(request, isVain));
+      return resultOf(await operation);
     } catch (error) {
-      this.#refusals.tell(error);
+      this.#errorLog.report(error);
       throw etcdErrorOf(error);
     }
   }
 }
 
 /**
- * Whether nobody waits for a write any more: from then on it may undo what the same client has written since. One that has
- * only ended its side of the connection reads on, so what takes no longer than usual is done in any case.
+ * Returns a check for whether the client has abandoned a write, which could then overwrite the client's newer
+ * value. A TCP half-close looks like a disconnect but still expects a response, so the check applies only
+ * after a grace period.
  */
-function isGivenUp(asker: Asker | undefined): () => boolean {
-  const usualMs = performance.now() + USUAL_MS;
-  return () => asker !== undefined && performance.now() > usualMs && asker.signal.aborted;
+function cancellationCheck(context: RequestContext | undefined): () => boolean {
+  const graceEndMs = performance.now() + DISCONNECT_GRACE_MS;
+  return () => context !== undefined && performance.now() > graceEndMs && context.signal.aborted;
 }
 
-/** For what goes to etcd. */
+/** Validates and copies a request before it is sent to etcd. */
 function ownCopy(request: Request): Request {
-  const own = checkedRequest(request);
-  if (hasPlace(cleanPath(own.path))) return own;
-  throw new EtcdError(ErrorCode.InvalidField, `${own.path} is not below ${KEYS_ROOT}, where keys are`, 0);
+  const own = validateRequest(request);
+  if (isStorePath(cleanPath(own.path))) return own;
+  throw new EtcdError(ErrorCode.InvalidField, `${own.path} is outside the key namespace ${KEYS_ROOT}`, 0);
 }
 
 function resultOf(done: StoreEvent | Listing): Result {
@@ -451,6 +458,6 @@ function resultOf(done: StoreEvent | Listing): Result {
     : { event: done, listing: null, watcher: null };
 }
 
-function membersAreElsewhere(): MemberError {
-  return new MemberError("E_ELSEWHERE", "this is a gateway: members are changed in etcd, with its v3 API");
+function membershipUnsupported(): MemberError {
+  return new MemberError("E_ELSEWHERE", "this is a gateway: change members through the v3 API of etcd");
 }

@@ -1,27 +1,34 @@
-// Where things of the v2 API stand among the keys of etcd 3. A file is a key of the same name with exactly its value, so
-// that other software finds it. What v3 has no key for stands below `.kvd/`. In ASCII `.`, `/` and `0` are neighbours:
-// one range holds everything. Hot path.
+// Maps v2 data to etcd 3 keys. A file is stored under its own path with its exact value, so that v3 clients
+// can use it. Everything else lives under `.kvd/`. Because `.`, `/` and `0` are adjacent in ASCII, one range
+// covers all keys. Hot path.
 //
-//   /a/b              the file /a/b                      .kvd/op            what was done, where keys do not tell it
-//   .kvd/d/a/         the directory /a                   .kvd/c/a/b         the same for /a/b, and since when it exists
-//   .kvd/2/users/x    users and roles of the v2 API      .kvd/gateways/ID   a gateway that runs
-//   .kvd/offset       what is added to revisions         .kvd/serves       "v2": clients are served from etcd's v2 API
-//                                                       .kvd/hold         keys are being moved: requests wait
-//   .kvd/post/a       when POST last made a key in /a    .kvd/move         who moves keys; others wait
-//   .kvd/listed       they came from v2 by a listing     .kvd/v2-index     where v2 stood when they came
-//   .kvd/way-back     where v3 stood when they first began to go back
-//   .kvd/v2-digests   what v2 held when they came
+//   /a/b              the file /a/b
+//   .kvd/d/a/         marker of the directory /a
+//   .kvd/c/a/b        the last swap or update of /a/b, and its create revision
+//   .kvd/op           the last operation that the changed keys alone do not identify
+//   .kvd/post/a       written by every POST to /a
+//   .kvd/2/users/x    v2 users and roles
+//   .kvd/gateways/ID  registry entry of a running gateway
+//   .kvd/barrier      written so that the watch reports a revision
+//   .kvd/offset       added to a revision to get the v2 index
+//   .kvd/serves       "v2" if gateways proxy to etcd's v2 API
+//   .kvd/move         the migration lock
+//   .kvd/hold         makes gateways hold requests during a cutover
+//   .kvd/listed       present if the keys were migrated from a listing
+//   .kvd/v2-index     the v2 index at the switch
+//   .kvd/v2-digests   digests of the v2 files at the switch
+//   .kvd/way-back     the revision at which the first rollback attempt began
 
 import { bytesToText, cleanPath, EtcdError, textToBytes } from "@kv/store";
 import type { KeyRange } from "./etcd/messages.ts";
 
-/** The top directory of clients' keys in the store. Beside it stands `/2`, with users and roles, once there are any. */
+/** The store's root for client keys. Users and roles are under `/2`. */
 export const KEYS_ROOT = "/1";
 export const NAMESPACES: readonly string[] = [KEYS_ROOT];
 export const USERS_ROOT = "/2";
 
-/** What a key of etcd means. `path` is that of the store. */
-export type Meaning =
+/** The meaning of an etcd key. `path` is a store path. */
+export type ParsedKey =
   | { readonly kind: "file" | "directory" | "change"; readonly path: string }
   | { readonly kind: "gateway"; readonly id: string }
   | { readonly kind: "operation" | "offset" | "serves" | "hold" | "nameless" | "other" };
@@ -52,33 +59,34 @@ const USERS: Space = {
   orders: ".kvd/2post",
 };
 
-/** Longer names go first: `.kvd/2d/…` is not below `.kvd/2`. */
+/** Longer prefixes come first, so that `.kvd/2d/` is not mistaken for `.kvd/2`. */
 const OWN_KINDS = [USERS, KEYS].flatMap((space) => [
   { start: `${space.directories}/`, kind: "directory", space } as const,
   { start: `${space.changes}/`, kind: "change", space } as const,
 ]);
 
-const SINGLE_KEYS: ReadonlyMap<string, Meaning> = new Map([
+const SINGLE_KEYS: ReadonlyMap<string, ParsedKey> = new Map([
   [`${OWN}op`, { kind: "operation" }],
   [`${OWN}offset`, { kind: "offset" }],
   [`${OWN}serves`, { kind: "serves" }],
   [`${OWN}hold`, { kind: "hold" }],
 ]);
 
-/** The keys of one gateway, behind its prefix. */
+/** Builds and parses the etcd keys for one prefix. */
 export class Layout {
-  /** Everything. */
+  /** The range that covers all of the gateway's keys. */
   readonly all: KeyRange;
   readonly operation: Uint8Array;
   readonly offset: Uint8Array;
   readonly serves: Uint8Array;
   readonly hold: Uint8Array;
-  readonly move: Uint8Array;
+  readonly barrier: Uint8Array;
+  readonly migration: Uint8Array;
   readonly listed: Uint8Array;
   readonly v2Index: Uint8Array;
   readonly v2Digests: Uint8Array;
-  readonly wayBack: Uint8Array;
-  /** What the gateways that run say of themselves. */
+  readonly rollback: Uint8Array;
+  /** The registry entries of the running gateways. */
   readonly gateways: KeyRange;
   readonly #prefix: string;
 
@@ -89,11 +97,12 @@ export class Layout {
     this.offset = textToBytes(`${prefix}${OWN}offset`);
     this.serves = textToBytes(`${prefix}${OWN}serves`);
     this.hold = textToBytes(`${prefix}${OWN}hold`);
-    this.move = textToBytes(`${prefix}${OWN}move`);
+    this.barrier = textToBytes(`${prefix}${OWN}barrier`);
+    this.migration = textToBytes(`${prefix}${OWN}move`);
     this.listed = textToBytes(`${prefix}${OWN}listed`);
     this.v2Index = textToBytes(`${prefix}${OWN}v2-index`);
     this.v2Digests = textToBytes(`${prefix}${OWN}v2-digests`);
-    this.wayBack = textToBytes(`${prefix}${OWN}way-back`);
+    this.rollback = textToBytes(`${prefix}${OWN}way-back`);
     this.gateways = below(`${prefix}${GATEWAYS.slice(0, -1)}`);
   }
 
@@ -102,55 +111,50 @@ export class Layout {
   }
 
   file(path: string): Uint8Array {
-    const space = spaceOf(path);
-    return textToBytes(this.#prefix + space.files + path.slice(space.root.length));
+    return textToBytes(this.#name("files", path));
   }
 
-  /** The mark of a directory. */
+  /** Returns the key of a directory's marker. */
   directory(path: string): Uint8Array {
-    const space = spaceOf(path);
-    return textToBytes(`${this.#prefix}${space.directories}${path.slice(space.root.length)}/`);
+    return textToBytes(`${this.#name("directories", path)}/`);
   }
 
-  /** What was last done to a file, if that was more than to set it. */
+  /** Returns the key that records a file's last operation, unless that was a plain set. */
   change(path: string): Uint8Array {
-    const space = spaceOf(path);
-    return textToBytes(this.#prefix + space.changes + path.slice(space.root.length));
+    return textToBytes(this.#name("changes", path));
   }
 
-  /** Written with each key that POST makes in a directory. Mirrors do not need it. */
+  /** Returns the key that every POST to a directory writes. Mirrors ignore it. */
   order(directory: string): Uint8Array {
-    const space = spaceOf(directory);
-    return textToBytes(this.#prefix + space.orders + directory.slice(space.root.length));
+    return textToBytes(this.#name("orders", directory));
   }
 
-  /** The same of all directories below one. */
+  /** Returns the range of the `order` keys of all subdirectories. */
   ordersBelow(path: string): KeyRange {
-    const space = spaceOf(path);
-    return below(this.#prefix + space.orders + path.slice(space.root.length));
+    return below(this.#name("orders", path));
   }
 
-  /** All files below a directory. */
+  /** Returns the range of all files below a directory. */
   filesBelow(path: string): KeyRange {
-    const space = spaceOf(path);
-    return below(this.#prefix + space.files + path.slice(space.root.length));
+    return below(this.#name("files", path));
   }
 
-  /** The marks of a directory and of all below it; without its own if `isStrict`. */
+  /**
+   * Returns the range of the markers of a directory and its subdirectories. `isStrict` excludes the
+   * directory's own.
+   */
   directoriesFrom(path: string, { isStrict = false }: { readonly isStrict?: boolean } = {}): KeyRange {
-    const space = spaceOf(path);
-    const { key, end } = below(this.#prefix + space.directories + path.slice(space.root.length));
+    const { key, end } = below(this.#name("directories", path));
     return { key: isStrict ? Buffer.concat([key, Buffer.alloc(1)]) : key, end };
   }
 
-  /** What was last done to the files below a directory. */
+  /** Returns the range of the change records below a directory. */
   changesBelow(path: string): KeyRange {
-    const space = spaceOf(path);
-    return below(this.#prefix + space.changes + path.slice(space.root.length));
+    return below(this.#name("changes", path));
   }
 
-  /** What a key means that lies in `all`. */
-  meaningOf(key: Uint8Array): Meaning {
+  /** Classifies a key in the range `all`. */
+  parseKey(key: Uint8Array): ParsedKey {
     const name = bytesToText(key).slice(this.#prefix.length);
     if (name.startsWith("/")) return fileAt(`${KEYS.root}${name}`);
     const single = SINGLE_KEYS.get(name);
@@ -165,10 +169,17 @@ export class Layout {
     if (name.startsWith(GATEWAYS)) return { kind: "gateway", id: name.slice(GATEWAYS.length) };
     return { kind: "other" };
   }
+
+  #name(kind: Exclude<keyof Space, "root">, path: string): string {
+    const space = spaceOf(path);
+    return this.#prefix + space[kind] + path.slice(space.root.length);
+  }
 }
 
-/** Whether a clean path has a place in etcd. Any other one would lead to keys of somebody else. */
-export function hasPlace(path: string): boolean {
+/**
+ * Reports whether a clean path is in `/1` or `/2`. Any other path would map to another application's keys.
+ */
+export function isStorePath(path: string): boolean {
   const { root } = spaceOf(path);
   return path.startsWith(root) && (path.length === root.length || path[root.length] === "/");
 }
@@ -181,16 +192,16 @@ function below(name: string): KeyRange & { readonly end: Uint8Array } {
   return { key: textToBytes(`${name}/`), end: textToBytes(`${name}0`) };
 }
 
-function fileAt(path: string): Meaning {
+function fileAt(path: string): ParsedKey {
   return isClean(path) ? { kind: "file", path } : { kind: "nameless" };
 }
 
-/** Whether v2 has a key of this name: none has empty parts or ends with a slash. */
+/** Reports whether a path is valid in v2, which allows no empty segments or trailing slash. */
 function isClean(path: string): boolean {
   try {
     return cleanPath(path) === path;
   } catch (error) {
-    if (error instanceof EtcdError) return false; // too many levels
+    if (error instanceof EtcdError) return false; // too deeply nested
     throw error;
   }
 }

@@ -1,11 +1,13 @@
-// A client that polls for a change gets one event, and asks next for what comes behind its index. v3 software may change
-// several keys in one revision, as all that hang on one lease: whoever got the first event would never hear of the others.
-// Such a client is told instead that the history is gone, for which v2 clients read again.
+// Keeps long polls from missing events that share an index. A long poll returns one event, and the client
+// then polls from the next index. A v3 client can change several keys in one revision, for example when a
+// lease expires, so the poller would miss all but the first. It gets error 401 instead, which makes v2
+// clients re-read.
 //
-//   waits, and several come ──► an answer without an event ──► asks again: error 401 ──► reads, and asks for what is later
-//                                                                             └─ asks the same again and again: the first event
+//   several events ─► empty response ─► client polls again: error 401 ─► client re-reads
+//                                                                  └─► client keeps retrying: first event
 //
-// Programs ask again after an empty answer, as etcd gives one at times. An error in the place of the event is none to them.
+// The empty response comes first because clients retry after one, which etcd also sends at times. They do not
+// recognize an error in place of the event.
 
 import {
   ErrorCode,
@@ -16,30 +18,33 @@ import {
   type WatchOptions,
 } from "@kv/store";
 
-/** Indexes remembered, as many as the store keeps events, and questions that came late. */
+/**
+ * Limits the shared indexes, to the size of the store's event history, and the late polls that are
+ * remembered.
+ */
 const REMEMBERED_MAX = 1_000;
 
 /**
- * How long it is error 401: from the change on, and from the first on who asks later, because he was cut off or busy with the
- * event before. Some clients never read again, and some read and ask for what is behind the last change of what is left: with
- * error 401 for ever they would hear of nothing any more.
+ * How long a poll gets error 401, counted from the change or from the first late poll of a client that was
+ * disconnected or busy. Some clients never re-read, and others poll from the same index again, so a permanent
+ * error would block them forever.
  */
-const REFUSED_MS = 10_000;
+const INDEX_CLEARED_MS = 10_000;
 
-/** The watches of a store in which several events may have one index. */
+/** Opens watches on a store in which several events can share an index. */
 export class LongPolls {
-  readonly #store: Pick<Store, "index" | "look" | "watch">;
-  /** Indexes of several events, and when they came. */
+  readonly #store: Pick<Store, "index" | "peekNode" | "watch">;
+  /** Maps each shared index to the time at which it was applied. */
   readonly #shared = new Map<number, number>();
-  /** What was asked only when that was long ago, and when for the first time. */
+  /** Maps each late poll to the time at which it was first seen. */
   readonly #late = new Map<string, number>();
   #newest = 0;
 
-  constructor(store: Pick<Store, "index" | "look" | "watch">) {
+  constructor(store: Pick<Store, "index" | "peekNode" | "watch">) {
     this.#store = store;
   }
 
-  /** Several events have this index, which is the newest one. */
+  /** Records that several events share `index`, which must be the newest index. */
   share(index: number): void {
     this.#newest = index;
     this.#shared.set(index, performance.now());
@@ -48,7 +53,7 @@ export class LongPolls {
     this.#shared.delete(oldest);
   }
 
-  /** All indexes mean something else from now on. */
+  /** Forgets all indexes after a reload. */
   clear(): void {
     this.#shared.clear();
     this.#late.clear();
@@ -56,37 +61,42 @@ export class LongPolls {
   }
 
   /**
-   * As the store does. Who names no index has seen nothing yet, and gets the first event whatever else has happened.
+   * Opens a watch like `Store.watch`. A poll without an index has no position to lose, so it always gets the
+   * first event.
    *
    * @throws {EtcdError} 401
    */
   watch(path: string, options: WatchOptions): Watcher {
     const { recursive, stream } = options;
-    const asked = Number(options.since);
-    if (stream || asked === 0) return this.#store.watch(path, options);
-    const since = this.#isCurrent(path, asked - 1) ? this.#store.index + 1 : asked;
-    const error = since > this.#newest ? null : this.#missedBehind(path, { recursive, since });
+    const requested = Number(options.since);
+    if (stream || requested === 0) return this.#store.watch(path, options);
+    const since = this.#isCurrent(path, requested - 1) ? this.#store.index + 1 : requested;
+    const error = since > this.#newest ? null : this.#sharedIndexError(path, { recursive, since });
     if (error !== null) throw error;
-    const watcher = this.#store.watch(path, since === asked ? options : { ...options, since });
+    const watcher = this.#store.watch(path, since === requested ? options : { ...options, since });
     if (watcher.ended) return watcher;
     return new LongPoll(
       watcher,
       ({ node: { modifiedIndex: index } }) =>
-        this.#shared.has(index) && this.#missedBehind(path, { recursive, since: index }) !== null,
+        this.#shared.has(index) && this.#sharedIndexError(path, { recursive, since: index }) !== null,
     );
   }
 
   /**
-   * Who knows a file as it still is has missed nothing, however short the history is. That begins behind all keys that a move
-   * has copied, and python-etcd's lock asks for the same again for ever when it gets error 401.
+   * Reports whether `index` is the file's last change, so that the client has missed nothing even if the
+   * history is shorter. The history starts after all migrated keys, and python-etcd's lock retries forever on
+   * error 401.
    */
   #isCurrent(path: string, index: number): boolean {
-    const node = this.#store.look(path);
+    const node = this.#store.peekNode(path);
     return node !== null && node.children === null && node.modifiedIndex === index;
   }
 
-  /** An error if the first event from `since` on is not the only one of its index that is to be seen at `path`. */
-  #missedBehind(
+  /**
+   * Returns error 401 if the first matching event at or after `since` shares its index with another matching
+   * event.
+   */
+  #sharedIndexError(
     path: string,
     { recursive, since }: Pick<WatchOptions, "recursive"> & { readonly since: number },
   ): EtcdError | null {
@@ -94,7 +104,7 @@ export class LongPolls {
     try {
       events = this.#store.watch(path, { recursive, stream: true, since });
     } catch (error) {
-      if (error instanceof EtcdError) return error; // they were too many to be kept
+      if (error instanceof EtcdError) return error; // evicted from the history
       throw error;
     }
     const [first, second] = [events.take(), events.take()];
@@ -102,24 +112,24 @@ export class LongPolls {
     const index = first?.node.modifiedIndex;
     if (index === undefined || second?.node.modifiedIndex !== index) return null;
     const sharedAtMs = this.#shared.get(index) ?? Number.NEGATIVE_INFINITY;
-    const isLate = performance.now() - sharedAtMs >= REFUSED_MS;
-    if (isLate && !this.#mayRefuseLate(JSON.stringify([path, recursive, since]))) return null;
+    const isLate = performance.now() - sharedAtMs >= INDEX_CLEARED_MS;
+    if (isLate && !this.#mayRejectLate(JSON.stringify([path, recursive, since]))) return null;
     const cause = `the requested history has been cleared [${index + 1}/${since}]`;
     return new EtcdError(ErrorCode.EventIndexCleared, cause, this.#store.index);
   }
 
-  /** Whether nobody has asked this for long. */
-  #mayRefuseLate(question: string): boolean {
+  /** Reports whether a late poll is still within its period for error 401. */
+  #mayRejectLate(watchKey: string): boolean {
     const now = performance.now();
-    const firstMs = this.#late.get(question) ?? now;
-    this.#late.set(question, firstMs);
-    const [oldest = question] = this.#late.keys();
+    const firstMs = this.#late.get(watchKey) ?? now;
+    this.#late.set(watchKey, firstMs);
+    const [oldest = watchKey] = this.#late.keys();
     if (this.#late.size > REMEMBERED_MAX) this.#late.delete(oldest);
-    return now - firstMs < REFUSED_MS;
+    return now - firstMs < INDEX_CLEARED_MS;
   }
 }
 
-/** A watcher that waits for one event, and ends without it where there are others of its index. */
+/** A watcher for one event. It ends without the event if other matching events share its index. */
 class LongPoll implements Watcher {
   readonly #watcher: Watcher;
   readonly #hasOthers: (event: StoreEvent) => boolean;
@@ -141,7 +151,7 @@ class LongPoll implements Watcher {
     return this.#watcher.isOver === true;
   }
 
-  /** Error 401 comes when the client asks again, also where everything was read anew. */
+  /** Suppresses error 401, even after a reload. The client gets it on its next poll. */
   get error(): EtcdError | null {
     const { error = null } = this.#watcher;
     return error?.errorCode === ErrorCode.EventIndexCleared ? null : error;
@@ -155,7 +165,9 @@ class LongPoll implements Watcher {
     this.#watcher.onReady = callback;
   }
 
-  /** To be called in a turn after that of the event, when all that belongs to its revision is there. */
+  /**
+   * Must be called in a later event-loop iteration than the event, once its whole revision has been applied.
+   */
   take(): StoreEvent | null {
     const event = this.#watcher.take();
     return event === null || this.#hasOthers(event) ? null : event;

@@ -1,5 +1,5 @@
 import process from "node:process";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
@@ -8,35 +8,35 @@ import { GatewayReadiness } from "./readiness.ts";
 function collectGarbage(): void {
   setFlagsFromString("--expose-gc");
   const collect: unknown = runInNewContext("gc");
-  if (typeof collect !== "function") throw new Error("this Node.js does not collect when it is told to");
+  if (typeof collect !== "function") throw new Error("gc() is not available");
   collect();
 }
 
-test("who waits for etcd in vain is told so, whatever is collected meanwhile", async () => {
+test("times out a waiting request even after garbage collection", async () => {
   const client = new AbortController();
-  const answer = new GatewayReadiness(100).wait("state", client.signal);
-  await nextTurn();
+  const response = new GatewayReadiness(100).wait("state", client.signal);
+  await nextIteration();
   collectGarbage();
 
-  expect(await answer).toContain("has not read etcd yet");
+  expect(await response).toContain("has not loaded etcd's keys yet");
 });
 
-test("nothing stays of those who have waited in vain, however long etcd is away", async () => {
+test("does not leak memory for aborted waits", async () => {
   const readiness = new GatewayReadiness(60_000);
-  const comeAndGo = async (times: number): Promise<number> => {
+  const waitAndAbort = async (times: number): Promise<number> => {
     for (let count = 0; count < times; count++) {
       const client = new AbortController();
-      const answer = readiness.wait("state", client.signal);
+      const response = readiness.wait("state", client.signal);
       client.abort();
-      await answer;
+      await response;
     }
-    await nextTurn();
+    await nextIteration();
     collectGarbage();
     return process.memoryUsage().heapUsed;
   };
 
-  const before = await comeAndGo(1_000);
-  const after = await comeAndGo(50_000);
+  const before = await waitAndAbort(1_000);
+  const after = await waitAndAbort(50_000);
 
   expect((after - before) / 50_000).toBeLessThan(100);
 });

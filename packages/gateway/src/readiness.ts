@@ -1,12 +1,12 @@
-// Requests wait until the gateway knows what etcd holds: an empty tree would deny what is there.
+// Blocks requests until the initial load completes. An empty mirror would report existing keys as missing.
 
-import type { Need, Readiness } from "@kv/server";
+import type { ReadinessLevel, Readiness } from "@kv/server";
 
-/** Lets requests wait for the first picture of etcd. */
+/** Makes requests wait for the first snapshot of etcd. */
 export class GatewayReadiness implements Readiness {
   isReady = false;
   readonly #timeoutMs: number;
-  /** A promise for all of them would keep something of each that has left, and etcd may be away for days. */
+  /** A shared promise would retain every aborted waiter, and etcd may be down for days. */
   readonly #waiting = new Set<() => void>();
 
   constructor(timeoutMs: number) {
@@ -15,25 +15,27 @@ export class GatewayReadiness implements Readiness {
 
   becomeReady(): void {
     this.isReady = true;
-    for (const letIn of this.#waiting) letIn();
+    for (const admit of this.#waiting) admit();
   }
 
-  wait(_need: Need, signal: AbortSignal): Promise<string | null> {
+  wait(_need: ReadinessLevel, signal: AbortSignal): Promise<string | null> {
     if (this.isReady) return Promise.resolve(null);
     return new Promise((resolve) => {
-      const end = (refusal: string | null): void => {
+      const end = (rejection: string | null): void => {
         clearTimeout(timer);
-        signal.removeEventListener("abort", give);
-        this.#waiting.delete(letIn);
-        resolve(refusal);
+        signal.removeEventListener("abort", abort);
+        this.#waiting.delete(admit);
+        resolve(rejection);
       };
-      const letIn = (): void => end(null);
-      const give = (): void => end("etcdserver: this gateway has started and has not read etcd yet");
-      // Not AbortSignal.timeout within AbortSignal.any: nothing holds it there, and once Node has collected it, it never goes off.
-      const timer = setTimeout(give, this.#timeoutMs).unref();
-      this.#waiting.add(letIn);
-      signal.addEventListener("abort", give, { once: true });
-      if (signal.aborted) give();
+      const admit = (): void => end(null);
+      const abort = (): void =>
+        end("etcdserver: this gateway is starting and has not loaded etcd's keys yet");
+      // Avoid AbortSignal.timeout inside AbortSignal.any: Node can garbage-collect it, and then it never
+      // fires.
+      const timer = setTimeout(abort, this.#timeoutMs).unref();
+      this.#waiting.add(admit);
+      signal.addEventListener("abort", abort, { once: true });
+      if (signal.aborted) abort();
     });
   }
 }

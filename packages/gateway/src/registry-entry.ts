@@ -1,36 +1,31 @@
-// What each gateway that runs writes into etcd about itself.
+// The entry that each running gateway writes to etcd.
+
+import { randomBytes } from "node:crypto";
+import { parseFields } from "./write/operation-record.ts";
 
 const LEASE_BITS = 62;
 
-/** Who it is to clients. */
+/** A gateway's identity as clients see it. */
 export interface RegistryOptions {
   readonly name: string;
   readonly clientUrls: readonly string[];
 }
 
-/** What a gateway says of itself. */
+/** The value of a registry key. */
 export interface RegistryEntry extends RegistryOptions {
-  /** The revision of the hold that it keeps; 0: none. */
+  /** The revision of the hold that the gateway has acknowledged, or 0 for none. */
   readonly heldAt: number;
 }
 
-/** null: it is none. */
+/** Parses an entry. Returns null if it is malformed. */
 export function parseEntry(text: string): RegistryEntry | null {
-  try {
-    const entry: unknown = JSON.parse(text);
-    if (typeof entry !== "object" || entry === null) return null;
-    const { name, clientUrls, heldAt }: Partial<Record<string, unknown>> = { ...entry };
-    if (typeof name !== "string" || !Array.isArray(clientUrls)) return null;
-    const urls = clientUrls.filter((url) => typeof url === "string");
-    return { name, clientUrls: urls, heldAt: typeof heldAt === "number" ? heldAt : 0 };
-  } catch (error) {
-    if (error instanceof SyntaxError) return null;
-    throw error;
-  }
+  const { name, clientUrls, heldAt } = parseFields(text);
+  if (typeof name !== "string" || !Array.isArray(clientUrls)) return null;
+  const urls = clientUrls.filter((url) => typeof url === "string");
+  return { name, clientUrls: urls, heldAt: typeof heldAt === "number" ? heldAt : 0 };
 }
 
-/** An id that no other lease has. */
+/** Returns a random, nonzero lease ID. */
 export function randomLease(): bigint {
-  const [high = 0, low = 0] = crypto.getRandomValues(new Uint32Array(2));
-  return BigInt.asUintN(LEASE_BITS, (BigInt(high) << 32n) | BigInt(low)) | 1n;
+  return BigInt.asUintN(LEASE_BITS, randomBytes(8).readBigUInt64BE()) | 1n;
 }

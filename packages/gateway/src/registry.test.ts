@@ -19,10 +19,10 @@ beforeEach(async () => {
   const deps = {
     client,
     layout: { gateway: () => "key" },
-    notices: () => ({ gateways }),
+    controlKeys: () => ({ gateways }),
   } as unknown as RegistryDeps;
   registry = new Registry(deps, { name: "here", clientUrls: [HERE] });
-  await registry.enter();
+  await registry.register();
 });
 
 afterEach(async () => {
@@ -34,7 +34,7 @@ function urls(): string[] {
   return registry.members.flatMap((member) => member.clientUrls).toSorted();
 }
 
-test("a gateway that restarts is named meanwhile: a client that asks only now would never know it again", async () => {
+test("keeps listing a gateway while it restarts", async () => {
   await vi.advanceTimersByTimeAsync(60_000);
   gateways.clear();
   await vi.advanceTimersByTimeAsync(200_000);
@@ -42,7 +42,7 @@ test("a gateway that restarts is named meanwhile: a client that asks only now wo
   expect(urls()).toStrictEqual([HERE, THERE]);
 });
 
-test("one that does not come back is forgotten", async () => {
+test("forgets a gateway that does not return", async () => {
   await vi.advanceTimersByTimeAsync(60_000);
   gateways.clear();
   await vi.advanceTimersByTimeAsync(360_000);
@@ -50,7 +50,7 @@ test("one that does not come back is forgotten", async () => {
   expect(urls()).toStrictEqual([HERE]);
 });
 
-test("one that came with a snapshot of another cluster is named no longer than its lease lasts", async () => {
+test("lists an entry restored from another cluster's snapshot only until its lease expires", async () => {
   await vi.advanceTimersByTimeAsync(12_000);
   gateways.clear();
   await vi.advanceTimersByTimeAsync(1);

@@ -1,92 +1,89 @@
-// The gateways that run tell each other where clients reach them: a key with a lease for each. Clients get these URLs
-// in the place of etcd's own, which speak no v2.
+// Gateway discovery. Each gateway publishes its client URLs in a leased key. Clients get these URLs as the
+// member list, because etcd's own members do not serve v2.
 
 import { memberId, type Member } from "@kv/server";
 import type { EtcdClient } from "./etcd/client.ts";
-import { RpcError } from "./etcd/errors.ts";
+import { ignoreRpcError, RpcError } from "./etcd/errors.ts";
 import type { Change } from "./etcd/messages.ts";
 import type { Layout } from "./layout.ts";
-import type { Notices } from "./notices.ts";
+import type { ControlKeys } from "./cache/control-keys.ts";
 import { parseEntry, randomLease, type RegistryOptions } from "./registry-entry.ts";
 
-/** How long a gateway that has ended without a word is still named. */
+/** How long the entry of a crashed gateway remains. */
 const LEASE_SECONDS = 10;
 
 const RENEW_INTERVAL_MS = 3_000;
 
 /**
- * How long clients are still told of one that has ended. Many ask for the list only in the moment in which they lose a gateway:
- * without the one that restarts they have nowhere to go when this one does.
+ * How long a departed gateway stays in the member list. Many clients refresh the list only when they lose a
+ * gateway. If it omitted the one that is restarting, they could not fail back when the next one restarts.
  */
-const FORMER_MS = 300_000;
+const DEPARTED_RETENTION_MS = 300_000;
 
 /**
- * How long an entry has to stand for that. A snapshot brings the entries of the cluster that it was taken from, and they end with
- * their leases: clients of a copy for tests must not be sent to the gateways of the original.
+ * How long an entry must have existed to be retained. A restored snapshot contains the original cluster's
+ * entries until their leases expire, and clients of a test copy must not be sent to the original's gateways.
  */
-const PROVEN_MS = 2_000 * LEASE_SECONDS;
+const MIN_UPTIME_MS = 2_000 * LEASE_SECONDS;
 
 export interface RegistryDeps {
   readonly client: EtcdClient;
   readonly layout: Layout;
-  /** What is known of the entries now. */
-  readonly notices: () => Pick<Notices, "gateways">;
+  /** Returns the mirror's current view of the entries. */
+  readonly controlKeys: () => Pick<ControlKeys, "gateways">;
 }
 
-/** A gateway, with the times at which its entry was there first and last; monotonic milliseconds. */
+/** A gateway, and when its entry was first and last seen, in monotonic milliseconds. */
 interface Known {
   readonly member: Member;
   readonly sinceMs: number;
   readonly seenAtMs: number;
 }
 
-/** The entry of one gateway. */
+/** Maintains this gateway's entry and lists the other gateways. */
 export class Registry {
   readonly self: Member;
   readonly #deps: RegistryDeps;
-  /** Of this process alone: gateways on several machines may all tell their clients the same URL, as that of localhost. */
+  /**
+   * Unique to this process, because gateways on different machines may advertise the same URL, such as
+   * localhost.
+   */
   readonly #entryId: string;
-  /** When the question began to which etcd has last said that the entry stands; monotonic milliseconds. */
+  /** The start time of the last request that confirmed the entry, in monotonic milliseconds. */
   #confirmedAtMs = Number.NEGATIVE_INFINITY;
-  /** The same for any answer, also that there is no room for the entry. */
-  #answeredAtMs = Number.NEGATIVE_INFINITY;
+  /** The start time of the last request that etcd responded to, even with a quota error. */
+  #respondedAtMs = Number.NEGATIVE_INFINITY;
   #lease = 0n;
   #heldAt = 0;
   #timer: NodeJS.Timeout | null = null;
   #isClosed = false;
-  /** By id. */
   readonly #known = new Map<Member["id"], Known>();
 
-  constructor(deps: RegistryDeps, { name, clientUrls }: RegistryOptions) {
+  constructor(deps: RegistryDeps, options: RegistryOptions) {
     this.#deps = deps;
-    this.self = {
-      id: memberId(clientUrls, name, null),
-      name,
-      peerUrls: [],
-      clientUrls: clientUrls.toSorted(),
-    };
+    this.self = { ...memberOf(options), clientUrls: options.clientUrls.toSorted() };
     this.#entryId = `${this.self.id}-${randomLease().toString(16)}`;
   }
 
-  /** The gateways that run, and those that did a while ago: as the members of a cluster, which may be down. */
+  /** The running and recently departed gateways. Like cluster members, some may be down. */
   get members(): readonly Member[] {
-    this.#look();
+    this.#refreshKnown();
     const members = Array.from(this.#known.values(), ({ member }) => member);
     return members.toSorted((a, b) => (BigInt(`0x${a.id}`) < BigInt(`0x${b.id}`) ? -1 : 1));
   }
 
-  /** Whether the entry stands for certain. */
+  /** Whether the entry certainly exists. */
   get isConfirmed(): boolean {
     return isRecent(this.#confirmedAtMs);
   }
 
-  /** Whether etcd answers. */
-  get isAnswered(): boolean {
-    return isRecent(this.#answeredAtMs);
+  /** Whether etcd has responded within the lease TTL. */
+  get isEtcdResponding(): boolean {
+    return isRecent(this.#respondedAtMs);
   }
 
-  /** Whether etcd would take the entry; not so when it is full, and clients can read all the same. */
-  async hasRoom(): Promise<boolean> {
+  /** Reports whether etcd has space for the entry. If it does not, the gateway can still serve reads. */
+  async hasQuota(): Promise<boolean> {
     try {
       await this.#deps.client.grantLease(randomLease(), LEASE_SECONDS);
       return true;
@@ -96,34 +93,35 @@ export class Registry {
     }
   }
 
-  /** Enters this gateway, and keeps it there until `close`. Resolves with the revision of the entry. */
-  async enter(): Promise<number> {
+  /** Writes the entry and renews it until `close`. Returns its revision. */
+  async register(): Promise<number> {
     const revision = await this.#put();
     this.#schedule();
     return revision;
   }
 
-  /** The same as soon as there is room. */
-  enterLater(): void {
-    this.#answeredAtMs = performance.now();
+  /** Registers in the background, as soon as etcd has space. */
+  registerLater(): void {
+    this.#respondedAtMs = performance.now();
     this.#schedule();
   }
 
-  /** Tells who moves keys that this gateway holds all requests that may change them. */
+  /** Acknowledges a migration's hold: this gateway has no writes in flight and admits no more. */
   async confirmHold(revision: number): Promise<void> {
     this.#heldAt = revision;
-    if (this.#lease === 0n) return; // the entry will say it
+    if (this.#lease === 0n) return; // included when the entry is written
     const entry = this.#entry(this.#lease);
-    await this.#deps.client.txn({ compares: [], changes: [entry] }).catch(ignoreRpcError); // the move will give up
+    // the migration will time out
+    await this.#deps.client.txn({ compares: [], changes: [entry] }).catch(ignoreRpcError);
   }
 
-  /** Takes the entry back, if etcd can be reached. May be called twice. */
+  /** Deletes the entry if etcd is reachable. Idempotent. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
     if (this.#timer !== null) clearTimeout(this.#timer);
     if (this.#lease === 0n) return;
-    await this.#deps.client.revokeLease(this.#lease).catch(ignoreRpcError); // it ends by itself soon
+    await this.#deps.client.revokeLease(this.#lease).catch(ignoreRpcError); // it also expires by itself
   }
 
   async #put(): Promise<number> {
@@ -133,7 +131,7 @@ export class Registry {
     await client.grantLease(lease, LEASE_SECONDS);
     const { header } = await client.txn({ compares: [], changes: [this.#entry(lease)] });
     this.#lease = lease;
-    this.#confirmedAtMs = this.#answeredAtMs = startedAtMs;
+    this.#confirmedAtMs = this.#respondedAtMs = startedAtMs;
     return header.revision;
   }
 
@@ -150,54 +148,40 @@ export class Registry {
     this.#timer.unref();
   }
 
-  #look(): void {
+  #refreshKnown(): void {
     const now = performance.now();
-    for (const member of membersIn(this.#deps.notices().gateways.values(), this.self)) {
+    const entries = Array.from(this.#deps.controlKeys().gateways.values(), parseEntry);
+    // `self` is always included, because a full etcd rejects its entry and clients fail on an empty member list.
+    for (const member of [this.self, ...entries.filter((entry) => entry !== null).map(memberOf)]) {
       const sinceMs = this.#known.get(member.id)?.sinceMs ?? now;
       this.#known.set(member.id, { member, sinceMs, seenAtMs: now });
     }
     for (const [id, { sinceMs, seenAtMs }] of this.#known) {
-      const keptMs = seenAtMs - sinceMs >= PROVEN_MS ? FORMER_MS : 0;
+      const keptMs = seenAtMs - sinceMs >= MIN_UPTIME_MS ? DEPARTED_RETENTION_MS : 0;
       if (seenAtMs < now && now - seenAtMs >= keptMs) this.#known.delete(id);
     }
   }
 
   async #renew(): Promise<void> {
-    this.#look();
+    this.#refreshKnown();
     const startedAtMs = performance.now();
     try {
-      // The lease may outlive the entry: somebody may have removed all keys.
-      const { notices, client } = this.#deps;
-      const isKept = notices().gateways.has(this.#entryId) && (await client.keepLeaseAlive(this.#lease));
-      if (isKept) this.#confirmedAtMs = this.#answeredAtMs = startedAtMs;
+      // The lease can outlive the entry, for example if an operator deletes all keys.
+      const { controlKeys, client } = this.#deps;
+      const isKept = controlKeys().gateways.has(this.#entryId) && (await client.keepLeaseAlive(this.#lease));
+      if (isKept) this.#confirmedAtMs = this.#respondedAtMs = startedAtMs;
       else if (!this.#isClosed) await this.#put();
     } catch (error) {
-      ignoreRpcError(error); // health tells of it, and the next time may be better
-      if (error instanceof RpcError && error.isNoSpace) this.#answeredAtMs = startedAtMs;
+      ignoreRpcError(error); // reflected in the health check, and retried
+      if (error instanceof RpcError && error.isNoSpace) this.#respondedAtMs = startedAtMs;
     }
   }
 }
 
-/**
- * The members that the entries name; what is none is left out. `self` is one of them also without an entry, which an etcd that
- * is full does not take: clients that find no member give up.
- */
-function membersIn(entries: Iterable<string>, self: Member): readonly Member[] {
-  const members = new Map([[self.id, self]]);
-  for (const text of entries) {
-    const entry = parseEntry(text);
-    if (entry === null) continue;
-    const { name, clientUrls } = entry;
-    const id = memberId(clientUrls, name, null);
-    members.set(id, { id, name, peerUrls: [], clientUrls });
-  }
-  return [...members.values()];
+function memberOf({ name, clientUrls }: RegistryOptions): Member {
+  return { id: memberId(clientUrls, name, null), name, peerUrls: [], clientUrls };
 }
 
 function isRecent(atMs: number): boolean {
   return performance.now() - atMs < LEASE_SECONDS * 1_000;
-}
-
-function ignoreRpcError(error: unknown): void {
-  if (!(error instanceof RpcError)) throw error;
 }

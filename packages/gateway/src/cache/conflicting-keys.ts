@@ -1,18 +1,18 @@
-// Files that have no place in the tree: v3 knows no directories, and so allows `/a` and `/a/b` at once. Other software may
-// have very many of them, and remove them one by one. Hot path.
+// Tracks v3 keys that cannot be placed in the v2 tree. v3 has no directories, so `/a` and `/a/b` can both
+// exist. A v3 client may create many such keys and delete them one by one. Hot path.
 
-/** Such a file. */
-export interface LeftOut {
+/** A key that is hidden because it conflicts with an ancestor or descendant. */
+export interface ConflictingKey {
   readonly value: string;
   readonly lease: bigint;
-  /** Of its last change. */
+  /** The revision of its last modification. */
   readonly revision: number;
 }
 
-/** All of them, by path. */
-export class LeftOutFiles {
-  readonly #files = new Map<string, LeftOut>();
-  /** The paths below each one that is above some. */
+/** The conflicting keys, indexed by path. */
+export class ConflictingKeys {
+  readonly #files = new Map<string, ConflictingKey>();
+  /** Maps each ancestor path to the conflicting keys below it. */
   readonly #below = new Map<string, Set<string>>();
 
   get size(): number {
@@ -23,7 +23,7 @@ export class LeftOutFiles {
     return this.#files.has(path);
   }
 
-  set(path: string, file: LeftOut): void {
+  set(path: string, file: ConflictingKey): void {
     this.#files.set(path, file);
     for (const top of above(path)) {
       const known = this.#below.get(top);
@@ -32,7 +32,7 @@ export class LeftOutFiles {
     }
   }
 
-  /** Whether it was one. */
+  /** Removes a key. Returns whether it was present. */
   delete(path: string): boolean {
     if (!this.#files.delete(path)) return false;
     for (const top of above(path)) {
@@ -43,9 +43,12 @@ export class LeftOutFiles {
     return true;
   }
 
-  /** Those that something at `path` may have kept out: above it, the highest first, at it, and below it. */
-  near(path: string): readonly (readonly [path: string, file: LeftOut])[] {
-    const found: (readonly [string, LeftOut])[] = [];
+  /**
+   * Returns the keys that a node at `path` may have displaced: its ancestors from the top down, the path
+   * itself, then its descendants.
+   */
+  near(path: string): readonly (readonly [path: string, file: ConflictingKey])[] {
+    const found: (readonly [string, ConflictingKey])[] = [];
     for (const paths of [above(path).toReversed(), [path], this.#below.get(path) ?? []])
       for (const one of paths) {
         const file = this.#files.get(one);
@@ -55,7 +58,7 @@ export class LeftOutFiles {
   }
 }
 
-/** The paths above one, the lowest first. */
+/** Returns the ancestors of a path, nearest first. */
 function above(path: string): readonly string[] {
   const found: string[] = [];
   for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1))

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
-import { RpcError, RpcStatus } from "./etcd/errors.ts";
-import type { KeyValue, RangeRequest, RangeResponse } from "./etcd/messages.ts";
-import { Layout } from "./layout.ts";
+import { RpcError, RpcStatus } from "../etcd/errors.ts";
+import type { KeyValue, RangeRequest, RangeResponse } from "../etcd/messages.ts";
+import { Layout } from "../layout.ts";
 import { loadWithHistory } from "./load.ts";
 import { PageSize } from "./page-size.ts";
 
 const REVISION = 5;
-const LINE_BYTES = 20_000_000;
+const LINK_BYTES = 20_000_000;
 
-/** An etcd whose answers come in time if they are not too long for its line. */
+/** A fake etcd whose responses time out if they exceed the link's capacity. */
 class SlowEtcd {
   readonly pages: number[] = [];
   readonly #kvs: readonly KeyValue[];
@@ -23,8 +23,8 @@ class SlowEtcd {
     const from = this.#kvs.filter((kv) => Buffer.compare(kv.key, key) >= 0);
     const kvs = from.slice(0, limit);
     this.pages.push(kvs.length);
-    if (kvs.reduce((sum, { value }) => sum + value.length, 0) > LINE_BYTES)
-      throw new RpcError(RpcStatus.DeadlineExceeded, "etcd has not answered in time");
+    if (kvs.reduce((sum, { value }) => sum + value.length, 0) > LINK_BYTES)
+      throw new RpcError(RpcStatus.DeadlineExceeded, "etcd request timed out");
     return { header, kvs, more: from.length > kvs.length, count: from.length };
   }
 }
@@ -34,35 +34,34 @@ function file(at: number, value: Buffer): KeyValue {
   return { key, value, createRevision: REVISION, modRevision: REVISION, lease: 0n };
 }
 
-test("an etcd that is away is no reason to ask for less from then on", async () => {
+test("does not shrink the page size if etcd is unreachable", async () => {
   const pageSize = new PageSize();
-  let isAway = false;
+  let isDown = false;
   const etcd = new SlowEtcd(Array.from({ length: 1_500 }, (_, at) => file(at, Buffer.from("x"))));
   const client = {
     range: (request: RangeRequest): Promise<RangeResponse> => {
-      if (request.end !== null && etcd.pages.length === 1) isAway = true;
-      if (isAway)
-        return Promise.reject(new RpcError(RpcStatus.DeadlineExceeded, "etcd has not answered in time"));
+      if (request.end !== null && etcd.pages.length === 1) isDown = true;
+      if (isDown) return Promise.reject(new RpcError(RpcStatus.DeadlineExceeded, "etcd request timed out"));
       return etcd.range(request);
     },
   };
-  await expect(loadWithHistory(client, new Layout(""), { seen: 0, pageSize })).rejects.toThrow("in time");
+  await expect(loadWithHistory(client, new Layout(""), { seen: 0, pageSize })).rejects.toThrow("timed out");
 
   await loadWithHistory(etcd, new Layout(""), { seen: 0, pageSize });
 
   expect(etcd.pages).toStrictEqual([100, 1_000, 500]);
 });
 
-test("long values are read a few at a time, small ones many", async () => {
+test("uses small pages for large values and large pages for small ones", async () => {
   const [small, large] = [Buffer.from("x"), Buffer.alloc(1_000_000)];
   const etcd = new SlowEtcd(Array.from({ length: 2_500 }, (_, at) => file(at, at < 2_000 ? small : large)));
   const how = { seen: 0, pageSize: new PageSize() };
   const load = (): Promise<unknown> => loadWithHistory(etcd, new Layout(""), how);
 
-  // Nobody has told it how long they would be, and a gateway tries again.
-  await expect(load()).rejects.toThrow("in time");
+  // Value sizes are unknown in advance, so the first attempts time out and the gateway retries.
+  await expect(load()).rejects.toThrow("timed out");
   expect(etcd.pages).toStrictEqual([100, 1_000, 1_000]);
-  await expect(load()).rejects.toThrow("in time");
+  await expect(load()).rejects.toThrow("timed out");
   await load();
   expect(etcd.pages.at(-1)).toBeLessThan(10);
 });

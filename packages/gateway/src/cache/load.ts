@@ -1,51 +1,55 @@
-// Reading everything, as it was at one revision. A gateway begins some revisions back and follows from there, so that
-// clients that come from another one find the events that they have not seen.
+// Loads all keys at a single revision. A gateway loads a slightly older revision and replays from there, so
+// that clients failing over from another gateway can still get the events they missed.
 
-import type { EtcdClient } from "./etcd/client.ts";
-import { RpcError, RpcStatus } from "./etcd/errors.ts";
-import type { KeyRange, KeyValue } from "./etcd/messages.ts";
-import type { Layout } from "./layout.ts";
+import type { EtcdClient } from "../etcd/client.ts";
+import { RpcError, RpcStatus } from "../etcd/errors.ts";
+import type { KeyRange, KeyValue } from "../etcd/messages.ts";
+import type { Layout } from "../layout.ts";
+import { PageBounds } from "./page-bounds.ts";
 import { PageSize } from "./page-size.ts";
-import { Picture } from "./picture.ts";
+import { RevisionSnapshot } from "./revision-snapshot.ts";
 
-/** As many as the store remembers. */
+type RangeReader = Pick<EtcdClient, "range">;
+
+/** Matches the size of the store's event history. */
 const HISTORY_REVISIONS = 1_000;
 
 /**
- * Reads all keys at the oldest revision that is still known, but not further back than clients may ask for, nor than
- * `seen`: what they have been shown must not come again.
+ * Loads all keys at the oldest uncompacted revision within the event history. Never goes below `seen`,
+ * because clients must not receive an event twice.
  */
 export async function loadWithHistory(
-  client: Pick<EtcdClient, "range">,
+  client: RangeReader,
   layout: Layout,
   { seen, pageSize }: { readonly seen: number; readonly pageSize: PageSize },
-): Promise<Picture> {
+): Promise<RevisionSnapshot> {
   for (;;) {
     const revision = await oldestRevision(client, layout, seen);
     try {
       return await loadAt(client, layout, [layout.all], revision, pageSize);
     } catch (error) {
-      if (!(error instanceof RpcError) || !error.isCompacted) throw error; // else it was just now: look again
+      // compacted during the load, so retry
+      if (!(error instanceof RpcError) || !error.isCompacted) throw error;
     }
   }
 }
 
-/** When keys were moved from one API to the other. */
-export interface LastMove {
-  /** That of etcd. */
+/** Describes the last migration between the v2 and v3 APIs. */
+export interface LastMigration {
+  /** The etcd revision at which this was read. */
   readonly revision: number;
-  /** The revision of the last switch; 0: there was none. */
+  /** The revision of the last switch, or 0 if there was none. */
   readonly switchedAt: number;
-  /** The keys have been brought here from v2 once. */
+  /** Whether keys have ever been migrated here from v2. */
   readonly isMoved: boolean;
 }
 
-/** Asks etcd for that, as it is now or was at a revision. */
-export async function lastMove(
-  client: Pick<EtcdClient, "range">,
+/** Reads the migration state at revision `at`, or at the current revision. */
+export async function lastMigration(
+  client: RangeReader,
   layout: Layout,
   at?: number,
-): Promise<LastMove> {
+): Promise<LastMigration> {
   const { header, kvs } = await client.range({ key: layout.offset, end: null, revision: at ?? 0 });
   const revision = at ?? header.revision;
   const serves = await client.range({ key: layout.serves, end: null, revision });
@@ -53,72 +57,69 @@ export async function lastMove(
   return { revision, switchedAt, isMoved: kvs.length > 0 };
 }
 
-/** Reads ranges at one revision, the first of them first. */
+/** Loads the given ranges, in order, at one revision. */
 export async function loadAt(
-  client: Pick<EtcdClient, "range">,
+  client: RangeReader,
   layout: Layout,
   ranges: readonly KeyRange[],
   revision: number,
   pageSize: PageSize = new PageSize(),
-): Promise<Picture> {
+): Promise<RevisionSnapshot> {
   const { kvs } = await client.range({ key: layout.offset, end: null, revision });
-  const picture = new Picture(layout, revision, offsetIn(kvs));
+  const snapshot = new RevisionSnapshot(layout, revision, offsetIn(kvs));
   for (const range of ranges)
     for await (const page of pagesOf(client, range, revision, pageSize))
-      for (const kv of page) picture.add(kv);
-  return picture;
+      for (const kv of page) snapshot.add(kv);
+  return snapshot;
 }
 
-/** The keys of a range at one revision, in their order, some at a time. */
+/** Yields the keys of a range at one revision, in key order, one page at a time. */
 export async function* pagesOf(
-  client: Pick<EtcdClient, "range">,
-  { key, ...rest }: KeyRange & { readonly keysOnly?: boolean },
+  client: RangeReader,
+  range: KeyRange & { readonly keysOnly?: boolean },
   revision: number,
   pageSize: PageSize,
 ): AsyncGenerator<readonly KeyValue[], void, void> {
-  let from = key;
+  const bounds = new PageBounds(range.key, range.end);
+  let keysRead = 0;
   for (;;) {
-    const { kvs, more } = await client
-      .range({ ...rest, key: from, revision, limit: pageSize.keys })
+    const { key, end } = bounds;
+    const response = await client
+      .range({ ...range, key, end, revision, limit: pageSize.keys })
       .catch(async (error: unknown) => {
         if (error instanceof RpcError && error.status === RpcStatus.DeadlineExceeded) {
-          // Throws when nobody is there: then it was not the size, and asking for less would only make the next load slow.
-          await client.range({ key: from, end: null, countOnly: true, revision });
-          pageSize.failed();
+          // This probe throws if etcd is unreachable. The page size was not the cause then, and shrinking it
+          // would only slow down the next load.
+          await client.range({ key, end: null, countOnly: true, revision });
+          pageSize.onTimeout();
         }
         throw error;
       });
-    pageSize.came(kvs);
-    yield kvs;
-    const last = kvs.at(-1);
-    if (!more || last === undefined) return;
-    from = Buffer.concat([last.key, Buffer.alloc(1)]);
+    keysRead += response.kvs.length;
+    pageSize.onPage(response.kvs, keysRead);
+    yield response.kvs;
+    if (!bounds.advance(response)) return;
   }
 }
 
-/** By halves: etcd does not say what it has compacted. */
-async function oldestRevision(
-  client: Pick<EtcdClient, "range">,
-  layout: Layout,
-  seen: number,
-): Promise<number> {
-  // What happened before a move had other indexes, or none that clients have seen.
-  const { revision, switchedAt } = await lastMove(client, layout);
+/**
+ * Finds the oldest usable revision by binary search, because etcd does not report its compaction revision.
+ */
+async function oldestRevision(client: RangeReader, layout: Layout, seen: number): Promise<number> {
+  // Events before a migration had different indexes, or were never visible to clients.
+  const { revision, switchedAt } = await lastMigration(client, layout);
   let [start, end] = [Math.max(1, switchedAt, seen, revision - HISTORY_REVISIONS), revision];
   while (start < end) {
     const middle = Math.floor((start + end) / 2);
-    if (await isKnown(client, layout, start)) return start;
-    if (await isKnown(client, layout, middle)) end = middle;
+    if (await hasRevision(client, layout, start)) return start;
+    if (await hasRevision(client, layout, middle)) end = middle;
     else start = middle + 1;
   }
   return end;
 }
 
-async function isKnown(
-  client: Pick<EtcdClient, "range">,
-  layout: Layout,
-  revision: number,
-): Promise<boolean> {
+/** Whether etcd can still read `revision`, that is, has not compacted it. */
+export async function hasRevision(client: RangeReader, layout: Layout, revision: number): Promise<boolean> {
   try {
     await client.range({ key: layout.offset, end: null, countOnly: true, revision });
     return true;
@@ -128,7 +129,9 @@ async function isKnown(
   }
 }
 
-/** What the import has left, so that indexes do not go backwards; 0 when there was none. */
+/**
+ * Parses the offset that a migration stores to keep indexes from going backwards. Returns 0 if there is none.
+ */
 function offsetIn(kvs: readonly KeyValue[]): number {
   const text = kvs[0]?.value.toString() ?? "0";
   return /^\d{1,15}$/.test(text) ? Number(text) : 0;

@@ -1,6 +1,6 @@
-// The store's own tree, filled with what etcd tells: each revision is repeated here as the operation of the v2 API that
-// it was, or that it looks like if other software made it. So listings, errors, events and watches are the store's.
-// Hot path.
+// Mirrors etcd's keys in a v2 store. Each revision is replayed as the v2 operation that produced it, or as
+// the closest equivalent if a v3 client wrote it. Listings, errors, events and watches therefore come from
+// the regular store. Hot path.
 
 import {
   bytesToText,
@@ -13,147 +13,170 @@ import {
   type Watcher,
   type WatchOptions,
 } from "@kv/store";
-import type { KeyValue, WatchEvent } from "./etcd/messages.ts";
-import { NAMESPACES, type Layout, type Meaning } from "./layout.ts";
-import { expirationOf } from "./lease-ids.ts";
-import { LeftOutFiles } from "./left-out.ts";
-import { LongPolls } from "./long-polls.ts";
-import { Notices } from "./notices.ts";
-import { directoryExpiration, isForeign, missingAbove, parentOf, type Picture } from "./picture.ts";
-import type { Progress } from "./progress.ts";
-import { decodeRecord, type OperationRecord } from "./record.ts";
+import type { KeyValue, WatchEvent } from "../etcd/messages.ts";
+import { NAMESPACES, type Layout, type ParsedKey } from "../layout.ts";
+import { expirationOf } from "../write/lease-ids.ts";
+import { ConflictingKeys } from "./conflicting-keys.ts";
+import { LongPolls } from "../long-polls.ts";
+import { ControlKeys } from "./control-keys.ts";
+import {
+  directoryExpiration,
+  isForeign,
+  missingAbove,
+  parentOf,
+  type RevisionSnapshot,
+} from "./revision-snapshot.ts";
+import type { RevisionWaiter } from "./revision-waiter.ts";
+import { decodeRecord, type OperationRecord } from "../write/operation-record.ts";
 
 interface Step {
-  readonly meaning: Meaning;
+  readonly parsed: ParsedKey;
   readonly isDelete: boolean;
   readonly kv: KeyValue;
 }
 
-const ANYTHING = { prevValue: "", prevIndex: 0 };
-const WHOLE = { dir: true, recursive: true };
+/** Limits the values that old events retain. A watch from an evicted index gets error 401. */
+const HISTORY_BYTES_MAX = 32 * 1024 * 1024;
 
-/** What one gateway knows of the keys. */
+const UNCONDITIONAL = { prevValue: "", prevIndex: 0 };
+const RECURSIVE = { dir: true, recursive: true };
+
+/** One gateway's in-memory copy of the keys. */
 export class Mirror {
   readonly store: Store;
-  notices: Notices = new Notices();
-  /** Added to revisions to make indexes. */
+  controlKeys: ControlKeys = new ControlKeys();
+  /** Added to an etcd revision to get the v2 index. */
   offset = 0;
-  /** All indexes are others from now on: everything has to be read anew, and watches end. */
+  /** Set when a migration has changed the indexes. The mirror must be reloaded, which ends all watches. */
   isOutdated = false;
-  /** Pictures taken over: where etcd was restored, the same indexes mean something else behind the next one. */
+  /** The number of snapshots adopted. After an etcd restore, the same index can refer to different data. */
   adoptedCount = 0;
-  /** There are keys for which v2 has no name, or were some: a range that looks empty here need not be so. */
-  hasNameless = false;
+  /**
+   * Whether etcd has, or had, keys that are not valid v2 paths. If so, a range that looks empty here may not
+   * be empty in etcd.
+   */
+  hasInvalidV2Keys = false;
   readonly #layout: Layout;
-  readonly #progress: Progress;
+  readonly #revisions: RevisionWaiter;
   readonly #polls: LongPolls;
-  /** Events of the revision that is being applied. */
+  /** The number of events in the revision being applied. */
   #eventCount = 0;
   #unmarked: Set<string> = new Set();
   #leased: Set<string> = new Set();
-  #leftOut: LeftOutFiles = new LeftOutFiles();
-  /** Files that had no place for a while: the store has them as new, and etcd knows them since this revision. */
+  #conflicts: ConflictingKeys = new ConflictingKeys();
+  /**
+   * The etcd revisions of files that were hidden by a conflict. The store gave them a newer index when they
+   * reappeared.
+   */
   readonly #olderRevisions = new Map<string, number>();
 
-  constructor(layout: Layout, progress: Progress, now: () => bigint) {
+  constructor(layout: Layout, revisions: RevisionWaiter, now: () => bigint) {
     this.#layout = layout;
-    this.#progress = progress;
+    this.#revisions = revisions;
     this.store = new Store({ namespaces: NAMESPACES, now });
+    this.store.limitHistory(HISTORY_BYTES_MAX);
     this.#polls = new LongPolls(this.store);
   }
 
-  /** Takes over a picture instead of all that was known. With `hasOtherPast` it is no later state of that. */
-  adopt(picture: Picture, { hasOtherPast = false }: { readonly hasOtherPast?: boolean } = {}): void {
+  /**
+   * Replaces the contents with a snapshot. Set `hasDiverged` if the snapshot does not descend from the
+   * current state.
+   */
+  adopt(snapshot: RevisionSnapshot, { hasDiverged = false }: { readonly hasDiverged?: boolean } = {}): void {
     this.adoptedCount++;
-    const { index } = picture.image;
-    // A key may have another value at the same index. All watches end with a store that is empty in between: with error 401 if
-    // it is later, for which clients read again, and with 400 if it goes back.
-    if (hasOtherPast) this.#emptyAt(index === this.store.index ? index - 1 : index);
-    // With the keys in etcd's v2 API nothing happens here any more: who waits has to ask there.
-    if (picture.notices.servesV2) this.#emptyAt(0);
-    this.store.adopt(picture.image);
-    this.offset = picture.offset;
-    this.notices = picture.notices;
-    this.hasNameless = picture.hasNameless;
-    this.#unmarked = picture.unmarked;
-    this.#leased = picture.leased;
-    this.#leftOut = picture.leftOut;
+    const { index } = snapshot.image;
+    // A key may now have a different value at the same index. Passing through an empty store ends all
+    // watches: with error 401 if the index advances, which makes clients re-read, and with error 400 if it
+    // goes back.
+    if (hasDiverged) this.#emptyAt(index === this.store.index ? index - 1 : index);
+    // While etcd's v2 API serves the keys, the mirror gets no more events, so watchers must reconnect.
+    if (snapshot.controlKeys.servesV2) this.#emptyAt(0);
+    this.store.adopt(snapshot.image);
+    this.offset = snapshot.offset;
+    this.controlKeys = snapshot.controlKeys;
+    this.hasInvalidV2Keys = snapshot.hasInvalidV2Keys;
+    this.#unmarked = snapshot.unmarked;
+    this.#leased = snapshot.leased;
+    this.#conflicts = snapshot.conflicts;
     this.#olderRevisions.clear();
     this.#polls.clear();
     this.isOutdated = false;
-    this.#progress.jump(picture.revision);
+    this.#revisions.jump(snapshot.revision);
   }
 
-  /** Whether a directory exists only because of what is in it. */
+  /**
+   * Reports whether a directory is implicit, meaning that it has no marker and exists only through its
+   * contents.
+   */
   isUnmarked(path: string): boolean {
     return this.#unmarked.has(path);
   }
 
-  /** Whether etcd also has a file where this mirror shows a directory. */
+  /** Reports whether etcd has a key at a path that the mirror shows as a directory. */
   hidesFile(path: string): boolean {
-    return this.#leftOut.has(path);
+    return this.#conflicts.has(path);
   }
 
-  /** The revision of a file's last change, as etcd has it. */
+  /** Returns a file's mod revision in etcd. */
   revisionOf(path: string, { modifiedIndex }: NodeView): number {
     return this.#olderRevisions.get(path) ?? modifiedIndex - this.offset;
   }
 
-  /** Whether a file may end by itself. */
+  /** Reports whether a file is attached to a lease. */
   hasLease(path: string): boolean {
-    return this.#leased.has(path) || (this.store.look(path)?.expiration ?? null) !== null;
+    return this.#leased.has(path) || (this.store.peekNode(path)?.expiration ?? null) !== null;
   }
 
   /**
-   * Watches for a client.
+   * Opens a watch for a client.
    *
-   * @throws {EtcdError} 401 if it has to read again
+   * @throws {EtcdError} 401 if the client must re-read the keys
    */
   watch(path: string, options: WatchOptions): Watcher {
     return this.#polls.watch(path, options);
   }
 
-  /** Repeats one revision: all that has happened in it. */
+  /** Applies all events of one revision. */
   apply(revision: number, events: readonly WatchEvent[]): void {
     const index = revision + this.offset;
     this.#eventCount = 0;
     const all = events.map(({ isDelete, kv }) => ({
       isDelete,
       kv,
-      meaning: this.#layout.meaningOf(kv.key),
+      parsed: this.#layout.parseKey(kv.key),
     }));
-    const steps = this.#leftOut.size === 0 ? all : this.#shownOf(all);
+    const steps = this.#conflicts.size === 0 ? all : this.#withoutConflictDeletes(all);
     const record = recordIn(steps);
     const marked = new Set<string>();
-    for (const { meaning, isDelete } of steps)
-      if (meaning.kind === "directory" && !isDelete) marked.add(meaning.path);
+    for (const { parsed, isDelete } of steps)
+      if (parsed.kind === "directory" && !isDelete) marked.add(parsed.path);
     const event =
-      record === null ? this.#infer(steps, marked, index) : this.#repeat(record, steps, marked, index);
+      record === null ? this.#infer(steps, marked, index) : this.#replay(record, steps, marked, index);
     for (const path of marked) this.#unmarked.delete(path);
-    for (const { meaning, isDelete, kv } of steps) {
-      if (meaning.kind === "offset" || meaning.kind === "serves") this.isOutdated = true;
-      if (meaning.kind === "nameless") this.hasNameless = true;
-      this.notices.take(meaning, kv, isDelete);
+    for (const { parsed, isDelete, kv } of steps) {
+      if (parsed.kind === "offset" || parsed.kind === "serves") this.isOutdated = true;
+      if (parsed.kind === "nameless") this.hasInvalidV2Keys = true;
+      this.controlKeys.apply(parsed, kv, isDelete);
     }
     if (this.#eventCount > 1) this.#polls.share(index);
-    // A revision that means nothing to clients moves the index all the same.
+    // Advance the index even if the revision produced no v2 event.
     if (this.store.index < index) this.store.follow(index + 1);
-    this.#progress.reach(revision, event);
+    this.#revisions.reach(revision, event);
   }
 
   #emptyAt(index: number): void {
     this.store.adopt(new StoreImage(index, { namespaces: NAMESPACES }));
   }
 
-  /** Without the end of files that are not shown: at their paths may be directories, and those stay. */
-  #shownOf(steps: readonly Step[]): readonly Step[] {
+  /** Filters out deletes of hidden keys, which must not remove a directory at the same path. */
+  #withoutConflictDeletes(steps: readonly Step[]): readonly Step[] {
     return steps.filter(
-      ({ meaning, isDelete }) => !isDelete || meaning.kind !== "file" || !this.#leftOut.delete(meaning.path),
+      ({ parsed, isDelete }) => !isDelete || parsed.kind !== "file" || !this.#conflicts.delete(parsed.path),
     );
   }
 
-  /** An operation of a gateway, this one or another. */
-  #repeat(
+  /** Replays an operation that a gateway recorded. */
+  #replay(
     record: OperationRecord,
     steps: readonly Step[],
     marked: ReadonlySet<string>,
@@ -161,43 +184,43 @@ export class Mirror {
   ): StoreEvent | null {
     const { action, path, dir, refresh } = record;
     if (action === "delete" || action === "compareAndDelete" || action === "expire") {
-      const node = this.store.look(path);
-      // Of a file and a directory at one path another gateway may show the other one.
+      const node = this.store.peekNode(path);
+      // If a file and a directory share a path, another gateway may show the one that this mirror hides.
       if (node !== null && (node.children !== null) !== dir) return null;
       return this.#remove(path, action, index);
     }
     const written = steps.find(
-      ({ meaning, isDelete }) =>
-        !isDelete && meaning.kind === (dir ? "directory" : "file") && meaning.path === path,
+      ({ parsed, isDelete }) =>
+        !isDelete && parsed.kind === (dir ? "directory" : "file") && parsed.path === path,
     );
     if (written === undefined) return null;
     if (!dir) return this.#write(path, written.kv, { action, refresh, marked, index });
     const expiration = directoryExpiration(written.kv.value);
     this.#noteUnmarked(path, marked);
-    return this.#carryOut(index, () => {
+    return this.#execute(index, () => {
       if (action === "update") return this.store.update(path, { value: "", expiration, refresh });
       if (action === "create") return this.store.create(path, { dir, value: "", unique: false, expiration });
       return this.store.set(path, { dir, value: "", expiration, refresh });
     });
   }
 
-  /** What other software did, or a gateway that had nothing to add. The first event is the one that counts. */
+  /** Infers v2 operations from a revision that has no operation record. Returns the first event. */
   #infer(steps: readonly Step[], marked: ReadonlySet<string>, index: number): StoreEvent | null {
     let first: StoreEvent | null = null;
-    for (const { meaning, isDelete, kv } of steps) {
-      if (meaning.kind !== "file") continue;
+    for (const { parsed, isDelete, kv } of steps) {
+      if (parsed.kind !== "file") continue;
       const event = isDelete
-        ? this.#remove(meaning.path, this.hasLease(meaning.path) ? "expire" : "delete", index)
-        : this.#write(meaning.path, kv, { action: "set", refresh: false, marked, index });
+        ? this.#remove(parsed.path, this.hasLease(parsed.path) ? "expire" : "delete", index)
+        : this.#write(parsed.path, kv, { action: "set", refresh: false, marked, index });
       first ??= event;
     }
-    for (const { meaning, isDelete, kv } of steps) {
-      if (meaning.kind !== "directory") continue;
-      if (isDelete) this.#unmark(meaning.path);
-      else if (this.store.look(meaning.path) === null) {
+    for (const { parsed, isDelete, kv } of steps) {
+      if (parsed.kind !== "directory") continue;
+      if (isDelete) this.#unmark(parsed.path);
+      else if (this.store.peekNode(parsed.path) === null) {
         const expiration = directoryExpiration(kv.value);
-        first ??= this.#carryOut(index, () =>
-          this.store.set(meaning.path, { dir: true, value: "", expiration, refresh: false }),
+        first ??= this.#execute(index, () =>
+          this.store.set(parsed.path, { dir: true, value: "", expiration, refresh: false }),
         );
       }
     }
@@ -218,17 +241,17 @@ export class Mirror {
     const value = bytesToText(kv.value);
     const expiration = expirationOf(kv.lease);
     if (this.#olderRevisions.size > 0) this.#olderRevisions.delete(path);
-    if (this.store.look(path) === null) this.#noteUnmarked(path, marked);
-    const event = this.#carryOut(index, () => {
+    if (this.store.peekNode(path) === null) this.#noteUnmarked(path, marked);
+    const event = this.#execute(index, () => {
       if (action === "create")
         return this.store.create(path, { dir: false, value, unique: false, expiration });
       if (action === "update") return this.store.update(path, { value, expiration, refresh });
       if (action === "compareAndSwap")
-        return this.store.compareAndSwap(path, { ...ANYTHING, value, expiration, refresh });
+        return this.store.compareAndSwap(path, { ...UNCONDITIONAL, value, expiration, refresh });
       return this.store.set(path, { dir: false, value, expiration, refresh });
     });
-    if (event === null) this.#leftOut.set(path, { value, lease: kv.lease, revision: kv.modRevision });
-    else if (this.#leftOut.size > 0) this.#leftOut.delete(path);
+    if (event === null) this.#conflicts.set(path, { value, lease: kv.lease, revision: kv.modRevision });
+    else if (this.#conflicts.size > 0) this.#conflicts.delete(path);
     if (event !== null && isForeign(kv.lease)) this.#leased.add(path);
     else if (this.#leased.size > 0) this.#leased.delete(path);
     return event;
@@ -236,22 +259,25 @@ export class Mirror {
 
   #remove(path: string, action: "delete" | "compareAndDelete" | "expire", index: number): StoreEvent | null {
     this.#leased.delete(path);
-    const event = this.#carryOut(index, () => {
+    const event = this.#execute(index, () => {
       if (action === "expire") return this.store.expire(path);
-      if (action === "delete") return this.store.delete(path, WHOLE);
-      return this.store.compareAndDelete(path, ANYTHING);
+      if (action === "delete") return this.store.delete(path, RECURSIVE);
+      return this.store.compareAndDelete(path, UNCONDITIONAL);
     });
     if (event?.prevNode?.dir === true) {
       for (const known of [this.#unmarked, this.#leased])
         for (const one of known) if (one === path || one.startsWith(`${path}/`)) known.delete(one);
     }
     this.#forgetAbove(path);
-    this.#putBack(path, index);
+    this.#restoreConflicts(path, index);
     return event;
   }
 
-  /** null: v2 has no such thing, as a key above another one. */
-  #carryOut(index: number, operation: () => StoreEvent): StoreEvent | null {
+  /**
+   * Runs a store operation at `index`. Returns null if v2 cannot represent it, such as a file below another
+   * file.
+   */
+  #execute(index: number, operation: () => StoreEvent): StoreEvent | null {
     this.store.follow(index);
     try {
       const event = operation();
@@ -265,33 +291,33 @@ export class Mirror {
   }
 
   #noteUnmarked(path: string, marked: ReadonlySet<string>): void {
-    const look = (at: string): NodeView | null => this.store.look(at);
-    for (const missing of missingAbove(path, look)) if (!marked.has(missing)) this.#unmarked.add(missing);
+    const peek = (at: string): NodeView | null => this.store.peekNode(at);
+    for (const missing of missingAbove(path, peek)) if (!marked.has(missing)) this.#unmarked.add(missing);
   }
 
   #unmark(path: string): void {
-    const node = this.store.look(path);
+    const node = this.store.peekNode(path);
     if (node === null || node.children === null) return;
     this.#unmarked.add(path);
     this.#forgetAbove(`${path}/`);
   }
 
-  /** Directories without a mark end with the last thing in them. */
+  /** Removes the implicit ancestors of a path that have become empty. */
   #forgetAbove(path: string): void {
     if (this.#unmarked.size === 0) return;
     for (let at = parentOf(path); this.#unmarked.has(at); at = parentOf(at)) {
-      const node = this.store.look(at);
+      const node = this.store.peekNode(at);
       if (node !== null && node.children?.size !== 0) return;
       if (node !== null) this.store.forget(at);
       this.#unmarked.delete(at);
     }
   }
 
-  /** What had no place beside the thing that was removed may have one now. */
-  #putBack(removed: string, index: number): void {
-    if (this.#leftOut.size === 0) return;
-    for (const [path, file] of this.#leftOut.near(removed)) {
-      this.#leftOut.delete(path);
+  /** Reveals the keys that the removed node was hiding. */
+  #restoreConflicts(removed: string, index: number): void {
+    if (this.#conflicts.size === 0) return;
+    for (const [path, file] of this.#conflicts.near(removed)) {
+      this.#conflicts.delete(path);
       const { lease, revision: modRevision } = file;
       const kv = { value: Buffer.from(textToBytes(file.value)), lease, modRevision };
       const event = this.#write(path, kv, { action: "set", refresh: false, marked: new Set(), index });
@@ -300,10 +326,9 @@ export class Mirror {
   }
 }
 
-/** What a gateway has written beside its changes. */
+/** Returns the operation record that a gateway wrote in this revision, if any. */
 function recordIn(steps: readonly Step[]): OperationRecord | null {
-  for (const { meaning, isDelete, kv } of steps)
-    if (!isDelete && (meaning.kind === "operation" || meaning.kind === "change"))
-      return decodeRecord(kv.value);
+  for (const { parsed, isDelete, kv } of steps)
+    if (!isDelete && (parsed.kind === "operation" || parsed.kind === "change")) return decodeRecord(kv.value);
   return null;
 }

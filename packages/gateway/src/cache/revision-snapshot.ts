@@ -1,38 +1,38 @@
-// All keys of one revision as a tree, and what a gateway has to know beside it.
+// Builds the v2 tree, and the mirror's bookkeeping, from all keys at one revision.
 
 import { bytesToText, StoreImage, type NodeView } from "@kv/store";
-import type { KeyValue } from "./etcd/messages.ts";
-import { NAMESPACES, type Layout } from "./layout.ts";
-import { expirationOf } from "./lease-ids.ts";
-import { LeftOutFiles, type LeftOut } from "./left-out.ts";
-import { Notices } from "./notices.ts";
-import { decodeRecord } from "./record.ts";
+import type { KeyValue } from "../etcd/messages.ts";
+import { NAMESPACES, type Layout } from "../layout.ts";
+import { expirationOf } from "../write/lease-ids.ts";
+import { ConflictingKeys, type ConflictingKey } from "./conflicting-keys.ts";
+import { ControlKeys } from "./control-keys.ts";
+import { decodeRecord } from "../write/operation-record.ts";
 
-/** A file, and since which revision its key exists. */
-interface Begun {
+/** A file and its create revision. */
+interface PrefixCandidate {
   readonly path: string;
-  readonly file: LeftOut;
+  readonly file: ConflictingKey;
   readonly since: number;
 }
 
-/** Takes keys in their order and becomes what they mean. */
-export class Picture {
+/** A snapshot under construction. Keys must be added in key order. */
+export class RevisionSnapshot {
   readonly revision: number;
-  /** Added to revisions to make indexes. */
+  /** Added to an etcd revision to get the v2 index. */
   readonly offset: number;
   readonly image: StoreImage;
-  /** Directories without a mark: they exist as long as something is in them. */
+  /** Implicit directories, which have no marker and exist only while they are not empty. */
   readonly unmarked: Set<string> = new Set();
-  /** Files with leases of other software, which do not tell when they end. */
+  /** Files attached to leases of v3 clients, whose IDs encode no expiration. */
   readonly leased: Set<string> = new Set();
-  readonly leftOut: LeftOutFiles = new LeftOutFiles();
-  readonly notices: Notices = new Notices();
-  /** Among them are keys for which v2 has no name. */
-  hasNameless = false;
+  readonly conflicts: ConflictingKeys = new ConflictingKeys();
+  readonly controlKeys: ControlKeys = new ControlKeys();
+  /** Whether any key is not a valid v2 path. */
+  hasInvalidV2Keys = false;
   readonly #layout: Layout;
   readonly #changes = new Map<string, { readonly revision: number; readonly created: number }>();
-  /** The files so far with which the next key may begin: each is the beginning of the one behind it. */
-  readonly #begun: Begun[] = [];
+  /** The files whose paths may be a prefix of the next key. Each entry is a prefix of the following one. */
+  readonly #prefixStack: PrefixCandidate[] = [];
 
   constructor(layout: Layout, revision: number, offset: number) {
     this.revision = revision;
@@ -42,28 +42,28 @@ export class Picture {
   }
 
   add(kv: KeyValue): void {
-    const meaning = this.#layout.meaningOf(kv.key);
-    switch (meaning.kind) {
+    const parsed = this.#layout.parseKey(kv.key);
+    switch (parsed.kind) {
       case "file":
-        return this.#addFile(meaning.path, kv);
+        return this.#addFile(parsed.path, kv);
       case "directory": {
         const expiration = directoryExpiration(kv.value);
-        this.#noteUnmarked(meaning.path);
-        this.unmarked.delete(meaning.path);
-        this.image.addDirectory(meaning.path, expiration, kv.createRevision + this.offset);
+        this.#noteUnmarked(parsed.path);
+        this.unmarked.delete(parsed.path);
+        this.image.addDirectory(parsed.path, expiration, kv.createRevision + this.offset);
         return;
       }
       case "change": {
         const created = decodeRecord(kv.value)?.created ?? 0;
-        this.#changes.set(meaning.path, { revision: kv.modRevision, created });
+        this.#changes.set(parsed.path, { revision: kv.modRevision, created });
         return;
       }
       case "gateway":
       case "serves":
       case "hold":
-        return this.notices.take(meaning, kv, false);
+        return this.controlKeys.apply(parsed, kv, false);
       case "nameless":
-        this.hasNameless = true;
+        this.hasInvalidV2Keys = true;
         return;
       case "operation":
       case "offset":
@@ -74,31 +74,33 @@ export class Picture {
   #addFile(path: string, { value, lease, createRevision, modRevision }: KeyValue): void {
     const file = { value: bytesToText(value), lease, revision: modRevision };
     const one = { path, file, since: createRevision };
-    while (!path.startsWith(this.#begun.at(-1)?.path ?? "")) this.#begun.pop();
-    if (!this.#place(path, file)) this.#leaveOut(one);
-    this.#begun.push(one);
+    while (!path.startsWith(this.#prefixStack.at(-1)?.path ?? "")) this.#prefixStack.pop();
+    if (!this.#place(path, file)) this.#addConflict(one);
+    this.#prefixStack.push(one);
   }
 
   /**
-   * Of files above and below each other the older one has the place, as in a gateway that has seen them come: what clients
-   * find must not depend on when theirs was started.
+   * Resolves a conflict between a file and its ancestor in favor of the older key, as a running gateway would
+   * have. What clients see must not depend on when their gateway started.
    */
-  #leaveOut(one: Begun): void {
-    this.leftOut.set(one.path, one.file);
-    const above = this.#begun.find(({ path }) => one.path.startsWith(`${path}/`) && !this.leftOut.has(path));
+  #addConflict(one: PrefixCandidate): void {
+    this.conflicts.set(one.path, one.file);
+    const above = this.#prefixStack.find(
+      ({ path }) => one.path.startsWith(`${path}/`) && !this.conflicts.has(path),
+    );
     if (above === undefined || above.since <= one.since) return;
     this.image.remove(above.path);
     this.leased.delete(above.path);
-    this.leftOut.set(above.path, above.file);
-    // Then others may have a place, too.
-    for (const [path, file] of [[one.path, one.file] as const, ...this.leftOut.near(above.path)])
-      if (this.#place(path, file)) this.leftOut.delete(path);
+    this.conflicts.set(above.path, above.file);
+    // Hiding the ancestor may reveal other keys.
+    for (const [path, file] of [[one.path, one.file] as const, ...this.conflicts.near(above.path)])
+      if (this.#place(path, file)) this.conflicts.delete(path);
   }
 
-  /** false: something else is in its way. */
-  #place(path: string, { value, lease, revision }: LeftOut): boolean {
+  /** Adds a file to the tree. Returns false if it conflicts with an existing node. */
+  #place(path: string, { value, lease, revision }: ConflictingKey): boolean {
     const change = this.#changes.get(path);
-    // Whoever only sets the key writes nothing beside it, and v2 counts such a file as new.
+    // A plain set writes no change record, and v2 resets `createdIndex` on a set.
     const created = change?.revision === revision ? change.created : 0;
     this.#noteUnmarked(path);
     const isAdded = this.image.addFile(path, {
@@ -112,32 +114,32 @@ export class Picture {
   }
 
   #noteUnmarked(path: string): void {
-    for (const missing of missingAbove(path, (at) => this.image.look(at))) this.unmarked.add(missing);
+    for (const missing of missingAbove(path, (at) => this.image.peekNode(at))) this.unmarked.add(missing);
   }
 }
 
-/** The directories above a path that do not exist, the lowest first. */
-export function missingAbove(path: string, look: (path: string) => NodeView | null): readonly string[] {
+/** Returns the missing ancestors of a path, nearest first. */
+export function missingAbove(path: string, peek: (path: string) => NodeView | null): readonly string[] {
   const missing: string[] = [];
   let parent = parentOf(path);
-  while (parent !== "" && look(parent) === null) {
+  while (parent !== "" && peek(parent) === null) {
     missing.push(parent);
     parent = parentOf(parent);
   }
   return missing;
 }
 
-/** "" for a top directory. */
+/** Returns the parent path, or "" for a top-level directory. */
 export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
 }
 
-/** Whether it is the lease of other software. */
+/** Reports whether a lease belongs to a v3 client rather than a gateway. */
 export function isForeign(lease: bigint): boolean {
   return lease !== 0n && expirationOf(lease) === null;
 }
 
-/** The mark of a directory holds the lease that says when it expires; most are empty. */
+/** Decodes a directory marker, which holds a lease ID if the directory has a TTL and is otherwise empty. */
 export function directoryExpiration(value: Uint8Array): bigint | null {
   if (value.length === 0) return null;
   const text = bytesToText(value);

@@ -1,35 +1,39 @@
-// Who waits until the mirror has come to a revision: writers for their event, others for any news. Hot path.
+// Lets requests wait for the mirror to reach a revision. Writers wait for their own event, and retries wait
+// for any change. Hot path.
 
 import { ErrorCode, EtcdError, type StoreEvent } from "@kv/store";
 
-/** Events kept for writers whose answer is slower than the watch; more are looked through for old ones. */
+/**
+ * Events are kept for writers whose response arrives after the watch event. Old ones are pruned at multiples
+ * of this count.
+ */
 const KEPT_EVENTS = 1_024;
 
 const SWEEP_INTERVAL_MS = 500;
 
-interface Waiting<T> {
+interface Waiter<T> {
   readonly sinceMs: number;
   readonly resolve: (value: T) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** A write that is on its way. */
-export interface Flight {
-  /** The mirror's revision when it began: its own will be a later one. */
+/** A write in flight. */
+export interface InflightRequest {
+  /** The mirror's revision when the write began. The write's own revision will be higher. */
   readonly revision: number;
 }
 
-/** How far a mirror has come. */
-export class Progress {
-  /** The last revision that was applied. */
+/** Tracks the mirror's revision and wakes waiters. */
+export class RevisionWaiter {
+  /** The last applied revision. */
   revision = 0;
-  /** Called when a change is known to be in etcd, and has not come although it was waited for from `sinceMs` on. */
-  onLost: (sinceMs: number) => void = () => undefined;
+  /** Called if a change known to be in etcd has not arrived after a wait that began at `sinceMs`. */
+  onMissingEvent: (sinceMs: number) => void = () => undefined;
   readonly #timeoutMs: number;
-  readonly #flights = new Set<Flight>();
+  readonly #inflight = new Set<InflightRequest>();
   readonly #events = new Map<number, StoreEvent | null>();
-  readonly #writers = new Map<number, Waiting<StoreEvent>>();
-  #curious: Waiting<void>[] = [];
+  readonly #writers = new Map<number, Waiter<StoreEvent>>();
+  #changeWaiters: Waiter<void>[] = [];
   readonly #sweeps: NodeJS.Timeout;
 
   constructor(timeoutMs: number) {
@@ -38,54 +42,55 @@ export class Progress {
     this.#sweeps.unref();
   }
 
-  /** To be called before a write is sent, and `landed` when it has been answered or given up. */
-  takeOff(): Flight {
-    const flight = { revision: this.revision };
-    this.#flights.add(flight);
-    return flight;
+  /** Registers a write before it is sent. Call `endWrite` when it completes or fails. */
+  beginWrite(): InflightRequest {
+    const inflight = { revision: this.revision };
+    this.#inflight.add(inflight);
+    return inflight;
   }
 
-  landed(flight: Flight): void {
-    this.#flights.delete(flight);
-    if (this.#flights.size === 0) this.#events.clear();
+  endWrite(inflight: InflightRequest): void {
+    this.#inflight.delete(inflight);
+    if (this.#inflight.size === 0) this.#events.clear();
   }
 
-  /** A revision was applied; null: it means nothing to clients. */
+  /** Records an applied revision. `event` is null if the revision produced no v2 event. */
   reach(revision: number, event: StoreEvent | null): void {
     this.revision = revision;
-    if (this.#flights.size > 0) this.#keep(revision, event);
+    if (this.#inflight.size > 0) this.#keep(revision, event);
     const writer = this.#writers.get(revision);
     if (writer !== undefined) {
       this.#writers.delete(revision);
-      answer(writer, event);
+      settle(writer, event);
     }
-    if (this.#curious.length === 0) return;
-    const curious = this.#curious;
-    this.#curious = [];
-    for (const one of curious) one.resolve();
+    if (this.#changeWaiters.length === 0) return;
+    const changeWaiters = this.#changeWaiters;
+    this.#changeWaiters = [];
+    for (const one of changeWaiters) one.resolve();
   }
 
-  /** Everything was replaced by a picture of a later revision: what has led there is not known. */
+  /** Records that the mirror adopted a snapshot. The events up to `revision` are unknown. */
   jump(revision: number): void {
     for (const [at, writer] of this.#writers) {
       if (at > revision) continue;
       this.#writers.delete(at);
-      answer(writer, null);
+      settle(writer, null);
     }
     this.reach(revision, null);
   }
 
   /**
-   * What happened at the revision of a write that has succeeded.
+   * Returns the event of a committed write.
    *
-   * @throws {EtcdError} 300 when this gateway does not learn it in time.
+   * @throws {EtcdError} 300 if the event does not arrive in time
    */
   eventAt(revision: number): StoreEvent | Promise<StoreEvent> {
     const known = this.#events.get(revision);
     if (known !== undefined && known !== null) return known;
     if (revision <= this.revision) {
-      const [oldest] = this.#flights;
-      if (oldest !== undefined && revision <= oldest.revision) this.onLost(performance.now()); // etcd has gone back
+      const [oldest] = this.#inflight;
+      // etcd was restored
+      if (oldest !== undefined && revision <= oldest.revision) this.onMissingEvent(performance.now());
       throw unknownEvent();
     }
     return new Promise((resolve, reject) => {
@@ -94,30 +99,30 @@ export class Progress {
   }
 
   /**
-   * Resolves when something has happened after `revision`.
+   * Resolves once the mirror has advanced past `revision`.
    *
-   * @throws {EtcdError} 300 when nothing does for long.
+   * @throws {EtcdError} 300 on timeout
    */
   after(revision: number): Promise<void> {
     if (this.revision > revision) return Promise.resolve();
     return new Promise((resolve, reject) => {
-      this.#curious.push({ sinceMs: performance.now(), resolve, reject });
+      this.#changeWaiters.push({ sinceMs: performance.now(), resolve, reject });
     });
   }
 
-  /** Refuses who waits. */
+  /** Rejects all waiters. */
   stop(): void {
     clearInterval(this.#sweeps);
     const error = raftError("etcdserver: server stopped");
-    for (const one of [...this.#writers.values(), ...this.#curious]) one.reject(error);
+    for (const one of [...this.#writers.values(), ...this.#changeWaiters]) one.reject(error);
     this.#writers.clear();
-    this.#curious = [];
+    this.#changeWaiters = [];
   }
 
   #keep(revision: number, event: StoreEvent | null): void {
     this.#events.set(revision, event);
     if (this.#events.size % KEPT_EVENTS !== 0) return;
-    const [oldest] = this.#flights;
+    const [oldest] = this.#inflight;
     for (const at of this.#events.keys()) {
       if (oldest === undefined || at > oldest.revision) return;
       this.#events.delete(at);
@@ -130,24 +135,24 @@ export class Progress {
       if (writer.sinceMs > before) break;
       this.#writers.delete(revision);
       writer.reject(unknownEvent());
-      this.onLost(writer.sinceMs);
+      this.onMissingEvent(writer.sinceMs);
     }
-    while (this.#curious[0] !== undefined && this.#curious[0].sinceMs <= before) {
-      this.onLost(this.#curious[0].sinceMs);
-      this.#curious.shift()?.reject(raftError("etcdserver: request timed out: etcd tells of no changes"));
+    while (this.#changeWaiters[0] !== undefined && this.#changeWaiters[0].sinceMs <= before) {
+      this.onMissingEvent(this.#changeWaiters[0].sinceMs);
+      this.#changeWaiters
+        .shift()
+        ?.reject(raftError("etcdserver: request timed out waiting for the etcd watch"));
     }
   }
 }
 
-function answer(writer: Waiting<StoreEvent>, event: StoreEvent | null): void {
+function settle(writer: Waiter<StoreEvent>, event: StoreEvent | null): void {
   if (event === null) writer.reject(unknownEvent());
   else writer.resolve(event);
 }
 
 function unknownEvent(): EtcdError {
-  return raftError(
-    "etcdserver: the write was carried out, but this gateway has not learned what it replaced",
-  );
+  return raftError("etcdserver: the write was applied, but the gateway did not receive its event");
 }
 
 export function raftError(cause: string): EtcdError {

@@ -1,13 +1,13 @@
 import { once } from "node:events";
 import type { Logger } from "@kv/server";
 import { expect, test, vi } from "vitest";
-import type { RangeRequest, RangeResponse, WatchEvent, WatchResponse } from "./etcd/messages.ts";
-import { Follower, type FollowerDeps } from "./follower.ts";
-import { Gate } from "./gate.ts";
-import { Layout } from "./layout.ts";
+import type { RangeRequest, RangeResponse, WatchEvent, WatchResponse } from "../etcd/messages.ts";
+import { MirrorWatcher, type MirrorWatcherDeps } from "./watcher.ts";
+import { Gate } from "../cutover.ts";
+import { Layout } from "../layout.ts";
 import { Mirror } from "./mirror.ts";
-import { Progress } from "./progress.ts";
-import { Refusals } from "./refusals.ts";
+import { RevisionWaiter } from "./revision-waiter.ts";
+import { EtcdErrorLog } from "../checks/write-errors.ts";
 
 const ignore = (): void => undefined;
 const logger: Logger = {
@@ -23,7 +23,7 @@ const LOADED_AT = 5;
 const QUIET_UNTIL = 70;
 const KEY = Buffer.from("/a");
 
-function answer(revision: number, more: Partial<WatchResponse> = {}): WatchResponse {
+function watchResponse(revision: number, more: Partial<WatchResponse> = {}): WatchResponse {
   const header = { revision, raftTerm: 1 };
   return {
     header,
@@ -31,29 +31,38 @@ function answer(revision: number, more: Partial<WatchResponse> = {}): WatchRespo
     canceled: false,
     compactRevision: 0,
     cancelReason: "",
+    fragment: false,
     events: [],
     ...more,
   };
 }
 
-function newFollower(
-  client: FollowerDeps["client"],
-  progress: Progress,
-  warn: (message: string) => void = ignore,
-  mirror: Mirror = new Mirror(new Layout(""), progress, () => 0n),
-): Follower {
+function newMirrorWatcher(
+  client: MirrorWatcherDeps["client"],
+  revisions: RevisionWaiter,
+  warn: Logger["warn"] = ignore,
+  mirror: Mirror = new Mirror(new Layout(""), revisions, () => 0n),
+): MirrorWatcher {
   const layout = new Layout("");
-  const gate = new Gate({ timeoutMs: 1, isWaitedFor: () => true, onStill: ignore, onSwitch: ignore });
-  const refusals = new Refusals(logger);
-  return new Follower({ client, layout, mirror, gate, progress, refusals, logger: { ...logger, warn } });
+  const gate = new Gate({ timeoutMs: 1, isRegistered: () => true, onDrained: ignore, onSwitch: ignore });
+  const errorLog = new EtcdErrorLog(logger);
+  return new MirrorWatcher({
+    client,
+    layout,
+    mirror,
+    gate,
+    revisions,
+    errorLog,
+    logger: { ...logger, warn },
+  });
 }
 
 test.each([
-  ["goes on when etcd has compacted changes of others alone", QUIET_UNTIL, 0],
-  ["reads everything anew when there may have been others", QUIET_UNTIL + 1, 1],
-])("a watch that was cut off %s", async (_what, compactRevision, expected) => {
-  const progress = new Progress(1_000);
-  const warnings: string[] = [];
+  ["resumes if etcd compacted only changes outside its range", QUIET_UNTIL, 0],
+  ["reloads if etcd may have compacted changes in its range", QUIET_UNTIL + 1, 1],
+])("a disconnected watch %s", async (_what, compactRevision, expected) => {
+  const revisions = new RevisionWaiter(1_000);
+  const warnings: unknown[] = [];
   let watchCount = 0;
   const client = {
     clusterChanges: 0,
@@ -61,31 +70,36 @@ test.each([
       Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
     async *watch(_range: unknown, startRevision: number): AsyncGenerator<WatchResponse, void, void> {
       watchCount++;
-      // The head of a watch says where etcd is, and not that all changes up to there have come.
-      yield answer(QUIET_UNTIL + 9, { created: true });
-      if (watchCount === 1) yield answer(QUIET_UNTIL);
+      // The header of a watch's first response has etcd's current revision. It does not mean that all events
+      // up to it were sent.
+      yield watchResponse(QUIET_UNTIL + 9, { created: true });
+      if (watchCount === 1) yield watchResponse(QUIET_UNTIL);
       else if (startRevision < compactRevision && watchCount === 2)
-        yield answer(QUIET_UNTIL + 9, { canceled: true, compactRevision });
-      else follower.close();
+        yield watchResponse(QUIET_UNTIL + 9, { canceled: true, compactRevision });
+      else mirrorWatcher.close();
     },
   };
-  const follower = newFollower(client, progress, (message) => void warnings.push(message));
-  await follower.load({ hasHistory: true });
+  const mirrorWatcher = newMirrorWatcher(
+    client,
+    revisions,
+    (_message, fields) => void warnings.push(fields?.["code"]),
+  );
+  await mirrorWatcher.load({ hasHistory: true });
 
-  await follower.run();
+  await mirrorWatcher.run();
 
-  expect(warnings.filter((message) => message.includes("reading everything anew"))).toHaveLength(expected);
+  expect(warnings.filter((code) => code === "etcd-watch-compacted")).toHaveLength(expected);
   expect(watchCount).toBe(3);
-  progress.stop();
+  revisions.stop();
 });
 
 test.each([
-  ["far behind reads everything anew", 30_000, 29_000],
-  ["a little behind has etcd repeat what it has missed", 3_000, LOADED_AT + 1_001],
+  ["far behind reloads", 30_000, 29_000],
+  ["slightly behind replays the missed events", 3_000, LOADED_AT + 1_001],
 ])("a gateway that is %s", async (_what, revision, seen) => {
-  const progress = new Progress(1_000);
+  const revisions = new RevisionWaiter(1_000);
   const starts: number[] = [];
-  let isWatchedOn = false;
+  let isStillWatching = false;
   const client = {
     clusterChanges: 0,
     range: ({ key, revision: at = 0 }: RangeRequest): Promise<RangeResponse> => {
@@ -95,29 +109,29 @@ test.each([
     },
     async *watch(_range: unknown, startRevision: number): AsyncGenerator<WatchResponse, void, void> {
       starts.push(startRevision);
-      yield answer(revision, { created: true });
+      yield watchResponse(revision, { created: true });
       if (starts.length > 1) {
-        follower.close();
+        mirrorWatcher.close();
         return;
       }
-      yield answer(startRevision, { events: [putAt(startRevision)] });
+      yield watchResponse(startRevision, { events: [putAt(startRevision)] });
       const missed = Array.from({ length: 1_000 }, (_, at) => putAt(startRevision + 1 + at));
-      yield answer(revision, { events: missed });
-      isWatchedOn = true;
+      yield watchResponse(revision, { events: missed });
+      isStillWatching = true;
     },
   };
-  const follower = newFollower(client, progress);
-  await follower.load({ hasHistory: false });
+  const mirrorWatcher = newMirrorWatcher(client, revisions);
+  await mirrorWatcher.load({ hasHistory: false });
 
-  await follower.run();
+  await mirrorWatcher.run();
 
   expect(starts).toStrictEqual([LOADED_AT + 1, seen + 1]);
-  expect(isWatchedOn).toBe(seen < 29_000); // else etcd would go on looking
-  progress.stop();
+  expect(isStillWatching).toBe(seen < 29_000); // otherwise etcd would keep scanning
+  revisions.stop();
 });
 
-test("what comes after a long time of reading is followed to its end, also where etcd had to wait for this gateway", async () => {
-  const progress = new Progress(1_000);
+test("replays the whole backlog after a slow load, even if etcd had to wait for the gateway", async () => {
+  const revisions = new RevisionWaiter(1_000);
   const revision = 40_000;
   let watchCount = 0;
   const client = {
@@ -126,140 +140,214 @@ test("what comes after a long time of reading is followed to its end, also where
       Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
     async *watch(_range: unknown, startRevision: number): AsyncGenerator<WatchResponse, void, void> {
       watchCount++;
-      yield answer(revision, { created: true });
-      yield answer(startRevision + 999, { events: putsFrom(startRevision) }); // with its own end as that of etcd
-      yield answer(revision, { events: putsFrom(startRevision + 1_000) });
-      follower.close();
+      yield watchResponse(revision, { created: true });
+      // the header has the batch's last revision
+      yield watchResponse(startRevision + 999, { events: putsFrom(startRevision) });
+      yield watchResponse(revision, { events: putsFrom(startRevision + 1_000) });
+      mirrorWatcher.close();
     },
   };
-  const follower = newFollower(client, progress);
-  await follower.load({ hasHistory: false });
+  const mirrorWatcher = newMirrorWatcher(client, revisions);
+  await mirrorWatcher.load({ hasHistory: false });
 
-  await follower.run();
+  await mirrorWatcher.run();
 
-  expect([watchCount, progress.revision]).toStrictEqual([1, LOADED_AT + 2_000]);
-  progress.stop();
+  expect([watchCount, revisions.revision]).toStrictEqual([1, LOADED_AT + 2_000]);
+  revisions.stop();
 });
 
 test.each([
-  ["with an id of its own", { clusterChanges: 1 }],
-  ["with the old id", { raftTerm: 2 }],
-  ["with the old id and term, and another value", { value: Buffer.from("right") }],
-])("a restored cluster %s is read anew, also where as much was written since", async (_what, restored) => {
-  const progress = new Progress(1_000);
-  const warnings: string[] = [];
-  let now = { clusterChanges: 0, raftTerm: 3, value: KEY };
-  let watchCount = 0;
-  const change = (): WatchEvent => ({
-    isDelete: false,
-    kv: { ...putAt(LOADED_AT + 1).kv, value: now.value },
-  });
-  const client = {
-    get clusterChanges(): number {
-      return now.clusterChanges;
-    },
-    range: ({ key }: RangeRequest): Promise<RangeResponse> => {
-      const kvs = Buffer.from(key).equals(KEY) ? [change().kv] : [];
-      return Promise.resolve({
-        header: { revision: LOADED_AT + Math.min(watchCount, 1), raftTerm: now.raftTerm },
-        kvs,
-        more: false,
-        count: 0,
-      });
-    },
-    async *watch(): AsyncGenerator<WatchResponse, void, void> {
-      watchCount++;
-      const header = { revision: LOADED_AT + 1, raftTerm: now.raftTerm };
-      yield answer(0, { created: true, header });
-      if (watchCount === 1) {
-        yield answer(0, { header, events: [change()] });
-        now = { ...now, ...restored };
-      } else follower.close();
-    },
-  };
-  const mirror = new Mirror(new Layout(""), progress, () => 0n);
-  const follower = newFollower(client, progress, (message) => void warnings.push(message), mirror);
-  await follower.load({ hasHistory: false });
-  const watcher = mirror.watch("/1", { recursive: true, stream: true, since: 0 });
+  ["with a new ID", { clusterChanges: 1 }],
+  ["with the same ID", { raftTerm: 2 }],
+  ["with the same ID and term but different data", { value: Buffer.from("right") }],
+])(
+  "reloads from a restored cluster %s, even if it has reached the same revision",
+  async (_what, restored) => {
+    const revisions = new RevisionWaiter(1_000);
+    const warnings: unknown[] = [];
+    let now = { clusterChanges: 0, raftTerm: 3, value: KEY };
+    let watchCount = 0;
+    const change = (): WatchEvent => ({
+      isDelete: false,
+      kv: { ...putAt(LOADED_AT + 1).kv, value: now.value },
+    });
+    const client = {
+      get clusterChanges(): number {
+        return now.clusterChanges;
+      },
+      range: ({ key }: RangeRequest): Promise<RangeResponse> => {
+        const kvs = Buffer.from(key).equals(KEY) ? [change().kv] : [];
+        return Promise.resolve({
+          header: { revision: LOADED_AT + Math.min(watchCount, 1), raftTerm: now.raftTerm },
+          kvs,
+          more: false,
+          count: 0,
+        });
+      },
+      async *watch(): AsyncGenerator<WatchResponse, void, void> {
+        watchCount++;
+        const header = { revision: LOADED_AT + 1, raftTerm: now.raftTerm };
+        yield watchResponse(0, { created: true, header });
+        if (watchCount === 1) {
+          yield watchResponse(0, { header, events: [change()] });
+          now = { ...now, ...restored };
+        } else mirrorWatcher.close();
+      },
+    };
+    const mirror = new Mirror(new Layout(""), revisions, () => 0n);
+    const mirrorWatcher = newMirrorWatcher(
+      client,
+      revisions,
+      (_message, fields) => void warnings.push(fields?.["code"]),
+      mirror,
+    );
+    await mirrorWatcher.load({ hasHistory: false });
+    const watcher = mirror.watch("/1", { recursive: true, stream: true, since: 0 });
 
-  await follower.run();
+    await mirrorWatcher.run();
 
-  expect(warnings.filter((message) => message.includes("has gone back"))).toHaveLength(1);
-  expect(watcher.ended).toBe(true);
-  progress.stop();
-});
+    expect(warnings.filter((code) => code === "etcd-restored")).toHaveLength(1);
+    expect(watcher.ended).toBe(true);
+    revisions.stop();
+  },
+);
 
-test("changes from before the beginning of a watch are not applied again", async () => {
-  const progress = new Progress(1_000);
+test("ignores events from before the watch's start revision", async () => {
+  const revisions = new RevisionWaiter(1_000);
   const client = {
     clusterChanges: 0,
     range: (): Promise<RangeResponse> =>
       Promise.resolve({ header: { revision: LOADED_AT, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
     async *watch(): AsyncGenerator<WatchResponse, void, void> {
-      yield answer(2, { created: true });
-      yield answer(9, { events: [putAt(3)] });
-      yield answer(9, { events: [putAt(LOADED_AT), putAt(LOADED_AT + 1)] });
-      follower.close();
+      yield watchResponse(2, { created: true });
+      yield watchResponse(9, { events: [putAt(3)] });
+      yield watchResponse(9, { events: [putAt(LOADED_AT), putAt(LOADED_AT + 1)] });
+      mirrorWatcher.close();
     },
   };
-  const mirror = new Mirror(new Layout(""), progress, () => 0n);
+  const mirror = new Mirror(new Layout(""), revisions, () => 0n);
   const apply = vi.spyOn(mirror, "apply");
-  const follower = newFollower(client, progress, ignore, mirror);
-  await follower.load({ hasHistory: false });
+  const mirrorWatcher = newMirrorWatcher(client, revisions, ignore, mirror);
+  await mirrorWatcher.load({ hasHistory: false });
 
-  await follower.run();
+  await mirrorWatcher.run();
 
   expect(apply.mock.calls.map(([revision]) => revision)).toStrictEqual([LOADED_AT + 1]);
-  progress.stop();
+  revisions.stop();
 });
 
 test.each([
-  ["the event of a write never comes", (progress: Progress) => progress.eventAt(LOADED_AT + 1)],
-  ["a write has a revision that was long ago", (progress: Progress) => progress.eventAt(LOADED_AT - 1)],
-  ["what has made a condition fail never comes", (progress: Progress) => progress.after(LOADED_AT)],
-])("a watch is opened anew when %s, but not again at once", async (_what, wait) => {
-  const progress = new Progress(1);
-  const warnings: string[] = [];
+  ["a write's event never arrives", (revisions: RevisionWaiter) => revisions.eventAt(LOADED_AT + 1)],
+  [
+    "a write commits at an already applied revision",
+    (revisions: RevisionWaiter) => revisions.eventAt(LOADED_AT - 1),
+  ],
+  [
+    "the change that failed a compare never arrives",
+    (revisions: RevisionWaiter) => revisions.after(LOADED_AT),
+  ],
+])("restarts the watch, with backoff, if %s", async (_what, wait) => {
+  const revisions = new RevisionWaiter(1);
+  const warnings: unknown[] = [];
   const client = silentEtcd();
-  const follower = newFollower(client, progress, (message) => void warnings.push(message));
-  await follower.load({ hasHistory: false });
-  const running = follower.run();
+  const mirrorWatcher = newMirrorWatcher(
+    client,
+    revisions,
+    (_message, fields) => void warnings.push(fields?.["code"]),
+  );
+  await mirrorWatcher.load({ hasHistory: false });
+  const running = mirrorWatcher.run();
   const write = async (): Promise<unknown> => {
-    await vi.waitUntil(() => follower.isAlive, 20_000);
-    progress.takeOff();
-    return wait(progress);
+    await vi.waitUntil(() => mirrorWatcher.isAlive, 20_000);
+    revisions.beginWrite();
+    return wait(revisions);
   };
 
   await expect(write()).rejects.toMatchObject({ errorCode: 300 });
   await expect(write()).rejects.toMatchObject({ errorCode: 300 });
 
   expect(client.watches.map(({ signal }) => signal.aborted)).toStrictEqual([true, false]);
-  expect(warnings).toStrictEqual([expect.stringContaining("does not bring what was written")]);
-  follower.close();
+  expect(warnings).toStrictEqual(["etcd-watch-stalled"]);
+  mirrorWatcher.close();
   await running;
-  progress.stop();
+  revisions.stop();
 });
 
-test("but not while an answer is arriving, as on a slow line", async () => {
-  const progress = new Progress(1);
+test("does not restart the watch while a response is still arriving", async () => {
+  const revisions = new RevisionWaiter(1);
   const client = silentEtcd();
   const warn = vi.fn();
-  const follower = newFollower(client, progress, warn);
-  await follower.load({ hasHistory: false });
-  const running = follower.run();
-  await vi.waitUntil(() => follower.isAlive, 20_000);
+  const mirrorWatcher = newMirrorWatcher(client, revisions, warn);
+  await mirrorWatcher.load({ hasHistory: false });
+  const running = mirrorWatcher.run();
+  await vi.waitUntil(() => mirrorWatcher.isAlive, 20_000);
 
-  const written = progress.eventAt(LOADED_AT + 1);
+  const written = revisions.eventAt(LOADED_AT + 1);
   client.watches[0]?.onBytes();
 
   await expect(written).rejects.toMatchObject({ errorCode: 300 });
   expect(warn).not.toHaveBeenCalled();
-  follower.close();
+  mirrorWatcher.close();
   await running;
-  progress.stop();
+  revisions.stop();
 });
 
-/** Begins each watch, and says no more. */
+test("applies a revision that spans fragments once, and not at all if the watch breaks within it", async () => {
+  const revisions = new RevisionWaiter(1_000);
+  const client = {
+    ...silentEtcd(),
+    async *watch(): AsyncGenerator<WatchResponse, void, void> {
+      yield watchResponse(9, { created: true });
+      yield watchResponse(9, { fragment: true, events: [putAt(6), putAt(7)] });
+      yield watchResponse(9, { fragment: true, events: [putAt(7)] });
+      yield watchResponse(9, { events: [putAt(7), putAt(8)] });
+      yield watchResponse(9, { fragment: true, events: [putAt(9)] });
+      mirrorWatcher.close();
+    },
+  };
+  const mirror = new Mirror(new Layout(""), revisions, () => 0n);
+  const apply = vi.spyOn(mirror, "apply");
+  const mirrorWatcher = newMirrorWatcher(client, revisions, ignore, mirror);
+  await mirrorWatcher.load({ hasHistory: false });
+
+  await mirrorWatcher.run();
+
+  const applied = apply.mock.calls.map(([revision, events]) => `${revision}: ${events.length}`);
+  expect(applied).toStrictEqual(["6: 1", "7: 3", "8: 1"]);
+  revisions.stop();
+});
+
+test("loads the current revision if the history is too large to replay", async () => {
+  const revisions = new RevisionWaiter(1_000);
+  const [revision, value] = [900, Buffer.alloc(300_000)];
+  const starts: number[] = [];
+  let sentBytes = 0;
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> =>
+      Promise.resolve({ header: { revision, raftTerm: 1 }, kvs: [], more: false, count: 0 }),
+    async *watch(_range: unknown, start: number): AsyncGenerator<WatchResponse, void, void> {
+      starts.push(start);
+      yield watchResponse(revision, { created: true });
+      for (let at = start; at <= revision; at++) {
+        sentBytes += value.length;
+        const events = [{ isDelete: false, kv: { ...putAt(at).kv, value } }];
+        yield watchResponse(revision, { fragment: at < revision, events });
+      }
+      mirrorWatcher.close();
+    },
+  };
+  const mirrorWatcher = newMirrorWatcher(client, revisions);
+  await mirrorWatcher.load({ hasHistory: true });
+
+  await mirrorWatcher.run();
+
+  expect(starts).toStrictEqual([2, revision + 1]);
+  expect(sentBytes).toBeLessThan(20_000_000);
+  revisions.stop();
+});
+
+/** A fake etcd that confirms each watch and then sends nothing. */
 function silentEtcd() {
   const watches: { readonly signal: AbortSignal; readonly onBytes: () => void }[] = [];
   return {
@@ -274,7 +362,7 @@ function silentEtcd() {
       onBytes = ignore,
     ): AsyncGenerator<WatchResponse, void, void> {
       watches.push({ signal, onBytes });
-      yield answer(LOADED_AT, { created: true });
+      yield watchResponse(LOADED_AT, { created: true });
       await once(signal, "abort");
     },
   };

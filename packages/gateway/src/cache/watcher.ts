@@ -1,43 +1,60 @@
-// Keeps the mirror like etcd: reads everything once, then follows one watch, over any number of connections.
+// Keeps the mirror in sync with etcd: loads all keys once, then follows a single watch across reconnects.
 
-import { setImmediate as nextTurn, setTimeout as delay } from "node:timers/promises";
+import { setImmediate as nextIteration, setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "@kv/server";
-import type { EtcdClient } from "./etcd/client.ts";
-import { RpcError } from "./etcd/errors.ts";
-import type { Gate } from "./gate.ts";
-import type { WatchEvent, WatchResponse } from "./etcd/messages.ts";
-import type { Layout } from "./layout.ts";
+import type { EtcdClient } from "../etcd/client.ts";
+import { RpcError } from "../etcd/errors.ts";
+import type { Gate } from "../cutover.ts";
+import type { WatchEvent, WatchResponse } from "../etcd/messages.ts";
+import type { Layout } from "../layout.ts";
 import { loadWithHistory } from "./load.ts";
 import type { Mirror } from "./mirror.ts";
 import { PageSize } from "./page-size.ts";
-import type { Progress } from "./progress.ts";
-import type { Refusals } from "./refusals.ts";
+import type { RevisionWaiter } from "./revision-waiter.ts";
+import type { EtcdErrorLog } from "../checks/write-errors.ts";
 
-/** Revisions applied in one turn of the event loop: a watcher's queue holds 100 events, and others want to be served. */
+/**
+ * Revisions applied per event-loop iteration. A client watcher's queue holds only 100 events, and other
+ * requests need time too.
+ */
 const SLICE_REVISIONS = 50;
 
-/** Watchers that are woken in one turn. */
-const WOKEN_PER_TURN = 256;
+/** Client watchers woken per event-loop iteration. */
+const WAKEUPS_PER_ITERATION = 256;
 
-/** Changed revisions that etcd repeats in one answer at most. For each such answer it looks through all that follow. */
-const REPEATED_MAX = 1_000;
+/**
+ * The most revisions that etcd replays in one watch response. For each response it scans all later revisions.
+ */
+const WATCH_BATCH_MAX = 1_000;
 
-/** etcd lets nobody write while it looks: it repeats so many within seconds, and half a million within minutes. */
+/**
+ * The lag at which the gateway reloads instead of replaying. etcd blocks writes while it scans: this many
+ * revisions take seconds, and half a million take minutes.
+ */
 const FAR_BEHIND_REVISIONS = 20_000;
 
-/** At least so long between two watches that are given up, and twice as long each time: etcd may look through its history for minutes. */
-const PATIENCE_MS = 10_000;
+/**
+ * Bytes of history that a load replays at most. Beyond that the gateway loads the current revision instead, and
+ * clients that watch from an earlier index get error 401.
+ */
+const REPLAY_BYTES_MAX = 16 * 1024 * 1024;
 
-const PAUSE_MS = 100;
-const PAUSE_MAX_MS = 2_000;
+/**
+ * The minimum time between restarts of a stalled watch. It doubles each time, because etcd may scan its
+ * history for minutes.
+ */
+const WATCH_RESTART_BACKOFF_MS = 10_000;
 
-export interface FollowerDeps {
+const RETRY_DELAY_MS = 100;
+const RETRY_DELAY_MAX_MS = 2_000;
+
+export interface MirrorWatcherDeps {
   readonly client: Pick<EtcdClient, "clusterChanges" | "range" | "watch">;
   readonly layout: Layout;
   readonly mirror: Mirror;
   readonly gate: Gate;
-  readonly progress: Progress;
-  readonly refusals: Refusals;
+  readonly revisions: RevisionWaiter;
+  readonly errorLog: EtcdErrorLog;
   readonly logger: Logger;
 }
 
@@ -48,71 +65,90 @@ interface LastChange {
   readonly revision: number;
 }
 
-/** Follows etcd until it is closed. */
-export class Follower {
-  /** A watch is open. */
+/** Applies etcd's changes to the mirror until it is closed. */
+export class MirrorWatcher {
+  /** Whether a watch is open. */
   isAlive = false;
-  readonly #deps: FollowerDeps;
+  readonly #deps: MirrorWatcherDeps;
   readonly #closing = new AbortController();
-  /** Ends the watch whose next answer is waited for; null: none is. */
-  #waitedFor: AbortController | null = null;
-  #heardAtMs = 0;
-  #patience = { spanMs: PATIENCE_MS, untilMs: 0, seen: 0 };
-  /** Why the last watch was refused; "" since one was open. */
-  #refusedFor = "";
-  #appliedInTurn = 0;
+  /** Aborts the watch while it is waiting for a response. Null at other times. */
+  #idleWatch: AbortController | null = null;
+  #lastDataAtMs = 0;
+  #restartBackoff = { spanMs: WATCH_RESTART_BACKOFF_MS, untilMs: 0, seen: 0 };
+  /** Why etcd last rejected the watch, or "" if a watch has been open since. */
+  #lastCancelReason = "";
+  #appliedSinceYield = 0;
   readonly #pageSize = new PageSize();
-  /** The last change that the mirror has seen; null: none since it was given a picture of everything. */
+  /** The last change applied to the mirror, or null if there was none since the last load. */
   #last: LastChange | null = null;
-  /** The cluster from which everything was read, and the term of its raft as the watch has last told it. */
+  /** Identify the cluster that was loaded, and the raft term that its watch last reported. */
   #clusterChanges = 0;
   #raftTerm = 0;
-  /** How far etcd has come without another change here, as an empty answer has told. */
-  #quietUntil = 0;
-  /** The watch has come to the present since everything was read. */
+  /** The revision of the last progress notification. The gateway's range has no unseen changes up to it. */
+  #progressRevision = 0;
+  /** Whether the watch has reached etcd's current revision since the last load. */
   #hasCaughtUp = false;
+  /** What is left of `REPLAY_BYTES_MAX`. */
+  #replayBytesLeft = 0;
 
-  constructor(deps: FollowerDeps) {
+  constructor(deps: MirrorWatcherDeps) {
     this.#deps = deps;
-    deps.progress.onLost = (sinceMs) => this.#giveUpWatch(sinceMs);
+    deps.revisions.onMissingEvent = (sinceMs) => this.#restartStalledWatch(sinceMs);
   }
 
   /**
-   * Reads everything. Without `hasHistory` as it is now, and clients' watches end; else some revisions back, from where the
-   * watch leads on.
+   * Loads all keys. With `hasHistory`, loads an older revision so that the watch replays recent events.
+   * Otherwise loads the current revision and ends client watches.
    *
    * @throws {RpcError}
    */
-  async load({ hasHistory }: { readonly hasHistory: boolean }): Promise<void> {
-    const { client, layout, mirror, gate, progress } = this.#deps;
-    const seen = hasHistory ? progress.revision : Number.POSITIVE_INFINITY;
-    const { clusterChanges } = client; // before it is read: one that comes meanwhile is noticed by the next watch
-    const picture = await loadWithHistory(client, layout, { seen, pageSize: this.#pageSize });
-    mirror.adopt(picture, { hasOtherPast: !hasHistory });
+  async load({
+    hasHistory,
+    hasDiverged = !hasHistory,
+  }: {
+    hasHistory: boolean;
+    hasDiverged?: boolean;
+  }): Promise<void> {
+    const { client, layout, mirror, gate, revisions } = this.#deps;
+    const seen = hasHistory ? revisions.revision : Number.POSITIVE_INFINITY;
+    // read before loading, so that the next watch notices a change during the load
+    const { clusterChanges } = client;
+    const snapshot = await loadWithHistory(client, layout, { seen, pageSize: this.#pageSize });
+    mirror.adopt(snapshot, { hasDiverged });
     this.#last = null;
     this.#clusterChanges = clusterChanges;
     this.#raftTerm = 0;
-    this.#quietUntil = 0;
+    this.#progressRevision = 0;
     this.#hasCaughtUp = false;
-    gate.follow(mirror.notices);
+    this.#replayBytesLeft = hasHistory ? REPLAY_BYTES_MAX : Number.POSITIVE_INFINITY;
+    gate.follow(mirror.controlKeys);
   }
 
-  /** Follows what happens after that. Resolves when it was closed. */
+  /** Whether the mirror follows the cluster that the client is connected to. */
+  get isFollowing(): boolean {
+    const { client, mirror } = this.#deps;
+    return this.isAlive && !mirror.isOutdated && client.clusterChanges === this.#clusterChanges;
+  }
+
+  /** Watches etcd from the loaded revision. Resolves after `close`. */
   async run(): Promise<void> {
-    let pauseMs = PAUSE_MS;
+    let delayMs = RETRY_DELAY_MS;
     while (!this.#closing.signal.aborted) {
-      const before = this.#deps.progress.revision;
+      const before = this.#deps.revisions.revision;
       try {
         if (await this.#watch()) continue;
       } catch (error) {
         if (!(error instanceof RpcError)) throw error;
         if (this.isAlive)
-          this.#deps.logger.warn("the watch of etcd has ended; opening another", { reason: error.message });
+          this.#deps.logger.warn("etcd watch closed; reconnecting", {
+            code: "etcd-watch-closed",
+            reason: error.message,
+          });
       }
       this.isAlive = false;
-      if (this.#deps.progress.revision !== before) pauseMs = PAUSE_MS;
-      await delay(pauseMs, undefined, { signal: this.#closing.signal }).catch(() => {}); // closed: the loop ends
-      pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS);
+      if (this.#deps.revisions.revision !== before) delayMs = RETRY_DELAY_MS;
+      await delay(delayMs, undefined, { signal: this.#closing.signal }).catch(() => {}); // aborted by close
+      delayMs = Math.min(2 * delayMs, RETRY_DELAY_MAX_MS);
     }
   }
 
@@ -120,100 +156,126 @@ export class Follower {
     this.#closing.abort();
   }
 
-  /** etcd's own gRPC proxy keeps a watch open that has ended behind it, or that waits for the revisions from before a restore. */
-  #giveUpWatch(sinceMs: number): void {
-    const { logger, progress } = this.#deps;
-    if (!this.isAlive || this.#waitedFor === null) return;
-    if (this.#heardAtMs >= sinceMs) return; // a long answer on a slow line
-    const isAgain = this.#patience.seen === progress.revision;
-    if (isAgain && performance.now() < this.#patience.untilMs) return;
-    const spanMs = isAgain ? 2 * this.#patience.spanMs : PATIENCE_MS;
-    this.#patience = { spanMs, untilMs: performance.now() + spanMs, seen: progress.revision };
-    logger.warn("the watch of etcd does not bring what was written; opening another", {
-      seen: progress.revision,
+  /**
+   * Restarts a watch that misses known events. `etcd grpc-proxy` keeps a watch open after its upstream has
+   * ended, or while it waits for a revision from before a restore.
+   */
+  #restartStalledWatch(sinceMs: number): void {
+    const { logger, revisions } = this.#deps;
+    if (!this.isAlive || this.#idleWatch === null) return;
+    if (this.#lastDataAtMs >= sinceMs) return; // a large response on a slow link
+    const isAgain = this.#restartBackoff.seen === revisions.revision;
+    if (isAgain && performance.now() < this.#restartBackoff.untilMs) return;
+    const spanMs = isAgain ? 2 * this.#restartBackoff.spanMs : WATCH_RESTART_BACKOFF_MS;
+    this.#restartBackoff = { spanMs, untilMs: performance.now() + spanMs, seen: revisions.revision };
+    logger.warn("etcd watch stalled; reconnecting", {
+      code: "etcd-watch-stalled",
+      revision: revisions.revision,
     });
     this.isAlive = false;
-    this.#waitedFor.abort();
+    this.#idleWatch.abort();
   }
 
-  /** The answers of a new watch, each change once. */
+  /** Opens a watch and yields its responses without duplicate events. */
   async *#responses(): AsyncGenerator<WatchResponse, void, void> {
-    const { client, layout, progress } = this.#deps;
+    const { client, layout, revisions } = this.#deps;
     const watch = new AbortController();
     const signal = AbortSignal.any([this.#closing.signal, watch.signal]);
-    this.#waitedFor = null;
-    const onBytes = (): void => void (this.#heardAtMs = performance.now());
-    for await (const response of client.watch(layout.all, progress.revision + 1, signal, onBytes)) {
-      this.#waitedFor = null;
-      // A member that has just caught up by a snapshot tells of what was before the watch began.
-      const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= progress.revision;
+    this.#idleWatch = null;
+    const onBytes = (): void => void (this.#lastDataAtMs = performance.now());
+    const fragments = client.watch(layout.all, revisions.revision + 1, signal, onBytes);
+    for await (const response of wholeRevisions(fragments)) {
+      this.#idleWatch = null;
+      // A member that has just caught up from a snapshot sends events from before the start revision.
+      const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= revisions.revision;
       const [first] = response.events;
       if (first === undefined || !isOld(first)) yield response;
       else if (!response.events.every(isOld))
         yield { ...response, events: response.events.filter((event) => !isOld(event)) };
-      this.#waitedFor = watch;
+      this.#idleWatch = watch;
     }
   }
 
-  /** true: another watch can begin at once. */
+  /** Runs one watch until it ends. Returns true if the next one can start immediately. */
   async #watch(): Promise<boolean> {
-    const { mirror, progress, logger } = this.#deps;
+    const { mirror, revisions, logger } = this.#deps;
     let isBehind = false;
+    /** Events of the current response, over all its fragments. */
+    let batchEvents = 0;
     for await (const response of this.#responses()) {
       if (response.canceled) {
         await this.#canceled(response);
         return false;
       }
-      const past = response.created ? await this.#past() : "same";
-      if (past === "compacted") {
-        // Where it was compacted up to the revision at which a watch begins, etcd 3.4 takes the watch, and leaves out the removals there.
-        await this.#compacted(progress.revision + 1);
+      const history = response.created ? await this.#checkHistory() : "same";
+      if (history === "compacted") {
+        // If the compaction revision equals the start revision, etcd 3.4 accepts the watch but omits the
+        // deletes at that revision.
+        await this.#compacted(revisions.revision + 1);
         return false;
       }
-      if (past === "other") {
-        logger.warn(
-          "etcd has gone back to an earlier state, as that of a snapshot: reading everything anew",
-          {
-            seen: progress.revision,
-          },
-        );
-        // As it is now: clients must not see what was before that, and have to read again.
+      if (history === "other") {
+        logger.warn("etcd was restored or replaced; reloading", {
+          code: "etcd-restored",
+          revision: revisions.revision,
+        });
+        // Load without history: clients must not see events from before the restore, and must re-read.
         await this.load({ hasHistory: false });
         return true;
       }
       this.isAlive = true;
       this.#raftTerm = response.header.raftTerm;
-      this.#refusedFor = "";
-      // Not after having read for so long that as much has happened meanwhile: reading again would take as long.
-      isBehind = this.#hasCaughtUp && isFarBehind(response);
-      if (isBehind) break; // ends the watch, so that etcd stops looking
-      // A full answer does not say so: where it had to wait for its reader, etcd names the revision behind it as its own.
-      if (response.events.length > 0 && response.events.length < REPEATED_MAX) this.#hasCaughtUp = true;
+      this.#lastCancelReason = "";
+      batchEvents += response.events.length;
+      // A backlog that built up during the load does not count, because reloading would take just as long.
+      isBehind = this.#hasCaughtUp && isFarBehind(response, batchEvents);
+      if (!this.#hasCaughtUp)
+        for (const { kv } of response.events) this.#replayBytesLeft -= kv.key.length + kv.value.length;
+      if (isBehind || this.#replayBytesLeft < 0) break; // ends the watch so that etcd stops scanning
+      if (!response.fragment) {
+        // Only a partial batch proves that the watch is current. If etcd had to wait for the reader, a full
+        // batch's header has the next revision instead of the current one.
+        if (batchEvents > 0 && batchEvents < WATCH_BATCH_MAX) this.#hasCaughtUp = true;
+        batchEvents = 0;
+      }
       await this.#apply(response.events);
-      if (response.events.length === 0 && !response.created) this.#quietUntil = response.header.revision;
+      if (response.events.length === 0 && !response.created)
+        this.#progressRevision = response.header.revision;
       if (!mirror.isOutdated) continue;
-      logger.notice("keys or their indexes have been moved: reading everything anew");
+      logger.notice("keys were migrated; reloading");
       await this.load({ hasHistory: true });
       return true;
     }
+    if (this.#replayBytesLeft < 0) {
+      logger.notice("history is too large to replay; loading the current revision", {
+        maxBytes: REPLAY_BYTES_MAX,
+      });
+      await this.load({ hasHistory: false, hasDiverged: false });
+      return true;
+    }
     if (!isBehind) return false;
-    logger.warn("this gateway is far behind etcd: reading everything anew", { seen: progress.revision });
+    logger.warn("gateway is far behind etcd; reloading", {
+      code: "gateway-lagging",
+      revision: revisions.revision,
+    });
     await this.load({ hasHistory: true });
     return true;
   }
 
   /**
-   * Whether etcd still has the past that has led here: a watch from a later revision on would only wait for it. Who restores a
-   * backup most often makes the same changes again, and the same key may have the same revision with another past.
+   * Checks that etcd still has the history that produced the mirror. Otherwise a watch from the next revision
+   * would just wait for it. After a restore, operators often repeat the same writes, so a key can reach the
+   * same revision through a different history.
    */
-  async #past(): Promise<"same" | "other" | "compacted"> {
-    const { client, layout, progress } = this.#deps;
+  async #checkHistory(): Promise<"same" | "other" | "compacted"> {
+    const { client, layout, revisions } = this.#deps;
     if (client.clusterChanges !== this.#clusterChanges) return "other";
-    const { revision } = progress;
+    const { revision } = revisions;
     const last = this.#last;
     try {
       const { header, kvs } = await client.range({ key: last?.key ?? layout.offset, end: null, revision });
-      // Terms only grow, but begin anew with a restored cluster, whose id may be the old one. Who has answered has asked the leader.
+      // Terms only increase, but restart in a restored cluster, which may keep its ID. The read was
+      // linearizable, so this term is current.
       if (header.raftTerm < this.#raftTerm) return "other";
       const [kv] = kvs;
       if (last === null) return "same";
@@ -222,45 +284,44 @@ export class Follower {
         : kv?.modRevision === last.revision && last.value.equals(kv.value);
       return isSame ? "same" : "other";
     } catch (error) {
-      if (!(error instanceof RpcError)) throw error;
-      if (error.isOfFuture) return "other";
-      if (error.isCompacted) return "compacted";
+      if (error instanceof RpcError && error.isFutureRevision) return "other";
+      if (error instanceof RpcError && error.isCompacted) return "compacted";
       throw error;
     }
   }
 
   async #canceled({ compactRevision, cancelReason }: WatchResponse): Promise<void> {
-    const { client, layout, logger, refusals } = this.#deps;
-    if (compactRevision > 0) {
-      await this.#compacted(compactRevision);
-      return;
-    }
-    if (this.#refusedFor !== cancelReason) logger.warn("etcd refuses the watch", { reason: cancelReason });
-    this.#refusedFor = cancelReason;
-    // A token may have ended, as when etcd was restarted. Reads get another one.
+    const { client, layout, logger, errorLog } = this.#deps;
+    if (compactRevision > 0) return this.#compacted(compactRevision);
+    if (this.#lastCancelReason !== cancelReason)
+      logger.warn("etcd rejected the watch", { code: "etcd-watch-rejected", reason: cancelReason });
+    this.#lastCancelReason = cancelReason;
+    // The token may be invalid, for example after an etcd restart. A read obtains a new one.
     try {
       await client.range({ key: layout.offset, end: null, countOnly: true });
     } catch (error) {
-      refusals.tell(error);
+      errorLog.report(error);
       throw error;
     }
   }
 
-  /** etcd has compacted its history up to `compactRevision` at least. */
+  /** Recovers after etcd has compacted its history up to at least `compactRevision`. */
   async #compacted(compactRevision: number): Promise<void> {
-    const { logger, mirror, progress } = this.#deps;
-    if (this.#quietUntil > progress.revision && this.#quietUntil >= compactRevision) {
-      // Only changes of others are gone: the next watch begins behind them. Not at that revision: etcd tells no removals of it.
-      mirror.apply(this.#quietUntil, []);
+    const { logger, mirror, revisions } = this.#deps;
+    if (this.#progressRevision > revisions.revision && this.#progressRevision >= compactRevision) {
+      // Only changes outside the gateway's range were compacted, so resume after them. Starting at the
+      // compaction revision itself would miss its deletes.
+      mirror.apply(this.#progressRevision, []);
       return;
     }
-    logger.warn("etcd has compacted what this gateway had not seen yet: reading everything anew", {
-      seen: progress.revision,
+    logger.warn("etcd compacted unseen revisions; reloading", {
+      code: "etcd-watch-compacted",
+      revision: revisions.revision,
     });
     await this.load({ hasHistory: true });
   }
 
-  /** The changes of one revision come together. */
+  /** Applies events to the mirror, one revision at a time. */
   async #apply(events: readonly WatchEvent[]): Promise<void> {
     const { mirror, gate } = this.#deps;
     let start = 0;
@@ -269,28 +330,49 @@ export class Follower {
       let end = start + 1;
       while (events[end]?.kv.modRevision === revision) end++;
       mirror.apply(revision, start === 0 && end === events.length ? events : events.slice(start, end));
-      // v2 has everything when a switch is told; here it has to be read first.
-      if (!mirror.isOutdated || mirror.notices.servesV2) gate.follow(mirror.notices);
+      // A switch to v2 takes effect immediately. A switch to v3 must wait for the reload.
+      if (!mirror.isOutdated || mirror.controlKeys.servesV2) gate.follow(mirror.controlKeys);
       start = end;
-      if (++this.#appliedInTurn >= SLICE_REVISIONS) await this.#letOthersRun();
+      if (++this.#appliedSinceYield >= SLICE_REVISIONS) await this.#yieldToEventLoop();
     }
     const last = events.at(-1);
-    // A copy: what was received is large.
+    // Copy the key and value, because views would retain the whole response.
     if (last === undefined) return;
     const { key, value, modRevision: revision } = last.kv;
     this.#last = { key: Buffer.from(key), value: Buffer.from(value), isDelete: last.isDelete, revision };
   }
 
-  async #letOthersRun(): Promise<void> {
+  async #yieldToEventLoop(): Promise<void> {
     const { watchers } = this.#deps.mirror.store.stats();
-    for (let woken = 0; woken <= watchers; woken += WOKEN_PER_TURN) await nextTurn();
-    this.#appliedInTurn = 0;
+    for (let woken = 0; woken <= watchers; woken += WAKEUPS_PER_ITERATION) await nextIteration();
+    this.#appliedSinceYield = 0;
   }
 }
 
-/** Whether very much follows what an answer of a watch repeats; one that is not full is the last that repeats anything. */
-function isFarBehind({ header, events }: WatchResponse): boolean {
+/** Reports whether a large backlog follows this response. A partial batch is always the last of a replay. */
+function isFarBehind({ header, events }: WatchResponse, batchEvents: number): boolean {
   const last = events.at(-1);
-  if (last === undefined || events.length < REPEATED_MAX) return false;
+  if (last === undefined || batchEvents < WATCH_BATCH_MAX) return false;
   return header.revision - last.kv.modRevision > FAR_BEHIND_REVISIONS;
+}
+
+/** Regroups fragments so that each ends with a complete revision, because the mirror applies a revision atomically. */
+async function* wholeRevisions(
+  responses: AsyncIterable<WatchResponse>,
+): AsyncGenerator<WatchResponse, void, void> {
+  let pending: readonly WatchEvent[] = [];
+  for await (const response of responses) {
+    if (!response.fragment && pending.length === 0) {
+      yield response;
+      continue;
+    }
+    const events = pending.concat(response.events);
+    const lastRevision = events.at(-1)?.kv.modRevision;
+    const end = response.fragment
+      ? events.findIndex(({ kv }) => kv.modRevision === lastRevision)
+      : events.length;
+    pending = events.slice(end);
+    // A response without events would be taken for a progress notification.
+    if (end > 0) yield { ...response, events: events.slice(0, end) };
+  }
 }

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import type { RangeRequest, RangeResponse } from "./etcd/messages.ts";
-import { refuseKubernetes } from "./kubernetes.ts";
+import type { RangeRequest, RangeResponse } from "../etcd/messages.ts";
+import { assertNoKubernetes } from "./kubernetes.ts";
 
-/** What is said in front of an etcd with these keys; "" is nothing. */
-async function refusalBeside(...keys: readonly string[]): Promise<string> {
+/** Returns the error for an etcd that holds these keys, or "" if there is none. */
+async function errorWithKeys(...keys: readonly string[]): Promise<string> {
   const range = ({ key, end }: RangeRequest): Promise<RangeResponse> => {
     const found = keys
       .map((name) => Buffer.from(name))
@@ -18,17 +18,17 @@ async function refusalBeside(...keys: readonly string[]): Promise<string> {
       count: found.length,
     });
   };
-  return refuseKubernetes({ range }, "and that is that").then(
+  return assertNoKubernetes({ range }, "some hint").then(
     () => "",
     (error: unknown) => String(error),
   );
 }
 
-test("a Kubernetes cluster is known by its keys, that of OpenShift too", async () => {
-  expect(await refusalBeside("/registry/secrets/a/b")).toContain("(/registry/), and that is that");
-  expect(await refusalBeside("/kubernetes.io/secrets/a/b")).toContain("(/kubernetes.io/), and that is that");
+test("detects Kubernetes and OpenShift keys", async () => {
+  expect(await errorWithKeys("/registry/secrets/a/b")).toContain("(/registry/), some hint");
+  expect(await errorWithKeys("/kubernetes.io/secrets/a/b")).toContain("(/kubernetes.io/), some hint");
 });
 
-test("a directory of that name which v2 clients have made is none", async () => {
-  expect(await refusalBeside(".kvd/d/registry/", "/registry/web", "/registry-of/x")).toBe("");
+test("accepts a /registry directory that v2 clients created", async () => {
+  expect(await errorWithKeys(".kvd/d/registry/", "/registry/web", "/registry-of/x")).toBe("");
 });

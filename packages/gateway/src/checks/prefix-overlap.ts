@@ -1,40 +1,45 @@
-// Gateways with a prefix such as `/v2` keep their keys and users among the keys of one without any, which asks nobody for a
-// password before it shows them.
+// Detects gateways that use a prefix such as `/v2`. Their keys and users lie inside the range of an
+// unprefixed gateway, which would expose them without a password.
 
 import { bytesToText } from "@kv/store";
-import { GatewayError } from "./errors.ts";
-import type { EtcdClient } from "./etcd/client.ts";
-import { KEYS_ROOT, Layout } from "./layout.ts";
-import { pagesOf } from "./load.ts";
-import { PageSize } from "./page-size.ts";
+import { GatewayError } from "../errors.ts";
+import type { EtcdClient } from "../etcd/client.ts";
+import { KEYS_ROOT, Layout } from "../layout.ts";
+import { pagesOf } from "../cache/load.ts";
+import { PageSize } from "../cache/page-size.ts";
 
-const NOTE = /^(.+?)\.kvd\/(?:serves$|offset$|op$|gateways\/|d\/|2\/enabled$)/s;
+const CONTROL_KEY = /^(.+?)\.kvd\/(?:serves$|offset$|op$|gateways\/|d\/|2\/enabled$)/s;
 
 const LAYOUT = new Layout("");
 
-/** The prefix of the gateways that keep a note under this key of etcd; null: it is none, or they have none. */
-export function prefixOfNote(key: string): string | null {
-  return NOTE.exec(key)?.[1] ?? null;
+/**
+ * Returns the prefix of the gateways that own this control key, or null if it is not a prefixed control key.
+ */
+export function prefixOfControlKey(key: string): string | null {
+  return CONTROL_KEY.exec(key)?.[1] ?? null;
 }
 
 /**
- * For a gateway whose prefix was not named. Where others without one run, or have left a note, as of a directory or a move, it
- * goes on: who came later with a prefix must not keep them from starting.
+ * Throws if prefixed gateways use this etcd. Call it if no prefix was configured. The check passes if
+ * unprefixed gateways are running or have left control keys, so that a prefixed gateway added later cannot
+ * block their restart.
  *
  * @throws {GatewayError} E_PREFIX
  * @throws {RpcError}
  */
-export async function refuseOtherPrefix(client: Pick<EtcdClient, "range">): Promise<void> {
+export async function assertNoPrefixedGateways(client: Pick<EtcdClient, "range">): Promise<void> {
   const files = LAYOUT.filesBelow(KEYS_ROOT);
   const { count } = await client.range({ key: LAYOUT.all.key, end: files.key, countOnly: true });
   if (count > 0) return;
   for await (const page of pagesOf(client, { ...files, keysOnly: true }, 0, new PageSize())) {
-    const prefix = page.map(({ key }) => prefixOfNote(bytesToText(key))).find((found) => found !== null);
+    const prefix = page
+      .map(({ key }) => prefixOfControlKey(bytesToText(key)))
+      .find((found) => found !== null);
     if (prefix === undefined) continue;
-    const cure = `if it is one of them, give it --gateway-prefix=${prefix}; else --gateway-prefix= on the command line stands for none`;
+    const hint = `to join them, set --gateway-prefix=${prefix}; to run without a prefix, pass --gateway-prefix= on the command line`;
     throw new GatewayError(
       "E_PREFIX",
-      `gateways with the prefix ${prefix} use this etcd, or have left keys below ${prefix}.kvd/, and this one would show their keys and users to everybody: ${cure}`,
+      `gateways with the prefix ${prefix} use this etcd or have left keys below ${prefix}.kvd/, and this gateway would expose their keys and users: ${hint}`,
     );
   }
 }

@@ -11,22 +11,25 @@ const NOT_ENABLED = { "grpc-status": "9", "grpc-message": "etcdserver: authentic
 const NO_USER = { "grpc-status": "3", "grpc-message": "etcdserver: user name is empty" };
 const BAD_TOKEN = { "grpc-status": "16", "grpc-message": "etcdserver: invalid auth token" };
 
-/** Begins an answer that is not refused. */
+/** Starts a successful response. */
 function accept(stream: ServerHttp2Stream): void {
   stream.respond({ ":status": 200 }, { waitForTrailers: true });
   stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
 }
 
-/** The first question of each connection is for the cluster, of which this one tells nothing. */
+/**
+ * Handles calls, except each connection's first: that is the cluster identity probe, which this fake does not
+ * implement.
+ */
 function onCall(
   etcd: Http2Server,
-  answer: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void,
+  handle: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void,
 ): void {
-  const asked = new WeakSet<object>();
+  const probed = new WeakSet<object>();
   etcd.on("stream", (stream, headers) => {
     const { session } = stream;
-    if (session === undefined || asked.has(session)) return answer(stream, headers);
-    asked.add(session);
+    if (session === undefined || probed.has(session)) return handle(stream, headers);
+    probed.add(session);
     stream.respond({ ":status": 200, "grpc-status": "12" }, { endStream: true });
   });
 }
@@ -38,52 +41,49 @@ async function urlOf(etcd: Server | Http2Server): Promise<string> {
   return `http://127.0.0.1:${typeof address === "object" ? address?.port : 0}`;
 }
 
-test.each(["9", "14"])(
-  "a member that only learns, and says so with status %s, is left for another one",
-  async (status) => {
-    const refusal = { "grpc-status": status, "grpc-message": "etcdserver: rpc not supported for learner" };
-    const learner = createServer();
-    onCall(learner, (stream) => stream.respond({ ":status": 200, ...refusal }, { endStream: true }));
-    const member = createServer();
-    onCall(member, (stream) => {
-      accept(stream);
-      stream.end(new Writer().number(4, 1).frame());
-    });
-    const client = new EtcdClient({
-      endpoints: [await urlOf(learner), await urlOf(member)],
-      tls: () => null,
-      user: null,
-      onEndpoint: () => undefined,
-    });
+test.each(["9", "14"])("fails abort from a learner that responds with status %s", async (status) => {
+  const rejection = { "grpc-status": status, "grpc-message": "etcdserver: rpc not supported for learner" };
+  const learner = createServer();
+  onCall(learner, (stream) => stream.respond({ ":status": 200, ...rejection }, { endStream: true }));
+  const member = createServer();
+  onCall(member, (stream) => {
+    accept(stream);
+    stream.end(new Writer().number(4, 1).frame());
+  });
+  const client = new EtcdClient({
+    endpoints: [await urlOf(learner), await urlOf(member)],
+    tls: () => null,
+    user: null,
+    onEndpoint: () => undefined,
+  });
 
-    const { count } = await client.range({ key: Buffer.from("/a"), end: null, countOnly: true });
+  const { count } = await client.range({ key: Buffer.from("/a"), end: null, countOnly: true });
 
-    expect(count).toBe(1);
-    client.close();
-    learner.close();
-    member.close();
-  },
-);
+  expect(count).toBe(1);
+  client.close();
+  learner.close();
+  member.close();
+});
 
-test("users may be turned on and off in etcd while a client is connected", async () => {
-  let hasUsers = false;
-  const refusalOf = (isLogin: boolean, token: unknown): Record<string, string> | null => {
-    if (isLogin) return hasUsers ? null : NOT_ENABLED;
-    if (token === undefined) return hasUsers ? NO_USER : null;
-    // An etcd 3.4 looks at tokens also when it has no users any more.
-    return hasUsers && token === TOKEN ? null : BAD_TOKEN;
+test("keeps working while authentication is enabled and disabled", async () => {
+  let isAuthEnabled = false;
+  const rejectionOf = (isLogin: boolean, token: unknown): Record<string, string> | null => {
+    if (isLogin) return isAuthEnabled ? null : NOT_ENABLED;
+    if (token === undefined) return isAuthEnabled ? NO_USER : null;
+    // etcd 3.4 validates tokens even after authentication is disabled.
+    return isAuthEnabled && token === TOKEN ? null : BAD_TOKEN;
   };
   const etcd = createServer();
   onCall(etcd, (stream, headers) => {
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
-    const refusal = refusalOf(isLogin, headers["token"]);
-    if (refusal !== null) {
-      stream.respond({ ":status": 200, ...refusal }, { endStream: true });
+    const rejection = rejectionOf(isLogin, headers["token"]);
+    if (rejection !== null) {
+      stream.respond({ ":status": 200, ...rejection }, { endStream: true });
       return;
     }
     accept(stream);
-    const answer = new Writer();
-    stream.end((isLogin ? answer.bytes(2, Buffer.from(TOKEN)) : answer.number(4, 1)).frame());
+    const response = new Writer();
+    stream.end((isLogin ? response.bytes(2, Buffer.from(TOKEN)) : response.number(4, 1)).frame());
   });
   const client = new EtcdClient({
     endpoints: [await urlOf(etcd)],
@@ -94,7 +94,7 @@ test("users may be turned on and off in etcd while a client is connected", async
   const counts: number[] = [];
 
   for (const isOn of [false, true, false]) {
-    hasUsers = isOn;
+    isAuthEnabled = isOn;
     counts.push((await client.range({ key: Buffer.from("/a"), end: null, countOnly: true })).count);
   }
 
@@ -103,7 +103,7 @@ test("users may be turned on and off in etcd while a client is connected", async
   etcd.close();
 });
 
-test("who asks while a new connection logs in waits for that, and begins no other one", async () => {
+test("calls wait for a login in progress instead of opening a second connection", async () => {
   const tokens: unknown[] = [];
   let sessions = 0;
   const etcd = createServer();
@@ -113,14 +113,15 @@ test("who asks while a new connection logs in waits for that, and begins no othe
       const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
       stream.on("error", () => undefined);
       accept(stream);
-      const answer = new Writer();
+      const response = new Writer();
       if (isLogin) {
         resolve();
-        setTimeout(() => stream.end(answer.bytes(2, Buffer.from(TOKEN)).frame()), 50); // etcd computes a hash
+        // simulates password hashing
+        setTimeout(() => stream.end(response.bytes(2, Buffer.from(TOKEN)).frame()), 50);
         return;
       }
       tokens.push(headers["token"]);
-      stream.end(answer.number(4, 1).frame());
+      stream.end(response.number(4, 1).frame());
     });
   });
   const client = new EtcdClient({
@@ -129,11 +130,11 @@ test("who asks while a new connection logs in waits for that, and begins no othe
     user: { name: "gateway", password: "secret" },
     onEndpoint: () => undefined,
   });
-  const question = { key: Buffer.from("/a"), end: null, countOnly: true };
+  const request = { key: Buffer.from("/a"), end: null, countOnly: true };
 
-  const first = client.range(question);
+  const first = client.range(request);
   await loggingIn;
-  await Promise.all([first, client.range(question)]);
+  await Promise.all([first, client.range(request)]);
 
   expect(tokens).toStrictEqual([TOKEN, TOKEN]);
   expect(sessions).toBe(1);
@@ -141,7 +142,7 @@ test("who asks while a new connection logs in waits for that, and begins no othe
   etcd.close();
 });
 
-test("a password that was changed is asked for anew", async () => {
+test("re-reads the password at each login", async () => {
   let password = "old";
   const etcd = createServer();
   onCall(etcd, (stream, headers) => {
@@ -152,8 +153,10 @@ test("a password that was changed is asked for anew", async () => {
         return;
       }
       accept(stream);
-      const answer = new Writer();
-      stream.end((isLogin ? answer.bytes(2, Buffer.from(`token.${password}`)) : answer.number(4, 1)).frame());
+      const response = new Writer();
+      stream.end(
+        (isLogin ? response.bytes(2, Buffer.from(`token.${password}`)) : response.number(4, 1)).frame(),
+      );
     });
   });
   const client = new EtcdClient({
@@ -162,18 +165,18 @@ test("a password that was changed is asked for anew", async () => {
     user: { name: "gateway", password: () => Promise.resolve(password) },
     onEndpoint: () => undefined,
   });
-  const question = { key: Buffer.from("/a"), end: null, countOnly: true };
-  const counts = [(await client.range(question)).count];
+  const request = { key: Buffer.from("/a"), end: null, countOnly: true };
+  const counts = [(await client.range(request)).count];
 
   password = "new";
-  counts.push((await client.range(question)).count);
+  counts.push((await client.range(request)).count);
 
   expect(counts).toStrictEqual([1, 1]);
   client.close();
   etcd.close();
 });
 
-test("a new password that etcd has not been given yet leaves the former one in use", async () => {
+test("falls back to the previous password until etcd accepts the new one", async () => {
   const wrong = {
     "grpc-status": "3",
     "grpc-message": "etcdserver: authentication failed, invalid user ID or password",
@@ -185,14 +188,16 @@ test("a new password that etcd has not been given yet leaves the former one in u
   onCall(etcd, (stream, headers) => {
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
     stream.once("data", (request: Buffer) => {
-      const isRefused = isLogin ? !request.includes("old") : hasEnded && headers["token"] !== "token.2";
-      if (isRefused) {
+      const isRejected = isLogin ? !request.includes("old") : hasEnded && headers["token"] !== "token.2";
+      if (isRejected) {
         stream.respond({ ":status": 200, ...(isLogin ? wrong : BAD_TOKEN) }, { endStream: true });
         return;
       }
       accept(stream);
-      const answer = new Writer();
-      stream.end((isLogin ? answer.bytes(2, Buffer.from(`token.${++logins}`)) : answer.number(4, 1)).frame());
+      const response = new Writer();
+      stream.end(
+        (isLogin ? response.bytes(2, Buffer.from(`token.${++logins}`)) : response.number(4, 1)).frame(),
+      );
     });
   });
   const client = new EtcdClient({
@@ -201,23 +206,23 @@ test("a new password that etcd has not been given yet leaves the former one in u
     user: { name: "gateway", password: () => Promise.resolve(password) },
     onEndpoint: () => undefined,
   });
-  const question = { key: Buffer.from("/a"), end: null, countOnly: true };
-  const counts = [(await client.range(question)).count];
+  const request = { key: Buffer.from("/a"), end: null, countOnly: true };
+  const counts = [(await client.range(request)).count];
 
   password = "new";
-  hasEnded = true; // as a signed token does every five minutes
-  counts.push((await client.range(question)).count);
+  hasEnded = true; // a JWT expires every five minutes
+  counts.push((await client.range(request)).count);
 
   expect(counts).toStrictEqual([1, 1]);
   client.close();
   etcd.close();
 });
 
-test("a connection on which nobody can log in, as while etcd has no leader, does not stay open", async () => {
+test("closes a connection on which login fails", async () => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-  const refusal = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
+  const rejection = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
   const etcd = createServer();
-  onCall(etcd, (stream) => stream.respond({ ":status": 200, ...refusal }, { endStream: true }));
+  onCall(etcd, (stream) => stream.respond({ ":status": 200, ...rejection }, { endStream: true }));
   const closed = new Promise<void>((resolve) => {
     etcd.once("session", (session) => session.once("close", resolve));
   });
@@ -237,8 +242,8 @@ test("a connection on which nobody can log in, as while etcd has no leader, does
   etcd.close();
 });
 
-test("why no endpoint can be used is told of each, and again when it is something else", async () => {
-  const told: (string | null)[] = [];
+test("reports why all endpoints failed, and again when the reason changes", async () => {
+  const reported: (string | null)[] = [];
   const first = createTcpServer((socket) => {
     socket.on("error", () => undefined);
     socket.write("HTTP/1.1 400 Bad Request\r\n\r\n");
@@ -250,7 +255,7 @@ test("why no endpoint can be used is told of each, and again when it is somethin
     endpoints: urls,
     tls: () => null,
     user: null,
-    onEndpoint: (_endpoint, reason) => told.push(reason),
+    onEndpoint: (_endpoint, reason) => reported.push(reason),
   });
   const fail = (): Promise<unknown> => expect(client.keepLeaseAlive(1n)).rejects.toThrow("cannot be reached");
 
@@ -261,14 +266,14 @@ test("why no endpoint can be used is told of each, and again when it is somethin
   await fail();
   await fail();
 
-  expect(told).toHaveLength(2);
-  for (const url of urls) expect(told[0]).toContain(`${url} cannot be reached: connect ECONNREFUSED`);
-  expect(told[1]).toContain(`${urls[0]} cannot be reached: Protocol error`);
+  expect(reported).toHaveLength(2);
+  for (const url of urls) expect(reported[0]).toContain(`${url} cannot be reached: connect ECONNREFUSED`);
+  expect(reported[1]).toContain(`${urls[0]} cannot be reached: Protocol error`);
   client.close();
   first.close();
 });
 
-test("a lease that was not renewed because a token had ended is renewed the next time", async () => {
+test("renews a lease on the next attempt after the token expired", async () => {
   let logins = 0;
   const etcd = createServer();
   onCall(etcd, (stream, headers) => {
@@ -297,7 +302,7 @@ test("a lease that was not renewed because a token had ended is renewed the next
   etcd.close();
 });
 
-test("a token that members leave without an answer is replaced, as after a restore from a snapshot", async () => {
+test("replaces a token after a timeout, as needed after a snapshot restore", async () => {
   let logins = 0;
   const etcd = createServer();
   onCall(etcd, (stream, headers) => {
@@ -308,8 +313,10 @@ test("a token that members leave without an answer is replaced, as after a resto
     }
     accept(stream);
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
-    const answer = new Writer();
-    stream.end((isLogin ? answer.bytes(2, Buffer.from(`token.${++logins}`)) : answer.number(4, 1)).frame());
+    const response = new Writer();
+    stream.end(
+      (isLogin ? response.bytes(2, Buffer.from(`token.${++logins}`)) : response.number(4, 1)).frame(),
+    );
   });
   const client = new EtcdClient({
     endpoints: [await urlOf(etcd)],
@@ -325,7 +332,7 @@ test("a token that members leave without an answer is replaced, as after a resto
   etcd.close();
 });
 
-test("a watch tells of bytes before their answer is whole", async () => {
+test("calls onBytes before a watch response is complete", async () => {
   const etcd = createServer();
   onCall(etcd, (stream) => {
     stream.on("error", () => undefined);
@@ -344,20 +351,22 @@ test("a watch tells of bytes before their answer is whole", async () => {
   etcd.close();
 });
 
-test("a watch that etcd does not begin is reason enough for another token", async () => {
+test("replaces the token if etcd does not confirm a watch", async () => {
   let logins = 0;
   const etcd = createServer();
-  const asked = Promise.withResolvers<void>();
+  const requested = Promise.withResolvers<void>();
   onCall(etcd, (stream, headers) => {
     stream.on("error", () => undefined);
     if (headers["token"] === TOKEN) {
-      asked.resolve();
+      requested.resolve();
       return;
     }
     accept(stream);
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
-    const answer = new Writer();
-    stream.end((isLogin ? answer.bytes(2, Buffer.from(`token.${++logins}`)) : answer.number(4, 1)).frame());
+    const response = new Writer();
+    stream.end(
+      (isLogin ? response.bytes(2, Buffer.from(`token.${++logins}`)) : response.number(4, 1)).frame(),
+    );
   });
   const client = new EtcdClient({
     endpoints: [await urlOf(etcd)],
@@ -368,7 +377,7 @@ test("a watch that etcd does not begin is reason enough for another token", asyn
   const range = { key: Buffer.from("/a"), end: null };
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   const first = client.watch(range, 1, new AbortController().signal).next();
-  await asked.promise;
+  await requested.promise;
 
   vi.advanceTimersByTime(7_000);
   vi.useRealTimers();
@@ -380,42 +389,42 @@ test("a watch that etcd does not begin is reason enough for another token", asyn
   etcd.close();
 });
 
-test("an etcd without a leader is told of once, however often its members are asked", async () => {
+test("reports a leaderless cluster once across retries", async () => {
   let callCount = 0;
   const etcds = [createServer(), createServer()];
   for (const etcd of etcds)
     onCall(etcd, (stream) => {
       if (++callCount <= 4) {
-        const refusal = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
-        stream.respond({ ":status": 200, ...refusal }, { endStream: true });
+        const rejection = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
+        stream.respond({ ":status": 200, ...rejection }, { endStream: true });
         return;
       }
       accept(stream);
       stream.end(new Writer().number(4, 1).frame());
     });
-  const told: (string | null)[] = [];
+  const reported: (string | null)[] = [];
   const endpoints = await Promise.all(etcds.map(urlOf));
   const client = new EtcdClient({
     endpoints,
     tls: () => null,
     user: null,
-    onEndpoint: (endpoint, reason) => told.push(endpoint ?? reason),
+    onEndpoint: (endpoint, reason) => reported.push(endpoint ?? reason),
   });
 
   await client.range({ key: Buffer.from("/a"), end: null, countOnly: true });
 
-  expect(told).toEqual(["etcdserver: no leader", endpoints[0]]);
+  expect(reported).toEqual(["etcdserver: no leader", endpoints[0]]);
   client.close();
   for (const etcd of etcds) etcd.close();
 });
 
-test("a write that a leader drops while it hands over to another member is sent again", async () => {
+test("retries a proposal that was dropped during a leadership transfer", async () => {
   const etcd = createServer();
   let count = 0;
   onCall(etcd, (stream) => {
     if (++count === 1) {
-      const refusal = { "grpc-status": "2", "grpc-message": "raft proposal dropped" };
-      stream.respond({ ":status": 200, ...refusal }, { endStream: true });
+      const rejection = { "grpc-status": "2", "grpc-message": "raft proposal dropped" };
+      stream.respond({ ":status": 200, ...rejection }, { endStream: true });
       return;
     }
     accept(stream);
@@ -432,36 +441,36 @@ test("a write that a leader drops while it hands over to another member is sent 
   etcd.close();
 });
 
-test("a write that is given up while etcd has no leader does not count as an answer of etcd", async () => {
+test("does not count a cancelled write as a response from etcd", async () => {
   const etcd = createServer();
-  const refusal = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
-  onCall(etcd, (stream) => stream.respond({ ":status": 200, ...refusal }, { endStream: true }));
-  const told: (string | null)[] = [];
+  const rejection = { "grpc-status": "14", "grpc-message": "etcdserver: no leader" };
+  onCall(etcd, (stream) => stream.respond({ ":status": 200, ...rejection }, { endStream: true }));
+  const reported: (string | null)[] = [];
   const client = new EtcdClient({
     endpoints: [await urlOf(etcd)],
     tls: () => null,
     user: null,
-    onEndpoint: (endpoint, reason) => told.push(endpoint ?? reason),
+    onEndpoint: (endpoint, reason) => reported.push(endpoint ?? reason),
   });
   const removal = { key: Buffer.from("/a"), end: null, value: null };
-  let looks = 0;
+  let pollCount = 0;
 
-  const write = client.txn({ compares: [], changes: [removal] }, () => ++looks > 1);
+  const write = client.txn({ compares: [], changes: [removal] }, () => ++pollCount > 1);
 
-  await expect(write).rejects.toMatchObject({ message: "who asked for it has gone" });
-  expect(told).toEqual(["etcdserver: no leader"]);
+  await expect(write).rejects.toMatchObject({ message: "the client has disconnected" });
+  expect(reported).toEqual(["etcdserver: no leader"]);
   client.close();
   etcd.close();
 });
 
-test("who only renews a lease hears of etcd's new term", async () => {
+test("learns the raft term from lease renewals", async () => {
   let term = 0;
   const etcd = createServer();
   onCall(etcd, (stream) => {
     stream.on("error", () => undefined);
     stream.respond({ ":status": 200 });
-    const answer = new Writer().message(1, (header) => header.number(4, term));
-    stream.write(answer.number(3, 10).frame());
+    const response = new Writer().message(1, (header) => header.number(4, term));
+    stream.write(response.number(3, 10).frame());
   });
   const endpoints = [await urlOf(etcd)];
   const client = new EtcdClient({ endpoints, tls: () => null, user: null, onEndpoint: () => undefined });
@@ -477,26 +486,26 @@ test("who only renews a lease hears of etcd's new term", async () => {
   etcd.close();
 });
 
-test("a renewal that began before an election does not bring the old term back", async () => {
+test("a renewal sent before an election does not restore the old term", async () => {
   const etcd = createServer();
   const { promise: renewed, resolve: renew } = Promise.withResolvers<void>();
-  const asked = new Promise<void>((resolve) => {
+  const requested = new Promise<void>((resolve) => {
     onCall(etcd, (stream, headers) => {
       stream.on("error", () => undefined);
       accept(stream);
       const isRenewal = headers[":path"] === "/etcdserverpb.Lease/LeaseKeepAlive";
-      const answer = new Writer().message(1, (header) => header.number(4, isRenewal ? 5 : 6));
+      const response = new Writer().message(1, (header) => header.number(4, isRenewal ? 5 : 6));
       if (isRenewal) {
-        void renewed.then(() => stream.write(answer.number(3, 10).frame()));
+        void renewed.then(() => stream.write(response.number(3, 10).frame()));
         resolve();
-      } else stream.end(answer.frame());
+      } else stream.end(response.frame());
     });
   });
   const endpoints = [await urlOf(etcd)];
   const client = new EtcdClient({ endpoints, tls: () => null, user: null, onEndpoint: () => undefined });
 
   const renewal = client.keepLeaseAlive(1n);
-  await asked;
+  await requested;
   await client.txn({ compares: [], changes: [] });
   renew();
   await renewal;
@@ -506,8 +515,8 @@ test("a renewal that began before an election does not bring the old term back",
   etcd.close();
 });
 
-test("a lease that is renewed every few seconds leaves nothing behind at its client", async () => {
-  using joined = vi.spyOn(AbortSignal, "any"); // what it gives stays in Node 22 as long as one of its sources
+test("lease renewals do not leak abort signals", async () => {
+  using joined = vi.spyOn(AbortSignal, "any"); // Node 22 retains the result while any source signal lives
   const etcd = createServer();
   onCall(etcd, (stream) => {
     stream.on("error", () => undefined);
@@ -524,15 +533,15 @@ test("a lease that is renewed every few seconds leaves nothing behind at its cli
   etcd.close();
 });
 
-test("credentials that cannot be used while they are renewed fail an attempt, and the next one is made", async () => {
+test("retries if credential files are unreadable during a rotation", async () => {
   const etcd = createServer();
   const sessions: { destroy(): void }[] = [];
   etcd.on("session", (session) => sessions.push(session));
-  let isTokenOver = false;
+  let isTokenExpired = false;
   onCall(etcd, (stream, headers) => {
     const isLogin = String(headers[":path"]).endsWith("/Authenticate");
-    if (!isLogin && isTokenOver) {
-      isTokenOver = false;
+    if (!isLogin && isTokenExpired) {
+      isTokenExpired = false;
       return stream.respond({ ":status": 200, ...BAD_TOKEN }, { endStream: true });
     }
     accept(stream);
@@ -556,9 +565,9 @@ test("credentials that cannot be used while they are renewed fail an attempt, an
   for (const session of sessions) session.destroy();
   expect(await read()).toBe(1);
   password.mockRejectedValueOnce(new Error("no such file"));
-  isTokenOver = true;
-  await expect(read()).rejects.toMatchObject({ name: "RpcError", isOfEndpoint: true });
-  isTokenOver = true;
+  isTokenExpired = true;
+  await expect(read()).rejects.toMatchObject({ name: "RpcError", isEndpointError: true });
+  isTokenExpired = true;
   expect(await read()).toBe(1);
 
   expect(tls.mock.results.map(({ type }) => type)).toContain("throw");

@@ -1,5 +1,5 @@
-// etcd's v3 API over several endpoints: one connection at a time, the next endpoint when it fails, a new token when
-// the old one has ended. Reads are repeated; a write only if it has certainly had no effect.
+// A client for etcd's v3 API with endpoint failover and token renewal. It uses one connection at a time.
+// Reads are retried; a write is retried only if it certainly had no effect.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "./cluster.ts";
@@ -26,165 +26,179 @@ import {
   type WatchResponse,
 } from "./messages.ts";
 
-/** A v3 user. */
+/** The credentials of an etcd v3 user. */
 export interface EtcdUser {
   readonly name: string;
-  /** A function is asked at each login: the password may have been changed. */
+  /** A function is called at every login, which allows password rotation. */
   readonly password: string | (() => Promise<string>);
 }
 
-/** Where etcd is and who asks. */
+/** The endpoints and credentials of an {@link EtcdClient}. */
 export interface EtcdClientOptions {
-  /** `http://…` or `https://…`, without a path. */
+  /** `http://` or `https://` URLs without a path. */
   readonly endpoints: readonly string[];
-  /** Asked for each new connection; null: only what the system trusts. */
+  /** Called for each new connection. Return null to use the system trust store. */
   readonly tls: () => EtcdTls | null;
-  /** Default: the system is asked for each new connection. */
+  /** Resolves host names. By default, each new connection calls `dns.lookup`. */
   readonly hosts?: EtcdHosts;
-  /** null: nobody, or the name in the certificate. */
+  /** If null, the client is anonymous or is identified by its certificate's CN. */
   readonly user: EtcdUser | null;
-  /** Told when another endpoint is used, and when none can be: once for each reason, which names all endpoints. */
+  /**
+   * Called when the endpoint changes, and with null once per distinct reason when all endpoints have failed.
+   */
   readonly onEndpoint: (endpoint: string | null, reason: string) => void;
-  /** Told when an endpoint is left out because another cluster answers there. */
-  readonly onStranger?: (endpoint: string) => void;
+  /** Called when an endpoint is skipped because it belongs to another cluster. */
+  readonly onClusterMismatch?: (endpoint: string) => void;
 }
 
-/** As long as a request of the v2 API may take: 5 s and two elections. */
+/** Matches etcd's v2 request timeout: 5 s plus two election timeouts. */
 export const CALL_TIMEOUT_MS = 7_000;
 
 const AUTHENTICATE = "/etcdserverpb.Auth/Authenticate";
 
-const PAUSE_MS = 50;
-const PAUSE_MAX_MS = 1_000;
+const RETRY_DELAY_MS = 50;
+const RETRY_DELAY_MAX_MS = 1_000;
 
-/** For all who wait together, after each endpoint has failed: connections are left open for their last answers. */
-const ROUND_PAUSE_MS = 250;
+/**
+ * The pause after all endpoints have failed. It limits the number of connections left open for late
+ * responses.
+ */
+const ROUND_DELAY_MS = 250;
 
-/** A client of one cluster. */
+/** A client for one etcd cluster. */
 export class EtcdClient {
-  /** The term of etcd's raft, as last heard. */
+  /** The last raft term that etcd reported. */
   raftTerm = 0;
   readonly #options: EtcdClientOptions;
   readonly #cluster: Cluster;
   readonly #closing = new AbortController();
   #connection: Promise<Connection> | null = null;
   #open: Connection | null = null;
-  /** Not logged in yet. Others wait for that: who fails on it would begin a second attempt beside the first one. */
+  /**
+   * A connection that is still logging in. Other calls must wait, because a failure on it would start a
+   * second, concurrent attempt.
+   */
   #opening: Connection | null = null;
   #hasConnected = false;
-  /** The endpoint to be tried next. */
+  /** The index of the next endpoint to try. */
   #next = 0;
   #token = "";
-  /** The password that etcd has last taken: files get a new one first, and etcd once all of them have it. */
+  /** The last password that etcd accepted. During a rotation, the password files change before etcd does. */
   #accepted: string | null = null;
   #authenticating: Promise<void> | null = null;
-  /** The endpoint that was told last; null: that there is none; "": nothing yet. */
-  #told: string | null = "";
-  /** Why endpoints cannot be used, since one has answered. */
+  /** The last endpoint passed to `onEndpoint`, or "" before the first call. */
+  #reported: string | null = "";
+  /** The error of each endpoint that has failed since the last successful response. */
   readonly #failures = new Map<string, string>();
-  /** Why none can be used, as far as it was told since one could. The next reason may be one that somebody has to mend. */
-  readonly #toldReasons = new Set<string>();
+  /**
+   * The reasons reported during the current outage. A new reason is reported too, because it may need an
+   * operator.
+   */
+  readonly #reportedReasons = new Set<string>();
 
   constructor(options: EtcdClientOptions) {
     if (!Array.isArray(options.endpoints) || options.endpoints.length === 0)
-      throw new TypeError("endpoints has to be a list of URLs, with at least one");
+      throw new TypeError("endpoints must be a non-empty array of URLs");
     this.#options = options;
     this.#cluster = new Cluster({
       endpoints: options.endpoints,
       open: (endpoint) => this.#dial(endpoint),
-      onStranger: options.onStranger ?? (() => {}),
+      onClusterMismatch: options.onClusterMismatch ?? (() => {}),
     });
   }
 
-  /** The endpoint that is connected now; null: none. */
+  /** The connected endpoint, or null. */
   get endpoint(): string | null {
     return this.#open?.isUsable === true ? this.#open.endpoint : null;
   }
 
-  /** Grows when another cluster is used from then on: what was read before it need not be true there. */
+  /** Increments when the client switches to a different cluster, which invalidates earlier reads. */
   get clusterChanges(): number {
     return this.#cluster.replacedCount;
   }
 
   async range(request: RangeRequest): Promise<RangeResponse> {
-    return decodeRange(await this.#read("/etcdserverpb.KV/Range", encodeRange(request)));
+    return decodeRange(await this.#call("read", "/etcdserverpb.KV/Range", encodeRange(request)));
   }
 
   /**
-   * Is not sent, or not sent again, once `isVain` says so.
+   * Runs a transaction. It is not sent or retried once `isCancelled` returns true.
    *
-   * @throws {RpcError} also when it is not known whether the changes were made.
+   * @throws {RpcError} also if the outcome is unknown
    */
-  async txn(request: TxnRequest, isVain: () => boolean = never): Promise<TxnResponse> {
+  async txn(request: TxnRequest, isCancelled: () => boolean = never): Promise<TxnResponse> {
     const frame = encodeTxn(request);
-    const isRead = request.changes.length === 0;
-    const response = decodeTxn(
-      await this.#call("/etcdserverpb.KV/Txn", frame, isRead ? mayReadAgain : mayWriteAgain, isVain),
-    );
+    const kind = request.changes.length === 0 ? "read" : "write";
+    const response = decodeTxn(await this.#call(kind, "/etcdserverpb.KV/Txn", frame, isCancelled));
     this.raftTerm = response.header.raftTerm;
     return response;
   }
 
-  /** Whether authentication is on. etcd 3.4 tells that only to who logs in, and nobody has the empty name. */
-  async asksForUsers(): Promise<boolean> {
+  /**
+   * Reports whether authentication is enabled. etcd 3.4 reveals this only on login, so this logs in with an
+   * empty user name.
+   */
+  async isAuthEnabled(): Promise<boolean> {
     try {
-      await this.#read(AUTHENTICATE, encodeAuthenticate("", ""));
+      await this.#call("read", AUTHENTICATE, encodeAuthenticate("", ""));
     } catch (error) {
       if (error instanceof RpcError && error.isAuthOff) return false;
-      if (!(error instanceof RpcError && error.isOfUser)) throw error;
+      if (!(error instanceof RpcError && error.isAuthError)) throw error;
     }
     return true;
   }
 
   async grantLease(id: bigint, ttlSeconds: number): Promise<void> {
-    await this.#write("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrant(id, ttlSeconds));
+    await this.#call("write", "/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrant(id, ttlSeconds));
   }
 
-  /** Ends a lease, and with it the keys that it holds. */
+  /** Revokes a lease, which deletes its keys. */
   async revokeLease(id: bigint): Promise<void> {
-    await this.#write("/etcdserverpb.Lease/LeaseRevoke", encodeLeaseId(id));
+    await this.#call("write", "/etcdserverpb.Lease/LeaseRevoke", encodeLeaseId(id));
   }
 
-  /** Seconds until a lease ends, whole ones; -1: there is none of this id. */
+  /** Returns a lease's remaining TTL in whole seconds, or -1 if the lease does not exist. */
   async leaseTtl(id: bigint): Promise<LeaseResponse> {
-    return decodeLease(await this.#read("/etcdserverpb.Lease/LeaseTimeToLive", encodeLeaseId(id)));
+    return decodeLease(await this.#call("read", "/etcdserverpb.Lease/LeaseTimeToLive", encodeLeaseId(id)));
   }
 
-  /** Renews a lease; false: there is none. */
+  /** Renews a lease. Returns false if it does not exist. */
   async keepLeaseAlive(id: bigint): Promise<boolean> {
     const connection = await this.#connected();
     const token = this.#token;
     const termBefore = this.raftTerm;
-    // Not AbortSignal.any: Node 22 keeps 200 bytes of each as long as this client lives, and this happens every few seconds.
-    const over = new AbortController();
-    const end = (): void => over.abort();
+    // Avoid AbortSignal.any: Node 22 retains 200 bytes per call for the client's lifetime, and this runs
+    // every few seconds.
+    const abort = new AbortController();
+    const end = (): void => abort.abort();
     const timer = setTimeout(end, CALL_TIMEOUT_MS);
     this.#closing.signal.addEventListener("abort", end, { once: true });
     try {
       const method = "/etcdserverpb.Lease/LeaseKeepAlive";
-      for await (const [answer] of connection.stream(method, encodeLeaseId(id), token, over.signal))
-        if (answer !== undefined) {
-          const { header, ttl } = decodeLease(answer);
-          // Through a gateway that waits for another one to fail nobody writes, and clients leave who names an old term.
-          // etcd fills it in before it renews: while it elects a leader, a change may have told of a newer one since.
+      for await (const [response] of connection.stream(method, encodeLeaseId(id), token, abort.signal))
+        if (response !== undefined) {
+          const { header, ttl } = decodeLease(response);
+          // A standby gateway sees no writes, and clients abandon a server that reports an old term. etcd
+          // fills in the header before it renews, so during an election a transaction may already have
+          // reported a newer term.
           if (this.raftTerm === termBefore) this.raftTerm = header.raftTerm;
           return ttl > 0;
         }
     } catch (error) {
-      // A signed token ends although it is used, and where nobody writes no other call gets the next one.
-      if (error instanceof RpcError && error.isTokenRefused) await this.#authenticate(token);
+      // A JWT expires even while it is in use, and on an idle gateway no other call would replace it.
+      if (error instanceof RpcError && error.isTokenRejected) await this.#authenticate(token);
       throw error;
     } finally {
       clearTimeout(timer);
       this.#closing.signal.removeEventListener("abort", end);
     }
-    throw new RpcError(RpcStatus.DeadlineExceeded, "etcd has not renewed a lease in time");
+    throw new RpcError(RpcStatus.DeadlineExceeded, "lease renewal timed out");
   }
 
   /**
-   * Watches a range from a revision on, until the signal ends it. `onBytes` hears of each piece of an answer.
+   * Watches a range from `startRevision` until `signal` aborts. Calls `onBytes` for each chunk received.
    *
-   * @throws {RpcError} when the connection fails: go on with another watch from the next revision.
+   * @throws {RpcError} if the connection fails. Resume with a new watch from the next revision.
    */
   async *watch(
     range: KeyRange,
@@ -195,17 +209,12 @@ export class EtcdClient {
     const connection = await this.#connected();
     const either = AbortSignal.any([this.#closing.signal, signal]);
     const frame = encodeWatch(range, startRevision);
-    // That it was begun is told at once, unless the token is one that etcd waits with.
-    const unheard = new RpcError(RpcStatus.DeadlineExceeded, "etcd has not begun a watch in time");
-    const timer = setTimeout(() => this.#failed(connection, unheard), CALL_TIMEOUT_MS);
+    // etcd confirms a watch immediately, unless it is blocking on the token (see `#failed`).
+    const timeout = new RpcError(RpcStatus.DeadlineExceeded, "watch creation timed out");
+    const timer = setTimeout(() => this.#failed(connection, timeout), CALL_TIMEOUT_MS);
     try {
-      for await (const messages of connection.stream(
-        "/etcdserverpb.Watch/Watch",
-        frame,
-        this.#token,
-        either,
-        { onBytes },
-      )) {
+      const method = "/etcdserverpb.Watch/Watch";
+      for await (const messages of connection.stream(method, frame, this.#token, either, { onBytes })) {
         clearTimeout(timer);
         for (const message of messages) yield decodeWatch(message);
       }
@@ -217,102 +226,95 @@ export class EtcdClient {
     }
   }
 
-  /** Ends all calls. May be called twice. */
+  /** Cancels all calls. Idempotent. */
   close(): void {
     this.#closing.abort();
     this.#open?.close();
     this.#opening?.close();
   }
 
-  #read(method: string, frame: Buffer): Promise<Buffer> {
-    return this.#call(method, frame, mayReadAgain);
-  }
-
-  #write(method: string, frame: Buffer): Promise<Buffer> {
-    return this.#call(method, frame, mayWriteAgain);
-  }
-
-  async #call(
-    method: string,
-    frame: Buffer,
-    mayRepeat: (error: RpcError) => boolean,
-    isVain: () => boolean = never,
-  ): Promise<Buffer> {
+  /** Retries a read after any endpoint error, and a write only if it certainly had no effect. */
+  async #call(kind: "read" | "write", method: string, frame: Buffer, isCancelled = never): Promise<Buffer> {
     const deadline = performance.now() + CALL_TIMEOUT_MS;
-    let pauseMs = PAUSE_MS;
+    let delayMs = RETRY_DELAY_MS;
     for (;;) {
       let connection: Connection | null = null;
       try {
         const open = this.#open?.isUsable === true ? this.#open : await this.#connected();
-        if (isVain()) throw new RpcError(RpcStatus.Unknown, "who asked for it has gone");
-        // Not the fault of this connection, which others are about to use.
+        if (isCancelled()) throw new RpcError(RpcStatus.Unknown, "the client has disconnected");
+        // Do not blame this connection for the timeout, because other calls are about to use it.
         if (performance.now() >= deadline)
-          throw new RpcError(RpcStatus.Unavailable, "no endpoint of etcd could be used in time", {
+          throw new RpcError(RpcStatus.Unavailable, "timed out waiting for an available etcd endpoint", {
             isWithoutEffect: true,
           });
-        connection = open; // from here on it is etcd that fails
+        connection = open; // errors from here on count against the endpoint
         const leftMs = Math.max(1, Math.ceil(deadline - performance.now()));
-        const answer = await connection.call(method, frame, this.#token, leftMs);
-        this.#answered(connection);
-        return answer;
+        const response = await connection.call(method, frame, this.#token, leftMs);
+        this.#onResponse(connection);
+        return response;
       } catch (error) {
         if (!(error instanceof RpcError)) throw error;
         if (connection !== null) this.#failed(connection, error);
-        const mayLogIn = error.isTokenRefused && this.#options.user !== null;
-        const isOver = this.#closing.signal.aborted || performance.now() + pauseMs > deadline;
-        if (isOver || !(mayLogIn || mayRepeat(error))) throw error;
+        const mayLogIn = error.isTokenRejected && this.#options.user !== null;
+        const isOver = this.#closing.signal.aborted || performance.now() + delayMs > deadline;
+        const mayRetry = error.isWithoutEffect || (kind === "read" && error.isEndpointError);
+        if (isOver || !(mayLogIn || mayRetry)) throw error;
         if (mayLogIn) await this.#authenticate(this.#token);
-        else await delay(pauseMs);
-        pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS);
+        else await delay(delayMs);
+        delayMs = Math.min(2 * delayMs, RETRY_DELAY_MAX_MS);
       }
     }
   }
 
-  /** One that is connected may still be of no use: while etcd has no leader all are left at once, again and again. */
-  #answered({ endpoint }: Connection): void {
-    this.#cluster.led();
-    if (this.#told === endpoint) return;
-    this.#told = endpoint;
+  /**
+   * Marks an endpoint as working. Connecting is not enough: while etcd has no leader, every endpoint connects
+   * and then fails.
+   */
+  #onResponse({ endpoint }: Connection): void {
+    this.#cluster.markHasLeader();
+    if (this.#reported === endpoint) return;
+    this.#reported = endpoint;
     this.#failures.clear();
-    this.#toldReasons.clear();
+    this.#reportedReasons.clear();
     this.#options.onEndpoint(endpoint, "");
   }
 
-  #refused(endpoint: string, { message }: RpcError): void {
+  #recordFailure(endpoint: string, { message }: RpcError): void {
     this.#failures.set(endpoint, message);
     if (!this.#isWithoutEndpoint) return;
-    const reason = [...new Set(this.#failures.values())].toSorted().join("; "); // it does not matter where the round has begun
-    if (!this.#toldReasons.has(reason)) this.#options.onEndpoint(null, reason);
-    this.#toldReasons.add(reason);
-    this.#told = null;
+    // independent of the first endpoint tried
+    const reason = [...new Set(this.#failures.values())].toSorted().join("; ");
+    if (!this.#reportedReasons.has(reason)) this.#options.onEndpoint(null, reason);
+    this.#reportedReasons.add(reason);
+    this.#reported = null;
   }
 
   get #isWithoutEndpoint(): boolean {
     return this.#failures.size === new Set(this.#options.endpoints).size;
   }
 
-  /** What an endpoint cannot do another one may: the next call goes there. */
+  /** Handles a failed call. After an endpoint error, the next call uses the next endpoint. */
   #failed(connection: Connection, error: RpcError): void {
-    if (!error.isOfEndpoint) return this.#answered(connection);
+    if (!error.isEndpointError) return this.#onResponse(connection);
     if (this.#open !== connection) return;
-    this.#refused(connection.endpoint, error);
-    this.#cluster.used();
-    this.#open = null;
-    this.#connection = null;
+    this.#recordFailure(connection.endpoint, error);
+    this.#forgetConnection();
     this.#next++;
-    // A token names the index in etcd's log at which it was made, and a member that has not come so far leaves who shows it
-    // waiting. After a restore from a snapshot none ever has: the next connection logs in anew.
+    // A token includes the raft index at which it was issued, and a member blocks requests until it reaches
+    // that index. After a snapshot restore no member does, so log in again.
     if (error.status === RpcStatus.DeadlineExceeded) this.#token = "";
     closeLater(connection);
   }
 
-  /** One attempt for all who wait, at each endpoint once. */
+  #forgetConnection(): void {
+    this.#cluster.markUsed();
+    this.#open = null;
+    this.#connection = null;
+  }
+
+  /** Returns the current connection. Concurrent callers share one attempt, which tries each endpoint once. */
   #connected(): Promise<Connection> {
-    if (this.#open !== null && !this.#open.isUsable) {
-      this.#cluster.used();
-      this.#open = null;
-      this.#connection = null;
-    }
+    if (this.#open?.isUsable === false) this.#forgetConnection();
     this.#connection ??= this.#connect().catch((error: unknown) => {
       this.#connection = null;
       throw error;
@@ -323,7 +325,7 @@ export class EtcdClient {
   async #connect(): Promise<Connection> {
     const { endpoints, user } = this.#options;
     let lastError: unknown = null;
-    if (this.#isWithoutEndpoint) await delay(ROUND_PAUSE_MS);
+    if (this.#isWithoutEndpoint) await delay(ROUND_DELAY_MS);
     await this.#cluster.find();
     for (let tried = 0; tried < endpoints.length; tried++) {
       const endpoint = endpoints[this.#next % endpoints.length] ?? "";
@@ -334,17 +336,19 @@ export class EtcdClient {
         if (this.#closing.signal.aborted) connection.close();
         const { replacedCount } = this.#cluster;
         await this.#cluster.check(connection);
-        if (this.#cluster.replacedCount !== replacedCount) this.#token = ""; // it would leave this one waiting
+        // the new cluster would block on it
+        if (this.#cluster.replacedCount !== replacedCount) this.#token = "";
         if (user !== null && this.#token === "") await this.#authenticate("");
         this.#open = connection;
         this.#hasConnected = true;
         return connection;
       } catch (error) {
-        // As while etcd has no leader. Pings would keep it open for good, and each attempt makes another.
+        // Login fails while etcd has no leader, for example. Pings would keep the connection open forever,
+        // and each attempt would leak one.
         if (connection !== null) closeLater(connection);
-        if (!(error instanceof RpcError) || !error.isOfEndpoint) throw error;
+        if (!(error instanceof RpcError) || !error.isEndpointError) throw error;
         lastError = error;
-        this.#refused(endpoint, error);
+        this.#recordFailure(endpoint, error);
         this.#next++;
       } finally {
         this.#opening = null;
@@ -359,49 +363,49 @@ export class EtcdClient {
   }
 
   /**
-   * Files that are being renewed are missing for a moment, or do not fit each other: the next attempt may do. What is wrong from
-   * the beginning is told to who has started this client.
+   * Makes credential errors retryable after the first connection, because files can be missing or mismatched
+   * during a rotation. Before that, they are configuration errors and are thrown unchanged.
    */
   async #withCredentials<T>(use: () => T | Promise<T>): Promise<T> {
     try {
       return await use();
     } catch (error) {
       if (error instanceof RpcError || !this.#hasConnected) throw error;
-      const message = `cannot connect with etcd: ${error instanceof Error ? error.message : String(error)}`;
+      const message = `cannot connect to etcd: ${error instanceof Error ? error.message : String(error)}`;
       throw new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true, cause: error });
     }
   }
 
-  /** Gets another token than `old`; once for all who need it. */
+  /** Replaces the token `old`. Concurrent callers share one login. */
   async #authenticate(old: string): Promise<void> {
     const { user } = this.#options;
     if (user === null || this.#token !== old) return;
-    this.#authenticating ??= this.#askForToken(user).finally(() => {
+    this.#authenticating ??= this.#requestToken(user).finally(() => {
       this.#authenticating = null;
     });
     await this.#authenticating;
   }
 
-  async #askForToken({ name, password }: EtcdUser): Promise<void> {
+  async #requestToken({ name, password }: EtcdUser): Promise<void> {
     const secret = typeof password === "string" ? password : await this.#withCredentials(password);
     const connection = this.#opening ?? this.#open;
-    if (connection === null) return; // the next connection asks by itself
+    if (connection === null) return; // the next connection logs in
     const logIn = async (tried: string): Promise<void> => {
       const frame = encodeAuthenticate(name, tried);
-      const answer = await connection.call(AUTHENTICATE, frame, "", CALL_TIMEOUT_MS);
-      this.#token = decodeAuthenticate(answer);
+      const response = await connection.call(AUTHENTICATE, frame, "", CALL_TIMEOUT_MS);
+      this.#token = decodeAuthenticate(response);
       this.#accepted = tried;
     };
-    const former = this.#accepted;
+    const previous = this.#accepted;
     try {
       await logIn(secret).catch((error: unknown) => {
         const isWrong = error instanceof RpcError && error.message.includes("authentication failed");
-        if (!isWrong || former === null || former === secret) throw error;
-        return logIn(former);
+        if (!isWrong || previous === null || previous === secret) throw error;
+        return logIn(previous);
       });
     } catch (error) {
       if (!(error instanceof RpcError && error.isAuthOff)) throw error;
-      this.#token = ""; // older releases of etcd refuse an old one even then
+      this.#token = ""; // older etcd releases reject a stale token even with authentication disabled
     }
   }
 }
@@ -410,16 +414,7 @@ function never(): boolean {
   return false;
 }
 
-/** What is on its way there may still be answered; nothing new begins. */
+/** Closes a connection after its in-flight calls have had time to finish. */
 function closeLater(connection: Connection): void {
   setTimeout(() => connection.close(), CALL_TIMEOUT_MS).unref();
-}
-
-function mayReadAgain(error: RpcError): boolean {
-  return error.isWithoutEffect || error.isOfEndpoint;
-}
-
-/** What may have been carried out must not be so twice. */
-function mayWriteAgain(error: RpcError): boolean {
-  return error.isWithoutEffect;
 }

@@ -25,41 +25,44 @@ afterEach(() => {
 });
 
 interface Fake {
-  /** Which cluster it belongs to. */
+  /** The cluster ID. */
   id: number;
   memberId: number;
   hasLeader: boolean;
-  hasUsers: boolean;
-  /** The next call that needs a leader finds none. */
+  isAuthEnabled: boolean;
+  /** If set, the next call that requires a leader fails. */
   isElecting: boolean;
 }
 
 interface Member {
   readonly fake: Fake;
   readonly url: string;
-  /** Those that it was shown. */
+  /** The tokens that this member has received. */
   readonly tokens: Set<unknown>;
   readonly disconnect: () => void;
 }
 
-/** Why a member does not do what it is asked for; null: it does. A watch that it refuses is answered like any other. */
-function refusalOf(fake: Fake, headers: IncomingHttpHeaders): Readonly<Record<string, string>> | null {
+/**
+ * Returns the error status for a call, or null if it succeeds. etcd reports a rejected watch in a normal
+ * response.
+ */
+function rejectionOf(fake: Fake, headers: IncomingHttpHeaders): Readonly<Record<string, string>> | null {
   if ((!fake.hasLeader || fake.isElecting) && headers["hasleader"] === "true") {
     fake.isElecting = false;
     return NO_LEADER;
   }
-  if (headers[":path"] === "/etcdserverpb.Auth/Authenticate") return fake.hasUsers ? null : NOT_ENABLED;
+  if (headers[":path"] === "/etcdserverpb.Auth/Authenticate") return fake.isAuthEnabled ? null : NOT_ENABLED;
   if (headers[":path"] === "/etcdserverpb.Watch/Watch") return null;
-  return fake.hasUsers && headers["token"] === undefined ? NO_USER : null;
+  return fake.isAuthEnabled && headers["token"] === undefined ? NO_USER : null;
 }
 
-/** A member that has as many keys as its cluster's id says. */
+/** Starts a fake member whose key count equals its cluster ID. */
 async function member(id: number, revision = 100): Promise<Member> {
   const fake: Fake = {
     id,
     memberId: servers.length + 1,
     hasLeader: true,
-    hasUsers: false,
+    isAuthEnabled: false,
     isElecting: false,
   };
   const server = createServer();
@@ -70,19 +73,19 @@ async function member(id: number, revision = 100): Promise<Member> {
   server.on("stream", (stream, headers) => {
     if (headers["token"] !== undefined) tokens.add(headers["token"]);
     stream.on("error", () => undefined);
-    const refusal = refusalOf(fake, headers);
-    if (refusal !== null) {
-      stream.respond({ ":status": 200, ...refusal }, { endStream: true });
+    const rejection = rejectionOf(fake, headers);
+    if (rejection !== null) {
+      stream.respond({ ":status": 200, ...rejection }, { endStream: true });
       return;
     }
     stream.respond({ ":status": 200 }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
-    const answer = new Writer().message(1, (header) =>
+    const response = new Writer().message(1, (header) =>
       header.number(1, fake.id).number(2, fake.memberId).number(3, revision),
     );
     const isLogin = headers[":path"] === "/etcdserverpb.Auth/Authenticate";
     stream.end(
-      (isLogin ? answer.bytes(2, Buffer.from(`token.${fake.id}`)) : answer.number(4, fake.id)).frame(),
+      (isLogin ? response.bytes(2, Buffer.from(`token.${fake.id}`)) : response.number(4, fake.id)).frame(),
     );
   });
   server.listen(0, "127.0.0.1");
@@ -101,49 +104,49 @@ async function member(id: number, revision = 100): Promise<Member> {
 
 function connect(...members: readonly Member[]): {
   readonly clusterSeen: () => Promise<number>;
-  readonly strangers: string[];
+  readonly mismatched: string[];
 } {
-  const strangers: string[] = [];
+  const mismatched: string[] = [];
   const client = new EtcdClient({
     endpoints: members.map(({ url }) => url),
     tls: () => null,
-    user: members.some(({ fake }) => fake.hasUsers) ? { name: "gateway", password: "secret" } : null,
+    user: members.some(({ fake }) => fake.isAuthEnabled) ? { name: "gateway", password: "secret" } : null,
     onEndpoint: () => undefined,
-    onStranger: (endpoint) => strangers.push(endpoint),
+    onClusterMismatch: (endpoint) => mismatched.push(endpoint),
   });
   clients.push(client);
-  const question = { key: Buffer.from("/a"), end: null, countOnly: true };
-  return { strangers, clusterSeen: async () => (await client.range(question)).count };
+  const request = { key: Buffer.from("/a"), end: null, countOnly: true };
+  return { mismatched, clusterSeen: async () => (await client.range(request)).count };
 }
 
 function open(endpoint: string): Promise<Connection> {
   return Connection.open(endpoint, null);
 }
 
-test("the cluster of most endpoints is the one that is meant", async () => {
-  const [stranger, a, b] = [await member(9), await member(1), await member(1)];
+test("selects the cluster that most endpoints belong to", async () => {
+  const [foreign, a, b] = [await member(9), await member(1), await member(1)];
 
-  const { clusterSeen, strangers } = connect(stranger, a, b);
-
-  expect(await clusterSeen()).toBe(1);
-  expect(strangers).toStrictEqual([stranger.url]);
-});
-
-test("a stranger is left out also where the cluster asks for users, and the stranger does not", async () => {
-  const [stranger, a, b] = [await member(9), await member(1), await member(1)];
-  for (const { fake } of [a, b]) fake.hasUsers = true;
-
-  const { clusterSeen, strangers } = connect(stranger, a, b);
+  const { clusterSeen, mismatched } = connect(foreign, a, b);
 
   expect(await clusterSeen()).toBe(1);
-  expect(strangers).toStrictEqual([stranger.url]);
+  expect(mismatched).toStrictEqual([foreign.url]);
 });
 
-test("several that were just installed, each alone, are not taken for the cluster of most endpoints", async () => {
+test("skips a foreign endpoint even if only the real cluster requires authentication", async () => {
+  const [foreign, a, b] = [await member(9), await member(1), await member(1)];
+  for (const { fake } of [a, b]) fake.isAuthEnabled = true;
+
+  const { clusterSeen, mismatched } = connect(foreign, a, b);
+
+  expect(await clusterSeen()).toBe(1);
+  expect(mismatched).toStrictEqual([foreign.url]);
+});
+
+test("does not mistake several fresh single-member installs for a majority", async () => {
   const a = await member(1, 5_000);
-  const strangers = [await member(9, 1), await member(9, 1)];
-  for (const { fake } of strangers) fake.memberId = 8; // it is made of settings, which are the same
-  const { clusterSeen } = connect(a, ...strangers);
+  const mismatched = [await member(9, 1), await member(9, 1)];
+  for (const { fake } of mismatched) fake.memberId = 8; // derived from the default settings
+  const { clusterSeen } = connect(a, ...mismatched);
   expect(await clusterSeen()).toBe(1);
 
   a.fake.hasLeader = false;
@@ -156,18 +159,18 @@ test("several that were just installed, each alone, are not taken for the cluste
   expect(await seen).toBe(1);
 });
 
-test("of two the one is meant that has done more than an etcd which was just installed", async () => {
+test("prefers a cluster with data over a fresh install", async () => {
   const { clusterSeen } = connect(await member(9, 4), await member(1, 5_000));
 
   expect(await clusterSeen()).toBe(1);
 });
 
-test("a stranger is not taken while the cluster has no leader", async () => {
+test("does not switch to a foreign endpoint while the cluster has no leader", async () => {
   const [a, b, c] = [await member(1), await member(1), await member(1)];
   const { clusterSeen } = connect(a, b, c);
   await clusterSeen();
 
-  a.fake.id = 9; // its machine was installed anew
+  a.fake.id = 9; // the machine was reinstalled
   a.disconnect();
   for (const { fake } of [b, c]) fake.hasLeader = false;
   const seen = clusterSeen();
@@ -178,9 +181,9 @@ test("a stranger is not taken while the cluster has no leader", async () => {
   expect(await seen).toBe(1);
 });
 
-test("a connection that has served for long counts until it fails", async () => {
-  const [a, stranger] = [await member(1), await member(9, 1)];
-  const { clusterSeen } = connect(a, stranger);
+test("counts a long-lived connection as contact until it fails", async () => {
+  const [a, foreign] = [await member(1), await member(9, 1)];
+  const { clusterSeen } = connect(a, foreign);
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await clusterSeen();
 
@@ -194,7 +197,7 @@ test("a connection that has served for long counts until it fails", async () => 
   expect(await seen).toBe(1);
 });
 
-test("after a restore most endpoints belong to another cluster, which is taken", async () => {
+test("switches to a restored cluster that most endpoints belong to", async () => {
   const members = [await member(1), await member(1), await member(1)];
   const { clusterSeen } = connect(...members);
   await clusterSeen();
@@ -207,9 +210,9 @@ test("after a restore most endpoints belong to another cluster, which is taken",
   expect(await clusterSeen()).toBe(2);
 });
 
-test("a restored cluster is not shown the token of the former one, which it would leave waiting", async () => {
+test("does not send the old cluster's token to a restored cluster", async () => {
   const members = [await member(1), await member(1), await member(1)];
-  for (const { fake } of members) fake.hasUsers = true;
+  for (const { fake } of members) fake.isAuthEnabled = true;
   const { clusterSeen } = connect(...members);
   await clusterSeen();
 
@@ -223,9 +226,9 @@ test("a restored cluster is not shown the token of the former one, which it woul
   expect(members.flatMap(({ tokens }) => [...tokens])).toStrictEqual(["token.2"]);
 });
 
-test("a member that got its leader after the connection was made has had one for as long as it answered", async () => {
-  const [a, stranger] = [await member(1, 5_000), await member(9, 4_000)];
-  const { clusterSeen } = connect(a, stranger);
+test("counts a member as having a leader if it gained one after connecting", async () => {
+  const [a, foreign] = [await member(1, 5_000), await member(9, 4_000)];
+  const { clusterSeen } = connect(a, foreign);
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await clusterSeen();
   a.fake.isElecting = true;
@@ -238,10 +241,10 @@ test("a member that got its leader after the connection was made has had one for
   expect(await clusterSeen()).toBe(1);
 });
 
-test("an empty stranger is taken only when no member has answered for a minute, with a leader or without", async () => {
+test("switches to an empty foreign cluster only after a minute without any response", async () => {
   const [a, b, c] = [await member(1), await member(9, 1), await member(1)];
-  const cluster = new Cluster({ endpoints: [a.url, b.url, c.url], open, onStranger: () => undefined });
-  const [toMember, toStranger] = [await open(a.url), await open(b.url)];
+  const cluster = new Cluster({ endpoints: [a.url, b.url, c.url], open, onClusterMismatch: () => undefined });
+  const [toMember, toForeign] = [await open(a.url), await open(b.url)];
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await cluster.check(toMember);
   a.fake.hasLeader = false;
@@ -249,50 +252,50 @@ test("an empty stranger is taken only when no member has answered for a minute, 
   clock.mockReturnValue(50_000);
   await cluster.check(toMember);
   clock.mockReturnValue(100_000);
-  await expect(cluster.check(toStranger)).rejects.toThrow("belongs to another cluster");
+  await expect(cluster.check(toForeign)).rejects.toThrow("belongs to another cluster");
   clock.mockReturnValue(111_000);
-  await expect(cluster.check(toStranger)).resolves.toBeUndefined();
+  await expect(cluster.check(toForeign)).resolves.toBeUndefined();
 
-  for (const connection of [toMember, toStranger]) connection.close();
+  for (const connection of [toMember, toForeign]) connection.close();
 });
 
-test("a member without a leader is not left for an etcd that somebody has only tried out", async () => {
-  const [a, b, stranger] = [await member(1, 5_000), await member(1, 5_000), await member(9, 2)];
-  const urls = [a.url, b.url, stranger.url];
-  const cluster = new Cluster({ endpoints: urls, open, onStranger: () => undefined });
-  const [toMember, toStranger] = [await open(a.url), await open(stranger.url)];
+test("does not leave a leaderless member for a barely used etcd", async () => {
+  const [a, b, foreign] = [await member(1, 5_000), await member(1, 5_000), await member(9, 2)];
+  const urls = [a.url, b.url, foreign.url];
+  const cluster = new Cluster({ endpoints: urls, open, onClusterMismatch: () => undefined });
+  const [toMember, toForeign] = [await open(a.url), await open(foreign.url)];
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await cluster.check(toMember);
-  a.fake.hasLeader = false; // the other one is started anew
+  a.fake.hasLeader = false; // the other member is restarting
 
   clock.mockReturnValue(70_000);
   await cluster.check(toMember);
-  await expect(cluster.check(toStranger)).rejects.toThrow("belongs to another cluster");
+  await expect(cluster.check(toForeign)).rejects.toThrow("belongs to another cluster");
 
-  for (const connection of [toMember, toStranger]) connection.close();
+  for (const connection of [toMember, toForeign]) connection.close();
 });
 
-test("a member that had no leader when it was asked counts like any other once it has one", async () => {
-  const [a, b, stranger] = [await member(1), await member(1), await member(9, 5_000)];
-  const urls = [a.url, b.url, stranger.url];
-  const cluster = new Cluster({ endpoints: urls, open, onStranger: () => undefined });
-  const [toMember, toStranger] = [await open(a.url), await open(stranger.url)];
+test("treats a member normally once it regains a leader", async () => {
+  const [a, b, foreign] = [await member(1), await member(1), await member(9, 5_000)];
+  const urls = [a.url, b.url, foreign.url];
+  const cluster = new Cluster({ endpoints: urls, open, onClusterMismatch: () => undefined });
+  const [toMember, toForeign] = [await open(a.url), await open(foreign.url)];
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   a.fake.hasLeader = false;
   await cluster.check(toMember);
-  cluster.led();
+  cluster.markHasLeader();
 
   clock.mockReturnValue(1_000_000);
-  cluster.used(); // until the connection has ended
-  await expect(cluster.check(toStranger)).rejects.toThrow("belongs to another cluster");
+  cluster.markUsed(); // the connection has just ended
+  await expect(cluster.check(toForeign)).rejects.toThrow("belongs to another cluster");
 
-  for (const connection of [toMember, toStranger]) connection.close();
+  for (const connection of [toMember, toForeign]) connection.close();
 });
 
-test("what is left of a cluster that has lost most members keeps nobody from the restored one", async () => {
+test("switches to a restored cluster although a minority of the old one still responds", async () => {
   const [left, restored, lost] = [await member(1, 5_000), await member(2, 4_000), await member(1)];
   const urls = [left.url, restored.url, lost.url];
-  const cluster = new Cluster({ endpoints: urls, open, onStranger: () => undefined });
+  const cluster = new Cluster({ endpoints: urls, open, onClusterMismatch: () => undefined });
   const [toLeft, toRestored] = [await open(left.url), await open(restored.url)];
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await cluster.check(toLeft);
@@ -300,7 +303,7 @@ test("what is left of a cluster that has lost most members keeps nobody from the
 
   clock.mockReturnValue(50_000);
   await cluster.check(toLeft);
-  cluster.used(); // the client that has found it of no use says so
+  cluster.markUsed(); // as the client does when a call fails
   await expect(cluster.check(toRestored)).rejects.toThrow("belongs to another cluster");
   clock.mockReturnValue(61_000);
   await expect(cluster.check(toRestored)).resolves.toBeUndefined();
@@ -308,14 +311,14 @@ test("what is left of a cluster that has lost most members keeps nobody from the
   for (const connection of [toLeft, toRestored]) connection.close();
 });
 
-test("nor does it keep a client that begins then", async () => {
+test("a new client prefers a restored cluster over a leaderless minority", async () => {
   const [left, restored] = [await member(1, 5_000), await member(2, 10)];
   left.fake.hasLeader = false;
 
   expect(await connect(left, restored).clusterSeen()).toBe(2);
 });
 
-test("behind a balancer that leads to a stranger the next attempt finds the cluster again", async () => {
+test("reconnects to the cluster if a load balancer routes to a foreign member", async () => {
   const balancer = await member(1);
   const { clusterSeen } = connect(balancer);
   await clusterSeen();
@@ -331,9 +334,9 @@ test("behind a balancer that leads to a stranger the next attempt finds the clus
   expect(await seen).toBe(1);
 });
 
-test("the only etcd that there is is taken soon after it was restored", async () => {
+test("accepts a restored cluster after a short grace period if there is one endpoint", async () => {
   const only = await member(1);
-  const cluster = new Cluster({ endpoints: [only.url], open, onStranger: () => undefined });
+  const cluster = new Cluster({ endpoints: [only.url], open, onClusterMismatch: () => undefined });
   const connection = await open(only.url);
   const clock = vi.spyOn(performance, "now").mockReturnValue(0);
   await cluster.check(connection);
@@ -342,6 +345,6 @@ test("the only etcd that there is is taken soon after it was restored", async ()
   clock.mockReturnValue(11_000);
   await expect(cluster.check(connection)).resolves.toBeUndefined();
 
-  expect(cluster.replacedCount).toBe(1); // who has read the old one has to read again
+  expect(cluster.replacedCount).toBe(1); // the mirror must be reloaded
   connection.close();
 });

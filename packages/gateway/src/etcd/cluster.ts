@@ -1,90 +1,87 @@
-// Which cluster the endpoints belong to. Where a machine was installed anew an empty etcd may answer, and whoever takes it
-// for the cluster finds no keys and writes where nobody looks.
+// Pins the client to one etcd cluster. A reinstalled machine may run an empty etcd at a known endpoint. A
+// gateway that used it would serve no keys and accept writes that the real cluster never sees.
 
 import type { Connection } from "./connection.ts";
 import { RpcError, RpcStatus } from "./errors.ts";
-import { decodeOrigin, encodeWatch, NO_ORIGIN, type Origin } from "./messages.ts";
+import { decodeIdentity, encodeWatch, NO_IDENTITY, type MemberIdentity } from "./messages.ts";
 
-const ANSWER_TIMEOUT_MS = 3_000;
+const PROBE_TIMEOUT_MS = 3_000;
 
-/** For so long another cluster is not taken while none of the known one answers. */
-const PATIENCE_MS = 60_000;
-
-/**
- * The same where there is one endpoint: behind its name may be a balancer, which gives another member at the next attempt.
- * Most often it is one etcd, and whoever has restored that waits for its keys.
- */
-const PATIENCE_WITH_ONE_MS = 10_000;
+/** How long the known cluster must be unavailable before another one is accepted. */
+const CLUSTER_CHANGE_GRACE_MS = 60_000;
 
 /**
- * So many writes soon come together in an etcd that was just installed: somebody tries it out, and gateways that begin there
- * enter themselves.
+ * The grace period with a single endpoint. It may be a load balancer that picks another member on the next
+ * attempt, but usually it is one etcd whose operator is waiting after a restore.
  */
-const TRIED_OUT_REVISION = 100;
+const SINGLE_ENDPOINT_GRACE_MS = 10_000;
 
-/** Programs that only speak like etcd may tell no cluster: they are taken as they come. */
-const UNKNOWN = NO_ORIGIN.clusterId;
+/** A fresh install can reach this revision through test writes and gateway registrations alone. */
+const FRESH_CLUSTER_REVISION_MAX = 100;
+
+/** etcd-compatible servers may report no cluster ID. They are always accepted. */
+const UNKNOWN = NO_IDENTITY.clusterId;
 
 export interface ClusterDeps {
   readonly endpoints: readonly string[];
   /** @throws {RpcError} */
   readonly open: (endpoint: string) => Promise<Connection>;
-  /** Told once for each endpoint that belongs to another cluster. */
-  readonly onStranger: (endpoint: string) => void;
+  /** Called once for each endpoint that belongs to another cluster. */
+  readonly onClusterMismatch: (endpoint: string) => void;
 }
 
-/** Knows one cluster, and keeps to it. */
+/** Remembers the cluster's identity and rejects endpoints of other clusters. */
 export class Cluster {
-  /** How often another cluster has taken the place of the one that was known. */
+  /** How many times another cluster has replaced the known one. */
   replacedCount = 0;
   readonly #deps: ClusterDeps;
   readonly #endpoints: ReadonlySet<string>;
   #id = UNKNOWN;
-  /** Somebody was found, also one who tells no cluster. */
+  /** Whether any endpoint has responded, even without a cluster ID. */
   #isFound = false;
   #usedAtMs = 0;
-  /** Whether the member that was asked last had a leader, and until when one had. */
+  /** Whether the last member contacted had a leader, and when a member last had one. */
   #hasLeader = true;
-  #ledAtMs = 0;
-  /** What the endpoints told that belong elsewhere, since one of this cluster has answered. */
-  readonly #strangers = new Map<string, Origin>();
-  readonly #told = new Set<string>();
+  #hadLeaderAtMs = 0;
+  /** The identities of the foreign endpoints seen since a member of this cluster last responded. */
+  readonly #foreignEndpoints = new Map<string, MemberIdentity>();
+  readonly #reported = new Set<string>();
 
   constructor(deps: ClusterDeps) {
     this.#deps = deps;
     this.#endpoints = new Set(deps.endpoints);
   }
 
-  /** One of its members has been of use until now. */
-  used(): void {
+  /** Records that a member of the cluster was in use until now. */
+  markUsed(): void {
     this.#usedAtMs = performance.now();
-    if (this.#hasLeader) this.#ledAtMs = this.#usedAtMs;
+    if (this.#hasLeader) this.#hadLeaderAtMs = this.#usedAtMs;
   }
 
-  /** A member has done what none does without a leader: it may have got one since it was asked. */
-  led(): void {
+  /** Records a response that required a leader. The member may have gained one since it was probed. */
+  markHasLeader(): void {
     this.#hasLeader = true;
   }
 
   /**
-   * Before the first connection: the cluster of most members is the one that is meant. Among as many it is the one that works and
-   * has keys, and then the one that has done more. One that does not answer is not waited for when it makes no difference.
+   * Selects the cluster before the first connection. The cluster with the most members wins. Ties go to one
+   * with a leader and data, then to the higher revision. Returns early once a majority agrees.
    */
   async find(): Promise<void> {
     if (this.#isFound || this.#endpoints.size === 1) return;
-    const answers: Origin[] = [];
+    const responses: MemberIdentity[] = [];
     await new Promise<void>((resolve) => {
-      const asked = [...this.#endpoints].map(async (endpoint) => {
-        const origin = await this.#ask(endpoint);
-        if (origin === null) return;
-        answers.push(origin);
-        if (2 * memberCount(answers, origin.clusterId) > this.#endpoints.size) resolve();
+      const probes = [...this.#endpoints].map(async (endpoint) => {
+        const identity = await this.#probe(endpoint);
+        if (identity === null) return;
+        responses.push(identity);
+        if (2 * memberCount(responses, identity.clusterId) > this.#endpoints.size) resolve();
       });
-      void Promise.all(asked).then(() => resolve());
+      void Promise.all(probes).then(() => resolve());
     });
-    const [best] = answers.toSorted(
+    const [best] = responses.toSorted(
       (a, b) =>
-        memberCount(answers, b.clusterId) - memberCount(answers, a.clusterId) ||
+        memberCount(responses, b.clusterId) - memberCount(responses, a.clusterId) ||
         Number(isInUse(b)) - Number(isInUse(a)) ||
         b.revision - a.revision,
     );
@@ -92,55 +89,59 @@ export class Cluster {
       this.#id = best.clusterId;
       this.#isFound = true;
     }
-    this.used();
+    this.markUsed();
   }
 
   /**
-   * Another cluster is taken when most endpoints belong to it, as after a restore, or when nothing else has answered for long.
-   * What is left of a cluster that has lost most members goes on answering beside the one that was restored: it counts as long
-   * as it has a leader, unless the other one has hardly been written to.
+   * Verifies that a connection leads to the known cluster. Another cluster is accepted if most endpoints
+   * belong to it, as after a restore, or if the known one has been unavailable for the grace period. A
+   * surviving minority may keep responding alongside a restored cluster. It counts as available only while it
+   * has a leader, unless the other cluster is nearly empty.
    *
-   * @throws {RpcError} when the connection leads to a stranger, or to nobody who answers.
+   * @throws {RpcError} if the endpoint belongs to another cluster or does not respond
    */
   async check(connection: Connection): Promise<void> {
-    const origin = await originOf(connection);
+    const identity = await fetchIdentity(connection);
     this.#isFound = true;
-    if (origin.clusterId === UNKNOWN) return;
+    if (identity.clusterId === UNKNOWN) return;
     const { endpoint } = connection;
-    if (this.#id !== UNKNOWN && this.#id !== origin.clusterId) {
-      this.#strangers.set(endpoint, origin);
-      if (!this.#hasReplaced(origin)) {
-        if (!this.#told.has(endpoint)) this.#deps.onStranger(endpoint);
-        this.#told.add(endpoint);
+    if (this.#id !== UNKNOWN && this.#id !== identity.clusterId) {
+      this.#foreignEndpoints.set(endpoint, identity);
+      if (!this.#hasReplaced(identity)) {
+        if (!this.#reported.has(endpoint)) this.#deps.onClusterMismatch(endpoint);
+        this.#reported.add(endpoint);
         const message = `etcd at ${endpoint} belongs to another cluster`;
         throw new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true });
       }
+      this.replacedCount++;
     }
-    if (this.#id !== UNKNOWN && this.#id !== origin.clusterId) this.replacedCount++;
-    this.#id = origin.clusterId;
-    this.#strangers.clear();
-    this.#told.delete(endpoint);
-    this.#hasLeader = origin.hasLeader;
-    this.used();
+    this.#id = identity.clusterId;
+    this.#foreignEndpoints.clear();
+    this.#reported.delete(endpoint);
+    this.#hasLeader = identity.hasLeader;
+    this.markUsed();
   }
 
-  #hasReplaced(stranger: Origin): boolean {
+  #hasReplaced(foreign: MemberIdentity): boolean {
     const { size } = this.#endpoints;
-    if (size > 1 && 2 * memberCount([...this.#strangers.values()], stranger.clusterId) > size) return true;
-    const isRestored = stranger.hasLeader && stranger.revision > TRIED_OUT_REVISION;
-    const knownUntilMs = isRestored ? this.#ledAtMs : this.#usedAtMs;
-    return performance.now() - knownUntilMs >= (size === 1 ? PATIENCE_WITH_ONE_MS : PATIENCE_MS);
+    if (size > 1 && 2 * memberCount([...this.#foreignEndpoints.values()], foreign.clusterId) > size)
+      return true;
+    const isRestored = foreign.hasLeader && foreign.revision > FRESH_CLUSTER_REVISION_MAX;
+    const knownUntilMs = isRestored ? this.#hadLeaderAtMs : this.#usedAtMs;
+    return (
+      performance.now() - knownUntilMs >= (size === 1 ? SINGLE_ENDPOINT_GRACE_MS : CLUSTER_CHANGE_GRACE_MS)
+    );
   }
 
-  /** null: it does not answer, or does not say where it belongs. */
-  async #ask(endpoint: string): Promise<Origin | null> {
+  /** Returns an endpoint's identity, or null if it does not respond or reports no cluster ID. */
+  async #probe(endpoint: string): Promise<MemberIdentity | null> {
     let connection: Connection | null = null;
     try {
       connection = await this.#deps.open(endpoint);
-      const origin = await originOf(connection);
-      return origin.clusterId === UNKNOWN ? null : origin;
+      const identity = await fetchIdentity(connection);
+      return identity.clusterId === UNKNOWN ? null : identity;
     } catch (error) {
-      if (error instanceof RpcError) return null; // the reason is told by who tries to use it
+      if (error instanceof RpcError) return null; // reported when the client tries this endpoint
       throw error;
     } finally {
       connection?.close();
@@ -149,45 +150,45 @@ export class Cluster {
 }
 
 /**
- * How many members of a cluster have answered. Each etcd that was started alone with default settings tells the same cluster,
- * and the same member: several of them are no cluster of several.
+ * Counts the distinct members of a cluster that responded. Standalone etcds with default settings share both
+ * cluster and member ID, so they count as one.
  */
-function memberCount(answers: readonly Origin[], id: bigint): number {
-  return new Set(answers.filter(({ clusterId }) => clusterId === id).map(({ memberId }) => memberId)).size;
+function memberCount(responses: readonly MemberIdentity[], id: bigint): number {
+  return new Set(responses.filter(({ clusterId }) => clusterId === id).map(({ memberId }) => memberId)).size;
 }
 
-/** Not an etcd that was just installed, nor what is left of a cluster. */
-function isInUse({ hasLeader, revision }: Origin): boolean {
+/** Reports whether a cluster is neither a fresh install nor a leaderless minority. */
+function isInUse({ hasLeader, revision }: MemberIdentity): boolean {
   return hasLeader && revision > 1;
 }
 
 /**
- * Asked by a watch: one that is refused for want of a user tells as much. What is made to ask for it, the status, newer releases of
- * etcd tell only to users, some only to root.
+ * Reads a member's identity from the header of a watch response, which etcd sends even if it rejects the
+ * watch. Newer releases restrict the Status RPC to authenticated users, and some to root.
  *
- * @throws {RpcError} when there is no answer.
+ * @throws {RpcError} if the member does not respond
  */
-async function originOf(connection: Connection): Promise<Origin> {
+async function fetchIdentity(connection: Connection): Promise<MemberIdentity> {
   try {
-    return await firstAnswer(connection, true);
+    return await firstResponse(connection, true);
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
-    if (error.message.includes("no leader")) return firstAnswer(connection, false);
-    if (error.isOfEndpoint) throw error;
-    return NO_ORIGIN; // it has no such call
+    if (error.message.includes("no leader")) return firstResponse(connection, false);
+    if (error.isEndpointError) throw error;
+    return NO_IDENTITY; // Watch is not implemented
   }
 }
 
-async function firstAnswer(connection: Connection, needsLeader: boolean): Promise<Origin> {
-  const over = new AbortController();
-  const timer = setTimeout(() => over.abort(), ANSWER_TIMEOUT_MS);
+async function firstResponse(connection: Connection, needsLeader: boolean): Promise<MemberIdentity> {
+  const abort = new AbortController();
+  const timer = setTimeout(() => abort.abort(), PROBE_TIMEOUT_MS);
   const method = "/etcdserverpb.Watch/Watch";
   const frame = encodeWatch({ key: Buffer.of(0), end: null }, 0);
   try {
-    for await (const [answer] of connection.stream(method, frame, "", over.signal, { needsLeader }))
-      if (answer !== undefined) return { ...decodeOrigin(answer), hasLeader: needsLeader };
+    for await (const [response] of connection.stream(method, frame, "", abort.signal, { needsLeader }))
+      if (response !== undefined) return { ...decodeIdentity(response), hasLeader: needsLeader };
   } finally {
     clearTimeout(timer);
   }
-  throw new RpcError(RpcStatus.DeadlineExceeded, "etcd has not answered in time");
+  throw new RpcError(RpcStatus.DeadlineExceeded, "etcd request timed out");
 }

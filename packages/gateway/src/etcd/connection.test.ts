@@ -17,7 +17,7 @@ async function listen(server: Http2Server): Promise<number> {
 test.each([
   ["100% of the backends are gone", "100% of the backends are gone"],
   ["etcdserver: caf%C3%A9", "etcdserver: caf\u00e9"],
-])("a refusal that says %j ends the call, and nothing else", async (sent, expected) => {
+])("decodes the error message %j", async (sent, expected) => {
   const server = createServer();
   server.on("stream", (stream) =>
     stream.respond({ ":status": 200, "grpc-status": "2", "grpc-message": sent }, { endStream: true }),
@@ -30,7 +30,7 @@ test.each([
   server.close();
 });
 
-/** The failure of a call that is answered with this head and this body. */
+/** Returns the error of a call that gets these response headers and body. */
 async function failureOf(head: Readonly<Record<string, string | number>>, body = ""): Promise<unknown> {
   const server = createServer();
   server.on("stream", (stream) => {
@@ -47,58 +47,58 @@ async function failureOf(head: Readonly<Record<string, string | number>>, body =
 
 test.each([
   ["mvcc: required revision has been compacted", "isCompacted"],
-  ["mvcc: required revision is a future revision", "isOfFuture"],
+  ["mvcc: required revision is a future revision", "isFutureRevision"],
   ["mvcc: database space exceeded", "isNoSpace"],
-  ["invalid auth token", "isTokenRefused"],
-  ["user name is empty", "isTokenRefused"],
-  ["permission denied", "isOfUser"],
-  ["no leader", "isOfEndpoint"],
-  ["request timed out", "isOfEndpoint"],
-])("%j is understood where etcd's own proxy has dropped its status", async (words, meaning) => {
+  ["invalid auth token", "isTokenRejected"],
+  ["user name is empty", "isTokenRejected"],
+  ["permission denied", "isAuthError"],
+  ["no leader", "isEndpointError"],
+  ["request timed out", "isEndpointError"],
+])("classifies %j if etcd grpc-proxy has dropped its status", async (words, property) => {
   const head = { ":status": 200, "grpc-status": "2", "grpc-message": `etcdserver: ${words}` };
 
-  expect(await failureOf(head)).toHaveProperty(meaning, true);
+  expect(await failureOf(head)).toHaveProperty(property, true);
 });
 
-test("the page of a proxy that has no etcd is told by its status", async () => {
+test("reports the HTTP status of a proxy's error page", async () => {
   expect(await failureOf({ ":status": 502 }, "<html>Bad Gateway</html>")).toMatchObject({
-    message: "no etcd has answered, but something else with HTTP status 502",
-    isOfEndpoint: true,
+    message: "received a non-gRPC response with HTTP status 502",
+    isEndpointError: true,
     isWithoutEffect: false,
   });
 });
 
-test("a request that is too large for a proxy is no reason to leave it", async () => {
+test("does not fail over if a proxy rejects an oversized request", async () => {
   expect(await failureOf({ ":status": 413 }, "<html>")).toMatchObject({
     message: expect.stringContaining("too large"),
-    isOfEndpoint: false,
+    isEndpointError: false,
   });
 });
 
-test("a name that no name server answers for is given up", async () => {
+test("times out a custom DNS lookup that never returns", async () => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-  const { promise: asked, resolve } = Promise.withResolvers<void>();
+  const { promise: requested, resolve } = Promise.withResolvers<void>();
   const opened = Connection.open("http://etcd.example", null, { lookup: () => resolve(), doubt: () => {} });
-  await asked;
+  await requested;
 
   vi.advanceTimersByTime(6_000);
   vi.useRealTimers();
 
-  await expect(opened).rejects.toThrow("no answer of the DNS within 6 s");
+  await expect(opened).rejects.toThrow("no DNS response within 6 s");
 });
 
-test("the system is waited for, however long it takes to find a name", async () => {
+test("sets no timeout on the system's DNS lookup", async () => {
   const server = createServer();
   const port = await listen(server);
-  const { promise: asked, resolve } = Promise.withResolvers<(...answer: unknown[]) => void>();
+  const { promise: requested, resolve } = Promise.withResolvers<(...response: unknown[]) => void>();
   using _ = vi.spyOn(dns, "lookup").mockImplementation((...words: unknown[]) => resolve(words[2] as never));
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   const opened = Connection.open(`http://etcd.example:${port}`, null);
-  const answer = await asked;
+  const response = await requested;
 
   vi.advanceTimersByTime(10_000);
   vi.useRealTimers();
-  answer(null, [{ address: "127.0.0.1", family: 4 }]);
+  response(null, [{ address: "127.0.0.1", family: 4 }]);
 
   const connection = await opened;
   expect(connection.isUsable).toBe(true);
@@ -106,26 +106,26 @@ test("the system is waited for, however long it takes to find a name", async () 
   server.close();
 });
 
-test("the time that a name takes to be looked up does not count against etcd", async () => {
+test("excludes DNS lookup time from the connect timeout", async () => {
   const server = createServer();
   const port = await listen(server);
-  const doubted: string[] = [];
+  const invalidated: string[] = [];
   const hosts: EtcdHosts = {
-    lookup: (_name, _options, answer) =>
-      setTimeout(answer, 3_200, null, [{ address: "127.0.0.1", family: 4 }]),
-    doubt: (name) => doubted.push(name),
+    lookup: (_name, _options, response) =>
+      setTimeout(response, 3_200, null, [{ address: "127.0.0.1", family: 4 }]),
+    doubt: (name) => invalidated.push(name),
   };
 
   const connection = await Connection.open(`http://etcd.example:${port}`, null, hosts);
 
-  expect(doubted).toStrictEqual([]);
+  expect(invalidated).toStrictEqual([]);
   connection.close();
   await connection.closed;
-  expect(doubted).toStrictEqual(["etcd.example"]); // it may have moved
+  expect(invalidated).toStrictEqual(["etcd.example"]); // its address may have changed
   server.close();
 });
 
-test("a call on a connection that has ended has had no effect", async () => {
+test("a call on a closed connection has no effect", async () => {
   const server = createServer();
   const connection = await Connection.open(`http://127.0.0.1:${await listen(server)}`, null);
   connection.close();
@@ -138,7 +138,7 @@ test("a call on a connection that has ended has had no effect", async () => {
   server.close();
 });
 
-/** Whether the system itself looks after the one connection to a local port: a timer `02` in /proc/net/tcp. */
+/** Reports whether the connection to a local port has a TCP keepalive timer (`02` in /proc/net/tcp). */
 async function isProbed(port: number): Promise<boolean> {
   const remote = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
   const rows = (await readFile("/proc/net/tcp", "utf8")).split("\n").map((line) => line.trim().split(/\s+/));
@@ -146,7 +146,7 @@ async function isProbed(port: number): Promise<boolean> {
 }
 
 test.skipIf(process.platform !== "linux")(
-  "a watch on a connection that takes no new calls is not left alone: its partner may be gone without a word",
+  "uses TCP keepalive to detect a dead peer after GOAWAY",
   async () => {
     const server = createServer();
     const opened = Promise.withResolvers<ServerHttp2Stream>();
@@ -157,22 +157,22 @@ test.skipIf(process.platform !== "linux")(
     });
     const port = await listen(server);
     const connection = await Connection.open(`http://127.0.0.1:${port}`, null);
-    const over = new AbortController();
-    const watch = connection.stream("/x", Buffer.alloc(5), "", over.signal).next();
+    const abort = new AbortController();
+    const watch = connection.stream("/x", Buffer.alloc(5), "", abort.signal).next();
 
     (await opened.promise).session?.goaway();
     await connection.closed;
 
     expect(connection.isUsable).toBe(false);
     await vi.waitFor(async () => expect(await isProbed(port)).toBe(true));
-    over.abort();
+    abort.abort();
     expect((await watch).done).toBe(true);
     connection.close();
     server.close();
   },
 );
 
-test("an etcd that is far away has time to answer at one address of several", async () => {
+test("allows a distant etcd enough time at each of several addresses", async () => {
   const server = createServer();
   const port = await listen(server);
   using connect = vi.spyOn(net, "connect");

@@ -1,5 +1,5 @@
-// One connection to one member of etcd: gRPC on HTTP/2. It does not mend itself; who uses it opens another one.
-// Hot path.
+// A gRPC connection over HTTP/2 to one etcd member. It does not reconnect; `EtcdClient` opens a new one. Hot
+// path.
 
 import dns from "node:dns";
 import { connect, constants } from "node:http2";
@@ -11,57 +11,60 @@ import type {
 } from "node:http2";
 import type { LookupFunction } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { originalStatus, RpcError, RpcStatus } from "./errors.ts";
-import { checkIdentity } from "./identity.ts";
+import { RpcError, rpcErrorOf, RpcStatus } from "./errors.ts";
+import { checkServerIdentity } from "./tls-identity.ts";
 import { FrameReader } from "./wire.ts";
 
-/** What is trusted and shown when an endpoint is https. */
+/** The CA and client certificate for https endpoints. */
 export type EtcdTls = Pick<SecureContextOptions, "ca" | "cert" | "key" | "minVersion">;
 
-/** Where the names of endpoints lead. */
+/** A caching resolver for the host names of endpoints. */
 export interface EtcdHosts {
-  /** As `dns.lookup`. It is waited for 6 s, and should keep an answer that comes later for the next attempt. */
+  /** Same as `dns.lookup`. The caller waits 6 s, so a later result should be cached for the next attempt. */
   readonly lookup: LookupFunction;
-  /** Told of a name at whose addresses nobody was reached. */
+  /** Called if connecting to a host failed, which means that its cached addresses may be stale. */
   doubt(hostname: string): void;
 }
 
-const ASKED_EACH_TIME: EtcdHosts = {
+const UNCACHED_HOSTS: EtcdHosts = {
   lookup: (hostname, options, callback) => dns.lookup(hostname, options, callback),
   doubt: () => {},
 };
 
-/** While the first of two name servers is silent a look-up takes 5 s. When all are, other endpoints wait for this. */
+/**
+ * A lookup takes 5 s if the first of two name servers is down. If all are down, this delays failover to the
+ * next endpoint.
+ */
 const LOOKUP_TIMEOUT_MS = 6_000;
 
-/** From when the address is known. */
+/** Starts once the address is resolved. */
 const CONNECT_TIMEOUT_MS = 3_000;
 
 /**
- * For one address of a name that has several. Node gives each but the last one half a second or less, and does not come back:
- * an etcd farther away would never be reached. Four of them get their turn like this.
+ * The timeout per address if a name has several. By default Node allows each but the last at most 500 ms and
+ * never retries it, so a distant etcd would be unreachable. This leaves time for four addresses.
  */
 const DIALING = { autoSelectFamilyAttemptTimeout: CONNECT_TIMEOUT_MS / 4 };
 
-// etcd ends connections that ask more often than every 5 s, and after 40 s one on which nothing else happens.
+// etcd closes connections that ping more often than every 5 s, and closes an otherwise idle one after 40 s of
+// such pings.
 const PING_INTERVAL_MS = 10_000;
 const PING_TIMEOUT_MS = 5_000;
 
-/** What one session may hold, in megabytes: Node's default of 10 ends a session under load. */
+/** The session memory limit in megabytes. Node's default of 10 kills a session under load. */
 const SESSION_MEMORY_MB = 512;
 
-/** What etcd may send before it is read: a range or a watch of many keys comes in large pieces. */
+/** The flow-control window. Range and watch responses can be large. */
 const WINDOW_BYTES = 8 * 1024 * 1024;
 
 const STATUS_UNREADABLE = "etcd sent no status";
 
-/** An open connection. */
+/** An open connection to one endpoint. */
 export class Connection {
   readonly endpoint: string;
-  /** Resolves when it can be used no more. */
+  /** Resolves when the connection accepts no more calls. */
   readonly closed: Promise<void>;
   readonly #session: ClientHttp2Session;
-  readonly #pings: NodeJS.Timeout;
 
   private constructor(endpoint: string, session: ClientHttp2Session) {
     this.endpoint = endpoint;
@@ -70,32 +73,31 @@ export class Connection {
       session.once("close", resolve);
       session.once("goaway", () => resolve());
     });
-    this.#pings = setInterval(() => this.#ping(), PING_INTERVAL_MS);
-    this.#pings.unref();
-    session.once("close", () => clearInterval(this.#pings));
+    const pings = setInterval(() => this.#ping(), PING_INTERVAL_MS).unref();
+    session.once("close", () => clearInterval(pings));
   }
 
-  /** @throws {RpcError} `Unavailable`, without effect. */
-  static open(
-    endpoint: string,
-    tls: EtcdTls | null,
-    hosts: EtcdHosts = ASKED_EACH_TIME,
-  ): Promise<Connection> {
+  /**
+   * Connects to an endpoint.
+   *
+   * @throws {RpcError} `Unavailable`, with `isWithoutEffect` set
+   */
+  static open(endpoint: string, tls: EtcdTls | null, hosts: EtcdHosts = UNCACHED_HOSTS): Promise<Connection> {
     return new Promise((resolve, reject) => {
       let hasFailed = false;
       let timer: NodeJS.Timeout | undefined;
-      const allow = (limitMs: number, lack: string): void => {
+      const setDeadline = (limitMs: number, failure: string): void => {
         clearTimeout(timer);
-        timer = setTimeout(() => fail(new Error(`${lack} within ${limitMs / 1_000} s`)), limitMs);
+        timer = setTimeout(() => fail(new Error(`${failure} within ${limitMs / 1_000} s`)), limitMs);
       };
-      allow(CONNECT_TIMEOUT_MS, "no connection");
+      setDeadline(CONNECT_TIMEOUT_MS, "no connection");
       const lookup: LookupFunction = (hostname, options, callback) => {
-        // Where nobody keeps a late answer the next attempt would fare no better; the system has a limit of its own.
-        if (hosts === ASKED_EACH_TIME) clearTimeout(timer);
-        else allow(LOOKUP_TIMEOUT_MS, "no answer of the DNS");
-        hosts.lookup(hostname, options, (...answer) => {
-          if (!hasFailed) allow(CONNECT_TIMEOUT_MS, "no connection");
-          callback(...answer);
+        // Without a cache, a retry would time out again. The system resolver has its own timeout.
+        if (hosts === UNCACHED_HOSTS) clearTimeout(timer);
+        else setDeadline(LOOKUP_TIMEOUT_MS, "no DNS response");
+        hosts.lookup(hostname, options, (...response) => {
+          if (!hasFailed) setDeadline(CONNECT_TIMEOUT_MS, "no connection");
+          callback(...response);
         });
       };
       let session: ClientHttp2Session;
@@ -103,13 +105,13 @@ export class Connection {
         session = connect(endpoint, {
           ...tls,
           ...DIALING,
-          checkServerIdentity: checkIdentity,
+          checkServerIdentity,
           lookup,
           maxSessionMemory: SESSION_MEMORY_MB,
           settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
         });
       } catch (error) {
-        clearTimeout(timer); // the URL or a certificate cannot be used
+        clearTimeout(timer); // invalid URL or certificate
         throw error;
       }
       const fail = (error: Error): void => {
@@ -121,18 +123,19 @@ export class Connection {
         reject(new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true, cause: error }));
       };
       session.once("error", fail);
-      // In TLS 1.3 a certificate is refused after that, and of this the session itself tells nothing.
+      // In TLS 1.3 the server rejects a client certificate after the handshake, and only the socket reports
+      // it.
       session.once("connect", (_session, socket) => {
         socket.once("error", fail);
-        // A proxy or a member that is about to stop may keep a watch, and takes no pings any more.
+        // A proxy or a member that is shutting down may keep a watch open but no longer accept pings.
         socket.setKeepAlive(true, PING_INTERVAL_MS);
       });
-      session.once("close", () => fail(new Error("the connection was closed"))); // no effect after any of the others
-      // Not when the port answers: behind it may be a proxy whose etcd is away.
+      session.once("close", () => fail(new Error("the connection was closed"))); // no-op once settled
+      // Wait for HTTP/2 settings, because a TCP proxy accepts connections even if its etcd is down.
       session.once("remoteSettings", () => {
         clearTimeout(timer);
         session.off("error", fail);
-        session.on("error", () => {}); // each call on it fails by itself, and "close" follows
+        session.on("error", () => {}); // each call fails separately, and "close" follows
         session.setLocalWindowSize(WINDOW_BYTES);
         resolve(new Connection(endpoint, session));
       });
@@ -144,7 +147,7 @@ export class Connection {
   }
 
   /**
-   * Sends one message and waits for the one that answers it.
+   * Makes a unary call.
    *
    * @throws {RpcError}
    */
@@ -152,7 +155,7 @@ export class Connection {
     return new Promise((resolve, reject) => {
       const stream = this.#start(method, token, timeoutMs);
       const frames = new FrameReader();
-      let answer: Buffer | null = null;
+      let response: Buffer | null = null;
       let status: IncomingHttpHeaders | null = null;
       let failure: Error | null = null;
       stream.on("response", (headers) => {
@@ -161,9 +164,9 @@ export class Connection {
       stream.on("trailers", (headers) => {
         status = headers;
       });
-      stream.on("data", (piece: Buffer) => {
+      stream.on("data", (chunk: Buffer) => {
         try {
-          answer = frames.push(piece)[0] ?? answer;
+          response = frames.push(chunk)[0] ?? response;
         } catch (error) {
           stream.destroy(error instanceof Error ? error : new Error(String(error)));
         }
@@ -172,23 +175,23 @@ export class Connection {
         failure = error;
       });
       stream.setTimeout(timeoutMs, () => {
-        failure = new RpcError(RpcStatus.DeadlineExceeded, "etcd has not answered in time");
+        failure = new RpcError(RpcStatus.DeadlineExceeded, "etcd request timed out");
         stream.close(constants.NGHTTP2_CANCEL);
       });
       stream.on("close", () => {
         const error = errorIn(status, failure, stream.rstCode);
         if (error !== null) reject(error);
-        else if (answer === null) reject(new RpcError(RpcStatus.Unknown, "etcd sent an empty answer"));
-        else resolve(answer);
+        else if (response === null) reject(new RpcError(RpcStatus.Unknown, "etcd sent an empty response"));
+        else resolve(response);
       });
       stream.end(frame);
     });
   }
 
   /**
-   * Sends one message and gives what comes back until the signal ends it.
+   * Sends one message and yields the responses until `signal` aborts.
    *
-   * @throws {RpcError} when it ends otherwise.
+   * @throws {RpcError} if the stream ends for any other reason
    */
   async *stream(
     method: string,
@@ -209,12 +212,12 @@ export class Connection {
     stream.on("trailers", (headers) => {
       status = headers;
     });
-    stream.write(frame); // without an end: for etcd that would be the end of the watch
+    stream.write(frame); // not end(), because etcd would close the watch
     try {
-      for await (const piece of stream) {
+      for await (const chunk of stream) {
         onBytes?.();
         // oxlint-disable-next-line no-unsafe-type-assertion -- a stream without an encoding gives buffers
-        const messages = frames.push(piece as Buffer);
+        const messages = frames.push(chunk as Buffer);
         if (messages.length > 0) yield messages;
       }
     } catch (error) {
@@ -226,7 +229,7 @@ export class Connection {
     if (signal.aborted) return;
     throw (
       errorIn(status, failure, stream.rstCode) ??
-      new RpcError(RpcStatus.Unavailable, "etcd has ended the stream")
+      new RpcError(RpcStatus.Unavailable, "etcd closed the stream")
     );
   }
 
@@ -241,7 +244,7 @@ export class Connection {
       "content-type": "application/grpc",
       te: "trailers",
     };
-    // A member without a leader says so at once, instead of letting callers wait.
+    // Makes a member without a leader fail the call immediately instead of blocking.
     if (needsLeader) headers["hasleader"] = "true";
     if (timeoutMs !== null) headers["grpc-timeout"] = `${timeoutMs}m`;
     if (token !== "") headers["token"] = token;
@@ -249,7 +252,8 @@ export class Connection {
       const message = `the connection to etcd at ${this.endpoint} is closed`;
       return new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true, cause });
     };
-    // Node 26 does not throw then: it gives a stream that fails, as one does whose call may have been carried out.
+    // Node 26 does not throw on a closed session. It returns a failing stream, which would look like a call
+    // with an unknown outcome.
     if (!this.isUsable) throw ended();
     try {
       return this.#session.request(headers);
@@ -258,7 +262,10 @@ export class Connection {
     }
   }
 
-  /** A partner that is silent for long is gone, whatever TCP thinks. On a slow line its answer stands behind others. */
+  /**
+   * Closes the connection if the peer is silent. Any received bytes count, because on a slow link the ack
+   * queues after other data.
+   */
   #ping(): void {
     if (!this.isUsable) return;
     const before = this.#session.socket.bytesRead;
@@ -270,25 +277,28 @@ export class Connection {
   }
 }
 
-/** Of TLS the short form: `ssl/tls alert bad certificate`. */
+/** Returns the message, or the short reason of a TLS error, such as `ssl/tls alert bad certificate`. */
 function reasonOf(error: Error): string {
   return "reason" in error && typeof error.reason === "string" ? error.reason : error.message;
 }
 
-/** What the head of an answer says about its end; null: nothing yet. A proxy without a server sends a page instead of gRPC. */
+/**
+ * Returns the gRPC status in the response headers, or null if it follows in trailers. A proxy without a
+ * backend sends an HTTP error page instead.
+ */
 function statusIn(headers: IncomingHttpHeaders & IncomingHttpStatusHeader): IncomingHttpHeaders | null {
   if (headers["grpc-status"] !== undefined) return headers;
   if (headers[":status"] === 200) return null;
   if (headers[":status"] === 413)
     return {
       "grpc-status": String(RpcStatus.InvalidArgument),
-      "grpc-message": "request is too large for a proxy on the way",
+      "grpc-message": "request is too large for a proxy in front of etcd",
     };
-  const message = `no etcd has answered, but something else with HTTP status ${headers[":status"]}`;
+  const message = `received a non-gRPC response with HTTP status ${headers[":status"]}`;
   return { "grpc-status": String(RpcStatus.Unavailable), "grpc-message": message };
 }
 
-/** null: the call has succeeded. */
+/** Returns the error of a finished call, or null if it succeeded. */
 function errorIn(
   status: IncomingHttpHeaders | null,
   failure: Error | null,
@@ -297,27 +307,19 @@ function errorIn(
   if (status === null) {
     if (failure instanceof RpcError) return failure;
     const isWithoutEffect = resetCode === constants.NGHTTP2_REFUSED_STREAM;
-    const message = `the connection to etcd has ended: ${failure?.message ?? STATUS_UNREADABLE}`;
+    const message = `lost the connection to etcd: ${failure?.message ?? STATUS_UNREADABLE}`;
     return new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect, cause: failure ?? undefined });
   }
   const code = Number(status["grpc-status"] ?? RpcStatus.Unknown);
   if (code === RpcStatus.Ok) return null;
-  const message = unescaped(String(status["grpc-message"] ?? STATUS_UNREADABLE));
-  return new RpcError(originalStatus(code, message), message, { isWithoutEffect: isRefusedBefore(message) });
+  return rpcErrorOf(code, unescaped(String(status["grpc-message"] ?? STATUS_UNREADABLE)));
 }
 
-/** Proxies on the way to etcd may write a percent sign as it is. */
+/** Decodes `grpc-message`. Proxies may leave a percent sign unescaped. */
 function unescaped(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
     return text;
   }
-}
-
-/** What etcd says before it has begun with a request. A leader drops proposals while it hands over, as `move-leader` asks it to. */
-function isRefusedBefore(message: string): boolean {
-  return /no leader|proposal dropped|not supported for learner|invalid auth token|revision of auth store is old|too many requests/.test(
-    message,
-  );
 }

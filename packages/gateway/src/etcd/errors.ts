@@ -1,8 +1,9 @@
-// Why etcd has not done what it was asked.
+// Classifies the errors of etcd's gRPC API.
 
-/** The statuses of gRPC that mean something here. */
+/** The gRPC status codes that the gateway handles. */
 export const RpcStatus = {
   Ok: 0,
+  Canceled: 1,
   Unknown: 2,
   InvalidArgument: 3,
   DeadlineExceeded: 4,
@@ -14,28 +15,57 @@ export const RpcStatus = {
   Unauthenticated: 16,
 } as const;
 
-/** The statuses that etcd gives to what it says, as far as they mean something here. */
-const STATUS_BY_WORDS: readonly (readonly [RegExp, number])[] = [
-  [/required revision/, RpcStatus.OutOfRange],
-  [/database space exceeded|too many requests/, RpcStatus.ResourceExhausted],
-  [/invalid auth token/, RpcStatus.Unauthenticated],
-  [/revision of auth store is old|user name is empty/, RpcStatus.InvalidArgument],
-  [/permission denied/, RpcStatus.PermissionDenied],
-  [/no leader|leader changed|request timed out|server stopped|not capable|unhealthy/, RpcStatus.Unavailable],
+/** The status that each of etcd's messages stands for, if it arrives with status Unknown. */
+const STATUS_BY_MESSAGE: readonly (readonly [RegExp, number])[] = [
+  [/^etcdserver: .*required revision/, RpcStatus.OutOfRange],
+  [/^etcdserver: .*(database space exceeded|too many requests)/, RpcStatus.ResourceExhausted],
+  [/^etcdserver: invalid auth token/, RpcStatus.Unauthenticated],
+  [/^etcdserver: (revision of auth store is old|user name is empty)/, RpcStatus.InvalidArgument],
+  [/^auth: revision in header is old/, RpcStatus.InvalidArgument],
+  [/^etcdserver: permission denied/, RpcStatus.PermissionDenied],
+  [
+    /^etcdserver: (no leader|leader changed|request timed out|server stopped|unhealthy)/,
+    RpcStatus.Unavailable,
+  ],
+  [/context deadline exceeded$/, RpcStatus.DeadlineExceeded],
+  [/(context|request|watch) cancell?ed$/, RpcStatus.Unavailable],
 ];
 
-/** The status of an answer as etcd has given it: `etcd grpc-proxy` passes its words on, all with the status Unknown. */
-export function originalStatus(status: number, message: string): number {
-  if (status !== RpcStatus.Unknown || !message.startsWith("etcdserver: ")) return status;
-  return STATUS_BY_WORDS.find(([words]) => words.test(message))?.[1] ?? status;
+/** Errors that etcd returns before it applies a request. A leader drops proposals during a leadership transfer. */
+const REJECTED_BEFORE_APPLY =
+  /no leader|proposal dropped|not capable|not supported for learner|invalid auth token|revision (of auth store|in header) is old|too many requests/;
+
+/**
+ * Converts an error response to an `RpcError` whose status does not depend on etcd's version.
+ *
+ * | error                  | etcd 3.4                 | etcd 3.7           |
+ * | ---------------------- | ------------------------ | ------------------ |
+ * | deadline exceeded      | Unknown                  | DeadlineExceeded   |
+ * | request canceled       | Unknown                  | Canceled           |
+ * | not capable, learner   | Unavailable              | FailedPrecondition |
+ * | auth revision is stale | Unknown (early releases) | InvalidArgument    |
+ *
+ * `etcd grpc-proxy` forwards all of etcd's messages with status Unknown.
+ */
+export function rpcErrorOf(status: number, message: string): RpcError {
+  const isWithoutEffect = REJECTED_BEFORE_APPLY.test(message);
+  return new RpcError(normalizeStatus(status, message), message, { isWithoutEffect });
 }
 
-/** A call that failed. The message is etcd's where it has sent one. */
+function normalizeStatus(status: number, message: string): number {
+  // This client never reads the status of a call that it cancels, so Canceled comes from a server that is stopping.
+  if (status === RpcStatus.Canceled || /not capable|not supported for learner/.test(message))
+    return RpcStatus.Unavailable;
+  if (status !== RpcStatus.Unknown) return status;
+  return STATUS_BY_MESSAGE.find(([pattern]) => pattern.test(message))?.[1] ?? status;
+}
+
+/** A failed call. The message is etcd's, if it sent one. */
 export class RpcError extends Error {
   override readonly name = "RpcError";
   readonly code = "E_ETCD";
   readonly status: number;
-  /** The call has certainly changed nothing, so that it may be repeated. */
+  /** Whether the call certainly changed nothing and is therefore safe to retry. */
   readonly isWithoutEffect: boolean;
 
   constructor(
@@ -48,32 +78,35 @@ export class RpcError extends Error {
     this.isWithoutEffect = options.isWithoutEffect === true;
   }
 
-  /** The history that was asked for is no longer kept. */
+  /** The requested revision has been compacted. */
   get isCompacted(): boolean {
     return this.status === RpcStatus.OutOfRange && this.message.includes("compacted");
   }
 
-  /** Nothing has happened yet at the revision that was asked for. */
-  get isOfFuture(): boolean {
+  /** etcd has not reached the requested revision. */
+  get isFutureRevision(): boolean {
     return this.status === RpcStatus.OutOfRange && this.message.includes("future revision");
   }
 
-  /** The quota of etcd's database is used up: it takes removals, and nothing that needs room. */
+  /** The database quota is exceeded. etcd accepts deletes but no puts or lease grants. */
   get isNoSpace(): boolean {
     return this.status === RpcStatus.ResourceExhausted && this.message.includes("space exceeded");
   }
 
-  /** A token has ended, users have changed since it was given, or there is none because etcd had no users then. */
-  get isTokenRefused(): boolean {
+  /**
+   * The token has expired, predates a change of users, or is missing because authentication was disabled at
+   * login.
+   */
+  get isTokenRejected(): boolean {
     return (
       (this.status === RpcStatus.Unauthenticated && this.message.includes("token")) ||
       (this.status === RpcStatus.InvalidArgument &&
-        /revision of auth store is old|user name is empty/.test(this.message))
+        /revision (of auth store|in header) is old|user name is empty/.test(this.message))
     );
   }
 
-  /** It is the user of this gateway that is refused, or that there is none. */
-  get isOfUser(): boolean {
+  /** The gateway's credentials are missing, wrong or lack permission. */
+  get isAuthError(): boolean {
     return (
       this.status === RpcStatus.PermissionDenied ||
       this.status === RpcStatus.Unauthenticated ||
@@ -81,17 +114,23 @@ export class RpcError extends Error {
     );
   }
 
-  /** Somebody has logged in at an etcd that asks nobody. */
+  /** A login failed because authentication is disabled. */
   get isAuthOff(): boolean {
     return this.message.includes("authentication is not enabled");
   }
 
-  /** Another endpoint may do better. What a learner says of itself has a status of its own in newer releases of etcd. */
-  get isOfEndpoint(): boolean {
-    return (
-      this.status === RpcStatus.Unavailable ||
-      this.status === RpcStatus.DeadlineExceeded ||
-      this.message.includes("not supported for learner")
-    );
+  /** Another endpoint may succeed. */
+  get isEndpointError(): boolean {
+    return this.status === RpcStatus.Unavailable || this.status === RpcStatus.DeadlineExceeded;
   }
+
+  /** The same call may succeed later, without any change to the configuration. */
+  get isTransient(): boolean {
+    return this.isEndpointError || /too many requests|proposal dropped/.test(this.message);
+  }
+}
+
+/** Rethrows everything except an `RpcError`. */
+export function ignoreRpcError(error: unknown): void {
+  if (!(error instanceof RpcError)) throw error;
 }

@@ -1,15 +1,15 @@
-// The messages of etcd's v3 API that a gateway sends and reads. Field numbers are those of rpc.proto, kv.proto and
-// auth.proto; comparing ranges came with etcd 3.3, all else is older. Hot path.
+// Encodes and decodes the v3 API messages that a gateway uses. Field numbers come from etcd's rpc.proto,
+// kv.proto and auth.proto. Range compares need etcd 3.3; everything else is older. Hot path.
 
 import { Reader, Writer } from "./wire.ts";
 
-/** Where the answering member stood. */
+/** The responding member's revision and term. */
 export interface ResponseHeader {
   readonly revision: number;
   readonly raftTerm: number;
 }
 
-/** One key as etcd keeps it. `lease` 0n: none. The bytes are views of what was received. */
+/** A stored key. `lease` is 0n if it has none. The buffers are views into the response. */
 export interface KeyValue {
   readonly key: Buffer;
   readonly value: Buffer;
@@ -18,13 +18,13 @@ export interface KeyValue {
   readonly lease: bigint;
 }
 
-/** Keys from `key` on, up to and without `end`; null: one key. */
+/** The keys in [`key`, `end`), or the single key if `end` is null. */
 export interface KeyRange {
   readonly key: Uint8Array;
   readonly end: Uint8Array | null;
 }
 
-/** A read. Revision 0 is now; limit 0 is none. */
+/** A range read. Revision 0 means the current revision, and limit 0 means no limit. */
 export interface RangeRequest extends KeyRange {
   readonly revision?: number;
   readonly limit?: number;
@@ -32,7 +32,7 @@ export interface RangeRequest extends KeyRange {
   readonly countOnly?: boolean;
 }
 
-/** One demand of a transaction, on every key of a range; a key that does not exist has revision 0. */
+/** A transaction condition on every key in a range. A missing key has revision 0. */
 export type Compare = RevisionCompare | ValueCompare;
 
 interface RevisionCompare extends KeyRange {
@@ -46,12 +46,12 @@ interface ValueCompare extends KeyRange {
   readonly value: Uint8Array;
 }
 
-/** One change of a transaction; with `value` null the keys are deleted. */
+/** A put, or a delete if `value` is null. */
 export type Change =
   | { readonly key: Uint8Array; readonly value: Uint8Array; readonly lease: bigint }
   | { readonly key: Uint8Array; readonly end: Uint8Array | null; readonly value: null };
 
-/** Changes that are made if all demands are met. */
+/** A transaction that applies `changes` if all `compares` hold. */
 export interface TxnRequest {
   readonly compares: readonly Compare[];
   readonly changes: readonly Change[];
@@ -69,7 +69,7 @@ export interface TxnResponse {
   readonly succeeded: boolean;
 }
 
-/** A change that a watch tells; of a deleted key only `key` and `modRevision` mean something. */
+/** A watch event. For a delete, only `key` and `modRevision` are meaningful. */
 export interface WatchEvent {
   readonly isDelete: boolean;
   readonly kv: KeyValue;
@@ -79,24 +79,26 @@ export interface WatchResponse {
   readonly header: ResponseHeader;
   readonly created: boolean;
   readonly canceled: boolean;
-  /** Not 0: the watch was to begin before it. */
+  /** Nonzero if the watch was canceled because its start revision is below this compaction revision. */
   readonly compactRevision: number;
   readonly cancelReason: string;
+  /** More fragments of this response follow. A revision may continue in the next fragment. */
+  readonly fragment: boolean;
   readonly events: readonly WatchEvent[];
 }
 
-/** Which member has answered, and how far it was. `clusterId` 0n: it does not say. */
-export interface Origin {
+/** Identifies the responding member. `clusterId` is 0n if the server does not report one. */
+export interface MemberIdentity {
   readonly clusterId: bigint;
   readonly memberId: bigint;
-  /** Grows with each write, also over a restore; 1: nobody has written yet. */
+  /** Increases with each write and survives a restore. An empty cluster has revision 1. */
   readonly revision: number;
   readonly hasLeader: boolean;
 }
 
-export const NO_ORIGIN: Origin = { clusterId: 0n, memberId: 0n, revision: 0, hasLeader: false };
+export const NO_IDENTITY: MemberIdentity = { clusterId: 0n, memberId: 0n, revision: 0, hasLeader: false };
 
-/** Seconds until a lease ends; -1: there is none. */
+/** A lease's remaining TTL in seconds, or -1 if the lease does not exist. */
 export interface LeaseResponse {
   readonly header: ResponseHeader;
   readonly ttl: number;
@@ -115,8 +117,8 @@ export function encodeRange(request: RangeRequest): Buffer {
 }
 
 /**
- * A transaction. One that changes nothing reads a key instead, and not just from the member that is asked: otherwise
- * its demands would be compared with what may be old.
+ * Encodes a transaction. One without changes includes a linearizable read, because etcd would otherwise
+ * evaluate the compares against the member's possibly stale state.
  */
 export function encodeTxn({ compares, changes }: TxnRequest): Buffer {
   const writer = new Writer();
@@ -131,22 +133,20 @@ export function encodeTxn({ compares, changes }: TxnRequest): Buffer {
   return writer.frame();
 }
 
-/** A watch of a range. Empty answers tell from time to time that it is alive. */
-export function encodeWatch({ key, end }: KeyRange, startRevision: number): Buffer {
-  return new Writer()
-    .message(1, (create) => {
-      create.bytes(1, key);
-      if (end !== null) create.bytes(2, end);
-      create.number(3, startRevision).flag(4, true);
-    })
-    .frame();
+/** Encodes a watch of a range, with `progress_notify` and `fragment` set. */
+export function encodeWatch(range: KeyRange, startRevision: number): Buffer {
+  const writer = new Writer();
+  writer.message(1, (create) =>
+    writeKeys(create, range).number(3, startRevision).flag(4, true).flag(8, true),
+  );
+  return writer.frame();
 }
 
 export function encodeLeaseGrant(id: bigint, ttlSeconds: number): Buffer {
   return new Writer().number(1, ttlSeconds).number(2, id).frame();
 }
 
-/** What renews, revokes or asks about a lease. */
+/** Encodes a LeaseKeepAlive, LeaseRevoke or LeaseTimeToLive request. */
 export function encodeLeaseId(id: bigint): Buffer {
   return new Writer().number(1, id).frame();
 }
@@ -190,6 +190,7 @@ export function decodeWatch(message: Buffer): WatchResponse {
   let canceled = false;
   let compactRevision = 0;
   let cancelReason = "";
+  let fragment = false;
   const events: WatchEvent[] = [];
   while (reader.next()) {
     if (reader.field === 1) header = readHeader(reader.message());
@@ -197,13 +198,14 @@ export function decodeWatch(message: Buffer): WatchResponse {
     else if (reader.field === 4) canceled = reader.number() !== 0;
     else if (reader.field === 5) compactRevision = reader.number();
     else if (reader.field === 6) cancelReason = reader.text();
+    else if (reader.field === 7) fragment = reader.number() !== 0;
     else if (reader.field === 11) events.push(readEvent(reader.message()));
     else reader.skip();
   }
-  return { header, created, canceled, compactRevision, cancelReason, events };
+  return { header, created, canceled, compactRevision, cancelReason, fragment, events };
 }
 
-/** The answer to what grants, renews or asks about a lease: the same fields mean the same in each. */
+/** Decodes a LeaseGrant, LeaseKeepAlive or LeaseTimeToLive response. They share these field numbers. */
 export function decodeLease(message: Buffer): LeaseResponse {
   const reader = new Reader(message);
   let header = NO_HEADER;
@@ -226,18 +228,18 @@ export function decodeAuthenticate(message: Buffer): string {
   return token;
 }
 
-/** Of any answer: each begins with a header. */
-export function decodeOrigin(message: Buffer): Omit<Origin, "hasLeader"> {
+/** Decodes the header that every response starts with. */
+export function decodeIdentity(message: Buffer): Omit<MemberIdentity, "hasLeader"> {
   const reader = new Reader(message);
   while (reader.next()) {
-    if (reader.field === 1) return readOrigin(reader.message());
+    if (reader.field === 1) return readIdentity(reader.message());
     reader.skip();
   }
-  return NO_ORIGIN;
+  return NO_IDENTITY;
 }
 
-function readOrigin(header: Reader): Omit<Origin, "hasLeader"> {
-  let { clusterId, memberId, revision } = NO_ORIGIN;
+function readIdentity(header: Reader): Omit<MemberIdentity, "hasLeader"> {
+  let { clusterId, memberId, revision } = NO_IDENTITY;
   while (header.next()) {
     if (header.field === 1) clusterId = header.long();
     else if (header.field === 2) memberId = header.long();
@@ -249,9 +251,14 @@ function readOrigin(header: Reader): Omit<Origin, "hasLeader"> {
 
 const NO_HEADER: ResponseHeader = { revision: 0, raftTerm: 0 };
 
+/** Writes `key` and `range_end`, which are fields 1 and 2 of range, delete and watch requests. */
+function writeKeys(writer: Writer, { key, end }: KeyRange): Writer {
+  writer.bytes(1, key);
+  return end === null ? writer : writer.bytes(2, end);
+}
+
 function writeRange(writer: Writer, request: RangeRequest): void {
-  writer.bytes(1, request.key);
-  if (request.end !== null) writer.bytes(2, request.end);
+  writeKeys(writer, request);
   writer.number(3, request.limit ?? 0).number(4, request.revision ?? 0);
   writer.flag(8, request.keysOnly === true);
   writer.flag(9, request.countOnly === true);
@@ -262,20 +269,14 @@ function writeCompare(writer: Writer, compare: Compare): void {
   if (compare.target === "value") writer.bytes(COMPARE_VALUE, compare.value);
   else {
     writer.number(1, COMPARE_RESULTS[compare.result]);
-    writer.chosen(COMPARE_REVISION_FIELDS[compare.target], compare.revision);
+    writer.oneofNumber(COMPARE_REVISION_FIELDS[compare.target], compare.revision);
   }
   if (compare.end !== null) writer.bytes(COMPARE_RANGE_END, compare.end);
 }
 
 function writeChange(writer: Writer, change: Change): void {
-  if (change.value === null) {
-    writer.message(3, (remove) => {
-      remove.bytes(1, change.key);
-      if (change.end !== null) remove.bytes(2, change.end);
-    });
-    return;
-  }
-  writer.message(2, (put) => put.bytes(1, change.key).bytes(2, change.value).number(3, change.lease));
+  if (change.value === null) writer.message(3, (remove) => writeKeys(remove, change));
+  else writer.message(2, (put) => put.bytes(1, change.key).bytes(2, change.value).number(3, change.lease));
 }
 
 function readHeader(reader: Reader): ResponseHeader {

@@ -1,4 +1,4 @@
-// Whether a certificate is that of the host which was asked for.
+// Verifies that a server certificate matches the requested host.
 
 import { X509Certificate } from "node:crypto";
 import { isIPv6 } from "node:net";
@@ -6,11 +6,11 @@ import tls from "node:tls";
 import type { PeerCertificate } from "node:tls";
 
 /**
- * As `tls.checkServerIdentity`. Some releases of Node, 22.23.1 and 24.18.0 among them, take an IPv6 address for a name there,
- * and refuse each certificate for it.
+ * Wraps `tls.checkServerIdentity`. Some Node releases, including 22.23.1 and 24.18.0, treat an IPv6 address
+ * as a host name and reject every certificate for it.
  */
-export function checkIdentity(host: string, certificate: PeerCertificate): Error | undefined {
-  const refusal = tls.checkServerIdentity(host, certificate);
-  if (refusal === undefined || !isIPv6(host)) return refusal;
-  return new X509Certificate(certificate.raw).checkIP(host) === undefined ? refusal : undefined;
+export function checkServerIdentity(host: string, certificate: PeerCertificate): Error | undefined {
+  const rejection = tls.checkServerIdentity(host, certificate);
+  if (rejection === undefined || !isIPv6(host)) return rejection;
+  return new X509Certificate(certificate.raw).checkIP(host) === undefined ? rejection : undefined;
 }

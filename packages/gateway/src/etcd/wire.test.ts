@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { FrameReader, Reader, WireError, Writer } from "./wire.ts";
 
-describe("a message", () => {
-  test("is read as it was written, whatever its size", () => {
+describe("protobuf message", () => {
+  test("round-trips at any size", () => {
     const long = Buffer.alloc(300_000, "x");
     const frame = new Writer()
       .number(1, 2 ** 52 + 1)
       .number(2, (1n << 63n) + 5n)
       .message(3, (inner) => inner.bytes(1, long).message(2, () => {}))
       .flag(4, false)
-      .chosen(5, 0)
+      .oneofNumber(5, 0)
       .frame();
     const [message = Buffer.alloc(0)] = new FrameReader().push(frame);
     const reader = new Reader(message);
@@ -23,7 +23,7 @@ describe("a message", () => {
     expect([reader.next(), reader.field, reader.number(), reader.next()]).toStrictEqual([true, 5, 0, false]);
   });
 
-  test("that was cut off is an error, not a shorter message", () => {
+  test("throws if it is truncated", () => {
     const frame = new Writer().bytes(1, Buffer.from("hello")).frame();
     const [message = Buffer.alloc(0)] = new FrameReader().push(frame);
     for (let end = 1; end < message.length; end++) {
@@ -32,7 +32,7 @@ describe("a message", () => {
     }
   });
 
-  test("passes over fields that came later", () => {
+  test("skips unknown fields", () => {
     const message = Buffer.from([0x0d, 1, 2, 3, 4, 0x11, 1, 2, 3, 4, 5, 6, 7, 8, 0x1a, 1, 65, 0x20, 7]);
     const reader = new Reader(message);
     for (const field of [1, 2, 3]) {
@@ -43,7 +43,7 @@ describe("a message", () => {
   });
 });
 
-test("messages are found in pieces of any size", () => {
+test("reassembles frames from chunks of any size", () => {
   const texts = ["", "a", "b".repeat(200), "c"];
   const stream = Buffer.concat(texts.map((text) => new Writer().bytes(1, Buffer.from(text)).frame()));
   for (const size of [1, 2, 3, 7, 100, stream.length]) {

@@ -1,31 +1,32 @@
-// Protocol buffers as etcd's v3 API needs them: numbers, bytes, and messages inside of messages. Hot path.
+// The subset of protobuf and gRPC framing that etcd's v3 API needs: varints, bytes and nested messages. Hot
+// path.
 
 const VARINT = 0;
 const FIXED_64 = 1;
 const BYTES = 2;
 const FIXED_32 = 5;
 
-/** In front of each message of gRPC: one byte for compression, four for the length. */
-const FRAME_HEAD_BYTES = 5;
+/** The gRPC frame header: a compression flag and a four-byte length. */
+const FRAME_HEADER_BYTES = 5;
 
-/** The length of a message inside another one is written when it is known: always in this many bytes, which is allowed. */
+/** The length of a nested message is filled in afterwards as a fixed-width varint, which protobuf allows. */
 const NESTED_LENGTH_BYTES = 4;
 
-const FIRST_SIZE = 256;
+const INITIAL_BYTES = 256;
 const VARINT_MAX_BYTES = 10;
 
-/** Writes one message, with the head that gRPC wants before it. */
+/** Encodes one message in a gRPC frame. */
 export class Writer {
-  #buffer = Buffer.allocUnsafe(FIRST_SIZE);
-  #end = FRAME_HEAD_BYTES;
+  #buffer = Buffer.allocUnsafe(INITIAL_BYTES);
+  #end = FRAME_HEADER_BYTES;
 
-  /** A number; 0 is what is read where there is none, and so is left out. */
+  /** Writes a varint field, omitting the default value 0. */
   number(field: number, value: number | bigint): this {
-    return value === 0 || value === 0n ? this : this.chosen(field, value);
+    return value === 0 || value === 0n ? this : this.oneofNumber(field, value);
   }
 
-  /** A number of which it matters that it is there: one of several that exclude each other. */
-  chosen(field: number, value: number | bigint): this {
+  /** Writes a varint field even if it is 0, as a oneof requires. */
+  oneofNumber(field: number, value: number | bigint): this {
     this.#reserve(2 * VARINT_MAX_BYTES);
     this.#varint((field << 3) | VARINT);
     if (typeof value === "number") this.#varint(value);
@@ -46,7 +47,7 @@ export class Writer {
     return this;
   }
 
-  /** A message inside of this one, which `write` fills. An empty one counts too. */
+  /** Writes a nested message, even an empty one. `write` adds its fields. */
   message(field: number, write: (writer: this) => void): this {
     this.#reserve(VARINT_MAX_BYTES + NESTED_LENGTH_BYTES);
     this.#varint((field << 3) | BYTES);
@@ -54,19 +55,18 @@ export class Writer {
     this.#end = start;
     write(this);
     let length = this.#end - start;
-    for (let at = 1; at <= NESTED_LENGTH_BYTES; at++) {
-      this.#buffer[start - NESTED_LENGTH_BYTES + at - 1] =
-        (length & 0x7f) | (at < NESTED_LENGTH_BYTES ? 0x80 : 0);
+    for (let at = start - NESTED_LENGTH_BYTES; at < start; at++) {
+      this.#buffer[at] = (length & 0x7f) | (at < start - 1 ? 0x80 : 0);
       length >>>= 7;
     }
-    if (length > 0) throw new RangeError("a message for etcd is too long");
+    if (length > 0) throw new RangeError("nested protobuf message is too large");
     return this;
   }
 
-  /** The frame. The writer is used up. */
+  /** Returns the finished frame. The writer must not be used afterwards. */
   frame(): Buffer {
     this.#buffer[0] = 0;
-    this.#buffer.writeUInt32BE(this.#end - FRAME_HEAD_BYTES, 1);
+    this.#buffer.writeUInt32BE(this.#end - FRAME_HEADER_BYTES, 1);
     return this.#buffer.subarray(0, this.#end);
   }
 
@@ -96,15 +96,17 @@ export class Writer {
   }
 }
 
-/** What etcd sent cannot be read. */
+/** A malformed response from etcd. */
 export class WireError extends Error {
   override readonly name = "WireError";
   readonly code = "E_WIRE";
 }
 
-/** Reads one message field by field: `next` goes to the next one, then exactly one of the others takes its value. */
+/**
+ * Decodes a message field by field. After each `next`, call exactly one method that reads or skips the value.
+ */
 export class Reader {
-  /** The number of the present field. */
+  /** The current field number. */
   field = 0;
   readonly #buffer: Buffer;
   #at: number;
@@ -125,7 +127,7 @@ export class Reader {
     return true;
   }
 
-  /** A number that is never so large as to lose digits. */
+  /** Reads a varint that is known to fit in 53 bits. */
   number(): number {
     let value = 0;
     let unit = 1;
@@ -135,10 +137,10 @@ export class Reader {
       if (byte < 0x80) return value;
       unit *= 0x80;
     }
-    throw new WireError("etcd sent a number without an end");
+    throw new WireError("etcd sent an unterminated varint");
   }
 
-  /** One that may have all of its 64 bits. */
+  /** Reads a 64-bit varint. */
   long(): bigint {
     let value = 0n;
     for (let shift = 0n; shift < 70n; shift += 7n) {
@@ -146,10 +148,10 @@ export class Reader {
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) return BigInt.asUintN(64, value);
     }
-    throw new WireError("etcd sent a number without an end");
+    throw new WireError("etcd sent an unterminated varint");
   }
 
-  /** A view of the bytes that were received. */
+  /** Returns a view into the message, without copying. */
   bytes(): Buffer {
     const start = this.#skipBytes();
     return this.#buffer.subarray(start, this.#at);
@@ -165,13 +167,13 @@ export class Reader {
     return new Reader(this.#buffer, start, this.#at);
   }
 
-  /** Passes over a field that nobody here needs. */
+  /** Skips the current field. */
   skip(): void {
     if (this.#type === VARINT) this.number();
     else if (this.#type === BYTES) this.#skipBytes();
     else if (this.#type === FIXED_64) this.#advance(8);
     else if (this.#type === FIXED_32) this.#advance(4);
-    else throw new WireError(`etcd sent a field of the unknown type ${this.#type}`);
+    else throw new WireError(`etcd sent a field with unknown wire type ${this.#type}`);
   }
 
   #skipBytes(): number {
@@ -183,52 +185,44 @@ export class Reader {
 
   #advance(byteCount: number): void {
     this.#at += byteCount;
-    if (this.#at > this.#end) throw new WireError("etcd sent a message that ends too early");
+    if (this.#at > this.#end) throw new WireError("etcd sent a truncated message");
   }
 
   #byte(): number {
     const byte = this.#at < this.#end ? this.#buffer[this.#at++] : undefined;
-    if (byte === undefined) throw new WireError("etcd sent a message that ends too early");
+    if (byte === undefined) throw new WireError("etcd sent a truncated message");
     return byte;
   }
 }
 
-/** Cuts a stream of bytes into the messages of gRPC. */
+/** Splits a byte stream into gRPC messages. */
 export class FrameReader {
-  #pieces: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #sizeBytes = 0;
+  /** The length of the next frame, or of its header if that is incomplete. */
+  #wantedBytes = FRAME_HEADER_BYTES;
 
-  /** The messages that have become whole. */
-  push(piece: Buffer): readonly Buffer[] {
-    this.#pieces.push(piece);
-    this.#sizeBytes += piece.length;
-    if (this.#sizeBytes < this.#wantedBytes()) return [];
-    const [first = piece] = this.#pieces;
-    let rest = this.#pieces.length === 1 ? first : Buffer.concat(this.#pieces, this.#sizeBytes);
+  /** Adds a chunk and returns the messages that are now complete. */
+  push(chunk: Buffer): readonly Buffer[] {
+    this.#chunks.push(chunk);
+    this.#sizeBytes += chunk.length;
+    if (this.#sizeBytes < this.#wantedBytes) return [];
+    let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, this.#sizeBytes);
     const messages: Buffer[] = [];
     for (;;) {
-      const end = frameLength(rest);
+      const end = (this.#wantedBytes = frameLength(rest));
       if (rest.length < end) break;
-      messages.push(rest.subarray(FRAME_HEAD_BYTES, end));
+      messages.push(rest.subarray(FRAME_HEADER_BYTES, end));
       rest = rest.subarray(end);
     }
-    this.#pieces = rest.length === 0 ? [] : [rest];
+    this.#chunks = rest.length === 0 ? [] : [rest];
     this.#sizeBytes = rest.length;
     return messages;
-  }
-
-  /** How long the first frame is, as far as that is known. */
-  #wantedBytes(): number {
-    const [first] = this.#pieces;
-    if (first === undefined || this.#sizeBytes < FRAME_HEAD_BYTES) return FRAME_HEAD_BYTES;
-    if (first.length >= FRAME_HEAD_BYTES) return frameLength(first);
-    this.#pieces = [Buffer.concat(this.#pieces, this.#sizeBytes)];
-    return frameLength(this.#pieces[0] ?? first);
   }
 }
 
 function frameLength(buffer: Buffer): number {
-  if (buffer.length < FRAME_HEAD_BYTES) return FRAME_HEAD_BYTES;
-  if (buffer[0] !== 0) throw new WireError("etcd sent a compressed message that nobody asked for");
-  return FRAME_HEAD_BYTES + buffer.readUInt32BE(1);
+  if (buffer.length < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES;
+  if (buffer[0] !== 0) throw new WireError("etcd sent an unexpected compressed message");
+  return FRAME_HEADER_BYTES + buffer.readUInt32BE(1);
 }

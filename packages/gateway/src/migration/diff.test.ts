@@ -1,19 +1,19 @@
 import { expect, test } from "vitest";
-import { differenceOf, type MovedNode, type NodeMap } from "./difference.ts";
+import { differenceOf, type MigrationNode, type NodeMap } from "./diff.ts";
 
 const NOW = 1_000_000_000_000n;
 const LATER = NOW + 60_000_000_000n;
 
-function tree(...nodes: readonly MovedNode[]): NodeMap {
+function tree(...nodes: readonly MigrationNode[]): NodeMap {
   return new Map(nodes.map((node) => [node.path, node]));
 }
 
-const file = (path: string, value: string, expiration: bigint | null = null): MovedNode => ({
+const file = (path: string, value: string, expiration: bigint | null = null): MigrationNode => ({
   path,
   value,
   expiration,
 });
-const directory = (path: string, more: Partial<MovedNode> = {}): MovedNode => ({
+const directory = (path: string, more: Partial<MigrationNode> = {}): MigrationNode => ({
   path,
   value: null,
   expiration: null,
@@ -25,7 +25,7 @@ function pathsOf(wanted: NodeMap, found: NodeMap): unknown {
   return { gone: gone.map(({ path }) => path), changed: changed.map(({ path }) => path) };
 }
 
-test("values, kinds and ends make a difference, and what is missing", () => {
+test("detects missing nodes and changes of value, type and expiration", () => {
   const wanted = tree(
     file("/1/same", "x", LATER),
     file("/1/value", "new"),
@@ -47,13 +47,13 @@ test("values, kinds and ends make a difference, and what is missing", () => {
   });
 });
 
-test("what has expired is on neither side", () => {
+test("ignores expired nodes on both sides", () => {
   const over = file("/1/a", "x", NOW);
   expect(pathsOf(tree(over), tree())).toStrictEqual({ gone: [], changed: [] });
   expect(pathsOf(tree(), tree(over))).toStrictEqual({ gone: [], changed: [] });
 });
 
-test("what has expired leaves nothing that stays longer, as from before it had an end", () => {
+test("deletes a copy that would outlive its expired source", () => {
   const over = tree(file("/1/a", "x", NOW));
   for (const end of [null, LATER])
     expect(pathsOf(over, tree(file("/1/a", "old", end)))).toStrictEqual({ gone: ["/1/a"], changed: [] });
@@ -61,7 +61,7 @@ test("what has expired leaves nothing that stays longer, as from before it had a
   expect(pathsOf(over, tree(soon))).toStrictEqual({ gone: [], changed: [] });
 });
 
-test("a directory that only follows from what is in it is no directory to keep, and none to remove", () => {
+test("neither keeps nor deletes an implicit directory", () => {
   const implied = tree(directory("/1/a", { isImplied: true }));
   expect(pathsOf(tree(), implied)).toStrictEqual({ gone: [], changed: [] });
   expect(pathsOf(tree(directory("/1/a")), implied)).toStrictEqual({ gone: [], changed: ["/1/a"] });

@@ -1,58 +1,63 @@
-// What has to be written and removed so that one tree becomes like another one.
+// Computes the writes and deletes that turn one tree into another.
 
 import type { UnixNanos, WalkedNode } from "@kv/store";
 
-/** A file or directory, apart from its indexes. The path is that of the store: clients' keys are below `/1`. */
-export interface MovedNode extends Pick<WalkedNode, "path" | "value" | "expiration"> {
-  /** A directory that exists only as long as something is in it, as v3 software makes them. */
+/** A file or directory without its indexes. The path is a store path, so client keys are under `/1`. */
+export interface MigrationNode extends Pick<WalkedNode, "path" | "value" | "expiration"> {
+  /**
+   * Whether this is an implicit directory, which exists only while it has contents. v3 clients create these.
+   */
   readonly isImplied?: boolean;
 }
 
-/** Nodes by path. A directory comes before what is in it. */
-export type NodeMap = ReadonlyMap<string, MovedNode>;
+/** Nodes by path. A directory precedes its contents. */
+export type NodeMap = ReadonlyMap<string, MigrationNode>;
 
-/** Steps from one tree to another one: first what goes, then what comes. */
+/** The changes between two trees. Apply `gone` before `changed`. */
 export interface Difference {
-  /** Nodes that are not wanted, or of which the other kind is. */
-  readonly gone: readonly MovedNode[];
-  /** Nodes that are missing or have another value or end. */
-  readonly changed: readonly MovedNode[];
+  /** Nodes to delete, because they are unwanted or have the wrong type. */
+  readonly gone: readonly MigrationNode[];
+  /** Nodes to write, because they are missing or differ in value or expiration. */
+  readonly changed: readonly MigrationNode[];
 }
 
-/** Both sides know ends in their own precision: servers print whole seconds, leases count milliseconds. */
-const SAME_END_NANOS = 2_000_000_000n;
+/** The two sides differ in precision: v2 servers report whole seconds, and lease IDs encode milliseconds. */
+const EXPIRATION_TOLERANCE_NANOS = 2_000_000_000n;
 
 /**
- * What turns `found` into `wanted`. What has expired at `now` is in neither.
+ * Returns the changes that turn `found` into `wanted`. Nodes that have expired at `now` count as absent.
  *
- * Users and roles are nodes, too, below `/2`: where `wanted` has only keys, leave them out of `found`, or they go, and with them
- * authentication.
+ * Users and roles are nodes under `/2`. If `wanted` has only keys, omit `/2` from `found`. Otherwise the
+ * users are deleted, which disables authentication.
  */
 export function differenceOf(wanted: NodeMap, found: NodeMap, now: UnixNanos): Difference {
-  const gone: MovedNode[] = [];
-  const changed: MovedNode[] = [];
+  const gone: MigrationNode[] = [];
+  const changed: MigrationNode[] = [];
   for (const node of found.values()) {
-    if (isOver(node, now) || node.isImplied === true) continue;
+    if (isExpired(node, now) || node.isImplied === true) continue;
     const other = wanted.get(node.path);
     const isWanted = other !== undefined && (other.value === null) === (node.value === null);
-    // One that has ended is wanted no more. It is not left to end by itself unless it does so at the same time.
-    if (!isWanted || (isOver(other, now) && !endsWith(node, other))) gone.push(node);
+    // If the wanted node has expired, delete the copy unless it is about to expire too.
+    if (!isWanted || (isExpired(other, now) && !hasSameExpiration(node, other))) gone.push(node);
   }
   for (const node of wanted.values()) {
-    if (isOver(node, now)) continue;
+    if (isExpired(node, now)) continue;
     const other = found.get(node.path);
     const isThere = other !== undefined && other.isImplied !== true;
-    if (!isThere || other.value !== node.value || !endsWith(other, node)) changed.push(node);
+    if (!isThere || other.value !== node.value || !hasSameExpiration(other, node)) changed.push(node);
   }
   return { gone, changed };
 }
 
-function isOver({ expiration }: MovedNode, now: UnixNanos): boolean {
+function isExpired({ expiration }: MigrationNode, now: UnixNanos): boolean {
   return expiration !== null && expiration <= now;
 }
 
-function endsWith({ expiration: one }: MovedNode, { expiration: other }: MovedNode): boolean {
+function hasSameExpiration(
+  { expiration: one }: MigrationNode,
+  { expiration: other }: MigrationNode,
+): boolean {
   if (one === null || other === null) return one === other;
-  const apart = one - other;
-  return -SAME_END_NANOS < apart && apart < SAME_END_NANOS;
+  const delta = one - other;
+  return -EXPIRATION_TOLERANCE_NANOS < delta && delta < EXPIRATION_TOLERANCE_NANOS;
 }

@@ -1,7 +1,8 @@
 /**
- * For who moves keys from the v2 API into those that gateways serve, or back. Loads nothing of a server.
+ * Building blocks for migrating keys between the v2 API and the v3 keys that gateways serve. Loads no server
+ * code.
  *
- * @module @kv/gateway/moving
+ * @module @kv/gateway/migration
  */
 
 export {
@@ -9,13 +10,14 @@ export {
   type SwitchOptions,
   type V3KeysOptions,
   type V3Node,
-  type V3Picture,
+  type V3Snapshot,
   type WriteOptions,
 } from "./v3-keys.ts";
-export type { LastMove } from "../load.ts";
-export type { Move } from "./move.ts";
-export { differenceOf, type Difference, type MovedNode, type NodeMap } from "./difference.ts";
+export type { LastMigration } from "../cache/load.ts";
+export type { Migration } from "./migration.ts";
+export { differenceOf, type Difference, type MigrationNode, type NodeMap } from "./diff.ts";
 export { GatewayError, type GatewayErrorCode } from "../errors.ts";
 export type { EtcdUser } from "../etcd/client.ts";
 export type { EtcdTls } from "../etcd/connection.ts";
-export { prefixOfNote } from "../other-prefix.ts";
+export { prefixOfControlKey } from "../checks/prefix-overlap.ts";
+export * from "./deprecated.ts";

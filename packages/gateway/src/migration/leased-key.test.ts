@@ -4,8 +4,8 @@ import { LeasedKey } from "./leased-key.ts";
 
 afterEach(() => void vi.useRealTimers());
 
-test.each(["written", "there already", "refused"])(
-  "a lease is renewed while etcd's disk holds its key up, and not after the end: %s",
+test.each(["written", "already exists", "rejected"])(
+  "renews the lease during a slow write and stops afterwards: %s",
   async (outcome) => {
     vi.useFakeTimers();
     const written = Promise.withResolvers<unknown>();
@@ -19,7 +19,7 @@ test.each(["written", "there already", "refused"])(
     const key = LeasedKey.write(client as unknown as EtcdClient, Buffer.from("hold"), 5).catch(() => null);
 
     await vi.advanceTimersByTimeAsync(6_000);
-    if (outcome === "refused") written.reject(new Error("no leader"));
+    if (outcome === "rejected") written.reject(new Error("no leader"));
     else written.resolve({ succeeded: outcome === "written", header: { revision: 7 } });
     await (await key)?.[Symbol.asyncDispose]();
     await vi.advanceTimersByTimeAsync(6_000);

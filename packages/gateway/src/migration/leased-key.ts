@@ -1,61 +1,60 @@
-// A key that exists as long as its writer lives: what it stands for ends soon after a process that was killed.
+// A key that exists only while its owner renews its lease, so that a lock is released soon after the process
+// is killed.
 
 import type { EtcdClient } from "../etcd/client.ts";
 import type { Compare } from "../etcd/messages.ts";
+import { absent, put } from "../etcd/txn.ts";
 import { randomLease } from "../registry-entry.ts";
 
 const RENEW_INTERVAL_MS = 1_000;
 
-/** Removed when disposed of. */
+/** Deletes the key when it is disposed. */
 export class LeasedKey implements AsyncDisposable {
-  /** What changes demand that are to happen only while it exists. */
-  readonly stands: Compare;
-  /** When it was written. */
+  /** A compare that holds only while this key exists. */
+  readonly ownership: Compare;
+  /** The key's create revision. */
   readonly revision: number;
-  readonly #client: EtcdClient;
-  readonly #lease: bigint;
-  readonly #renewals: NodeJS.Timeout;
+  readonly #release: () => Promise<void>;
 
-  private constructor(
-    client: EtcdClient,
-    key: Uint8Array,
-    lease: bigint,
-    revision: number,
-    renewals: NodeJS.Timeout,
-  ) {
-    this.stands = { key, end: null, target: "create", result: "=", revision };
+  private constructor(key: Uint8Array, revision: number, release: () => Promise<void>) {
+    this.ownership = { key, end: null, target: "create", result: "=", revision };
     this.revision = revision;
-    this.#client = client;
-    this.#lease = lease;
-    this.#renewals = renewals;
+    this.#release = release;
   }
 
-  /** Writes the key; null: it exists already. `seconds`: how long it outlives its writer. @throws {RpcError} */
+  /**
+   * Creates the key with a TTL of `seconds`. Returns null if it already exists.
+   *
+   * @throws {RpcError}
+   */
   static async write(client: EtcdClient, key: Uint8Array, seconds: number): Promise<LeasedKey | null> {
     const lease = randomLease();
     await client.grantLease(lease, seconds);
-    // From now on: the write may wait for etcd's disk longer than the lease lasts. What fails here is noticed by the changes.
+    // Start renewing now, because the write may wait on etcd's disk for longer than the TTL. A failed renewal
+    // surfaces through the `ownership` compare.
     const renewals = setInterval(
       () => void client.keepLeaseAlive(lease).catch(() => false),
       RENEW_INTERVAL_MS,
     );
+    const release = (): Promise<void> => {
+      clearInterval(renewals);
+      return client.revokeLease(lease);
+    };
     try {
       const { succeeded, header } = await client.txn({
-        compares: [{ key, end: null, target: "create", result: "=", revision: 0 }],
-        changes: [{ key, value: Buffer.alloc(0), lease }],
+        compares: [absent(key)],
+        changes: [put(key, Buffer.alloc(0), lease)],
       });
-      if (succeeded) return new LeasedKey(client, key, lease, header.revision, renewals);
+      if (succeeded) return new LeasedKey(key, header.revision, release);
     } catch (error) {
       clearInterval(renewals);
       throw error;
     }
-    clearInterval(renewals);
-    await client.revokeLease(lease);
+    await release();
     return null;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    clearInterval(this.#renewals);
-    await this.#client.revokeLease(this.#lease).catch(() => {}); // it ends by itself
+    await this.#release().catch(() => {}); // it also expires by itself
   }
 }

@@ -4,7 +4,7 @@ import type { EtcdClient } from "../etcd/client.ts";
 import { RpcError, RpcStatus } from "../etcd/errors.ts";
 import type { TxnRequest } from "../etcd/messages.ts";
 import { Layout } from "../layout.ts";
-import { Move } from "./move.ts";
+import { Migration } from "./migration.ts";
 
 const REVISION = 7;
 
@@ -12,9 +12,11 @@ function entry(name: string, heldAt: number): Buffer {
   return Buffer.from(JSON.stringify({ name, clientUrls: [`http://${name}:1`], heldAt }));
 }
 
-/** A move among gateways of which one holds requests, and one has another entry with this lease. */
-async function moveBeside(lease: bigint): Promise<void> {
-  let looks = 0;
+/**
+ * Runs a migration with one gateway that acknowledges the hold and a second registry entry that has `lease`.
+ */
+async function migrateWithEntry(lease: bigint): Promise<void> {
+  let pollCount = 0;
   const client = {
     grantLease: async () => {},
     revokeLease: async () => {},
@@ -23,23 +25,25 @@ async function moveBeside(lease: bigint): Promise<void> {
     range: async () => ({
       kvs: [
         { key: Buffer.from("a"), value: entry("a", REVISION), lease: 1n },
-        // One that runs ends after the first look, so that nobody waits for it here.
-        ...(looks++ === 0 ? [{ key: Buffer.from("b"), value: entry("b", 0), lease }] : []),
+        // The entry disappears after the first poll, so that the test does not wait for the timeout.
+        ...(pollCount++ === 0 ? [{ key: Buffer.from("b"), value: entry("b", 0), lease }] : []),
       ],
     }),
   } as unknown as EtcdClient;
-  await using move = await Move.begin(client, new Layout(""));
-  await move.whileHeld(async () => {}, 1);
+  await using migration = await Migration.begin(client, new Layout(""));
+  await migration.whileHeld(async () => {}, 1);
 }
 
-test("a move waits for gateways that run, and not for copies of their entries, which never end", async () => {
-  await expect(moveBeside(0n)).resolves.toBeUndefined();
-  await expect(moveBeside(2n)).rejects.toThrow("a gateway has ended just now");
+test("waits for running gateways but ignores registry entries without a lease", async () => {
+  await expect(migrateWithEntry(0n)).resolves.toBeUndefined();
+  await expect(migrateWithEntry(2n)).rejects.toThrow("a gateway exited during the cutover");
 });
 
-const REFUSED = new GatewayError("E_MOVE", "refused");
+const REJECTED = new GatewayError("E_MOVE", "rejected");
 
-/** How often the work of a move is begun that fails once with `error`; by then the keys `ended` are gone. */
+/**
+ * Counts the calls of a migration's work if it fails once with `error` and the keys in `ended` have expired.
+ */
 async function triesAfter(
   error: Error,
   ended: readonly string[],
@@ -56,25 +60,25 @@ async function triesAfter(
       return { succeeded: changes.length > 0 || !isGone, header: { revision: REVISION } };
     },
   } as unknown as EtcdClient;
-  await using move = await Move.begin(client, new Layout(""));
+  await using migration = await Migration.begin(client, new Layout(""));
   const work = async (): Promise<void> => {
     if (++tries === 1 && at === "work") throw error;
   };
-  await move.whileHeld(work, 2);
+  await migration.whileHeld(work, 2);
   return tries;
 }
 
-test("a hold that has ended is taken anew, also before its key was written", async () => {
+test("retries with a new hold if the hold expired, even before its key was written", async () => {
   const noLease = new RpcError(RpcStatus.Unknown, "etcdserver: requested lease not found");
 
-  expect(await triesAfter(REFUSED, [".kvd/hold"])).toBe(2);
+  expect(await triesAfter(REJECTED, [".kvd/hold"])).toBe(2);
   expect(await triesAfter(noLease, [], "hold")).toBe(1);
 });
 
 test.each([
-  ["the hold stands", REFUSED, []],
-  ["the move has ended as well", REFUSED, [".kvd/hold", ".kvd/move"]],
-  ["the switch may have ended it", new GatewayError("E_ETCD", "no answer"), [".kvd/hold"]],
-])("but a failure is told as it is when %s", async (_, error, ended) => {
+  ["the hold is still valid", REJECTED, []],
+  ["the migration lock has expired too", REJECTED, [".kvd/hold", ".kvd/move"]],
+  ["the switch may have released the hold", new GatewayError("E_ETCD", "no response"), [".kvd/hold"]],
+])("rethrows the error if %s", async (_, error, ended) => {
   await expect(triesAfter(error, ended)).rejects.toBe(error);
 });

@@ -1,4 +1,5 @@
-// One move of keys from one API to the other. There is one at a time, and towards its end all gateways hold requests.
+// The lock and the cutover hold of a migration. Only one migration runs at a time, and all gateways hold
+// requests during its last phase.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { GatewayError } from "../errors.ts";
@@ -9,27 +10,27 @@ import type { Layout } from "../layout.ts";
 import { parseEntry } from "../registry-entry.ts";
 import { LeasedKey } from "./leased-key.ts";
 
-/** Long enough for a process that is busy with very many keys. */
-const MOVE_SECONDS = 30;
+/** Long enough for a process that is busy with a large key set. */
+const LOCK_TTL_SECONDS = 30;
 
-/** Less than gateways hold a request: if a move is killed, none fails. */
+/** Shorter than the gateways' hold timeout, so that no request fails if the migration is killed. */
 const HOLD_SECONDS = 5;
 
-const LOOK_INTERVAL_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
-/** Requests that are on their way have 7 s. */
-const PATIENCE_MS = 9_000;
+/** Longer than the 7 s timeout of requests in flight. */
+const DRAIN_TIMEOUT_MS = 9_000;
 
-const HOLD_ENDED =
-  "nothing was switched: etcd's disk, or this command, has stood still for seconds, and gateways have gone on; try again";
+const HOLD_EXPIRED =
+  "nothing was switched: the hold expired because etcd's disk or this command stalled; try again";
 
-/** Nobody else moves keys until it is disposed of. */
-export class Move implements AsyncDisposable {
+/** Holds the migration lock until it is disposed. */
+export class Migration implements AsyncDisposable {
   readonly #client: EtcdClient;
   readonly #layout: Layout;
   readonly #own: LeasedKey;
   #hold: LeasedKey | null = null;
-  /** The entries of the gateways that ran when the first hold began. */
+  /** The registry entries of the gateways that were running when the first hold began. */
   #known: ReadonlySet<string> | null = null;
 
   private constructor(client: EtcdClient, layout: Layout, own: LeasedKey) {
@@ -39,27 +40,33 @@ export class Move implements AsyncDisposable {
   }
 
   /** @internal */
-  static async begin(client: EtcdClient, layout: Layout): Promise<Move> {
-    const own = await LeasedKey.write(client, layout.move, MOVE_SECONDS);
-    if (own !== null) return new Move(client, layout, own);
-    throw new GatewayError(
-      "E_MOVE",
-      `keys are being moved already, or were until ${MOVE_SECONDS} s ago: try again later`,
-    );
+  static async begin(client: EtcdClient, layout: Layout): Promise<Migration> {
+    const own = await LeasedKey.write(client, layout.migration, LOCK_TTL_SECONDS);
+    if (own !== null) return new Migration(client, layout, own);
+    const message = `another migration is running or was killed in the last ${LOCK_TTL_SECONDS} s; try again later`;
+    throw new GatewayError("E_MOVE", message);
   }
 
   /**
-   * What each change demands that belongs to it.
+   * The compares that every transaction of this migration must include.
    *
    * @internal
    */
-  get stands(): readonly Compare[] {
-    return this.#hold === null ? [this.#own.stands] : [this.#own.stands, this.#hold.stands];
+  get compares(): readonly Compare[] {
+    return this.#hold === null ? [this.#own.ownership] : [this.#own.ownership, this.#hold.ownership];
   }
 
   /**
-   * The lease of a hold ends when etcd's disk, or this process, stands still for 4 s. Gateways let requests through then, and what
-   * fails of that blames somebody else.
+   * @deprecated Use {@link compares}.
+   * @internal
+   */
+  get stands(): readonly Compare[] {
+    return this.compares;
+  }
+
+  /**
+   * Runs `work` under a hold, retrying if the hold expires. That happens if etcd's disk or this process
+   * stalls for 4 s. Gateways then resume, and the resulting error would wrongly blame another writer.
    *
    * @internal
    */
@@ -69,15 +76,15 @@ export class Move implements AsyncDisposable {
         await this.#beginHold();
         return await work();
       } catch (error) {
-        if (!(await this.#isOfEndedHold(error))) throw error;
-        if (count >= holdsMax) throw new GatewayError("E_MOVE", HOLD_ENDED, { cause: error });
+        if (!(await this.#isHoldExpired(error))) throw error;
+        if (count >= holdsMax) throw new GatewayError("E_MOVE", HOLD_EXPIRED, { cause: error });
       }
       await this.#hold?.[Symbol.asyncDispose]();
       this.#hold = null;
     }
   }
 
-  /** Lets the gateways go on, if that has not happened yet. */
+  /** Releases the hold, if there is one, and the lock. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#hold?.[Symbol.asyncDispose]();
     await this.#own[Symbol.asyncDispose]();
@@ -86,43 +93,46 @@ export class Move implements AsyncDisposable {
   async #beginHold(): Promise<void> {
     this.#hold = await LeasedKey.write(this.#client, this.#layout.hold, HOLD_SECONDS);
     if (this.#hold === null)
-      throw new GatewayError("E_MOVE", "gateways hold requests for another move: try again");
-    await this.#whenFollowed(this.#hold.revision);
+      throw new GatewayError("E_MOVE", "gateways are holding requests for another migration; try again");
+    await this.#waitForGateways(this.#hold.revision);
   }
 
-  async #isOfEndedHold(error: unknown): Promise<boolean> {
+  async #isHoldExpired(error: unknown): Promise<boolean> {
     if (this.#hold === null) return error instanceof RpcError && error.message.includes("lease not found");
-    // The switch ends a hold as well, and its answer may be what was lost.
+    // The switch also deletes the hold, and the failure may be its lost response.
     if (error instanceof GatewayError && error.code === "E_ETCD") return false;
-    const stands = async (key: LeasedKey): Promise<boolean> =>
-      (await this.#client.txn({ compares: [key.stands], changes: [] })).succeeded;
+    const ownership = async (key: LeasedKey): Promise<boolean> =>
+      (await this.#client.txn({ compares: [key.ownership], changes: [] })).succeeded;
     try {
-      return !(await stands(this.#hold)) && (await stands(this.#own));
+      return !(await ownership(this.#hold)) && (await ownership(this.#own));
     } catch (unknown) {
-      if (unknown instanceof RpcError) return false; // the first failure is told
+      if (unknown instanceof RpcError) return false; // report the original error
       throw unknown;
     }
   }
 
-  async #whenFollowed(revision: number): Promise<void> {
-    const deadlineMs = performance.now() + PATIENCE_MS;
+  async #waitForGateways(revision: number): Promise<void> {
+    const deadlineMs = performance.now() + DRAIN_TIMEOUT_MS;
     for (;;) {
       const entries = await this.#client.range(this.#layout.gateways);
-      const kvs = entries.kvs.filter(({ lease }) => lease !== 0n); // the others are copies, and nobody can stop them
+      const kvs = entries.kvs.filter(({ lease }) => lease !== 0n); // entries without a lease are copies
       const ids = new Set(kvs.map(({ key }) => key.toString("latin1")));
       this.#known ??= ids;
-      // What it has let through may still be on its way.
+      // A gateway that has exited may still have writes in flight.
       if ([...this.#known].some((id) => !ids.has(id)))
-        throw new GatewayError("E_MOVE", "a gateway has ended just now; try again");
+        throw new GatewayError("E_MOVE", "a gateway exited during the cutover; try again");
       const others = kvs
         .map(({ value }) => parseEntry(value.toString()))
         .filter((entry) => entry !== null && entry.heldAt !== revision);
       if (others.length === 0) return;
       if (performance.now() > deadlineMs) {
         const names = others.map((entry) => `${entry?.name} (${entry?.clientUrls.join(", ")})`).join(", ");
-        throw new GatewayError("E_MOVE", `these gateways do not hold requests: ${names}; stop them first`);
+        throw new GatewayError(
+          "E_MOVE",
+          `these gateways did not acknowledge the hold: ${names}; stop them first`,
+        );
       }
-      await delay(LOOK_INTERVAL_MS);
+      await delay(POLL_INTERVAL_MS);
     }
   }
 }

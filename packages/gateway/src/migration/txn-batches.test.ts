@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { removalPartsOf } from "./transactions.ts";
+import { removalBatchesOf } from "./txn-batches.ts";
 
-test("a directory goes last, so that it still has its mark where only a part of it is gone", () => {
+test("deletes a directory's marker after its contents", () => {
   const node = { value: "x", expiration: null };
   const files = Array.from({ length: 120 }, (_, i) => ({ ...node, path: `/1/registry/${i}` }));
   const directory = { ...node, path: "/1/registry", value: null };
 
-  const parts = [...removalPartsOf([directory, ...files])];
+  const parts = [...removalBatchesOf([directory, ...files])];
 
   expect(parts.map(({ length }) => length)).toStrictEqual([50, 50, 21]);
   expect(parts.at(-1)?.at(-1)).toBe(directory);

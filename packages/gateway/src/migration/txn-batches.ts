@@ -1,13 +1,15 @@
-// Which nodes are written or removed together. What comes behind them may never happen: the command is killed, or etcd lost.
+// Splits nodes into transactions. Any batch may be the last one, if the command is killed or etcd fails.
 
-import type { MovedNode } from "./difference.ts";
+import type { MigrationNode } from "./diff.ts";
 
-/** etcd takes 128 operations in a transaction, and requests of 1.5 MiB. */
+/** By default, etcd limits a transaction to 128 operations and a request to 1.5 MiB. */
 const NODES_PER_TXN = 50;
 const TXN_CHARS = 500_000;
 
-/** Some nodes at a time, as many as fit into a transaction. */
-export function* partsOf<T extends MovedNode>(nodes: readonly T[]): Generator<readonly T[], void, void> {
+/** Yields batches of nodes that each fit in one transaction. */
+export function* batchesOf<T extends MigrationNode>(
+  nodes: readonly T[],
+): Generator<readonly T[], void, void> {
   let part: T[] = [];
   let chars = 0;
   for (const node of nodes) {
@@ -23,11 +25,11 @@ export function* partsOf<T extends MovedNode>(nodes: readonly T[]): Generator<re
 }
 
 /**
- * The same for nodes that go, a directory behind what is in it: files in `/registry` without the mark of that directory would be
- * taken for those of Kubernetes, and neither a gateway would start there nor another move begin.
+ * Yields batches for deletion, with each directory after its contents. Files left in `/registry` without its
+ * marker would look like Kubernetes data, which blocks both gateways and migrations.
  */
-export function removalPartsOf<T extends MovedNode>(
+export function removalBatchesOf<T extends MigrationNode>(
   nodes: readonly T[],
 ): Generator<readonly T[], void, void> {
-  return partsOf(nodes.toReversed());
+  return batchesOf(nodes.toReversed());
 }

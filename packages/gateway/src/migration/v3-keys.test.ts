@@ -1,4 +1,4 @@
-// What a program may get wrong with the keys of etcd; real moves are tried with kvctl.
+// Tests the argument checks of `V3Keys`. Real migrations are tested through kvctl.
 
 import { afterEach, expect, test, vi } from "vitest";
 import { V3Keys, type WriteOptions } from "./v3-keys.ts";
@@ -7,18 +7,18 @@ const OPTIONS = { endpoints: ["http://127.0.0.1:0"], tls: null, user: null, pref
 
 afterEach(() => void vi.useRealTimers());
 
-test.each(["/config/color", "/10/a", "1/a"])("%s is neither written nor removed", async (path) => {
+test.each(["/config/color", "/10/a", "1/a"])("rejects a write or delete of %s", async (path) => {
   await using keys = new V3Keys(OPTIONS);
   const nodes = [{ path, value: "v", expiration: null, revision: 1 }];
-  const how = {} as WriteOptions; // it does not come to that
-  const refusal = `${path} is no path of the store`;
+  const how = {} as WriteOptions; // never used
+  const rejection = `${path} is not a store path`;
 
-  await expect(keys.write({ gone: [], changed: nodes }, how)).rejects.toThrow(refusal);
-  await expect(keys.write({ gone: nodes, changed: [] }, how)).rejects.toThrow(refusal);
-  await expect(keys.remove(nodes, how)).rejects.toThrow(refusal);
+  await expect(keys.write({ gone: [], changed: nodes }, how)).rejects.toThrow(rejection);
+  await expect(keys.write({ gone: nodes, changed: [] }, how)).rejects.toThrow(rejection);
+  await expect(keys.remove(nodes, how)).rejects.toThrow(rejection);
 });
 
-test("an endpoint that is no URL is told at once, and leaves no timer", async () => {
+test("rejects an invalid endpoint URL immediately and leaks no timer", async () => {
   vi.useFakeTimers();
   await using keys = new V3Keys({ ...OPTIONS, endpoints: ["127.0.0.1:0"] });
 
@@ -27,6 +27,6 @@ test("an endpoint that is no URL is told at once, and leaves no timer", async ()
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("no endpoint at all is refused", () => {
-  expect(() => new V3Keys({ ...OPTIONS, endpoints: [] })).toThrow("endpoints has to be a list");
+test("rejects an empty endpoint list", () => {
+  expect(() => new V3Keys({ ...OPTIONS, endpoints: [] })).toThrow("endpoints must be a non-empty array");
 });

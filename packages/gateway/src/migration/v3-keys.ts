@@ -1,5 +1,5 @@
-// All keys that gateways of one prefix serve, for who moves them: read as a whole, written in bulk, and switched from one
-// API to the other.
+// Gives a migration access to the v3 keys under one prefix: full reads, bulk writes, and the switch between
+// APIs.
 
 import { Store, textToBytes, type UnixNanos } from "@kv/store";
 import { GatewayError, reasonOf } from "../errors.ts";
@@ -7,87 +7,96 @@ import { EtcdClient, type EtcdUser } from "../etcd/client.ts";
 import type { EtcdTls } from "../etcd/connection.ts";
 import { RpcError } from "../etcd/errors.ts";
 import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";
-import { refuseKubernetes } from "../kubernetes.ts";
-import { hasPlace, KEYS_ROOT, Layout, NAMESPACES, USERS_ROOT } from "../layout.ts";
-import { Leases } from "../leases.ts";
-import { lastMove, loadAt, type LastMove } from "../load.ts";
-import { SERVES_V2 } from "../notices.ts";
-import { directoryMark } from "../picture.ts";
-import type { Difference, MovedNode } from "./difference.ts";
-import { Move } from "./move.ts";
-import { partsOf, removalPartsOf } from "./transactions.ts";
+import { notModifiedAfter, put, remove } from "../etcd/txn.ts";
+import { assertNoKubernetes } from "../checks/kubernetes.ts";
+import { isStorePath, KEYS_ROOT, Layout, NAMESPACES, USERS_ROOT } from "../layout.ts";
+import { Leases } from "../write/leases.ts";
+import { lastMigration, loadAt, type LastMigration } from "../cache/load.ts";
+import { SERVES_V2 } from "../cache/control-keys.ts";
+import { directoryMark } from "../cache/revision-snapshot.ts";
+import type { Difference, MigrationNode } from "./diff.ts";
+import { Migration } from "./migration.ts";
+import { batchesOf, removalBatchesOf } from "./txn-batches.ts";
 
-/** Where etcd is. */
+/** The configuration of {@link V3Keys}. */
 export interface V3KeysOptions {
   /** etcd's client URLs. */
   readonly endpoints: readonly string[];
-  /** null: only what the system trusts. */
+  /** The TLS settings for etcd. If null, the system trust store is used. */
   readonly tls: EtcdTls | null;
-  /** The v3 user; null: nobody, or the name in the certificate. */
+  /** The etcd v3 user. If null, the client is anonymous or is identified by its certificate's CN. */
   readonly user: EtcdUser | null;
-  /** In front of all keys, as the gateways have it; "" is none. */
+  /** The gateways' key prefix, or "" for none. */
   readonly prefix: string;
-  /** The wall clock in Unix nanoseconds. */
+  /** Returns the wall-clock time in Unix nanoseconds. */
   readonly now: () => UnixNanos;
 }
 
-/** A node as it stands in etcd. */
-export interface V3Node extends MovedNode {
-  /** The revision of its last change. */
+/** A node as it is stored in etcd. */
+export interface V3Node extends MigrationNode {
+  /** The revision of its last modification. */
   readonly revision: number;
-  /** It ends with a lease of v3 software, which does not tell when that is: `expiration` is null. */
+  /**
+   * Whether it is attached to a v3 client's lease. Its expiration is unknown then, so `expiration` is null.
+   */
   readonly isLeased?: boolean;
 }
 
-/** What gateways serve, or would. */
-export interface V3Picture extends LastMove {
-  /** The greatest index that clients of gateways may have seen. */
+/** The v3 keys and the migration state at one revision. */
+export interface V3Snapshot extends LastMigration {
+  /** The highest index that gateway clients may have seen. */
   readonly index: number;
-  /** Gateways pass requests on to etcd's v2 API. */
+  /** Whether gateways proxy requests to etcd's v2 API. */
   readonly servesV2: boolean;
-  /** How many of them ran. */
+  /** The number of registered gateways. */
   readonly gatewayCount: number;
-  /** The keys have come by a listing of v2, which may have others that never were here. */
+  /**
+   * Whether the keys were migrated from a listing, so that v2 may have hidden keys that were never copied.
+   */
   readonly isListed: boolean;
-  /** The index of v2 when the keys left it; null: not known. */
+  /** The v2 index at the last switch to v3, or null if it is unknown. */
   readonly v2Index: number | null;
-  /** What the last switch has noted of the files of v2; empty: nothing. */
+  /** Digests of the v2 files at the last switch. Empty if none were stored. */
   readonly v2Digests: Uint8Array;
-  /** The revision that the first way back since then has begun to copy; null: none has. */
+  /**
+   * The revision that the first rollback attempt since the switch began to copy, or null if there was none.
+   */
+  readonly rollbackRevision: number | null;
+  /** @deprecated Use {@link rollbackRevision}. */
   readonly backFrom: number | null;
-  /** By their paths in the store: keys below `/1`, and below `/2` users, roles and the switch of authentication. */
+  /** The nodes by store path: keys under `/1`, and users, roles and the auth flag under `/2`. */
   readonly nodes: ReadonlyMap<string, V3Node>;
 }
 
-/** What gateways and later moves need to know of a switch to v3. */
+/** The state that a switch to v3 stores for gateways and later migrations. */
 export interface SwitchOptions {
-  /** What was written after the revision `since` gets indexes above this one. */
+  /** Writes after the revision `since` get indexes above this one. */
   readonly index: number;
   readonly since: number;
-  /** v2 may have more than what has come. */
+  /** Whether the keys came from a listing, so that v2 may have more. Default: false. */
   readonly isListed?: boolean;
-  /** The index of v2 itself; default: `index`. */
+  /** The index of the v2 store. Default: `index`. */
   readonly v2Index?: number;
-  /** Kept for later moves, up to some hundred kilobytes; default: nothing. */
+  /** Opaque data for later migrations, up to a few hundred kilobytes. Default: empty. */
   readonly v2Digests?: Uint8Array;
 }
 
-/** How a difference is written. */
+/** Options for writing and deleting nodes. */
 export interface WriteOptions {
-  /** Nothing is changed after its end. */
-  readonly move: Move;
-  /** Told how many nodes are done, and the revision of the last ones. */
+  /** The migration. Writes fail once it has lost its lock or hold. */
+  readonly move: Migration;
+  /** Called after each batch with the number of nodes done so far and the batch's revision. */
   readonly onWritten: (count: number, revision: number) => void;
 }
 
 const NAMED_MAX = 3;
 
-/** Writes wait under each of them. */
+/** Limits the retries, because each hold blocks client writes. */
 const HOLDS_MAX = 3;
 
 const TOPS: ReadonlySet<string> = new Set(["/", ...NAMESPACES, USERS_ROOT]);
 
-/** The keys of one etcd 3. */
+/** The gateway keys in one etcd 3 cluster. */
 export class V3Keys implements AsyncDisposable {
   readonly #client: EtcdClient;
   readonly #layout: Layout;
@@ -95,7 +104,7 @@ export class V3Keys implements AsyncDisposable {
   readonly #leases: Leases;
   readonly #now: () => UnixNanos;
 
-  /** Connects with the first call. */
+  /** Connects lazily, on the first call. */
   constructor(options: V3KeysOptions) {
     const { tls, now } = options;
     this.#client = new EtcdClient({ ...options, tls: () => tls, onEndpoint: () => {} });
@@ -105,273 +114,257 @@ export class V3Keys implements AsyncDisposable {
     this.#now = now;
   }
 
-  /** Reads everything, as it is now or was at a revision. @throws {GatewayError} E_ETCD */
-  async read(revision?: number): Promise<V3Picture> {
+  /**
+   * Reads all keys at `revision`, or at the current revision.
+   *
+   * @throws {GatewayError} E_ETCD
+   */
+  async read(revision?: number): Promise<V3Snapshot> {
     for (;;) {
       try {
         return await this.#readAt(revision);
       } catch (error) {
-        if (!(error instanceof RpcError)) throw error;
-        if (!error.isCompacted || revision !== undefined) throw failure(error); // else it was just now: look again
+        // compacted during the read, so retry
+        if (!(error instanceof RpcError && error.isCompacted) || revision !== undefined) return fail(error);
       }
     }
   }
 
-  /** Reads everything as it was at a revision; null: etcd has compacted that. @throws {GatewayError} E_ETCD */
-  async readFormer(revision: number): Promise<V3Picture | null> {
+  /**
+   * Reads all keys at `revision`. Returns null if it has been compacted.
+   *
+   * @throws {GatewayError} E_ETCD
+   */
+  async readAtRevision(revision: number): Promise<V3Snapshot | null> {
     try {
       return await this.#readAt(revision);
     } catch (error) {
       if (error instanceof RpcError && error.isCompacted) return null;
-      throw failure(error);
-    }
-  }
-
-  /** Whether etcd's v3 API has authentication on. @throws {GatewayError} E_ETCD */
-  async asksForUsers(): Promise<boolean> {
-    try {
-      return await this.#client.asksForUsers();
-    } catch (error) {
-      throw failure(error);
-    }
-  }
-
-  /** Begins to move keys. @throws {GatewayError} E_MOVE when somebody else does; E_KUBERNETES without a prefix */
-  async begin(): Promise<Move> {
-    try {
-      if (!this.#hasPrefix)
-        await refuseKubernetes(this.#client, "and no gateway serves those: name the --prefix of yours");
-      return await Move.begin(this.#client, this.#layout);
-    } catch (error) {
-      throw failure(error);
+      return fail(error);
     }
   }
 
   /**
-   * Makes all gateways hold requests, and then calls `work`, whose last step is the switch. If the hold ends before that, `work` is
-   * called anew under another one, unless it `isOnce`.
+   * Reports whether etcd's v3 API has authentication enabled.
    *
-   * @throws {GatewayError} E_MOVE when a gateway does not hold requests, or the holds do not last; what `work` throws
+   * @throws {GatewayError} E_ETCD
+   */
+  async isAuthEnabled(): Promise<boolean> {
+    return this.#client.isAuthEnabled().catch(fail);
+  }
+
+  /**
+   * Acquires the migration lock.
+   *
+   * @throws {GatewayError} E_MOVE if another migration holds it; E_KUBERNETES if etcd has Kubernetes data and
+   *   there is no prefix
+   */
+  async begin(): Promise<Migration> {
+    const hint = "which must not be migrated: set --prefix to the gateways' prefix";
+    if (!this.#hasPrefix) await assertNoKubernetes(this.#client, hint).catch(fail);
+    return Migration.begin(this.#client, this.#layout).catch(fail);
+  }
+
+  /**
+   * Makes all gateways hold requests and then calls `work`, which must end with the switch. If the hold
+   * expires first, `work` is retried under a new hold unless `isOnce` is set.
+   *
+   * @throws {GatewayError} E_MOVE if a gateway does not acknowledge the hold or every hold expires. Errors
+   *   from `work` are rethrown.
    */
   async whileHeld<T>(
-    move: Move,
+    migration: Migration,
     work: () => Promise<T>,
     { isOnce = false }: { readonly isOnce?: boolean } = {},
   ): Promise<T> {
-    try {
-      return await move.whileHeld(work, isOnce ? 1 : HOLDS_MAX);
-    } catch (error) {
-      throw failure(error);
-    }
+    return migration.whileHeld(work, isOnce ? 1 : HOLDS_MAX).catch(fail);
   }
 
   /**
-   * Carries a difference out.
+   * Applies a difference.
    *
-   * @throws {GatewayError} E_ETCD, with the keys that etcd has not taken; E_MOVE
-   * @throws {TypeError} for a node that is not below `/1` or `/2`, before anything is changed
+   * @throws {GatewayError} E_ETCD, naming the keys that etcd rejected; E_MOVE
+   * @throws {TypeError} before any change, if a node is outside `/1` and `/2`
    */
-  async write({ gone, changed }: Difference, { move, onWritten }: WriteOptions): Promise<void> {
-    checkPlaces(gone);
-    checkPlaces(changed);
-    let count = 0;
-    const carryOut = async (
-      parts: Iterable<readonly MovedNode[]>,
-      changesOf: (node: MovedNode) => Promise<readonly Change[]>,
-    ): Promise<void> => {
-      for (const part of parts) {
-        try {
-          const changes = await Promise.all(part.map(changesOf));
-          const revision = await this.#commit({ compares: move.stands, changes: changes.flat() });
-          onWritten((count += part.length), revision);
-        } catch (error) {
-          throw failure(error, part);
-        }
-      }
-    };
-    await carryOut(removalPartsOf(gone), (node) => Promise.resolve(this.#removalOf(node)));
-    await carryOut(partsOf(changed), (node) => this.#writingOf(node));
+  async write({ gone, changed }: Difference, options: WriteOptions): Promise<void> {
+    checkStorePaths([...gone, ...changed]);
+    await this.#commitBatches(removalBatchesOf(gone), options, (node) => this.#removalOf(node));
+    await this.#commitBatches(batchesOf(changed), options, (node) => this.#putsOf(node), {
+      done: gone.length,
+    });
   }
 
   /**
-   * Removes nodes whose files nobody has written since they were read.
+   * Deletes nodes, provided that their files have not been modified since they were read.
    *
-   * @throws {GatewayError} E_MOVE when somebody has, or the move has ended; E_ETCD. Those before are gone then
+   * @throws {GatewayError} E_MOVE if a file was modified or the migration has ended; E_ETCD. Earlier batches
+   *   stay deleted.
    */
-  async remove(nodes: readonly V3Node[], { move, onWritten }: WriteOptions): Promise<void> {
-    checkPlaces(nodes);
-    let count = 0;
-    for (const part of removalPartsOf(nodes)) {
-      const files = part.filter(({ value }) => value !== null);
-      const compares = [...move.stands, ...files.map((file) => this.#noNewer(file))];
-      const changes = part.flatMap((node) => this.#removalOf(node));
-      try {
-        const revision = await this.#commit({ compares, changes });
-        onWritten((count += part.length), revision);
-      } catch (error) {
-        throw failure(error, part);
-      }
-    }
+  async remove(nodes: readonly V3Node[], options: WriteOptions): Promise<void> {
+    checkStorePaths(nodes);
+    // The compare also holds if the file has expired.
+    const guard = ({ path, value, revision }: V3Node): Compare[] =>
+      value === null ? [] : [notModifiedAfter(this.#layout.file(path), revision)];
+    await this.#commitBatches(removalBatchesOf(nodes), options, (node) => this.#removalOf(node), { guard });
   }
 
   /**
-   * Lets gateways serve the v3 keys and ends the hold. Resolves with the revision of the switch.
+   * Switches gateways to the v3 keys and releases the hold. Returns the revision of the switch.
    *
-   * @throws {GatewayError} E_MOVE when that has ended before
+   * @throws {GatewayError} E_MOVE if the hold has expired
    */
   async serveV3(
-    move: Move,
+    migration: Migration,
     { index, since, isListed = false, v2Index = index, v2Digests = new Uint8Array() }: SwitchOptions,
   ): Promise<number> {
     const offset = Buffer.from(String(Math.max(0, index - since)));
-    const { listed } = this.#layout;
-    return this.#switch(
-      move,
-      [],
-      [
-        { key: this.#layout.offset, value: offset, lease: 0n },
-        { key: this.#layout.v2Index, value: Buffer.from(String(v2Index)), lease: 0n },
-        { key: this.#layout.v2Digests, value: v2Digests, lease: 0n },
-        { key: this.#layout.wayBack, end: null, value: null },
-        { key: this.#layout.serves, end: null, value: null },
-        isListed
-          ? { key: listed, value: new Uint8Array(), lease: 0n }
-          : { key: listed, end: null, value: null },
-      ],
-    );
-  }
-
-  /**
-   * Notes that the keys of `revision` are about to be written to v2: should that fail, the next try knows its traces there.
-   *
-   * @throws {GatewayError} E_MOVE when the move has ended; E_ETCD
-   */
-  async beginWayBack({ stands }: Move, revision: number): Promise<void> {
-    const note = { key: this.#layout.wayBack, value: Buffer.from(String(revision)), lease: 0n };
-    try {
-      await this.#commit({ compares: stands, changes: [note] });
-    } catch (error) {
-      throw failure(error);
-    }
-  }
-
-  /**
-   * Lets gateways pass requests on to etcd's v2 API and ends the hold.
-   *
-   * @throws {GatewayError} E_MOVE when that has ended before, or keys were written after `revision`
-   */
-  async serveV2(move: Move, revision: number): Promise<void> {
-    const ranges = [this.#layout.filesBelow(KEYS_ROOT), this.#layout.directoriesFrom(KEYS_ROOT)];
-    const compares = ranges.map((range): Compare => ({
-      ...range,
-      target: "mod",
-      result: "<",
-      revision: revision + 1,
-    }));
-    await this.#switch(move, compares, [
-      { key: this.#layout.serves, value: Buffer.from(SERVES_V2), lease: 0n },
+    return this.#switch(migration, [
+      put(this.#layout.offset, offset),
+      put(this.#layout.v2Index, Buffer.from(String(v2Index))),
+      put(this.#layout.v2Digests, v2Digests),
+      remove(this.#layout.rollback),
+      remove(this.#layout.serves),
+      isListed ? put(this.#layout.listed, new Uint8Array()) : remove(this.#layout.listed),
     ]);
   }
 
-  /** Ends the connection. */
+  /**
+   * Records that the keys at `revision` are about to be copied to v2, so that a retry can recognize the
+   * copies.
+   *
+   * @throws {GatewayError} E_MOVE if the migration has ended; E_ETCD
+   */
+  async beginRollback({ compares }: Migration, revision: number): Promise<void> {
+    const changes = [put(this.#layout.rollback, Buffer.from(String(revision)))];
+    await this.#commit({ compares, changes }).catch(fail);
+  }
+
+  /**
+   * Switches gateways to proxying etcd's v2 API and releases the hold.
+   *
+   * @throws {GatewayError} E_MOVE if the hold has expired or keys were written after `revision`
+   */
+  async serveV2(migration: Migration, revision: number): Promise<void> {
+    const ranges = [this.#layout.filesBelow(KEYS_ROOT), this.#layout.directoriesFrom(KEYS_ROOT)];
+    const compares = ranges.map((range) => notModifiedAfter(range, revision));
+    await this.#switch(migration, [put(this.#layout.serves, Buffer.from(SERVES_V2))], compares);
+  }
+
+  /** @deprecated Use {@link readAtRevision}. */
+  readFormer(revision: number): Promise<V3Snapshot | null> {
+    return this.readAtRevision(revision);
+  }
+
+  /** @deprecated Use {@link isAuthEnabled}. */
+  asksForUsers(): Promise<boolean> {
+    return this.isAuthEnabled();
+  }
+
+  /** @deprecated Use {@link beginRollback}. */
+  beginWayBack(migration: Migration, revision: number): Promise<void> {
+    return this.beginRollback(migration, revision);
+  }
+
+  /** Closes the connection. */
   [Symbol.asyncDispose](): Promise<void> {
     this.#client.close();
     return Promise.resolve();
   }
 
-  async #readAt(revision: number | undefined): Promise<V3Picture> {
-    const move = await lastMove(this.#client, this.#layout, revision);
-    const mark = { key: this.#layout.listed, end: null, countOnly: true, revision: move.revision };
-    const isListed = (await this.#client.range(mark)).count > 0;
-    const v2Index = await this.#numberAt(this.#layout.v2Index, move.revision);
-    const v2Digests = (await this.#valueAt(this.#layout.v2Digests, move.revision)) ?? new Uint8Array();
-    const backFrom = await this.#numberAt(this.#layout.wayBack, move.revision);
-    const picture = await loadAt(this.#client, this.#layout, [this.#layout.all], move.revision);
-    const { leased, offset, notices, unmarked } = picture;
+  async #readAt(revision: number | undefined): Promise<V3Snapshot> {
+    const migration = await lastMigration(this.#client, this.#layout, revision);
+    const valueOf = async (key: Uint8Array): Promise<Buffer | undefined> =>
+      (await this.#client.range({ key, end: null, revision: migration.revision })).kvs[0]?.value;
+    const isListed = (await valueOf(this.#layout.listed)) !== undefined;
+    const v2Index = parseNumber(await valueOf(this.#layout.v2Index));
+    const v2Digests = (await valueOf(this.#layout.v2Digests)) ?? new Uint8Array();
+    const rollbackRevision = parseNumber(await valueOf(this.#layout.rollback));
+    const snapshot = await loadAt(this.#client, this.#layout, [this.#layout.all], migration.revision);
+    const { leased, offset, controlKeys, unmarked } = snapshot;
     const store = new Store({ namespaces: NAMESPACES, now: this.#now });
-    store.adopt(picture.image);
+    store.adopt(snapshot.image);
     const nodes = new Map<string, V3Node>();
     for (const { path, value, expiration, modifiedIndex } of store.walk("/")) {
       if (TOPS.has(path)) continue;
       const [isImplied, isLeased] = [unmarked.has(path), leased.has(path)];
       nodes.set(path, { path, value, expiration, isImplied, isLeased, revision: modifiedIndex - offset });
     }
-    const { servesV2, gateways } = notices;
-    const index = move.revision + offset;
+    const { servesV2, gateways } = controlKeys;
+    const index = migration.revision + offset;
     return {
-      ...move,
+      ...migration,
       index,
       servesV2,
       gatewayCount: gateways.size,
       isListed,
       v2Index,
       v2Digests,
-      backFrom,
+      rollbackRevision,
+      backFrom: rollbackRevision,
       nodes,
     };
   }
 
-  async #numberAt(key: Uint8Array, revision: number): Promise<number | null> {
-    const value = await this.#valueAt(key, revision);
-    return value === null ? null : Number(value.toString());
+  #removalOf({ path, value }: MigrationNode): readonly Change[] {
+    if (value === null) return [remove(this.#layout.directory(path))];
+    return [remove(this.#layout.file(path)), remove(this.#layout.change(path))];
   }
 
-  async #valueAt(key: Uint8Array, revision: number): Promise<Buffer | null> {
-    return (await this.#client.range({ key, end: null, revision })).kvs[0]?.value ?? null;
-  }
-
-  /** That nobody has written a file since. It may have ended: of what is not there the revision is 0. */
-  #noNewer({ path, revision }: V3Node): Compare {
-    return { key: this.#layout.file(path), end: null, target: "mod", result: "<", revision: revision + 1 };
-  }
-
-  #removalOf({ path, value }: MovedNode): readonly Change[] {
-    if (value === null) return [{ key: this.#layout.directory(path), end: null, value: null }];
-    return [this.#layout.file(path), this.#layout.change(path)].map((key) => ({
-      key,
-      end: null,
-      value: null,
-    }));
-  }
-
-  async #writingOf({ path, value, expiration }: MovedNode): Promise<readonly Change[]> {
+  async #putsOf({ path, value, expiration }: MigrationNode): Promise<readonly Change[]> {
     const lease = expiration === null ? 0n : await this.#leases.grant(expiration);
-    if (value === null)
-      return [{ key: this.#layout.directory(path), value: directoryMark(lease), lease: 0n }];
-    return [{ key: this.#layout.file(path), value: textToBytes(value), lease }];
+    if (value === null) return [put(this.#layout.directory(path), directoryMark(lease))];
+    return [put(this.#layout.file(path), textToBytes(value), lease)];
   }
 
-  async #switch({ stands }: Move, compares: readonly Compare[], changes: readonly Change[]): Promise<number> {
-    const release = { key: this.#layout.hold, end: null, value: null };
-    try {
-      return await this.#commit({ compares: [...stands, ...compares], changes: [...changes, release] });
-    } catch (error) {
-      throw failure(error);
+  async #switch(migration: Migration, changes: readonly Change[], compares: Compare[] = []): Promise<number> {
+    return this.#commit({
+      compares: [...migration.compares, ...compares],
+      changes: [...changes, remove(this.#layout.hold)],
+    }).catch(fail);
+  }
+
+  /** Commits one transaction per batch. `done` nodes were written before; `guard` adds compares for a node. */
+  async #commitBatches<T extends MigrationNode>(
+    batches: Iterable<readonly T[]>,
+    { move, onWritten }: WriteOptions,
+    changesOf: (node: T) => readonly Change[] | Promise<readonly Change[]>,
+    { done = 0, guard = () => [] }: { done?: number; guard?: (node: T) => Compare[] } = {},
+  ): Promise<void> {
+    for (const batch of batches) {
+      const compares = [...move.compares, ...batch.flatMap(guard)];
+      const revision = await Promise.all(batch.map(async (node) => changesOf(node)))
+        .then((changes) => this.#commit({ compares, changes: changes.flat() }))
+        .catch((error: unknown) => fail(error, batch));
+      onWritten((done += batch.length), revision);
     }
   }
 
-  /** Resolves with the revision of the changes. */
+  /** Commits a transaction and returns its revision. */
   async #commit(request: TxnRequest): Promise<number> {
     const { succeeded, header } = await this.#client.txn(request);
     if (succeeded) return header.revision;
     throw new GatewayError(
       "E_MOVE",
-      "nothing was switched: other software has written v3 keys meanwhile, or it has taken too long; try again",
+      "nothing was switched: v3 keys changed concurrently, or the migration's lease expired; try again",
     );
   }
 }
 
-/** In the words of who moves keys. */
-function failure(error: unknown, nodes: readonly MovedNode[] = []): unknown {
-  if (!(error instanceof RpcError)) return error;
+/** Rethrows an `RpcError` as a `GatewayError` that names the affected keys. */
+function fail(error: unknown, nodes: readonly MigrationNode[] = []): never {
+  if (!(error instanceof RpcError)) throw error;
   const names = nodes.slice(0, NAMED_MAX).map(({ path }) => path.slice(KEYS_ROOT.length));
   const others = nodes.length > NAMED_MAX ? `, and ${nodes.length - NAMED_MAX} more` : "";
   const where = names.length === 0 ? "" : ` (${names.join(", ")}${others})`;
-  return new GatewayError("E_ETCD", `${reasonOf(error)}${where}`, { cause: error });
+  throw new GatewayError("E_ETCD", `${reasonOf(error)}${where}`, { cause: error });
 }
 
-function checkPlaces(nodes: readonly MovedNode[]): void {
-  const stray = nodes.find(({ path }) => !hasPlace(path));
-  if (stray !== undefined)
-    throw new TypeError(`${stray.path} is no path of the store: keys are below ${KEYS_ROOT}`);
+function parseNumber(value: Buffer | undefined): number | null {
+  return value === undefined ? null : Number(value.toString());
+}
+
+function checkStorePaths(nodes: readonly MigrationNode[]): void {
+  const invalid = nodes.find(({ path }) => !isStorePath(path));
+  if (invalid !== undefined)
+    throw new TypeError(`${invalid.path} is not a store path: keys are below ${KEYS_ROOT}`);
 }

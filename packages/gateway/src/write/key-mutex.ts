@@ -1,10 +1,10 @@
-// One after the other, by key: who would only spoil each other's transaction waits instead.
+// Serializes work per key, for requests whose transactions would otherwise conflict.
 
-/** Lets those who name the same key run one at a time. */
-export class Turns {
+/** A FIFO mutex for each key. */
+export class KeyMutex {
   readonly #last = new Map<string, Promise<unknown>>();
 
-  /** Runs `work` when all that came before it for the key have ended. */
+  /** Runs `work` after all earlier work for `key` has settled. */
   async run<T>(key: string, work: () => Promise<T>): Promise<T> {
     const before = this.#last.get(key) ?? Promise.resolve();
     const own = before.then(work, work);

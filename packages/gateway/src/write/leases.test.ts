@@ -3,7 +3,7 @@ import { Leases } from "./leases.ts";
 
 const NOW = 1_790_000_000_000_000_000n;
 
-test("a gateway does not take another one's leases for its own, whatever numbers they have drawn", async () => {
+test("does not claim another gateway's lease even if both have the same gateway number", async () => {
   vi.spyOn(Math, "random").mockReturnValue(0);
   const client = { grantLease: () => Promise.resolve() } as unknown as ConstructorParameters<
     typeof Leases
@@ -13,5 +13,5 @@ test("a gateway does not take another one's leases for its own, whatever numbers
 
   const lease = await one.grant(NOW);
 
-  expect([one.isOwnOver(lease), other.isOwnOver(lease)]).toStrictEqual([true, false]);
+  expect([one.isOwnExpired(lease), other.isOwnExpired(lease)]).toStrictEqual([true, false]);
 });

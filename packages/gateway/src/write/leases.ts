@@ -1,21 +1,16 @@
-// The leases that hold what expires. Each ends a little later than its key: gateways expire keys on time, and the lease
-// is for when none of them runs.
+// Grants the leases for keys with a TTL. Each lease outlives its key slightly: gateways expire keys on time,
+// and the lease is the fallback if no gateway is running.
 
 import type { UnixNanos } from "@kv/store";
-import type { EtcdClient } from "./etcd/client.ts";
-import { RpcError } from "./etcd/errors.ts";
-import { GATEWAY_NUMBERS, leaseId, LEASES_PER_MS } from "./lease-ids.ts";
+import type { EtcdClient } from "../etcd/client.ts";
+import { ignoreRpcError, RpcError } from "../etcd/errors.ts";
+import { FIRST_MS, GATEWAY_NUMBERS, leaseId, LEASES_PER_MS, NANOS_PER_MS } from "./lease-ids.ts";
 
 /** How much longer a lease lasts than its key. */
 const LEASE_EXTRA_SECONDS = 2;
 
-/** Leases known as own ones; of others etcd is asked whether they are over. */
+/** The most leases remembered as this gateway's own. For any other lease, etcd is queried. */
 const REMEMBERED_MAX = 65_536;
-
-const NANOS_PER_MS = 1_000_000n;
-
-/** Earlier instants mean "permanent" to the store: 2000-01-01. */
-const EARLIEST_MS = 946_684_800_000n;
 
 /** Grants leases to one gateway. */
 export class Leases {
@@ -24,8 +19,8 @@ export class Leases {
   readonly #gateway = Math.floor(Math.random() * GATEWAY_NUMBERS);
   #count = 0;
   /**
-   * When each is over by the clock that nobody sets, in the order in which they were made. Numbers of gateways are too few to
-   * tell whose a lease is.
+   * Maps this gateway's leases, in grant order, to their expiry on the monotonic clock. There are too few
+   * gateway numbers to identify the owner from the ID.
    */
   readonly #own = new Map<bigint, number>();
 
@@ -34,19 +29,19 @@ export class Leases {
     this.#now = now;
   }
 
-  /** Makes a lease for what expires then; 0n: it never does. */
+  /** Grants a lease for an expiration. Returns 0n if the key is permanent. */
   async grant(expiration: UnixNanos): Promise<bigint> {
     let ms = expiration / NANOS_PER_MS;
-    if (ms < EARLIEST_MS) return 0n;
+    if (ms < FIRST_MS) return 0n; // the store treats earlier times as permanent
     const leftMs = Number(ms - this.#now() / NANOS_PER_MS);
-    const overAtMs = performance.now() + leftMs;
+    const expiresAtMs = performance.now() + leftMs;
     const seconds = Math.max(1, Math.ceil(leftMs / 1_000)) + LEASE_EXTRA_SECONDS;
     for (;;) {
       this.#count = (this.#count + 1) % LEASES_PER_MS;
       const id = leaseId(ms, this.#gateway, this.#count);
       try {
         await this.#client.grantLease(id, seconds);
-        this.#remember(id, overAtMs);
+        this.#remember(id, expiresAtMs);
         return id;
       } catch (error) {
         const isTaken = error instanceof RpcError && error.message.includes("lease already exists");
@@ -57,30 +52,25 @@ export class Leases {
   }
 
   /**
-   * Whether a lease is over that this gateway has made, and not too long ago: nobody else need be asked. That the wall clock
-   * says so is not enough, it may have been set since.
+   * Reports whether a remembered lease of this gateway has expired, without querying etcd. Uses the monotonic
+   * clock because the wall clock may have jumped.
    */
-  isOwnOver(lease: bigint): boolean {
+  isOwnExpired(lease: bigint): boolean {
     return performance.now() >= (this.#own.get(lease) ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Whether a lease is as good as over by etcd's own clock. */
-  async isOver(lease: bigint): Promise<boolean> {
+  /** Reports whether a lease's key is due to expire according to etcd's clock. */
+  async isExpired(lease: bigint): Promise<boolean> {
     return (await this.#client.leaseTtl(lease)).ttl <= LEASE_EXTRA_SECONDS;
   }
 
-  /** Gives a lease back that holds nothing any more. */
+  /** Revokes an unused lease. */
   async release(lease: bigint): Promise<void> {
-    try {
-      await this.#client.revokeLease(lease);
-    } catch (error) {
-      // It ends by itself, too.
-      if (!(error instanceof RpcError)) throw error;
-    }
+    await this.#client.revokeLease(lease).catch(ignoreRpcError); // it also expires by itself
   }
 
-  #remember(id: bigint, overAtMs: number): void {
-    this.#own.set(id, overAtMs);
+  #remember(id: bigint, expiresAtMs: number): void {
+    this.#own.set(id, expiresAtMs);
     if (this.#own.size <= REMEMBERED_MAX) return;
     const [oldest = id] = this.#own.keys();
     this.#own.delete(oldest);

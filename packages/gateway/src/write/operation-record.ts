@@ -1,22 +1,22 @@
-// What was done, written beside the change itself where the keys alone do not tell it: etcd 3 knows puts and deletes,
-// v2 has eight actions.
+// Records the v2 action alongside a change if the changed keys alone do not identify it. etcd 3 has only puts
+// and deletes, whereas v2 has eight actions.
 
 import type { Action } from "@kv/store";
 
-/** An operation of the v2 API as it stands in etcd. */
+/** A v2 operation as it is stored in etcd. */
 export interface OperationRecord {
   readonly action: Exclude<Action, "get">;
-  /** The store's path. */
+  /** The store path. */
   readonly path: string;
-  /** It was about a directory. */
+  /** Whether the node is a directory. */
   readonly dir: boolean;
-  /** Only the time to live was renewed: watchers are not told. */
+  /** Whether only the TTL was renewed, in which case watchers are not notified. */
   readonly refresh: boolean;
-  /** The revision since which the file exists, where it is older than this write; else 0. */
+  /** The file's create revision if it predates this write, and otherwise 0. */
   readonly created: number;
 }
 
-const ACTIONS: ReadonlySet<string> = new Set<OperationRecord["action"]>([
+const ACTIONS = [
   "set",
   "create",
   "update",
@@ -24,10 +24,10 @@ const ACTIONS: ReadonlySet<string> = new Set<OperationRecord["action"]>([
   "compareAndSwap",
   "compareAndDelete",
   "expire",
-]);
+] as const;
 
 export function encodeRecord({ action, path, dir, refresh, created }: OperationRecord): Uint8Array {
-  // What is false or 0 is left out: this stands in every such write.
+  // Omit default values to keep these frequent records small.
   const fields = {
     action,
     path,
@@ -38,18 +38,12 @@ export function encodeRecord({ action, path, dir, refresh, created }: OperationR
   return Buffer.from(JSON.stringify(fields));
 }
 
-/** null: not a record. Nobody else writes there, but anybody could. */
+/** Returns null for a malformed record. Any v3 client could have written the key. */
 export function decodeRecord(value: Uint8Array): OperationRecord | null {
-  let fields: unknown;
-  try {
-    fields = JSON.parse(Buffer.from(value.buffer, value.byteOffset, value.length).toString());
-  } catch (error) {
-    if (error instanceof SyntaxError) return null;
-    throw error;
-  }
-  if (typeof fields !== "object" || fields === null) return null;
-  const { action, path, dir, refresh, created }: Partial<Record<string, unknown>> = { ...fields };
-  if (!isAction(action) || typeof path !== "string") return null;
+  const text = Buffer.from(value.buffer, value.byteOffset, value.length).toString();
+  const { action: name, path, dir, refresh, created } = parseFields(text);
+  const action = ACTIONS.find((known) => known === name);
+  if (action === undefined || typeof path !== "string") return null;
   return {
     action,
     path,
@@ -59,6 +53,13 @@ export function decodeRecord(value: Uint8Array): OperationRecord | null {
   };
 }
 
-function isAction(action: unknown): action is OperationRecord["action"] {
-  return typeof action === "string" && ACTIONS.has(action);
+/** Returns the fields of a JSON object, or none if `text` is anything else. */
+export function parseFields(text: string): Partial<Record<string, unknown>> {
+  try {
+    const value: unknown = JSON.parse(text);
+    return typeof value === "object" ? { ...value } : {};
+  } catch (error) {
+    if (error instanceof SyntaxError) return {};
+    throw error;
+  }
 }

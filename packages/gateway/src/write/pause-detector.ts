@@ -1,26 +1,26 @@
-// Whether this process stood still a moment ago, as in a virtual machine that was paused: what clients have sent meanwhile is
-// read only now, and they may have given up.
+// Detects that the process was just paused, for example with its virtual machine. Requests that arrived
+// during the pause are read late, and their clients may have timed out.
 
-const BEAT_MS = 100;
+const TICK_MS = 100;
 
-/** So long without a beat, and the process stood still. */
-const STANDSTILL_MS = 500;
+/** A gap this long between ticks counts as a pause. */
+const PAUSE_THRESHOLD_MS = 500;
 
-/** Watches the clock until it is stopped. */
-export class Standstill {
+/** Measures timer delays until it is stopped. */
+export class PauseDetector {
   readonly #timer: NodeJS.Timeout;
-  #beatMs = performance.now();
+  #lastTickMs = performance.now();
   #wasLate = false;
 
   constructor() {
     this.#timer = setInterval(() => {
       this.#wasLate = this.#isLate();
-      this.#beatMs = performance.now();
-    }, BEAT_MS);
+      this.#lastTickMs = performance.now();
+    }, TICK_MS);
     this.#timer.unref();
   }
 
-  /** True until one beat after its end: sockets are read by then. */
+  /** True until one tick after a pause, by which time the sockets have been read. */
   get isRecent(): boolean {
     return this.#wasLate || this.#isLate();
   }
@@ -30,6 +30,6 @@ export class Standstill {
   }
 
   #isLate(): boolean {
-    return performance.now() - this.#beatMs > STANDSTILL_MS;
+    return performance.now() - this.#lastTickMs > PAUSE_THRESHOLD_MS;
   }
 }

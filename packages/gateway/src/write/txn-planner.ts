@@ -1,23 +1,27 @@
-// What a request of the v2 API becomes in etcd: one transaction that changes what the mirror shows if that is still so.
-// A refusal is one too, without changes: what the mirror shows may be old, and then the request deserves another look.
-// Hot path.
+// Translates a v2 request into one etcd transaction, whose compares verify the mirror state that it was
+// planned on. A rejection also becomes a transaction, without changes, because the mirror may be stale. Hot
+// path.
 
 import { cleanPath, ErrorCode, EtcdError, textToBytes, type NodeView, type OverdueNode } from "@kv/store";
 import type { Request } from "@kv/server";
-import type { Change, Compare, KeyRange, TxnRequest } from "./etcd/messages.ts";
-import { KEYS_ROOT, type Layout } from "./layout.ts";
+import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";
+import { absent, exists, notModifiedAfter, put, remove } from "../etcd/txn.ts";
+import { KEYS_ROOT, type Layout } from "../layout.ts";
 import { leaseOf } from "./lease-ids.ts";
-import type { Mirror } from "./mirror.ts";
-import { directoryMark, parentOf } from "./picture.ts";
-import { encodeRecord, type OperationRecord } from "./record.ts";
+import type { Mirror } from "../cache/mirror.ts";
+import { directoryMark, parentOf } from "../cache/revision-snapshot.ts";
+import { encodeRecord, type OperationRecord } from "./operation-record.ts";
 
-/** A transaction, and what the client is told if it succeeds; null: what has happened. */
+/**
+ * A transaction and its outcome. If the compares hold, the client gets `rejection`, or the write's event if
+ * that is null.
+ */
 export interface Plan extends TxnRequest {
-  readonly refusal: EtcdError | null;
+  readonly rejection: EtcdError | null;
 }
 
-/** Refusals that depend on what is at the path itself. */
-const OF_THE_NODE: ReadonlySet<ErrorCode> = new Set([
+/** Errors that depend on the node at the request's path. */
+const NODE_ERRORS: ReadonlySet<ErrorCode> = new Set([
   ErrorCode.KeyExists,
   ErrorCode.NotAFile,
   ErrorCode.CompareFailed,
@@ -25,7 +29,7 @@ const OF_THE_NODE: ReadonlySet<ErrorCode> = new Set([
 
 const IN_ORDER_DIGITS = 20;
 
-/** Plans the writes of one gateway. */
+/** Plans the transactions of one gateway. */
 export class Planner {
   readonly #mirror: Mirror;
   readonly #layout: Layout;
@@ -35,38 +39,44 @@ export class Planner {
     this.#layout = layout;
   }
 
-  /** Plans a PUT, POST or DELETE. `lease` is that of its time to live; 0n: none. `revision` is the mirror's. */
+  /**
+   * Plans a PUT, POST or DELETE. `lease` is the lease for its TTL, or 0n. `revision` is the mirror's
+   * revision.
+   */
   plan(request: Request, lease: bigint, revision: number): Plan {
     const path = cleanPath(request.path);
-    const compares: Compare[] = [];
-    const changes: Change[] = [];
-    const draft = { compares, changes };
+    const draft: Draft = { compares: [], changes: [] };
     try {
       if (request.method === "DELETE") this.#delete(path, request, draft);
       else if (request.method === "POST") this.#post(path, request, lease, revision, draft);
       else this.#put(path, request, lease, draft);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      return { compares: this.reasonsFor(error, path), changes: [], refusal: error };
+      return { compares: this.comparesFor(error, path), changes: [], rejection: error };
     }
-    return { compares, changes, refusal: null };
+    return { compares: draft.compares, changes: draft.changes, rejection: null };
   }
 
-  /** What has to be so for a refusal to be right. Empty: it always is. */
-  reasonsFor({ errorCode, etcdCause }: EtcdError, path: string): readonly Compare[] {
+  /**
+   * Returns the compares that confirm an error. An empty list means that the error does not depend on stored
+   * keys.
+   */
+  comparesFor({ errorCode, etcdCause }: EtcdError, path: string): readonly Compare[] {
     if (errorCode === ErrorCode.KeyNotFound)
-      return [this.#noFile(etcdCause), ...this.#nothingFrom(etcdCause)];
+      return [absent(this.#layout.file(etcdCause)), ...this.#nothingFrom(etcdCause)];
     if (errorCode === ErrorCode.NotADirectory) return this.unchanged(etcdCause);
     if (errorCode === ErrorCode.DirectoryNotEmpty) return [this.#someBelow(path)];
-    return OF_THE_NODE.has(errorCode) ? this.unchanged(path) : [];
+    return NODE_ERRORS.has(errorCode) ? this.unchanged(path) : [];
   }
 
-  /** That what the mirror has at a path is still there; of a file also that nobody has written it. */
+  /**
+   * Returns compares that hold if the mirror's node at `path` still exists and, for a file, is unmodified.
+   */
   unchanged(path: string): readonly Compare[] {
-    const node = this.#mirror.store.look(path);
+    const node = this.#mirror.store.peekNode(path);
     if (node === null || path === KEYS_ROOT) return [];
     if (node.children === null) return [this.#sameFile(path, node)];
-    return [this.#mirror.isUnmarked(path) ? this.#someBelow(path) : this.#isMarked(path)];
+    return [this.#mirror.isUnmarked(path) ? this.#someBelow(path) : exists(this.#layout.directory(path))];
   }
 
   #put(path: string, request: Request, lease: bigint, draft: Draft): void {
@@ -93,17 +103,17 @@ export class Planner {
     { dir, value, lease, refresh }: { dir: boolean; value: string; lease: bigint; refresh: boolean },
     draft: Draft,
   ): void {
-    const old = this.#mirror.store.look(path);
+    const old = this.#mirror.store.peekNode(path);
     if (old === null) return this.#addNew(path, { dir, value, lease, action: "set" }, draft);
     const file = this.#layout.file(path);
     if (dir) {
-      // Strictly: files that have no place beside this one would get none below the directory.
+      // Require empty ranges, because keys hidden by this file would not appear in the new directory.
       const ranges = [this.#layout.filesBelow(path), this.#layout.directoriesFrom(path)];
-      draft.compares.push(this.#sameFile(path, old), ...ranges.map(isEmpty));
+      draft.compares.push(this.#sameFile(path, old), ...ranges.map(absent));
       draft.changes.push(
-        { key: file, end: null, value: null },
-        { key: this.#layout.change(path), end: null, value: null },
-        { key: this.#layout.directory(path), value: directoryMark(lease), lease: 0n },
+        remove(file),
+        remove(this.#layout.change(path)),
+        put(this.#layout.directory(path), directoryMark(lease)),
         this.#operation({ action: "set", path, dir, refresh: false, created: 0 }),
       );
       return;
@@ -111,87 +121,85 @@ export class Planner {
     if (refresh) {
       draft.compares.push(this.#sameFile(path, old));
       draft.changes.push(
-        { key: file, value: textToBytes(old.value), lease },
+        put(file, textToBytes(old.value), lease),
         this.#change({ action: "set", path, dir, refresh, created: 0 }, lease),
       );
       return;
     }
-    // Whoever else sets it at the same time is no hindrance.
-    draft.compares.push({ key: file, end: null, target: "create", result: ">", revision: 0 });
-    draft.changes.push({ key: file, value: textToBytes(value), lease });
+    // Check only that the key exists, so that concurrent sets do not conflict.
+    draft.compares.push(exists(file));
+    draft.changes.push(put(file, textToBytes(value), lease));
   }
 
-  /** Something where nothing is, with the directories above it. */
+  /** Plans the creation of a node and its missing ancestors. */
   #addNew(
     path: string,
     what: { dir: boolean; value: string; lease: bigint; action: "set" | "create" },
     draft: Draft,
   ): void {
     const { dir, value, lease, action } = what;
-    draft.compares.push(this.#noFile(path), ...this.#nothingFrom(path));
+    draft.compares.push(absent(this.#layout.file(path)), ...this.#nothingFrom(path));
     this.#addParents(path, draft);
-    if (dir)
-      draft.changes.push({ key: this.#layout.directory(path), value: directoryMark(lease), lease: 0n });
-    else draft.changes.push({ key: this.#layout.file(path), value: textToBytes(value), lease });
+    if (dir) draft.changes.push(put(this.#layout.directory(path), directoryMark(lease)));
+    else draft.changes.push(put(this.#layout.file(path), textToBytes(value), lease));
     if (dir || action === "create")
       draft.changes.push(this.#operation({ action, path, dir, refresh: false, created: 0 }));
   }
 
   #addParents(path: string, { compares, changes }: Draft): void {
     for (let parent = parentOf(path); parentOf(parent) !== ""; parent = parentOf(parent)) {
-      const exists = this.#mirror.store.look(parent) !== null && !this.#mirror.isUnmarked(parent);
-      if (exists) {
-        compares.push(this.#isMarked(parent));
+      if (this.#mirror.store.peekNode(parent) !== null && !this.#mirror.isUnmarked(parent)) {
+        compares.push(exists(this.#layout.directory(parent)));
         return;
       }
       const key = this.#layout.directory(parent);
-      if (!this.#mirror.hidesFile(parent)) compares.push(this.#noFile(parent));
-      compares.push({ key, end: null, target: "create", result: "=", revision: 0 });
-      changes.push({ key, value: directoryMark(0n), lease: 0n });
+      if (!this.#mirror.hidesFile(parent)) compares.push(absent(this.#layout.file(parent)));
+      compares.push(absent(key));
+      changes.push(put(key, directoryMark(0n)));
     }
   }
 
-  /** A write that keeps the time at which the node was created. */
+  /** Plans a write that preserves the node's `createdIndex`. */
   #overwrite(
     path: string,
     how: { action: "compareAndSwap" | "update"; value: string; lease: bigint; refresh: boolean },
     draft: Draft,
   ): void {
     const { action, value, lease, refresh } = how;
-    const old = this.#mirror.store.look(path);
+    const old = this.#mirror.store.peekNode(path);
     if (old === null) return;
     draft.compares.push(...this.unchanged(path));
     if (old.children !== null) {
       draft.changes.push(
-        { key: this.#layout.directory(path), value: directoryMark(lease), lease: 0n },
+        put(this.#layout.directory(path), directoryMark(lease)),
         this.#operation({ action, path, dir: true, refresh, created: 0 }),
       );
       return;
     }
     const created = old.createdIndex - this.#mirror.offset;
     draft.changes.push(
-      { key: this.#layout.file(path), value: textToBytes(refresh ? old.value : value), lease },
+      put(this.#layout.file(path), textToBytes(refresh ? old.value : value), lease),
       this.#change({ action, path, dir: false, refresh, created }, lease),
     );
   }
 
   /**
-   * A new key whose name is greater than those that the directory has had from POST before. One key tells when that was: to
-   * look at all that is in the directory would take etcd the longer, the more work waits in it.
+   * Plans an in-order key whose name exceeds all earlier POSTs to the directory. A single order key detects
+   * concurrent POSTs, because a range compare would get slower as the queue grows.
    */
   #post(directory: string, request: Request, lease: bigint, revision: number, draft: Draft): void {
     const name = String(revision + this.#mirror.offset + 1).padStart(IN_ORDER_DIGITS, "0");
     const path = `${directory}/${name}`;
     this.#mirror.store.rules.checkCreate(path);
     const order = this.#layout.order(directory);
-    draft.compares.push({ key: order, end: null, target: "mod", result: "<", revision: revision + 1 });
+    draft.compares.push(notModifiedAfter(order, revision));
     this.#addNew(path, { dir: request.dir, value: request.val, lease, action: "create" }, draft);
-    draft.changes.push({ key: order, value: new Uint8Array(), lease: 0n });
+    draft.changes.push(put(order, new Uint8Array()));
   }
 
   #delete(path: string, request: Request, draft: Draft): void {
     const { rules } = this.#mirror.store;
-    const node = this.#mirror.store.look(path);
+    const node = this.#mirror.store.peekNode(path);
     const { prevValue, prevIndex, dir, recursive } = request;
     const isConditional = prevIndex !== 0 || prevValue !== "";
     if (isConditional) rules.checkCompareAndDelete(path, { prevValue, prevIndex });
@@ -200,7 +208,7 @@ export class Planner {
       this.#remove(path, node, isConditional ? "compareAndDelete" : "delete", recursive, draft);
   }
 
-  /** Takes a node away, with all below it if `recursive`. */
+  /** Plans the deletion of a node, and of its descendants if `recursive` is set. */
   #remove(
     path: string,
     node: NodeView,
@@ -210,22 +218,17 @@ export class Planner {
   ): void {
     compares.push(...this.unchanged(path));
     if (node.children === null) {
-      for (const key of [this.#layout.file(path), this.#layout.change(path)])
-        changes.push({ key, end: null, value: null });
+      changes.push(remove(this.#layout.file(path)), remove(this.#layout.change(path)));
     } else {
-      if (!recursive) compares.push(...this.#nothingBelow(path));
-      const ranges = [
-        // What is in an empty directory is nothing that its client can see, as a lock `/a//1` of v3 software.
-        ...(recursive ? [this.#layout.filesBelow(path)] : []),
-        this.#layout.changesBelow(path),
-        this.#layout.directoriesFrom(path),
-        // Nothing is left that a new key would have to come behind.
-        { key: this.#layout.order(path), end: null },
-        this.#layout.ordersBelow(path),
-      ];
-      for (const range of ranges) changes.push({ ...range, value: null });
+      // An empty directory may still contain keys that v2 clients cannot see, such as a v3 lock `/a//1`. Keep them.
+      if (recursive) changes.push(remove(this.#layout.filesBelow(path)));
+      else compares.push(...this.#nothingBelow(path));
+      changes.push(remove(this.#layout.changesBelow(path)), remove(this.#layout.directoriesFrom(path)));
+      // No keys remain that a later POST would have to follow.
+      changes.push(remove(this.#layout.order(path)), remove(this.#layout.ordersBelow(path)));
     }
-    // A file that goes without a word and without a lease was deleted. An etcd that is full takes that, and no more.
+    // Mirrors infer `delete` for a file without a lease, so it needs no record. A full etcd accepts only such
+    // pure deletes.
     const isPlain = action === "delete" && node.children === null && !this.#mirror.hasLease(path);
     if (!isPlain)
       changes.push(
@@ -233,9 +236,9 @@ export class Planner {
       );
   }
 
-  /** Plans the end of a node whose time is over, unless it has got more of it; null: it is gone already. */
+  /** Plans the expiry of an overdue node. Returns null if it is already gone or its TTL was extended. */
   planExpiry({ path, expiration }: OverdueNode): TxnRequest | null {
-    const node = this.#mirror.store.look(path);
+    const node = this.#mirror.store.peekNode(path);
     if (node === null || node.expiration !== expiration) return null;
     const draft: Draft = { compares: [], changes: [] };
     this.#remove(path, node, "expire", true, draft);
@@ -247,12 +250,12 @@ export class Planner {
   }
 
   #operation(record: OperationRecord): Change {
-    return { key: this.#layout.operation, value: encodeRecord(record), lease: 0n };
+    return put(this.#layout.operation, encodeRecord(record));
   }
 
-  /** It ends with the file. */
+  /** Returns the put of a change record, which shares the file's lease. */
   #change(record: OperationRecord, lease: bigint): Change {
-    return { key: this.#layout.change(record.path), value: encodeRecord(record), lease };
+    return put(this.#layout.change(record.path), encodeRecord(record), lease);
   }
 
   #sameFile(path: string, node: NodeView): Compare {
@@ -260,57 +263,46 @@ export class Planner {
     return { key: this.#layout.file(path), end: null, target: "mod", result: "=", revision };
   }
 
-  #noFile(path: string): Compare {
-    return { key: this.#layout.file(path), end: null, target: "create", result: "=", revision: 0 };
-  }
-
-  #isMarked(path: string): Compare {
-    return { key: this.#layout.directory(path), end: null, target: "create", result: ">", revision: 0 };
-  }
-
-  /** That there is no directory. */
+  /** Returns compares that hold if no directory exists at `path`. */
   #nothingFrom(path: string): readonly Compare[] {
-    return [this.#noFilesBelow(path), isEmpty(this.#layout.directoriesFrom(path))];
+    return [this.#noFilesBelow(path), absent(this.#layout.directoriesFrom(path))];
   }
 
-  /** That a directory is empty. */
+  /** Returns compares that hold if the directory is empty. */
   #nothingBelow(path: string): readonly Compare[] {
-    return [this.#noFilesBelow(path), isEmpty(this.#layout.directoriesFrom(path, { isStrict: true }))];
+    return [this.#noFilesBelow(path), absent(this.#layout.directoriesFrom(path, { isStrict: true }))];
   }
 
   /**
-   * That there is still no file where the mirror shows none. The range need not be empty: v2 has no name for keys like `/a/` and
-   * `/a//1`, which v3 software makes. Without such keys it is: revisions prove nothing about an etcd that was restored from a
-   * snapshot, until everything is read anew. Nor do they need to about directories, whose marks have no such neighbours.
+   * Returns a compare that holds if there are still no files below `path`. Normally it requires an empty
+   * range, because revisions prove nothing about a restored etcd until the mirror reloads. If v3 clients have
+   * written invalid v2 paths such as `/a/` or `/a//1`, the range may not be empty, so it compares revisions
+   * instead. Directory markers have no such neighbors.
    */
   #noFilesBelow(path: string): Compare {
     const range = this.#layout.filesBelow(path);
-    if (!this.#mirror.hasNameless) return isEmpty(range);
-    const revision = this.#mirror.store.index - this.#mirror.offset;
-    return { ...range, target: "mod", result: "<", revision: revision + 1 };
+    if (!this.#mirror.hasInvalidV2Keys) return absent(range);
+    return notModifiedAfter(range, this.#mirror.store.index - this.#mirror.offset);
   }
 
-  /** That something is still in a directory that the mirror has seen there: one thing, because there may be very many. */
+  /**
+   * Returns a compare that holds if a directory is not empty. It checks one known descendant, because there
+   * may be very many.
+   */
   #someBelow(path: string): Compare {
-    let [at, node] = [path, this.#mirror.store.look(path)];
-    // What has a key is a file or a directory with a mark; the others have something in them.
+    let [at, node] = [path, this.#mirror.store.peekNode(path)];
+    // Descend to a node that has its own key: a file or a directory with a marker.
     do {
       const [child] = node?.children?.entries() ?? [];
       if (child === undefined) break;
       at = `${at}/${child[0]}`;
       node = child[1];
     } while (this.#mirror.isUnmarked(at));
-    if (node?.children !== null) return this.#isMarked(at);
-    return { key: this.#layout.file(at), end: null, target: "create", result: ">", revision: 0 };
+    return exists(node?.children === null ? this.#layout.file(at) : this.#layout.directory(at));
   }
 }
 
 interface Draft {
   readonly compares: Compare[];
   readonly changes: Change[];
-}
-
-/** A key that does not exist has revision 0, and so has a range without keys. */
-function isEmpty(range: KeyRange): Compare {
-  return { ...range, target: "create", result: "=", revision: 0 };
 }

@@ -1,88 +1,89 @@
-// Carries writes out: planned on the mirror, one transaction of etcd, and answered with the event that watchers see. Hot
-// path.
+// Executes writes. Each is planned on the mirror and committed as one etcd transaction, and its response is
+// the event that watchers see. Hot path.
 
 import { EtcdError, type OverdueNode, type StoreEvent } from "@kv/store";
 import type { Request } from "@kv/server";
-import { CALL_TIMEOUT_MS, type EtcdClient } from "./etcd/client.ts";
-import { RpcError } from "./etcd/errors.ts";
-import type { Compare, TxnRequest } from "./etcd/messages.ts";
-import type { Layout } from "./layout.ts";
+import { CALL_TIMEOUT_MS, type EtcdClient } from "../etcd/client.ts";
+import { RpcError } from "../etcd/errors.ts";
+import type { Compare, TxnRequest } from "../etcd/messages.ts";
+import { absent } from "../etcd/txn.ts";
+import type { Layout } from "../layout.ts";
 import type { Leases } from "./leases.ts";
-import type { Planner } from "./plan.ts";
-import { raftError, type Progress } from "./progress.ts";
+import type { Planner } from "./txn-planner.ts";
+import { raftError, type RevisionWaiter } from "../cache/revision-waiter.ts";
 
 export interface WriterDeps {
   readonly client: EtcdClient;
   readonly layout: Layout;
   readonly planner: Planner;
   readonly leases: Leases;
-  readonly progress: Progress;
+  readonly revisions: RevisionWaiter;
 }
 
-/** Writes for the clients of one gateway. */
+/** Executes the writes of one gateway's clients. */
 export class Writer {
   readonly #deps: WriterDeps;
-  /** Demanded of every write: keys may have been moved without this gateway having heard of it. */
+  /** Added to every write, in case a rollback to v2 has not reached this gateway yet. */
   readonly #servesV3: Compare;
 
   constructor(deps: WriterDeps) {
     this.#deps = deps;
-    this.#servesV3 = { key: deps.layout.serves, end: null, target: "create", result: "=", revision: 0 };
+    this.#servesV3 = absent(deps.layout.serves);
   }
 
   /**
-   * Carries out a PUT, POST or DELETE. What the mirror shows may be old: then the transaction fails, and is planned again
-   * when there is news. Nothing is sent to etcd any more once `isVain` says so.
+   * Executes a PUT, POST or DELETE. If the mirror was stale, the transaction fails and is replanned after the
+   * next change. Nothing is sent to etcd once `isCancelled` returns true.
    *
    * @throws {EtcdError | RpcError}
    */
-  async carryOut(request: Request, isVain: () => boolean): Promise<StoreEvent> {
+  async execute(request: Request, isCancelled: () => boolean): Promise<StoreEvent> {
     const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
     let lease: bigint | null = request.expiration === 0n ? 0n : null;
     do {
-      const { revision } = this.#deps.progress;
+      const { revision } = this.#deps.revisions;
       const plan = this.#deps.planner.plan(request, lease ?? 0n, revision);
-      if (plan.refusal === null && lease === null) {
+      if (plan.rejection === null && lease === null) {
         lease = await this.#deps.leases.grant(request.expiration);
         continue;
       }
-      if (plan.refusal === null) {
-        const event = await this.#commit(plan, isVain);
+      if (plan.rejection === null) {
+        const event = await this.#commit(plan, isCancelled);
         if (event !== null) return event;
-      } else if (await this.#isSo(plan)) {
+      } else if (await this.#comparesHold(plan)) {
         if (lease !== null && lease !== 0n) void this.#deps.leases.release(lease);
-        throw plan.refusal;
+        throw plan.rejection;
       }
-      await this.#deps.progress.after(revision);
+      await this.#deps.revisions.after(revision);
     } while (performance.now() < deadlineMs);
-    throw raftError("etcdserver: request timed out: others were always quicker");
+    throw raftError("etcdserver: request timed out after repeated transaction conflicts");
   }
 
-  /** Whether what a refusal is based on is true of etcd now. */
-  async #isSo({ compares }: TxnRequest): Promise<boolean> {
+  /** Reports whether the compares that confirm a rejection hold in etcd. */
+  async #comparesHold({ compares }: TxnRequest): Promise<boolean> {
     return compares.length === 0 || (await this.#deps.client.txn({ compares, changes: [] })).succeeded;
   }
 
-  /** null: something has changed before it. */
-  async #commit({ compares, changes }: TxnRequest, isVain?: () => boolean): Promise<StoreEvent | null> {
-    const flight = this.#deps.progress.takeOff();
+  /** Commits a transaction and returns its event, or null if a compare failed. */
+  async #commit({ compares, changes }: TxnRequest, isCancelled?: () => boolean): Promise<StoreEvent | null> {
+    const inflight = this.#deps.revisions.beginWrite();
     try {
       const request = { compares: [this.#servesV3, ...compares], changes };
-      const { succeeded, header } = await this.#deps.client.txn(request, isVain);
-      return succeeded ? await this.#deps.progress.eventAt(header.revision) : null;
+      const { succeeded, header } = await this.#deps.client.txn(request, isCancelled);
+      return succeeded ? await this.#deps.revisions.eventAt(header.revision) : null;
     } finally {
-      this.#deps.progress.landed(flight);
+      this.#deps.revisions.endWrite(inflight);
     }
   }
 
-  /** Removes what expires, if it is still the same. Never rejects. */
+  /** Removes an overdue node if it is unchanged. Never rejects. */
   async expire(node: OverdueNode): Promise<void> {
     const plan = this.#deps.planner.planExpiry(node);
     if (plan === null) return;
     try {
       await this.#commit(plan);
     } catch (error) {
-      // It is still overdue, and will be found again.
+      // The node is still overdue, so the next scan retries it.
       if (!(error instanceof RpcError) && !(error instanceof EtcdError)) throw error;
     }
   }

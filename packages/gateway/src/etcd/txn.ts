@@ -1,0 +1,32 @@
+// Builds the compares and changes of a transaction. A missing key and an empty range both have revision 0. Hot path.
+
+import type { Change, Compare, KeyRange } from "./messages.ts";
+
+/** Holds if the key exists. */
+export function exists(key: Uint8Array): Compare {
+  return { key, end: null, target: "create", result: ">", revision: 0 };
+}
+
+/** Holds if the key, or every key of the range, does not exist. */
+export function absent(keys: Uint8Array | KeyRange): Compare {
+  return { key: keyOf(keys), end: endOf(keys), target: "create", result: "=", revision: 0 };
+}
+
+/** Holds if the key, or every key of the range, is missing or was last modified at or before `revision`. */
+export function notModifiedAfter(keys: Uint8Array | KeyRange, revision: number): Compare {
+  return { key: keyOf(keys), end: endOf(keys), target: "mod", result: "<", revision: revision + 1 };
+}
+
+/** Writes a key, by default without a lease. */
+export function put(key: Uint8Array, value: Uint8Array, lease: bigint = 0n): Change {
+  return { key, value, lease };
+}
+
+/** Deletes a key or a range. */
+export function remove(keys: Uint8Array | KeyRange): Change {
+  return { key: keyOf(keys), end: endOf(keys), value: null };
+}
+
+const keyOf = (keys: Uint8Array | KeyRange): Uint8Array => (keys instanceof Uint8Array ? keys : keys.key);
+const endOf = (keys: Uint8Array | KeyRange): Uint8Array | null =>
+  keys instanceof Uint8Array ? null : keys.end;
