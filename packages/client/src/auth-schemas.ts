@@ -1,31 +1,33 @@
-// What the server answers about users and roles.
+// Response schemas for the /v2/auth endpoints.
 
 import * as z from "zod/mini";
 import { _default as withDefault } from "zod/mini";
 import { decoder } from "./decoder.ts";
 import type { Decoder } from "./decoder.ts";
 
-/** Patterns of keys: one that ends in `*` covers all keys that begin with the rest, any other only itself. */
+/**
+ * Key patterns that a role may access. A trailing `*` matches a prefix; any other pattern matches one key.
+ */
 export interface Permissions {
-  /** For GET, HEAD and watches. */
+  /** Patterns that allow GET, HEAD and watches. */
   readonly read: readonly string[];
-  /** For PUT, POST and DELETE. */
+  /** Patterns that allow PUT, POST and DELETE. */
   readonly write: readonly string[];
 }
 
-/** A role and what it allows. */
+/** A role and its permissions. */
 export interface Role {
   readonly name: string;
   readonly permissions: Permissions;
 }
 
-/** A user and the names of the roles it has. */
+/** A user and the names of its roles. */
 export interface User {
   readonly name: string;
   readonly roles: readonly string[];
 }
 
-/** A list; Go writes an empty one as null, too. */
+/** Decodes a list, accepting the null that Go writes for a nil slice. */
 function listOf<T>(schema: z.ZodMiniType<T>): z.ZodMiniType<T[]> {
   return z.pipe(
     z.nullable(z.array(schema)),
@@ -51,7 +53,7 @@ export const rolesDecoder: Decoder<{ roles: Role[] }> = decoder(() =>
   z.object({ roles: z.array(roleDecoder()) }),
 );
 
-/** GET `/v2/auth/users/NAME`: roles as objects, in the order in which they are stored. */
+/** GET `/v2/auth/users/NAME`, which returns roles as objects in stored order. */
 export const userDecoder: Decoder<User> = decoder(() =>
   z.pipe(
     z.object({ user: z.string(), roles: withDefault(z.array(roleDecoder()), []) }),
@@ -59,12 +61,12 @@ export const userDecoder: Decoder<User> = decoder(() =>
   ),
 );
 
-/** `/v2/auth/users`; null when there are none. */
+/** `/v2/auth/users`. The list is null if there are no users. */
 export const usersDecoder: Decoder<{ users: User[] }> = decoder(() =>
   z.object({ users: listOf(userDecoder()) }),
 );
 
-/** PUT `/v2/auth/users/NAME`: roles by name. */
+/** PUT `/v2/auth/users/NAME`, which returns role names. */
 export const changedUserDecoder: Decoder<User> = decoder(() =>
   z.pipe(
     z.object({ user: z.string(), roles: patterns() }),

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Auth } from "./auth.ts";
 import { Client } from "./client.ts";
-import type { SentRequest } from "./requester.ts";
+import type { SentRequest } from "./transport/requester.ts";
 import { json, ScriptedServer } from "./scripted-server.test.support.ts";
 import type { Step } from "./scripted-server.test.support.ts";
 import { startTestServer } from "./testing/index.ts";
@@ -21,20 +21,20 @@ async function call<T>(step: Step, use: (auth: Auth) => Promise<T>) {
   });
   const result = await use(client.auth);
   const [request] = server.seen;
-  if (request === undefined) throw new Error("nothing was asked");
+  if (request === undefined) throw new Error("no request was received");
   return { result, line: `${request.method} ${request.url}`, request, shown: shown[0]?.body };
 }
 
-// The answers are recordings of conformance/cases/auth.jsonl.
+// The responses were recorded in conformance/cases/auth.jsonl.
 describe("reads", () => {
-  test("the switch", async () => {
+  test("reports whether authentication is enabled", async () => {
     const { result, line, request } = await call(json({ enabled: true }), (auth) => auth.isEnabled());
 
     expect([result, line]).toEqual([true, "GET /v2/auth/enable"]);
     expect(request.authorization).toBe("Basic cm9vdDpwdw==");
   });
 
-  test("users, with the names of their roles in the order of the server", async () => {
+  test("lists users with their role names in server order", async () => {
     const users = { users: [{ user: "a" }, { user: "b", roles: [READER, { ...READER, role: "another" }] }] };
 
     const { result, line } = await call(json(users), (auth) => auth.users());
@@ -46,18 +46,18 @@ describe("reads", () => {
     ]);
   });
 
-  test("no users at all", async () => {
+  test("returns an empty list if there are no users", async () => {
     expect((await call(json({ users: null }), (auth) => auth.users())).result).toEqual([]);
   });
 
-  test("one user, whose name may be anything", async () => {
+  test("percent-encodes the user name", async () => {
     const { result, line } = await call(json({ user: "ż/?", roles: [READER] }), (auth) => auth.user("ż/?"));
 
     expect(result).toEqual({ name: "ż/?", roles: ["reader"] });
     expect(line).toBe("GET /v2/auth/users/%C5%BC%2F%3F");
   });
 
-  test("roles", async () => {
+  test("lists roles and gets a role by name", async () => {
     const all = await call(json({ roles: [READER] }), (auth) => auth.roles());
     const one = await call(json(READER), (auth) => auth.role("reader"));
 
@@ -66,13 +66,13 @@ describe("reads", () => {
   });
 });
 
-describe("changes", () => {
+describe("writes", () => {
   test.each([
     ["PUT /v2/auth/enable", (auth: Auth) => auth.enable()],
     ["DELETE /v2/auth/enable", (auth: Auth) => auth.disable()],
     ["DELETE /v2/auth/users/a", (auth: Auth) => auth.removeUser("a")],
     ["DELETE /v2/auth/roles/r", (auth: Auth) => auth.removeRole("r")],
-  ])("%s", async (expected, use) => {
+  ])("sends %s without a body", async (expected, use) => {
     const { line, request } = await call(empty, use);
 
     expect([line, request.body]).toEqual([expected, ""]);
@@ -91,7 +91,7 @@ describe("changes", () => {
     [(auth) => auth.updateUser("a", { revoke: ["r"] }), { user: "a", grant: [], revoke: ["r"] }],
     [(auth) => auth.grantRoles("a", ["r"]), { user: "a", grant: ["r"] }],
     [(auth) => auth.revokeRoles("a", ["r"]), { user: "a", revoke: ["r"] }],
-  ])("of a user: %#", async (use, body) => {
+  ])("sends user change %# as JSON", async (use, body) => {
     const { line, request, result } = await call(json({ user: "a", roles: null }, 201), use);
 
     expect(line).toBe("PUT /v2/auth/users/a");
@@ -103,7 +103,7 @@ describe("changes", () => {
   test.each<[string, (auth: Auth) => Promise<unknown>]>([
     ["creates a user without roles", (auth) => auth.createUser("a", { password: "p", roles: [] })],
     ["changes a password alone", (auth) => auth.updateUser("a", { password: "p", grant: [] })],
-  ])("one that %s is refused: the server would take it for another", async (_what, use) => {
+  ])("rejects an ambiguous request that %s", async (_what, use) => {
     await using server = await ScriptedServer.start(json({ user: "a", roles: null }));
     await using client = new Client({ endpoints: [server.url] });
 
@@ -117,7 +117,7 @@ describe("changes", () => {
     [(auth) => auth.createRole("reader", permissions), { permissions: { kv: permissions } }],
     [(auth) => auth.grantPermissions("reader", permissions), { grant: { kv: permissions } }],
     [(auth) => auth.revokePermissions("reader", permissions), { revoke: { kv: permissions } }],
-  ])("of a role: %#", async (use, body) => {
+  ])("sends role change %# as JSON", async (use, body) => {
     const { line, request, result } = await call(json(READER, 201), use);
 
     expect(line).toBe("PUT /v2/auth/roles/reader");
@@ -125,7 +125,7 @@ describe("changes", () => {
     expect(result).toEqual(ROLE);
   });
 
-  test("a password does not reach the debug log", async () => {
+  test("redacts the password in onRequest", async () => {
     const { request, shown } = await call(json({ user: "a", roles: [] }), (auth) =>
       auth.setPassword("a", "secret"),
     );
@@ -135,7 +135,7 @@ describe("changes", () => {
   });
 });
 
-test("a server takes roles with a new user, and a password with a change of roles", async () => {
+test("creates a user with roles, then changes its password and roles in one request", async () => {
   await using server = await startTestServer();
   const { auth } = server.client;
 
@@ -149,7 +149,7 @@ test("a server takes roles with a new user, and a password with a change of role
   await expect(auth.updateUser("bob", { grant: ["r"] })).rejects.toMatchObject({ status: 404 });
 });
 
-test("a refusal is the server's text", async () => {
+test("throws an EtcdError with the server's message", async () => {
   const refused = call(json({ message: "auth: User a does not exist." }, 404), (auth) => auth.user("a"));
 
   await expect(refused).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-// Users, roles and the switch that makes the cluster ask for them.
+// The auth API: manages users and roles, and enables or disables authentication.
 
 import {
   changedUserDecoder,
@@ -10,37 +10,38 @@ import {
 } from "./auth-schemas.ts";
 import type { Permissions, Role, User } from "./auth-schemas.ts";
 import { ClientError } from "./errors.ts";
-import type { Answer, ApiRequest, RequestOptions, Requester } from "./requester.ts";
+import type { ApiResponse, ApiRequest, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
 
-/** A user that is to be created with roles. */
+/** The password and roles for {@link Auth.createUser}. */
 export interface NewUser {
-  /** Not empty. */
+  /** The password. Must not be empty. */
   readonly password: string;
-  /** At least one; they need not exist. */
+  /** Role names, at least one. The roles do not have to exist yet. */
   readonly roles: readonly string[];
 }
 
-/** What is to change about a user, all of it or nothing. At least one role is granted or revoked. */
+/** An atomic update of a user. It must grant or revoke at least one role. */
 export interface UserChange {
-  /** Replaces the old one; absent: that stays. */
+  /** The new password. If omitted, the password is unchanged. */
   readonly password?: string | undefined;
-  /** Roles that the user does not have; they need not exist. */
+  /** Roles to grant. The user must not have them already. They do not have to exist yet. */
   readonly grant?: readonly string[] | undefined;
-  /** Roles that the user has, the granted ones included. */
+  /** Roles to revoke. The user must have them, either already or through `grant`. */
   readonly revoke?: readonly string[] | undefined;
 }
 
 const JSON_TYPE = "application/json";
-const SWITCH = "/v2/auth/enable";
+const ENABLE_PATH = "/v2/auth/enable";
 const USERS = "/v2/auth/users";
 const ROLES = "/v2/auth/roles";
 
 /**
- * Reads and changes users and roles. Changes are never sent twice.
+ * Manages users and roles. Writes with an unknown outcome are never retried.
  *
- * While authentication is on, everything but `isEnabled` needs the credentials of a user that has the role `root`.
- * All methods throw `EtcdError` with the server's text when it refuses; status 404 means that there is none of the name.
+ * While authentication is enabled, every method except `isEnabled` requires a user with the `root` role. If
+ * the server rejects a request, the method throws an `EtcdError` with the server's message. Status 404 means
+ * that the user or role does not exist.
  */
 export class Auth {
   readonly #requester: Requester;
@@ -49,82 +50,86 @@ export class Auth {
     this.#requester = requester;
   }
 
-  /** Whether the cluster asks for credentials. */
+  /** Returns whether authentication is enabled. */
   async isEnabled(options: RequestOptions = {}): Promise<boolean> {
-    return decode(enabledDecoder, await this.#get(SWITCH, options)).enabled;
+    return decode(enabledDecoder, await this.#get(ENABLE_PATH, options)).enabled;
   }
 
-  /** Makes the cluster ask for credentials; there must be a user `root`. Guests keep all permissions until the role `guest` is changed. */
+  /**
+   * Enables authentication. The user `root` must exist. Unauthenticated clients keep full access to keys
+   * until you restrict the `guest` role.
+   */
   async enable(options: RequestOptions = {}): Promise<void> {
-    await this.#change("PUT", SWITCH, options);
+    await this.#change("PUT", ENABLE_PATH, options);
   }
 
-  /** Makes the cluster answer everybody again. */
+  /** Disables authentication. */
   async disable(options: RequestOptions = {}): Promise<void> {
-    await this.#change("DELETE", SWITCH, options);
+    await this.#change("DELETE", ENABLE_PATH, options);
   }
 
-  /** All users by name. Roles that do not exist are left out. */
+  /** Lists all users, sorted by name. Roles that do not exist are omitted. */
   async users(options: RequestOptions = {}): Promise<readonly User[]> {
     return decode(usersDecoder, await this.#get(USERS, options)).users;
   }
 
-  /** One user. Also refused with 404 when one of its roles does not exist. */
+  /** Returns a user. Fails with status 404 if the user or any of its roles does not exist. */
   async user(name: string, options: RequestOptions = {}): Promise<User> {
     return decode(userDecoder, await this.#get(at(USERS, name), options));
   }
 
-  /** Creates a user without roles, or changes the password of one that is there. */
+  /** Changes a user's password. If the user does not exist, creates it without roles. */
   async setPassword(name: string, password: string, options: RequestOptions = {}): Promise<User> {
     return this.#changeUser(name, { password }, options);
   }
 
   /**
-   * Creates a user with a password and roles; status 409 if there is one of the name.
+   * Creates a user with a password and roles. Fails with status 409 if the user exists.
    *
-   * @throws {ClientError} E_CONFIG without roles: the server would then change the password of a user that is
-   *   there, which is what `setPassword` is for
+   * @throws {ClientError} E_CONFIG if `roles` is empty, because the server would treat the request as a
+   *   password change for an existing user. Use `setPassword` instead.
    */
   async createUser(name: string, user: NewUser, options: RequestOptions = {}): Promise<User> {
     const { password, roles } = user;
-    if (roles.length === 0) throw new ClientError("E_CONFIG", "a user is created with at least one role");
+    if (roles.length === 0) throw new ClientError("E_CONFIG", "createUser requires at least one role");
     return this.#changeUser(name, { password, roles }, options);
   }
 
   /**
-   * Changes roles, and the password if one is given, of a user that is there, in one request.
+   * Updates an existing user's roles, and optionally its password, in one request.
    *
-   * @throws {ClientError} E_CONFIG if no role is granted or revoked: the server would then create a missing user
+   * @throws {ClientError} E_CONFIG if no role is granted or revoked, because the server would then create the
+   *   user if it is missing
    */
   async updateUser(name: string, change: UserChange, options: RequestOptions = {}): Promise<User> {
     const { password, grant = [], revoke = [] } = change;
     if (grant.length + revoke.length === 0) {
-      throw new ClientError("E_CONFIG", "a change of a user grants or revokes at least one role");
+      throw new ClientError("E_CONFIG", "updateUser must grant or revoke at least one role");
     }
     return this.#changeUser(name, { password, grant, revoke }, options);
   }
 
-  /** Gives a user roles that it does not have; they need not exist. */
+  /** Grants roles that the user does not have yet. The roles do not have to exist. */
   async grantRoles(name: string, roles: readonly string[], options: RequestOptions = {}): Promise<User> {
     return this.#changeUser(name, { grant: roles }, options);
   }
 
-  /** Takes roles from a user that it has. */
+  /** Revokes roles that the user has. */
   async revokeRoles(name: string, roles: readonly string[], options: RequestOptions = {}): Promise<User> {
     return this.#changeUser(name, { revoke: roles }, options);
   }
 
-  /** Removes a user; `root` only while authentication is off. */
+  /** Deletes a user. `root` can be deleted only while authentication is disabled. */
   async removeUser(name: string, options: RequestOptions = {}): Promise<void> {
     await this.#change("DELETE", at(USERS, name), options);
   }
 
-  /** All roles by name; `root` is always there. */
+  /** Lists all roles, sorted by name. The list always includes `root`. */
   async roles(options: RequestOptions = {}): Promise<readonly Role[]> {
     return decode(rolesDecoder, await this.#get(ROLES, options)).roles;
   }
 
-  /** One role. */
+  /** Returns a role and its permissions. */
   async role(name: string, options: RequestOptions = {}): Promise<Role> {
     return decode(roleDecoder, await this.#get(at(ROLES, name), options));
   }
@@ -134,33 +139,33 @@ export class Auth {
     return this.#changeRole(name, { permissions: { kv: permissions } }, options);
   }
 
-  /** Adds patterns that a role does not have. */
+  /** Adds key patterns that the role does not have yet. */
   async grantPermissions(name: string, added: Permissions, options: RequestOptions = {}): Promise<Role> {
     return this.#changeRole(name, { grant: { kv: added } }, options);
   }
 
-  /** Takes patterns from a role; refused when that changes nothing. */
+  /** Removes key patterns from a role. The server rejects a request that changes nothing. */
   async revokePermissions(name: string, removed: Permissions, options: RequestOptions = {}): Promise<Role> {
     return this.#changeRole(name, { revoke: { kv: removed } }, options);
   }
 
-  /** Removes a role. Users keep its name. */
+  /** Deletes a role. Its name stays in the role lists of its users. */
   async removeRole(name: string, options: RequestOptions = {}): Promise<void> {
     await this.#change("DELETE", at(ROLES, name), options);
   }
 
   async #changeUser(name: string, change: object, options: RequestOptions): Promise<User> {
-    const answer = await this.#change("PUT", at(USERS, name), options, { user: name, ...change });
-    return decode(changedUserDecoder, answer);
+    const reply = await this.#change("PUT", at(USERS, name), options, { user: name, ...change });
+    return decode(changedUserDecoder, reply);
   }
 
   async #changeRole(name: string, change: object, options: RequestOptions): Promise<Role> {
-    const answer = await this.#change("PUT", at(ROLES, name), options, { role: name, ...change });
-    return decode(roleDecoder, answer);
+    const reply = await this.#change("PUT", at(ROLES, name), options, { role: name, ...change });
+    return decode(roleDecoder, reply);
   }
 
-  #get(path: string, options: RequestOptions): Promise<Answer> {
-    return this.#requester.send({ method: "GET", path, isSafe: true, options });
+  #get(path: string, options: RequestOptions): Promise<ApiResponse> {
+    return this.#requester.send({ method: "GET", path, isIdempotent: true, options });
   }
 
   #change(
@@ -168,8 +173,8 @@ export class Auth {
     path: string,
     options: RequestOptions,
     json?: object,
-  ): Promise<Answer> {
-    const request = { method, path, isSafe: false, options };
+  ): Promise<ApiResponse> {
+    const request = { method, path, isIdempotent: false, options };
     if (json === undefined) return this.#requester.send(request);
     const shown = JSON.stringify(json, (name, value: unknown) => (name === "password" ? "…" : value));
     return this.#requester.send({ ...request, body: { type: JSON_TYPE, text: JSON.stringify(json), shown } });

@@ -2,18 +2,19 @@ import { once } from "node:events";
 import { Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { expect, test, vi } from "vitest";
-import { leavable } from "./leavable.ts";
+import { cancellable } from "./cancellable-iterator.ts";
 
 async function* ticks(): AsyncGenerator<number, void, void> {
   for (let n = 1; ; n++) yield n;
 }
 
-test("generators that are dropped with their first event leave nothing at a signal that lives on", async () => {
+test("leaves no abort listener behind if a generator is abandoned after its first event", async () => {
   const { signal } = new AbortController();
   const added = vi.spyOn(signal, "addEventListener");
   const removed = vi.spyOn(signal, "removeEventListener");
 
-  for (let i = 0; i < 3; i++) expect(await leavable(signal, ticks).next()).toEqual({ done: false, value: 1 });
+  for (let i = 0; i < 3; i++)
+    expect(await cancellable(signal, ticks).next()).toEqual({ done: false, value: 1 });
 
   expect(added).toHaveBeenCalledTimes(3);
   expect(removed.mock.calls.map(([, listener]) => listener)).toEqual(
@@ -21,9 +22,9 @@ test("generators that are dropped with their first event leave nothing at a sign
   );
 });
 
-test("a signal that is aborted while nobody waits is noticed with the next event", async () => {
+test("throws on the next call if the signal aborts between events", async () => {
   const controller = new AbortController();
-  const events = leavable(controller.signal, async function* (signal) {
+  const events = cancellable(controller.signal, async function* (signal) {
     for (;;) {
       signal.throwIfAborted();
       yield 1;
@@ -36,8 +37,8 @@ test("a signal that is aborted while nobody waits is noticed with the next event
   await expect(events.next()).rejects.toThrow("enough");
 });
 
-test("a stream made of events ends with its pipeline, also while it waits for one", async () => {
-  const events = leavable(undefined, async function* (signal) {
+test("stops a pending stream when its pipeline fails", async () => {
+  const events = cancellable(undefined, async function* (signal) {
     yield 1;
     await once(signal, "abort");
     signal.throwIfAborted();
@@ -50,8 +51,8 @@ test("a stream made of events ends with its pipeline, also while it waits for on
   await expect(pipeline(Readable.from(events), full)).rejects.toThrow("full");
 });
 
-test("what a program throws into it comes back", async () => {
-  const events = leavable(undefined, ticks);
+test("rethrows the error passed to throw()", async () => {
+  const events = cancellable(undefined, ticks);
   await events.next();
 
   await expect(events.throw(new Error("its own"))).rejects.toThrow("its own");

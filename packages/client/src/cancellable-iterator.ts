@@ -1,49 +1,48 @@
-// Generators of events that end when they are left. One that waits for its next event answers `return` behind that only,
-// which may be never: so whoever gives up waiting, as with a limit of time, would wait for the end instead.
+// Makes async generators cancellable. A plain generator queues `return` after a pending `next`, so a caller
+// that stops waiting, for example on a timeout, would block until an event that may never arrive.
 
-import { relay } from "./relay.ts";
+import { linkSignals } from "./link-signals.ts";
 
 /**
- * What `start` yields until it ends, or until somebody calls `return` or `throw`: then the signal that it was given is
- * aborted, and whoever still waits for an event is told that there is none. A stream made of it calls `throw` when another
- * one of its pipeline fails.
+ * Wraps the generator from `start` so that `return` and `throw` abort its signal. A pending `next` then
+ * resolves as done. `Readable.from` calls `throw` when another stream in its pipeline fails.
  */
-export function leavable<T, R>(
+export function cancellable<T, R>(
   outer: AbortSignal | undefined,
   start: (signal: AbortSignal) => AsyncGenerator<T, R, void>,
 ): AsyncGenerator<T, R, void> {
-  const left = new AbortController();
-  const events = untilLeft(outer, left.signal, start);
+  const cancelled = new AbortController();
+  const events = untilCancelled(outer, cancelled.signal, start);
   const [end, fail] = [events.return.bind(events), events.throw.bind(events)];
   events.return = (value) => {
-    left.abort();
+    cancelled.abort();
     return end(value);
   };
   events.throw = (error) => {
-    left.abort();
+    cancelled.abort();
     return fail(error);
   };
   return events;
 }
 
-async function* untilLeft<T, R>(
+async function* untilCancelled<T, R>(
   outer: AbortSignal | undefined,
-  left: AbortSignal,
+  cancelled: AbortSignal,
   start: (signal: AbortSignal) => AsyncGenerator<T, R, void>,
 ): AsyncGenerator<T, R, void> {
-  const over = new AbortController();
-  const events = start(over.signal);
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- nobody gets it: the value of `return` counts
+  const scope = new AbortController();
+  const events = start(scope.signal);
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- unused: the value passed to `return` wins
   const nothing = undefined as R;
   try {
     for (;;) {
-      // Only while somebody waits: a generator that is dropped with an event leaves nothing behind.
-      const release = relay(over, left, outer);
+      // Link the signals only while `next` is pending, so that an abandoned generator leaks no listener.
+      const release = linkSignals(scope, cancelled, outer);
       let step: IteratorResult<T, R>;
       try {
         step = await events.next();
       } catch (error) {
-        if (!left.aborted) throw error;
+        if (!cancelled.aborted) throw error;
         return nothing;
       } finally {
         release();

@@ -2,22 +2,22 @@ import { Readable } from "node:stream";
 import { expect, test } from "vitest";
 import { Client } from "./client.ts";
 import { register } from "./recipes/register.ts";
-import { hastyClock } from "./scripted-server.test.support.ts";
-import type { Transport, TransportRequest } from "./transport.ts";
+import { instantClock } from "./scripted-server.test.support.ts";
+import type { Transport, TransportRequest } from "./transport/transport.ts";
 
 const expired = Object.assign(new Error("certificate has expired"), { code: "CERT_HAS_EXPIRED" });
 
-/** A server that has each key, and whose certificate is refused for the requests that `isRefused` names by number. */
+/** Returns a transport that serves any key, but fails with a TLS error for the selected request numbers. */
 function serverWith(
   isRefused: (request: number) => boolean,
-  refusal: Error = expired,
+  rejection: Error = expired,
 ): Transport & { readonly sent: TransportRequest[] } {
   const sent: TransportRequest[] = [];
   return {
     sent,
     async send(request) {
       sent.push(request);
-      if (isRefused(sent.length)) throw refusal;
+      if (isRefused(sent.length)) throw rejection;
       const node = { key: "/a", value: "1", modifiedIndex: sent.length, createdIndex: 1 };
       const body = Buffer.from(JSON.stringify({ action: "set", node }));
       const header = (name: string): string | null => (name === "x-etcd-index" ? String(sent.length) : null);
@@ -34,10 +34,15 @@ function serverWith(
 }
 
 function clientOf(transport: Transport): Client {
-  return new Client({ endpoints: ["https://a:1"], transport, clock: hastyClock(60_000), timeoutMs: 60_000 });
+  return new Client({
+    endpoints: ["https://a:1"],
+    transport,
+    clock: instantClock(60_000),
+    timeoutMs: 60_000,
+  });
 }
 
-test("a certificate that is refused from the start is an error at once", async () => {
+test("fails immediately if the server certificate is invalid on first contact", async () => {
   const transport = serverWith(() => true);
   await using client = clientOf(transport);
 
@@ -52,10 +57,10 @@ const replaced = Object.assign(new Error("SSL routines:ssl3_read_bytes:tlsv1 ale
 });
 
 test.each([
-  ["runs out and is renewed", expired],
+  ["expires and is renewed", expired],
   ["cannot be read while it is replaced", replaced],
-])("one that %s ends no watch", async (_what, refusal) => {
-  await using client = clientOf(serverWith((request) => request > 1 && request < 20, refusal));
+])("keeps a watch running while the server certificate %s", async (_what, rejection) => {
+  await using client = clientOf(serverWith((request) => request > 1 && request < 20, rejection));
   const events = client.watch("/a");
 
   const indexes = [await events.next(), await events.next()].map(({ value }) => value?.type);
@@ -64,10 +69,10 @@ test.each([
 });
 
 test.each(["ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED", "SELF_SIGNED_CERT_IN_CHAIN"])(
-  "%s later on ends a watch: this program needs other files, and has to start again",
+  "fails a running watch on %s, which requires new client TLS files",
   async (code) => {
-    const refusal = Object.assign(new Error("refused"), { code });
-    await using client = clientOf(serverWith((request) => request > 1, refusal));
+    const rejection = Object.assign(new Error("refused"), { code });
+    await using client = clientOf(serverWith((request) => request > 1, rejection));
     const events = client.watch("/a");
     await events.next();
 
@@ -75,7 +80,7 @@ test.each(["ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED", "SELF_SIGNED_CERT_IN_CHAIN
   },
 );
 
-test("URLs that members advertise, and their certificates do not name, are an error at once", async () => {
+test("fails immediately if an advertised URL is not in the certificate's SANs", async () => {
   const wrongName = Object.assign(new Error("altnames"), { code: "ERR_TLS_CERT_ALTNAME_INVALID" });
   const advertised = "https://10.0.0.1:2379";
   const member = { id: "1", name: "a", peerURLs: [], clientURLs: [advertised] };
@@ -93,9 +98,9 @@ test("URLs that members advertise, and their certificates do not name, are an er
 });
 
 test.each([
-  ["beside https", ["http://a:1", "https://a:2"], ["https://a:2"]],
+  ["alongside https", ["http://a:1", "https://a:2"], ["https://a:2"]],
   ["alone, behind a proxy that speaks TLS", ["http://a:1"], ["https://given:1"]],
-])("no password goes to http that members advertise %s", async (_what, clientURLs, endpoints) => {
+])("does not send credentials to an http URL that is advertised %s", async (_what, clientURLs, endpoints) => {
   const member = { id: "1", name: "a", peerURLs: [], clientURLs };
   await using client = new Client({
     endpoints: ["https://given:1"],
@@ -112,7 +117,7 @@ test.each([
   expect(await client.sync()).toEqual(endpoints);
 });
 
-test("https of an authority that is not known yet ends no watch while the http beside it is away", async () => {
+test("keeps a watch running while the http endpoint is down and the https endpoint has an unknown CA", async () => {
   const unknown = Object.assign(new Error("refused"), { code: "SELF_SIGNED_CERT_IN_CHAIN" });
   const away = Object.assign(new Error("refused"), { code: "ECONNREFUSED", syscall: "connect" });
   const http = serverWith((request) => request > 1 && request < 5, away);
@@ -126,7 +131,7 @@ test("https of an authority that is not known yet ends no watch while the http b
       },
       close: async () => {},
     },
-    clock: hastyClock(60_000),
+    clock: instantClock(60_000),
     timeoutMs: 60_000,
   });
   const events = client.watch("/a");
@@ -136,7 +141,7 @@ test("https of an authority that is not known yet ends no watch while the http b
   expect(types).toEqual(["event", "event"]);
 });
 
-test("one that runs out ends no registration before its time", async () => {
+test("keeps a registration while the server certificate is briefly expired", async () => {
   await using client = clientOf(serverWith((request) => request > 2 && request < 20));
 
   await using registration = await register(client, "/a", "1", { ttl: 60 });

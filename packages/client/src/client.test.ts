@@ -20,7 +20,7 @@ async function withServer<T>(
 }
 
 describe("members", () => {
-  test("the list and the leader are read, of members that have not started too", async () => {
+  test("lists members, including unstarted ones, and returns the leader", async () => {
     await withServer(json({ members: [N1, UNSTARTED] }), async (client, server) => {
       expect(await client.members.list()).toEqual([N1, UNSTARTED]);
       expect(server.lines).toEqual(["GET /v2/members"]);
@@ -31,7 +31,7 @@ describe("members", () => {
     });
   });
 
-  test("no leader is an EtcdError without a code", async () => {
+  test("throws an EtcdError without an error code if there is no leader", async () => {
     const election = json({ message: "During election" }, 503, null);
     const expected = { errorCode: null, message: "During election", status: 503, index: null };
 
@@ -50,7 +50,7 @@ describe("members", () => {
     });
   });
 
-  test("changes are sent as JSON", async () => {
+  test("sends membership changes as JSON", async () => {
     await withServer(json(UNSTARTED, 201), async (client, server) => {
       expect(await client.members.add(["http://h:1"])).toEqual(UNSTARTED);
       expect(server.seen[0]).toMatchObject({
@@ -70,21 +70,21 @@ describe("members", () => {
 });
 
 describe("sync", () => {
-  test("the advertised URLs of all members replace the endpoints", async () => {
+  test("replaces the endpoints with the client URLs of all members", async () => {
     await withServer(json({ members: [N1, UNSTARTED] }), async (client) => {
       expect(await client.sync()).toEqual(["http://h1:2379", "http://h2:2379"]);
       expect(client.endpoints).toEqual(["http://h1:2379", "http://h2:2379"]);
     });
   });
 
-  test("a URL at which nobody can listen is left out", async () => {
+  test("skips URLs with port 0", async () => {
     const embedded = { ...UNSTARTED, clientURLs: ["http://none.invalid:0"] };
     await withServer(json({ members: [N1, embedded] }), async (client) => {
       expect(await client.sync()).toEqual(N1.clientURLs);
     });
   });
 
-  test("no advertised URL is an error and keeps the endpoints", async () => {
+  test("fails and keeps the endpoints if no member advertises a URL", async () => {
     await withServer(json({ members: [UNSTARTED] }), async (client, server) => {
       await expect(client.sync()).rejects.toMatchObject({ code: "E_NO_ENDPOINTS" });
       expect(client.endpoints).toEqual([server.url]);
@@ -96,13 +96,13 @@ describe("health and version", () => {
   test.each([
     ['{"health": "true"}', 200, true],
     ['{"health": "false"}\n', 503, false],
-  ])("%j with status %i is %s", async (body, status, isHealthy) => {
+  ])("reports %j with status %i as %s", async (body, status, isHealthy) => {
     await withServer(text(body, status), async (client) => {
       expect(await client.health()).toBe(isHealthy);
     });
   });
 
-  test("a request meant for one endpoint asks that one, and does not pin it", async () => {
+  test("sends a request to the given endpoint without pinning it", async () => {
     await using other = await ScriptedServer.start(text('{"health": "true"}'));
     await withServer(json({ etcdserver: "2.3.8", etcdcluster: "2.3.0" }), async (client) => {
       expect(await client.health({ endpoint: other.url })).toBe(true);
@@ -131,7 +131,7 @@ describe("stats", () => {
   };
   const FOLLOWERS = { "2": { latency: LATENCY, counts: { fail: 0, success: 3 } } };
 
-  test("rates that a single member omits are 0", async () => {
+  test("defaults omitted rates to 0", async () => {
     await withServer(json(SELF), async (client) => {
       expect(await client.stats.self()).toEqual({
         ...SELF,
@@ -143,19 +143,19 @@ describe("stats", () => {
     });
   });
 
-  test("the leader's followers are read", async () => {
+  test("returns the leader's follower statistics", async () => {
     await withServer(json({ leader: "1", followers: FOLLOWERS }), async (client) => {
       expect(await client.stats.leader()).toEqual({ leader: "1", followers: FOLLOWERS });
     });
   });
 
-  test("a position that is missing is no answer of the API", async () => {
+  test("rejects a response without raft headers", async () => {
     await withServer(json(SELF), async (client) => {
       await expect(client.stats.raft()).rejects.toMatchObject({ code: "E_BAD_RESPONSE" });
     });
   });
 
-  test("store counts that are missing are no answer of the API", async () => {
+  test("rejects store statistics with missing counters", async () => {
     await withServer(json({ getsSuccess: 1 }), async (client) => {
       await expect(client.stats.store()).rejects.toMatchObject({ code: "E_BAD_RESPONSE" });
     });
@@ -166,11 +166,11 @@ test.each([
   [{ endpoints: [] }, "E_NO_ENDPOINTS"],
   [{ endpoints: ["h:1"], timeoutMs: -1 }, "E_CONFIG"],
   [{ endpoints: ["h:1"], responseLimitBytes: 0 }, "E_CONFIG"],
-])("options %j are refused with %s", (options, code) => {
+])("rejects options %j with %s", (options, code) => {
   expect(() => new Client(options)).toThrow(expect.objectContaining({ code }));
 });
 
-test("without endpoints a client talks to this machine", async () => {
+test("defaults to port 2379 on the loopback address", async () => {
   await using client = new Client();
 
   expect(client.endpoints).toEqual(["http://127.0.0.1:2379"]);

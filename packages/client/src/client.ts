@@ -1,102 +1,112 @@
-// The client: puts endpoints, transport and the families of calls together.
+// The Client class, which wires the endpoints and the transport to the keys, members, stats and auth APIs.
 
 import type { Dispatcher } from "undici";
 import { Auth } from "./auth.ts";
 import { systemClock } from "./clock.ts";
 import type { Clock } from "./clock.ts";
-import { Endpoints } from "./endpoints.ts";
-import type { EndpointOrder } from "./endpoints.ts";
+import { Endpoints } from "./transport/endpoints.ts";
+import type { EndpointOrder } from "./transport/endpoints.ts";
+import { removeListenerLimit } from "./listener-limit.ts";
 import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
-import { leavable } from "./leavable.ts";
+import { cancellable } from "./cancellable-iterator.ts";
 import { Members } from "./members.ts";
 import { cleanKey } from "./percent-encoding.ts";
-import { Requester } from "./requester.ts";
-import type { RequestOptions, SentRequest, TimeoutCovers } from "./requester.ts";
+import { Requester } from "./transport/requester.ts";
+import type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
 import { healthDecoder, versionDecoder } from "./schemas.ts";
 import type { Version } from "./schemas.ts";
 import { Stats } from "./stats.ts";
 import type { ServerOptions } from "./stats.ts";
-import type { TlsOptions, Transport } from "./transport.ts";
+import type { TlsOptions, Transport } from "./transport/transport.ts";
 import { watch } from "./watch.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
 
-/** How to reach a cluster. */
+/** Options for {@link Client}. */
 export interface ClientOptions {
-  /** Client URLs; `host:port` means http. At least one; default that of a member on this machine, port 2379. */
+  /**
+   * The client URLs of the members, at least one. `host:port` means http. Default: `http://127.0.0.1:2379`.
+   */
   readonly endpoints?: readonly string[] | undefined;
   /**
-   * In front of all keys, such as `/services/web`: this client sees nothing else, and keys in answers and events are
-   * without it. Only `etcdCause` of errors has it, because that is the server's text.
+   * A namespace for all keys, such as `/services/web`. The client prepends it to requests and strips it from
+   * responses and events. It remains in an error's `etcdCause`, which is the server's text. Default: none.
    */
   readonly prefix?: string | undefined;
-  /** Which endpoint is asked first; default `random`. */
+  /** The order in which the client tries endpoints. Default: `random`. */
   readonly endpointOrder?: EndpointOrder | undefined;
   /**
-   * Per endpoint, until the answer is complete, for a watch until it is accepted; default 10 s, which is more
-   * than the 7 s after which a server itself gives up. 0: no limit.
+   * The request timeout per endpoint, in milliseconds. For a watch, it applies until the server accepts the
+   * watch. 0 disables it. Default: 10,000, which exceeds the server's own 7 s request timeout.
    */
   readonly timeoutMs?: number | undefined;
-  /** Whether `timeoutMs` covers the whole answer or its head only; default `answer`. */
+  /**
+   * Whether `timeoutMs` covers the whole response or only its headers. Default: `answer`, the whole response.
+   */
   readonly timeoutCovers?: TimeoutCovers | undefined;
   /**
-   * How often all endpoints are asked, with a growing pause in between, before a request fails that may be
-   * repeated; default 3. 1: no pause and no second time.
+   * How many times a retryable request tries every endpoint, with exponential backoff between rounds. With 1,
+   * the client tries each endpoint once. Default: 3.
    */
   readonly rounds?: number | undefined;
   /**
-   * How long the endpoint in use may owe answers before the others are asked whether they are well; default 250 ms,
-   * with a `clock` of your own 0. 0: as long as `timeoutMs`, and nobody is asked before the first write. With one endpoint it has no effect.
+   * How long the current endpoint may leave requests unanswered before the client probes the other endpoints.
+   * Default: 250 ms, or 0 with a custom `clock`. With 0, the client waits for `timeoutMs` and does not probe before
+   * its first write. It has no effect with a single endpoint.
    */
+  readonly probeAfterMs?: number | undefined;
+  /** @deprecated Use `probeAfterMs`. */
   readonly patienceMs?: number | undefined;
-  /** The longest answer that is read; default 64 MiB. */
+  /** The maximum size of a response body. A larger response fails with E_TOO_LARGE. Default: 64 MiB. */
   readonly responseLimitBytes?: number | undefined;
-  /** Sent with every request, as HTTP basic authentication. */
+  /** Credentials for HTTP basic authentication, sent with every request. */
   readonly credentials?: { readonly username: string; readonly password: string } | undefined;
-  /** For https endpoints. */
+  /** The CA and client certificate for https endpoints. */
   readonly tls?: TlsOptions | undefined;
   /**
-   * An undici dispatcher to use instead of an own one; it stays the caller's to close, and `tls` does not apply. It should
-   * be made with `allowH2: false`: over HTTP/2 undici may send a write twice.
+   * A custom undici dispatcher. The caller must close it, and `tls` is ignored. Create it with
+   * `allowH2: false`, because undici may send a write twice over HTTP/2.
    */
   readonly dispatcher?: Dispatcher | undefined;
-  /** Another HTTP library altogether; closed with the client. `tls` and `dispatcher` do not apply. */
+  /**
+   * A custom HTTP transport that replaces undici. The client closes it. `tls` and `dispatcher` are ignored.
+   */
   readonly transport?: Transport | undefined;
-  /** Called before each attempt, for a debug log. */
+  /** Called before each attempt, for debug logging. */
   readonly onRequest?: ((request: SentRequest) => void) | undefined;
-  /** Timeouts and pauses go by it; default the real one. */
+  /** The clock for timeouts and backoff. Default: {@link systemClock}. */
   readonly clock?: Clock | undefined;
-  /** Uniform in [0, 1); default `Math.random`. */
+  /** The source of jitter and endpoint order, uniform in [0, 1). Default: `Math.random`. */
   readonly random?: (() => number) | undefined;
 }
 
 const ENDPOINTS = ["http://127.0.0.1:2379"];
 const TIMEOUT_MS = 10_000;
 const ROUNDS = 3;
-const PATIENCE_MS = 250;
+const PROBE_AFTER_MS = 250;
 const RESPONSE_LIMIT_BYTES = 64 * 1024 * 1024;
 
 /**
- * A client of one cluster.
+ * A client for one etcd v2 cluster. It supports any number of concurrent calls.
  *
- * Requests go to one endpoint until it fails, then to the next. A write that may have been carried out is not
- * sent again, unless the call says it is idempotent. Any number of calls may be in flight.
+ * The client sends requests to one endpoint and fails over to the next if that endpoint fails. It never
+ * retries a write that may have been applied, unless the call is marked `idempotent`.
  */
 export class Client {
-  /** Reads and writes of keys. */
+  /** Reads and writes keys. */
   readonly keys: Keys;
-  /** Who is in the cluster, and changes of that. */
+  /** Lists and changes cluster membership. */
   readonly members: Members;
-  /** What the servers count. */
+  /** Reads server statistics. */
   readonly stats: Stats;
-  /** Users, roles and the switch of authentication. */
+  /** Manages users, roles and authentication. */
   readonly auth: Auth;
-  /** Time as this client sees it; the recipes wait by it. */
+  /** The client's clock, which the recipes also use. */
   readonly clock: Clock;
-  /** Chance as this client sees it: uniform in [0, 1). */
+  /** The client's random number source, uniform in [0, 1). */
   readonly random: () => number;
   readonly #endpoints: Endpoints;
   readonly #requester: Requester;
@@ -105,11 +115,16 @@ export class Client {
   readonly #openTransport: () => Promise<Transport>;
   #transport: Promise<Transport> | null;
 
-  /** @throws {ClientError} E_CONFIG, E_NO_ENDPOINTS */
+  /**
+   * Creates a client. It does not connect until the first request.
+   *
+   * @throws {ClientError} E_CONFIG for an invalid option, or E_NO_ENDPOINTS if `endpoints` is empty
+   */
   constructor(options: ClientOptions = {}) {
     const { clock = systemClock, random = Math.random, endpointOrder = "random" } = options;
     this.clock = clock;
     this.random = random;
+    removeListenerLimit(this.#closed.signal);
     this.#endpoints = new Endpoints(options.endpoints ?? ENDPOINTS, { order: endpointOrder, random });
     this.#transport = options.transport === undefined ? null : Promise.resolve(options.transport);
     this.#openTransport = () => openUndici(options.dispatcher ?? null, options.tls ?? null);
@@ -121,10 +136,10 @@ export class Client {
       rounds: atLeast("rounds", options.rounds ?? ROUNDS, 1),
       timeoutMs: atLeast("timeoutMs", options.timeoutMs ?? TIMEOUT_MS, 0),
       timeoutCovers: options.timeoutCovers ?? "answer",
-      // Time that somebody else makes may jump, and then everybody seems to be silent.
-      patienceMs: atLeast(
-        "patienceMs",
-        options.patienceMs ?? (options.clock === undefined ? PATIENCE_MS : 0),
+      // A custom clock may jump, which would make every endpoint look unresponsive.
+      probeAfterMs: atLeast(
+        "probeAfterMs",
+        options.probeAfterMs ?? options.patienceMs ?? (options.clock === undefined ? PROBE_AFTER_MS : 0),
         0,
       ),
       responseLimitBytes: atLeast(
@@ -144,40 +159,44 @@ export class Client {
     this.auth = new Auth(this.#requester);
   }
 
-  /** Aborted, with a ClientError E_CLOSED, when this client is closed. */
+  /** A signal that aborts with the ClientError E_CLOSED when the client closes. */
   get closed(): AbortSignal {
     return this.#closed.signal;
   }
 
-  /** The endpoints in use, canonical. */
+  /** The current endpoints, in canonical form. */
   get endpoints(): readonly string[] {
     return this.#endpoints.all;
   }
 
   /**
-   * Replaces the endpoints by all client URLs that the members advertise, and returns them. A client that has nothing but https
-   * takes no http, and keeps what it has if they advertise nothing else.
+   * Replaces the endpoints with the client URLs that the members advertise, and returns the new list.
    *
-   * @throws {ClientError} E_NO_ENDPOINTS if they advertise none; then nothing changes
+   * If all current endpoints use https, the client ignores http URLs. If that leaves none, it keeps its
+   * endpoints.
+   *
+   * @throws {ClientError} E_NO_ENDPOINTS if no member advertises a URL. The endpoints are then unchanged.
    */
   async sync(options: RequestOptions = {}): Promise<readonly string[]> {
     const members = await this.members.list(options);
-    // Port 0 is that of a member in somebody's program which serves no clients, as members of etcd list it.
+    // Port 0 marks an embedded member that serves no clients, in the form in which etcd members list it.
     const advertised = members.flatMap((member) => member.clientURLs).filter((url) => !url.endsWith(":0"));
     if (advertised.length === 0) {
       throw new ClientError("E_NO_ENDPOINTS", "etcd cluster has no published client endpoints");
     }
-    // Members advertise both while clients change to https, and http alone behind a proxy that speaks TLS for them: a password
-    // would travel there in clear text.
-    const usable = this.endpoints.every(isSecret) ? advertised.filter(isSecret) : advertised;
+    // Never downgrade to http, which would send the password in clear text. Members advertise both schemes
+    // during a migration to https, and only http if a proxy terminates TLS for them.
+    const usable = this.endpoints.every(isHttps) ? advertised.filter(isHttps) : advertised;
     if (usable.length > 0) this.#endpoints.replace(usable);
     return this.endpoints;
   }
 
   /**
-   * Goes to an endpoint that has a leader and could take a write, and returns it; null, and nothing changes, if none says so
-   * within `timeoutMs`, as during an election. The one in use is asked first.
-   * Unless `patienceMs` is 0, a client does this by itself before its first write.
+   * Switches to an endpoint that has a leader and returns it, probing the current endpoint first.
+   *
+   * Returns null and keeps the current endpoint if none reports a leader within `timeoutMs`, for example
+   * during an election. Unless `probeAfterMs` is 0, the client does this automatically before its first
+   * write.
    *
    * @throws {ClientError} E_CLOSED
    * @throws signal.reason
@@ -187,77 +206,77 @@ export class Client {
   }
 
   /**
-   * Changes of a key, one after the other, across reconnects and members.
+   * Watches a key, resuming after reconnects and failovers. Exit the loop to cancel the watch.
    *
-   * Each event is yielded once and in order. Where the server has forgotten some, a `gap` says which and the watch
-   * goes on behind it, with what the server still has. Leaving the loop ends the watch.
+   * Each event is yielded once, in order. If the server has cleared events from its history, the watch yields
+   * a `gap` with the missing index range and continues after it.
    *
-   * @throws {EtcdError} if the server refuses the watch
-   * @throws {ClientError} after `reconnectLimit` failures in a row, or if the client is closed
+   * @throws {EtcdError} if the server rejects the watch
+   * @throws {ClientError} if consecutive failures exceed `reconnectLimit`, or if the client is closed
    * @throws signal.reason
    */
   watch(key: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void, void> {
-    return leavable(options.signal, (signal) => watch(this.#watchDeps, key, { ...options, signal }));
+    return cancellable(options.signal, (signal) => watch(this.#watchDeps, key, { ...options, signal }));
   }
 
   /**
-   * A key as it is, then its changes, and as it is again wherever changes were missed.
+   * Yields the current state of a key, then its changes, and a new state after any gap. Runs until cancelled.
    *
-   * Applying what is yielded in order gives the server's state, whatever breaks on the way: a state is read
-   * through consensus and the events go on right behind it. It does not end by itself.
+   * Each state comes from a quorum read and the events resume at the next index, so applying the results in
+   * order reproduces the server's state despite connection failures.
    *
-   * @throws {EtcdError} if the server refuses the read or the watch
+   * @throws {EtcdError} if the server rejects the read or the watch
    * @throws {ClientError} if the client is closed
    * @throws signal.reason
    */
   follow(key: string, options: FollowOptions = {}): AsyncGenerator<FollowEvent, never, void> {
-    return leavable(options.signal, (signal) => follow(this, key, { ...options, signal }));
+    return cancellable(options.signal, (signal) => follow(this, key, { ...options, signal }));
   }
 
-  /** What the server and the cluster run. */
+  /** Returns the server version and the cluster version. */
   async version(options: ServerOptions = {}): Promise<Version> {
     const { endpoint } = options;
     return decode(
       versionDecoder,
-      await this.#requester.send({ method: "GET", path: "/version", isSafe: true, endpoint, options }),
+      await this.#requester.send({ method: "GET", path: "/version", isIdempotent: true, endpoint, options }),
     );
   }
 
-  /** True if the server that answers has a leader and makes progress. */
+  /** Returns true if the responding server has a leader and is making progress. */
   async health(options: ServerOptions = {}): Promise<boolean> {
     const { endpoint } = options;
-    const accept = [503]; // 2.3.8 answers {"health": "false"} with this status.
-    const answer = await this.#requester.send({
+    const accept = [503]; // etcd 2.3.8 returns {"health": "false"} with this status.
+    const reply = await this.#requester.send({
       method: "GET",
       path: "/health",
-      isSafe: true,
+      isIdempotent: true,
       endpoint,
       accept,
       options,
     });
-    return decode(healthDecoder, answer).health === "true";
+    return decode(healthDecoder, reply).health === "true";
   }
 
-  /** Ends what is in flight, which then throws E_CLOSED, and all connections. May be called twice. */
+  /** Closes all connections. Calls in flight reject with E_CLOSED. Idempotent. */
   async close(): Promise<void> {
     this.#closed.abort(new ClientError("E_CLOSED", "the client is closed"));
-    // One that could not be loaded has failed each call already, and has nothing to close.
+    // If the transport failed to load, every call has already reported that, and there is nothing to close.
     const transport = await this.#transport?.catch(() => null);
     await transport?.close();
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 }
 
 async function openUndici(dispatcher: Dispatcher | null, tls: TlsOptions | null): Promise<Transport> {
-  const { UndiciTransport } = await import("./undici-transport.ts");
+  const { UndiciTransport } = await import("./transport/undici-transport.ts");
   return new UndiciTransport({ dispatcher, tls });
 }
 
-function isSecret(url: string): boolean {
+function isHttps(url: string): boolean {
   return /^https:/i.test(url);
 }
 

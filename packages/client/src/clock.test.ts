@@ -6,7 +6,7 @@ const DAY_MS = 86_400_000;
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-test("a delay may be longer than Node's timers know", () => {
+test("supports delays longer than the setTimeout maximum", () => {
   const callback = vi.fn<() => void>();
   systemClock.after(60 * DAY_MS, callback);
 
@@ -17,7 +17,7 @@ test("a delay may be longer than Node's timers know", () => {
   expect([before, callback.mock.calls.length]).toEqual([0, 1]);
 });
 
-test("an endless delay does not end, and can be called off", () => {
+test("never fires an infinite delay, and can cancel it", () => {
   const callback = vi.fn<() => void>();
   const cancel = systemClock.after(Infinity, callback);
 

@@ -1,15 +1,15 @@
-// Time as the client needs it, so that tests need not wait.
+// The client's timer abstraction, which lets tests run in virtual time.
 
-/** One-shot timers. */
+/** A source of one-shot timers. */
 export interface Clock {
-  /** Calls back once after `delayMs`, unless the returned function is called first. */
+  /** Calls `callback` once after `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void;
 }
 
-/** The longest delay that Node's timers know (24.8 days); with a longer one they go off at once. */
+/** The maximum setTimeout delay (24.8 days). Node.js fires longer timers immediately. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
-/** The real clock. A delay may be of any length; with Infinity it never ends. */
+/** The real clock. It accepts any delay, and a delay of Infinity never fires. */
 export const systemClock: Clock = {
   after(delayMs, callback) {
     let timer: NodeJS.Timeout;
@@ -25,9 +25,9 @@ export const systemClock: Clock = {
 };
 
 /**
- * Waits for `delayMs`, or less if `until` is settled before.
+ * Waits until `delayMs` has elapsed or `until` settles.
  *
- * @throws signal.reason as soon as a signal is aborted
+ * @throws signal.reason as soon as any signal aborts
  */
 export async function pause(
   clock: Clock,

@@ -1,44 +1,44 @@
-// Checking an answer against its schema, at the edge and nowhere else.
+// Validates response bodies against their schemas. Code past this boundary trusts the result.
 
-// The functional half of zod: a bundler leaves out what is not called, and a program starts sooner.
+// zod's functional API is tree-shakable, which reduces startup time.
 import type * as z from "zod/mini";
 import { ClientError } from "./errors.ts";
 
-/** The schema of one kind of answer. */
+/** Returns the schema for one response type. */
 export type Decoder<T> = () => z.ZodMiniType<T>;
 
-/** A schema that is made when it is needed first: to make all of them takes a short-lived program some milliseconds. */
+/** Builds a schema on first use. Building all schemas up front would add milliseconds to startup. */
 export function decoder<T>(make: () => z.ZodMiniType<T>): Decoder<T> {
   let schema: z.ZodMiniType<T> | null = null;
   return () => (schema ??= make());
 }
 
 /**
- * The answer's body as `T`.
+ * Parses and validates a response body.
  *
- * @throws {ClientError} E_BAD_RESPONSE if it is not JSON of that shape; a write has then been carried out
+ * @throws {ClientError} E_BAD_RESPONSE if the body does not match. A write may still have been applied.
  */
 export function decode<T>(
   schema: Decoder<T>,
-  answer: { readonly endpoint: string; readonly body: string },
+  reply: { readonly endpoint: string; readonly body: string },
 ): T {
-  const result = schema().safeParse(parseJson(answer.body));
+  const result = schema().safeParse(parseJson(reply.body));
   if (result.success) return result.data;
   const where = result.error.issues[0]?.path.join(".") ?? "";
-  const place = where === "" ? "" : ` at "${where}"`; // The answer as a whole has no place of its own.
+  const location = where === "" ? "" : ` at "${where}"`; // The path is empty for the top-level value.
   throw new ClientError(
     "E_BAD_RESPONSE",
-    `${answer.endpoint} answered something else than the v2 API does${place}`,
+    `${reply.endpoint} returned an invalid v2 API response${location}`,
     { cause: result.error, outcomeUnknown: true },
   );
 }
 
-/** The parsed text, or undefined: no schema accepts that. */
+/** Parses JSON. Returns undefined, which no schema accepts, if the text is invalid. */
 export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    // Not JSON is one of the shapes that do not fit; the schema reports it.
+    // The caller's schema reports invalid JSON like any other mismatch.
     return undefined;
   }
 }

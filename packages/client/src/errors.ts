@@ -1,58 +1,61 @@
-// What can go wrong, in two classes: EtcdError is an answer of the server, ClientError is the lack of
-// a usable one. The error table is here a second time on purpose: this package knows no server code, and a
-// test of kvd compares both tables.
+// The client's errors. EtcdError is an error response from the server, and ClientError means that there was
+// no usable response. The error table is duplicated here so that the client does not depend on server code. A
+// kvd test checks that the two tables match.
 
-/** Why there is no usable answer; public API. */
+/** The reason for a {@link ClientError}. These codes are stable. */
 export type ClientErrorCode =
-  /** An option or argument that no server could accept. */
+  /** An option or argument is invalid. */
   | "E_CONFIG"
-  /** No connection to any endpoint: refused, no route, name not found. */
+  /** No endpoint was reachable: connection refused, no route, or DNS failure. */
   | "E_UNREACHABLE"
   /** The TLS handshake failed. */
   | "E_TLS"
-  /** No answer within `timeoutMs`. */
+  /** No response arrived within `timeoutMs`. */
   | "E_TIMEOUT"
   /** The connection broke after the request may have been sent. */
   | "E_CONNECTION"
-  /** Something answered, but not as the v2 API does. */
+  /** The response is not a valid v2 API response. */
   | "E_BAD_RESPONSE"
-  /** The answer is longer than `responseLimitBytes`. */
+  /** The response exceeds `responseLimitBytes`. */
   | "E_TOO_LARGE"
-  /** The cluster advertises no client URL. */
+  /** The endpoint list is empty, or the cluster advertises no client URL. */
   | "E_NO_ENDPOINTS"
   /** The client was closed. */
   | "E_CLOSED"
-  /** What a recipe held is held no more: its TTL ran out, or somebody removed its key. */
+  /** A recipe lost its key, because the TTL expired or the key was deleted. */
   | "E_LOST"
-  /** A registration's key holds the value of somebody else. */
+  /** Another client overwrote a registration's key. */
   | "E_TAKEN"
-  /** A counter's key holds something else than a counter. */
+  /** A counter's key does not contain a counter value. */
   | "E_NOT_A_COUNTER"
-  /** Whether the write was carried out stood in a history that the server has cleared. */
+  /** The outcome of a write cannot be determined, because the server has cleared that part of its history. */
   | "E_HISTORY_CLEARED";
 
-/** One endpoint that was tried in vain. */
+/** A failed attempt on one endpoint. */
 export interface Attempt {
-  /** Scheme, host and port. */
+  /** The endpoint's scheme, host and port. */
   readonly endpoint: string;
-  /** `E_STATUS`: it answered with a server error. */
+  /** Why the attempt failed. `E_STATUS` means that the endpoint returned a 5xx status. */
   readonly code: ClientErrorCode | "E_STATUS";
-  /** For people; it may name the endpoint. */
+  /** A human-readable description, which may include the endpoint. */
   readonly message: string;
-  /** HTTP status, or null when nothing was answered. */
+  /** The HTTP status, or null if there was no response. */
   readonly status: number | null;
 }
 
-/** No usable answer. Switch on `code`, never on the message. */
+/** An error that did not come from the server, such as a timeout. Branch on `code`, never on the message. */
 export class ClientError extends Error {
   override readonly name = "ClientError";
-  /** What to switch on. */
+  /** The stable error code. */
   readonly code: ClientErrorCode;
-  /** True when the server may have carried the request out all the same. Such a write is not sent again. */
+  /**
+   * True if the server may have applied the request anyway. The client retries such a write only if it is
+   * `idempotent`.
+   */
   readonly outcomeUnknown: boolean;
-  /** The endpoints tried, in order; empty for errors found before sending. */
+  /** The failed attempts, in order. Empty if the error occurred before any request was sent. */
   readonly attempts: readonly Attempt[];
-  /** What was asked for, as given to the call; null where that was no key. */
+  /** The key as passed to the call, or null if the call had no key. */
   readonly key: string | null;
 
   constructor(
@@ -72,13 +75,13 @@ export class ClientError extends Error {
     this.attempts = options.attempts ?? [];
   }
 
-  /** With the key. */
+  /** Formats the error, including its key. */
   override toString(): string {
     return `${this.name}: ${withKey(this.message, this.key)}`;
   }
 }
 
-/** The fields of an error answer; see those of {@link EtcdError}. */
+/** Constructor arguments for {@link EtcdError}, which documents each field. */
 export interface EtcdErrorFields {
   readonly errorCode: number | null;
   readonly message: string;
@@ -90,24 +93,24 @@ export interface EtcdErrorFields {
   readonly key?: string | null | undefined;
 }
 
-/** An error answered by the server. `message` is the server's own text. */
+/** An error response from the server. `message` is the server's text, unchanged. */
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
-  /** A code of {@link ERROR_TABLE}; null for families without codes (members, stats). */
+  /** A code from {@link ERROR_TABLE}, or null for APIs that have no codes (members, stats, auth). */
   readonly errorCode: number | null;
-  /** What the error is about, usually a key; empty when the server says nothing. */
+  /** The server's `cause` field, usually a key. Empty if the server sent none. */
   readonly etcdCause: string;
-  /** The store index at the time; null for families without codes. */
+  /** The store index when the error occurred, or null for APIs that have no codes. */
   readonly index: number | null;
-  /** HTTP status. */
+  /** The HTTP status. */
   readonly status: number;
-  /** True when a write may be carried out all the same, as with error 300 while a new leader is elected. */
+  /** True if the write may still be applied, as with error 300 during a leader election. */
   readonly outcomeUnknown: boolean;
-  /** Who answered. */
+  /** The endpoint that returned the error. */
   readonly endpoint: string;
-  /** The endpoints tried in vain, the one that gave this answer included if its status is 5xx. */
+  /** The failed attempts, in order. Includes this response if its status is 5xx. */
   readonly attempts: readonly Attempt[];
-  /** What was asked for, as given to the call; null where that was no key. */
+  /** The key as passed to the call, or null if the call had no key. */
   readonly key: string | null;
 
   constructor(fields: EtcdErrorFields) {
@@ -122,28 +125,28 @@ export class EtcdError extends Error {
     this.attempts = fields.attempts;
   }
 
-  /** With the key. */
+  /** Formats the error, including its key. */
   override toString(): string {
     return `${this.name}: ${withKey(this.message, this.key)}`;
   }
 }
 
-/** For people: `message` stays the server's own text, for programs that compare it. */
+/** Appends the key for display. `message` itself stays unchanged for programs that compare it. */
 function withKey(message: string, key: string | null): string {
   return key === null || message.includes(key) ? message : `${message} (${key})`;
 }
 
-/** One row of the error table. */
+/** An entry in {@link ERROR_TABLE}. */
 export interface ErrorTableRow {
-  /** `errorCode` of the answer. */
+  /** The `errorCode` field of the response. */
   readonly errorCode: number;
-  /** HTTP status that the code comes with. */
+  /** The HTTP status that accompanies the code. */
   readonly status: number;
-  /** The server's words for the code, the same each time; what it is about is in `etcdCause`. */
+  /** The server's constant message for the code. Details are in `etcdCause`. */
   readonly message: string;
 }
 
-/** The codes a program usually acts on. */
+/** The error codes that applications commonly handle. */
 export const EtcdErrorCode = {
   KeyNotFound: 100,
   CompareFailed: 101,
@@ -157,12 +160,12 @@ export const EtcdErrorCode = {
   EventIndexCleared: 401,
 } as const;
 
-/** Whether the server has answered with one of these codes. */
+/** Returns whether `error` is an EtcdError with one of `codes`. */
 export function isCode(error: unknown, ...codes: readonly number[]): error is EtcdError {
   return error instanceof EtcdError && error.errorCode !== null && codes.includes(error.errorCode);
 }
 
-/** Every code of the v2 API with its HTTP status and message, by code. */
+/** Every v2 API error code with its HTTP status and message, sorted by code. */
 export const ERROR_TABLE: readonly ErrorTableRow[] = [
   { errorCode: 100, status: 404, message: "Key not found" },
   { errorCode: 101, status: 412, message: "Compare failed" },

@@ -1,17 +1,17 @@
-// Laws of watches and followers over a network that breaks at any point of any request.
+// Property tests for watch and follow over a network that can fail at any point of a request.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Client } from "./client.ts";
 import type { Node } from "./schemas.ts";
 import { ManualClock, ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
-import { CALM, STORMY, simulate } from "./simulation.test.support.ts";
+import { NO_FAULTS, FAULTY, simulate } from "./simulation.test.support.ts";
 import type { Simulation } from "./simulation.test.support.ts";
 
 const KEYS = ["/t/a", "/t/b", "/t/b2", "/t/d/c", "/other"];
 const HISTORY_LIMIT = 8;
 
-/** Changes keys at random moments, in bursts that the history cannot always hold; `/t/a` becomes "last" at last. */
+/** Changes random keys in bursts that can overflow the history, and finally sets `/t/a` to "last". */
 async function change({ time, server, random }: Simulation, count: number): Promise<void> {
   for (let i = 0; i < count; i++) {
     if (random() < 0.3) await time.delay(random() * 3_000);
@@ -22,12 +22,12 @@ async function change({ time, server, random }: Simulation, count: number): Prom
   server.put("/t/a", "last");
 }
 
-describe("over a network that breaks", () => {
-  test("a watch yields each change once and in order, or says which ones are missing", async () => {
+describe("over a faulty network", () => {
+  test("watch yields each change once and in order, or reports a gap", async () => {
     let gapCount = 0;
     await fc.assert(
       fc.asyncProperty(fc.nat(), async (seed) => {
-        const simulation = simulate(seed, STORMY, { historyLimit: HISTORY_LIMIT });
+        const simulation = simulate(seed, FAULTY, { historyLimit: HISTORY_LIMIT });
         const seen: number[] = [];
         const gaps: { readonly from: number; readonly through: number }[] = [];
         const end = new AbortController();
@@ -59,10 +59,10 @@ describe("over a network that breaks", () => {
     expect(gapCount).toBeGreaterThan(0);
   });
 
-  test("what a follower yields, applied in order, is what the server has", async () => {
+  test("applying the results of follow in order reproduces the server's state", async () => {
     await fc.assert(
       fc.asyncProperty(fc.nat(), async (seed) => {
-        const simulation = simulate(seed, STORMY, { historyLimit: HISTORY_LIMIT });
+        const simulation = simulate(seed, FAULTY, { historyLimit: HISTORY_LIMIT });
         const copy = new Map<string, string>();
         const followUntilLast = async (): Promise<void> => {
           for await (const seen of simulation.connect().follow("/t", { recursive: true })) {
@@ -85,8 +85,8 @@ describe("over a network that breaks", () => {
   });
 });
 
-test("a follower of a key that is not there begins with nothing, at the index of the answer", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("yields a null state at the response's index for a missing key", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   server.put("/other", "1");
 
   const { value } = await time.run(connect().follow("/t").next());
@@ -94,8 +94,8 @@ test("a follower of a key that is not there begins with nothing, at the index of
   expect(value).toEqual({ type: "state", node: null, etcdIndex: 1 });
 });
 
-test("a change between the read and the watch is not missed", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("does not miss a change between the read and the watch", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const changes = connect().follow("/t", { recursive: true });
 
   await time.run(changes.next());
@@ -106,7 +106,7 @@ test("a change between the read and the watch is not missed", async () => {
   expect(value).toMatchObject({ type: "event", node: { key: "/t/a", value: "1" } });
 });
 
-test("the reads and watches of a follower have its timeout", async () => {
+test("applies its timeout to both reads and watches", async () => {
   const clock = new ManualClock();
   const state = { key: "/t", value: "0", modifiedIndex: 7, createdIndex: 7 };
   await using server = await ScriptedServer.start(
@@ -122,7 +122,7 @@ test("the reads and watches of a follower have its timeout", async () => {
   expect(clock.delays).toEqual([250, 250]);
 });
 
-test("a refused read ends a follower", async () => {
+test("throws if the server rejects the read", async () => {
   const refused = { errorCode: 110, message: "The request requires user authentication", index: 0 };
   await using server = await ScriptedServer.start(json(refused, 401));
   await using client = new Client({ endpoints: [server.url] });
@@ -130,8 +130,8 @@ test("a refused read ends a follower", async () => {
   await expect(client.follow("/t").next()).rejects.toMatchObject({ errorCode: 110 });
 });
 
-test("a follower that is aborted while nobody answers throws the reason", async () => {
-  const { time, connect } = simulate(1, { ...CALM, refused: 1 });
+test("throws the abort reason while the server is unreachable", async () => {
+  const { time, connect } = simulate(1, { ...NO_FAULTS, refused: 1 });
   const controller = new AbortController();
   time.after(7_000, () => controller.abort("enough"));
 

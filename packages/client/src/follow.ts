@@ -1,5 +1,5 @@
-// A key and its changes without a seam: read through consensus, watch from the next index on, and read
-// again where the server has forgotten what came between.
+// Follows a key without missing changes: performs a quorum read, watches from the next index, and reads again
+// after a gap.
 //
 //   read at index i ──► state ──► watch from i + 1 ──► event, event, …
 //        ▲                                               │
@@ -8,29 +8,34 @@
 import type { Client } from "./client.ts";
 import { EtcdErrorCode, isCode } from "./errors.ts";
 import type { KeyResult } from "./keys.ts";
-import type { RequestOptions } from "./requester.ts";
-import { insist } from "./retry.ts";
+import type { RequestOptions } from "./transport/requester.ts";
+import { retry } from "./transport/retry.ts";
 import type { Node } from "./schemas.ts";
 
-/** The key at one store index. */
+/** The state of a key at one store index. */
 export interface KeyState {
   readonly type: "state";
-  /** Null when there is no such key. */
+  /** The node, or null if the key does not exist. */
   readonly node: Node | null;
-  /** All changes up to this store index are in the state, none behind it. */
+  /** The state includes every change up to this store index and none after it. */
   readonly etcdIndex: number;
 }
 
-/** What a follower sees: a state first, then events, and a state again in place of missed events. */
+/**
+ * What {@link Client.follow} yields: a state first, then events, and a new state in place of missed events.
+ */
 export type FollowEvent = KeyState | (KeyResult & { readonly type: "event" });
 
-/** Options of {@link Client.follow}. */
+/** Options for {@link Client.follow}. */
 export interface FollowOptions {
-  /** Also everything below the key. */
+  /** Includes all descendants of the key. Default: false. */
   readonly recursive?: boolean | undefined;
-  /** Per endpoint and request, for a watch until it is accepted; default that of the client. 0: no limit. */
+  /**
+   * The timeout for each attempt of a request. For a watch, it covers only the wait for the response headers.
+   * 0 disables it. Default: the client's timeout.
+   */
   readonly timeoutMs?: number | undefined;
-  /** Ends it; the loop then throws `signal.reason`. */
+  /** Cancels the iteration, which then throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -42,7 +47,7 @@ export async function* follow(
 ): AsyncGenerator<FollowEvent, never, void> {
   const options = { recursive, timeoutMs, signal };
   for (;;) {
-    const state = await insist(client, signal, () => readState(client, key, options));
+    const state = await retry(client, signal, () => readState(client, key, options));
     yield state;
     for await (const event of client.watch(key, { ...options, from: state.etcdIndex + 1, seen: true })) {
       if (event.type === "gap") break;
@@ -51,7 +56,7 @@ export async function* follow(
   }
 }
 
-/** The key as consensus has it; that it is not there is a state too. */
+/** Reads a key with a quorum read. A missing key is returned as a state with a null node. */
 export async function readState(
   client: Client,
   key: string,

@@ -1,4 +1,4 @@
-// For the tests: a server whose host is gone without a word, as far as a client can tell.
+// A test server that looks like a host that drops all packets.
 
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -6,7 +6,9 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 
-/** Has room for two connections that nobody takes, says where, and prints what it is sent. */
+/**
+ * Listens with a backlog that holds two connections, prints its port, and then prints all data it receives.
+ */
 const PROGRAM = `
   const server = require("node:net").createServer((socket) => {
     socket.on("data", (data) => console.log(String(data))).on("error", () => {});
@@ -14,7 +16,7 @@ const PROGRAM = `
   server.listen({ port: 0, host: "127.0.0.1", backlog: 1 }, () => console.log(server.address().port));
 `;
 
-/** Frozen, and with its queue full: whoever connects waits for an answer. */
+/** A stopped server process with a full accept queue, so that new connection attempts hang. */
 export class FrozenServer implements AsyncDisposable {
   readonly port: string;
   readonly #process: ChildProcess;
@@ -29,22 +31,22 @@ export class FrozenServer implements AsyncDisposable {
   static async start(): Promise<FrozenServer> {
     const child = spawn(process.execPath, ["-e", PROGRAM], { stdio: ["ignore", "pipe", "inherit"] });
     child.stdout.setEncoding("utf8");
-    const [said] = await once(child.stdout, "data");
-    const port = String(said).trim();
+    const [output] = await once(child.stdout, "data");
+    const port = String(output).trim();
     child.kill("SIGSTOP");
     const sockets = [connect(Number(port), "127.0.0.1"), connect(Number(port), "127.0.0.1")];
     await Promise.all(sockets.map((socket) => once(socket, "connect")));
     return new FrozenServer(port, child, sockets);
   }
 
-  /** Takes connections from now on. */
+  /** Resumes the process so that it accepts connections. */
   thaw(): void {
     this.#process.kill("SIGCONT");
   }
 
-  /** The first thing that a client sends. */
+  /** Resolves with the first data that a client sends. */
   async received(): Promise<string> {
-    if (this.#process.stdout === null) throw new Error("its output is not read");
+    if (this.#process.stdout === null) throw new Error("stdout is not piped");
     const [text] = await once(this.#process.stdout, "data");
     return String(text);
   }

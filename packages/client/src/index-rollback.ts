@@ -1,62 +1,65 @@
-// A server with another past than the one that a watch goes on from: a backup was restored, or its data directory is a
-// new one. Its index begins lower, so who waits for a later one hears nothing until that is reached, and never of what
-// came before.
+// Detects that the store index has gone backwards, as after a restore from backup or a wiped data directory.
+// A watch on a higher index would otherwise receive nothing until the store reaches it, and miss every change
+// before that.
 //
-//   accepted below the index that was seen ──► still waiting after a moment ──► HEAD ──► read through consensus
-//       that index is there: the member was only behind ◄────────────────────────┴────────┤
-//                                 it is not: another past ◄───────────────────────────────┘
+//   watch accepted below the last seen index ──► no event after 1 s ──► HEAD ──► quorum read
+//                    index reached: the member was only lagging ◄─────────┴───────────┤
+//                                   index not reached: rollback ◄─────────────────────┘
 //
-// Behind a balancer many watches are accepted by a member that is a moment behind. The HEAD, which is answered from memory,
-// spares the cluster a read through consensus for each of them.
+// Behind a load balancer, slightly lagging members accept many watches. The HEAD request is served from
+// memory and saves a quorum read for each of them.
 
 import { pause } from "./clock.ts";
 import { EtcdError, EtcdErrorCode } from "./errors.ts";
 import { etcdIndexOf, keysUrl } from "./keys.ts";
-import type { Answer } from "./requester.ts";
-import { insist } from "./retry.ts";
+import type { ApiResponse } from "./transport/requester.ts";
+import { retry } from "./transport/retry.ts";
 import type { WatchDeps } from "./watch.ts";
 
-/** A member that was away has caught up by then, and most events have come. */
-const DOUBT_AFTER_MS = 1_000;
+/** The delay before checking. By then a lagging member has usually caught up and delivered the event. */
+const CHECK_DELAY_MS = 1_000;
 
-/** What a watch waits for, and until when anybody wants to know. */
-export interface Doubt {
+/** The watch to check, and a signal that cancels the check. */
+export interface RollbackCheck {
   readonly key: string;
   readonly recursive: boolean | undefined;
-  /** The first index of interest: the one before was seen. */
+  /** The watch's start index. The client has seen the index before it. */
   readonly from: number;
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal;
 }
 
-/** The error 401 that says that the index before `from` was never reached there; null if it was, or if nobody can tell. */
-export async function findOtherPast(
+/**
+ * Returns a synthetic error 401 if the cluster has not reached `from - 1`. Returns null if it has, or if the
+ * check fails.
+ */
+export async function detectRollback(
   { clock, random, requester, prefix }: WatchDeps,
-  { key, recursive, from, timeoutMs, signal }: Doubt,
+  { key, recursive, from, timeoutMs, signal }: RollbackCheck,
 ): Promise<EtcdError | null> {
-  const asked = probeOf(key, recursive);
+  const probeKey = probeOf(key, recursive);
   try {
-    await pause(clock, DOUBT_AFTER_MS, signal);
-    const ask = (isQuorum: boolean): Promise<Answer> =>
-      insist({ clock, random }, signal, () =>
+    await pause(clock, CHECK_DELAY_MS, signal);
+    const request = (isQuorum: boolean): Promise<ApiResponse> =>
+      retry({ clock, random }, signal, () =>
         requester.send({
           method: isQuorum ? "GET" : "HEAD",
-          path: keysUrl(prefix, asked, isQuorum ? { quorum: true } : {}),
+          path: keysUrl(prefix, probeKey, isQuorum ? { quorum: true } : {}),
           key,
-          isSafe: true,
+          isIdempotent: true,
           isQuorum,
-          accept: [400, 404], // No such key, or one below a file.
+          accept: [400, 404], // The key may be missing, or its parent may be a file.
           options: { timeoutMs, signal },
         }),
       );
-    if (etcdIndexOf((await ask(false)).header) + 1 >= from) return null;
-    const { endpoint, header } = await ask(true);
+    if (etcdIndexOf((await request(false)).header) + 1 >= from) return null;
+    const { endpoint, header } = await request(true);
     const index = etcdIndexOf(header);
     if (index === 0 || index + 1 >= from) return null;
     return new EtcdError({
       errorCode: EtcdErrorCode.EventIndexCleared,
       message: "The event in requested index is outdated and cleared",
-      etcdCause: `the server has another past: it is at index ${index}, and ${from - 1} was seen`,
+      etcdCause: `the store index went backwards from ${from - 1} to ${index}`,
       index,
       status: 400,
       endpoint,
@@ -64,14 +67,15 @@ export async function findOtherPast(
       key,
     });
   } catch {
-    // The watch is over, or what refuses this refuses the next poll as well, and that one reports it.
+    // Either the watch was cancelled, or its next poll will hit the same error and report it.
     return null;
   }
 }
 
 /**
- * A key that is asked for the index of the answer alone. A directory would come with all that is in it, and a gateway to etcd 3
- * reads that anew; below it nobody has this one, and who may watch everything there may read it.
+ * Returns a key to request when only the response's index matters. Reading a directory would return its
+ * contents, which an etcd 3 gateway has to fetch. The child `_` normally does not exist, and permission to
+ * watch the directory recursively covers it.
  */
 export function probeOf(key: string, recursive: boolean | undefined): string {
   return recursive === true ? `${key}/_` : key;

@@ -1,16 +1,16 @@
 /**
- * The client, the recipes and their errors.
+ * A client for the etcd v2 API, with recipes for locks, elections, queues and service discovery.
  *
  * @module @kv/client
  */
 
-// The client
+// Client
 export { Client } from "./client.ts";
 export type { ClientOptions } from "./client.ts";
-export { parseEndpoint } from "./endpoints.ts";
-export type { EndpointOrder } from "./endpoints.ts";
+export { parseEndpoint } from "./transport/endpoints.ts";
+export type { EndpointOrder } from "./transport/endpoints.ts";
 
-// Calls
+// APIs and their options
 export type { Auth, NewUser, UserChange } from "./auth.ts";
 export type {
   Compare,
@@ -23,7 +23,7 @@ export type {
   WriteOptions,
 } from "./keys.ts";
 export type { Members } from "./members.ts";
-export type { RequestOptions, SentRequest, TimeoutCovers } from "./requester.ts";
+export type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
 export type { RaftPosition, ServerOptions, Stats } from "./stats.ts";
 export type { Value } from "./percent-encoding.ts";
 export type { WatchEvent, WatchOptions } from "./watch.ts";
@@ -43,7 +43,7 @@ export type { QueueItem, QueueOptions } from "./recipes/queue.ts";
 export { register } from "./recipes/register.ts";
 export type { RegisterOptions, Registration } from "./recipes/register.ts";
 
-// Answers
+// Response types
 export type { Permissions, Role, User } from "./auth-schemas.ts";
 export type {
   Action,
@@ -61,9 +61,13 @@ export type {
 export { ClientError, ERROR_TABLE, EtcdError, EtcdErrorCode } from "./errors.ts";
 export type { Attempt, ClientErrorCode, ErrorTableRow, EtcdErrorFields } from "./errors.ts";
 
-// For those who bring their own transport or clock
-export { checkIdentity } from "./identity.ts";
-export { connectionError } from "./transport.ts";
-export type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport.ts";
+// Custom transports and clocks
+export { normalizePem } from "./transport/pem.ts";
+export { checkServerIdentity } from "./transport/tls-identity.ts";
+export { connectionError } from "./transport/transport.ts";
+export type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport/transport.ts";
 export { systemClock } from "./clock.ts";
 export type { Clock } from "./clock.ts";
+
+// Deprecated aliases
+export * from "./deprecated.ts";

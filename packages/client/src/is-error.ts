@@ -1,10 +1,10 @@
-// Errors of whatever context: to code that runs under Jest, those of Node's own modules are no `Error`.
+// Error checks that work across realms. Under Jest, errors from Node.js core modules fail `instanceof Error`.
 
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
 }
 
-/** What an `AggregateError` holds; nothing for anything else. */
+/** Returns the errors in an `AggregateError`, or an empty list for any other value. */
 export function errorsIn(value: unknown): readonly unknown[] {
   return isError(value) && "errors" in value && Array.isArray(value.errors) ? value.errors : [];
 }

@@ -4,7 +4,7 @@ import { ScriptedServer, json, setEvent, text } from "./scripted-server.test.sup
 
 const FORM = "application/x-www-form-urlencoded";
 
-/** The requests of one call against a server that accepts everything. */
+/** Runs `call` against a server that accepts everything, and returns the requests it received. */
 async function requestsOf(call: (client: Client) => Promise<unknown>): Promise<ScriptedServer["seen"]> {
   await using server = await ScriptedServer.start(json(setEvent("/a", "v", 7)));
   await using client = new Client({ endpoints: [server.url] });
@@ -12,7 +12,7 @@ async function requestsOf(call: (client: Client) => Promise<unknown>): Promise<S
   return server.seen;
 }
 
-describe("what is sent", () => {
+describe("requests", () => {
   test.each<[string, (client: Client) => Promise<unknown>, string, string]>([
     ["get", (c) => c.keys.get("/a"), "GET /v2/keys/a", ""],
     ["get the root", (c) => c.keys.get("/"), "GET /v2/keys/", ""],
@@ -27,12 +27,7 @@ describe("what is sent", () => {
     ["set empty", (c) => c.keys.set("/a", ""), "PUT /v2/keys/a", "value="],
     ["set bytes", (c) => c.keys.set("/a", Uint8Array.of(0, 255)), "PUT /v2/keys/a", "value=%00%FF"],
     ["set with a TTL", (c) => c.keys.set("/a", "v", { ttl: 0 }), "PUT /v2/keys/a", "ttl=0&value=v"],
-    [
-      "set with that of a node without one",
-      (c) => c.keys.set("/a", "v", { ttl: null }),
-      "PUT /v2/keys/a",
-      "value=v",
-    ],
+    ["set with a null TTL", (c) => c.keys.set("/a", "v", { ttl: null }), "PUT /v2/keys/a", "value=v"],
     ["create", (c) => c.keys.create("/a", "v"), "PUT /v2/keys/a?prevExist=false", "value=v"],
     [
       "create in order",
@@ -87,7 +82,7 @@ describe("what is sent", () => {
     ],
     ["set a directory", (c) => c.keys.setDir("/d"), "PUT /v2/keys/d?dir=true", ""],
     ["update a directory", (c) => c.keys.updateDir("/d"), "PUT /v2/keys/d?dir=true&prevExist=true", ""],
-  ])("%s", async (_name, call, line, body) => {
+  ])("encodes %s", async (_name, call, line, body) => {
     const [request] = await requestsOf(call);
 
     expect(`${request?.method} ${request?.url}`).toBe(line);
@@ -102,7 +97,7 @@ describe("what is sent", () => {
     ["a value that is an object", (c) => c.keys.compareAndDelete("/a", { prevValue: JSON.parse("{}") })],
     ["a value that is undefined", (c) => c.keys.compareAndDelete("/a", { prevValue: JSON.parse("{}").none })],
     ["nothing", (c) => c.keys.compareAndSwap("/a", "v", JSON.parse("{}"))],
-  ])("a compare with %s, which the server would take for no condition, is refused", async (_name, call) => {
+  ])("rejects a comparison with %s, which the server would treat as unconditional", async (_name, call) => {
     await using server = await ScriptedServer.start(json({}));
     await using client = new Client({ endpoints: [server.url] });
 
@@ -112,7 +107,7 @@ describe("what is sent", () => {
 });
 
 test.each(["{}", '{"color":"red"}', "[1,2]", "null"])(
-  "a value of %s, as parsed JSON has it, is refused and not written as an empty one",
+  "rejects the parsed JSON value %s instead of writing an empty value",
   async (written) => {
     await using server = await ScriptedServer.start(json({}));
     await using client = new Client({ endpoints: [server.url] });
@@ -125,8 +120,8 @@ test.each(["{}", '{"color":"red"}', "[1,2]", "null"])(
   },
 );
 
-describe("what is understood", () => {
-  test("absent members of a node become null, false, zero or the empty key", async () => {
+describe("responses", () => {
+  test("defaults missing node fields to null, false, zero or the empty key", async () => {
     await using server = await ScriptedServer.start(json({ action: "get", node: { dir: true } }, 200, 3));
     await using client = new Client({ endpoints: [server.url] });
 
@@ -147,7 +142,7 @@ describe("what is understood", () => {
     });
   });
 
-  test("a tree of any depth, TTLs and previous nodes are kept", async () => {
+  test("decodes nested directories, TTLs and prevNode", async () => {
     const leaf = {
       key: "/d/e/f",
       value: "",
@@ -168,7 +163,7 @@ describe("what is understood", () => {
   });
 });
 
-test("a missing key can be asked for without an exception", async () => {
+test("find returns null for a missing key", async () => {
   const missing = json({ errorCode: 100, message: "Key not found", cause: "/a", index: 12 }, 404, 12);
   await using server = await ScriptedServer.start(missing, json(setEvent("/a", "v", 7)));
   await using client = new Client({ endpoints: [server.url] });
@@ -178,7 +173,7 @@ test("a missing key can be asked for without an exception", async () => {
 });
 
 test.each([undefined, null, Uint32Array.of(1_000), new DataView(new ArrayBuffer(1))])(
-  "the value %s is refused, not written as another one",
+  "rejects the value %s instead of coercing it",
   async (value) => {
     await using server = await ScriptedServer.start(json(setEvent("/a", "", 7)));
     await using client = new Client({ endpoints: [server.url] });
@@ -191,7 +186,7 @@ test.each([undefined, null, Uint32Array.of(1_000), new DataView(new ArrayBuffer(
   },
 );
 
-test("an error names the key where people see it, and keeps the server's text", async () => {
+test("includes the key in toString() and leaves the message unchanged", async () => {
   const refused = json({ errorCode: 110, message: "Not allowed", cause: "", index: 0 }, 401);
   await using server = await ScriptedServer.start(refused, text("busy", 500));
   await using client = new Client({ endpoints: [server.url], rounds: 1 });
@@ -203,7 +198,7 @@ test("an error names the key where people see it, and keeps the server's text", 
   }
 });
 
-test("with a prefix a client sees only what is below it, by shorter keys", async () => {
+test("confines requests to the prefix and strips it from responses", async () => {
   const at = { modifiedIndex: 7, createdIndex: 7 };
   const nodes = [{ key: "/services/web/a", value: "1", ...at }];
   const root = json({ action: "get", node: { key: "/services/web", dir: true, nodes, ...at } });

@@ -1,115 +1,128 @@
-// The key space: one method per operation of the server, each one request.
+// The keys API. Each method sends one v2 operation.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
 import { encodeParameters, keyPath } from "./percent-encoding.ts";
 import type { Parameters, Value } from "./percent-encoding.ts";
-import type { Answer, ApiRequest, RequestOptions, Requester } from "./requester.ts";
+import type { ApiResponse, ApiRequest, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
 import { keyEventDecoder } from "./schemas.ts";
 import type { KeyEvent, Node } from "./schemas.ts";
 
-/** An event and where in history the answering server stood. */
+/** The result of a key operation, with the responding server's store index. */
 export interface KeyResult extends KeyEvent {
-  /** The store index after the operation; 0 if the server did not say it. */
+  /** The store index after the operation (X-Etcd-Index), or 0 if the header is missing. */
   readonly etcdIndex: number;
 }
 
-/** Options of {@link Keys.get}. */
+/** Options for {@link Keys.get}. */
 export interface GetOptions extends RequestOptions {
-  /** All levels below a directory, not one. */
+  /** Returns all descendants of a directory instead of only its children. Default: false. */
   readonly recursive?: boolean | undefined;
-  /** Children by key, comparing bytes; otherwise in no order. */
+  /** Sorts children by key, bytewise. By default, their order is unspecified. */
   readonly sorted?: boolean | undefined;
-  /** Through consensus, so never stale; otherwise the local state of whoever answers. */
+  /**
+   * Performs a linearizable read through raft. By default, the member returns local state, which may be
+   * stale.
+   */
   readonly quorum?: boolean | undefined;
 }
 
-/** What all writes take. */
+/** Options common to all writes. */
 export interface WriteOptions extends RequestOptions {
-  /** Seconds; absent, or null as in nodes: no TTL, and an existing one is removed. 0 expires at once. */
+  /**
+   * The time to live in seconds. 0 expires immediately. If omitted or null, the write removes any existing
+   * TTL.
+   */
   readonly ttl?: number | null | undefined;
   /**
-   * The caller does not mind if the write happens twice, so a write of unknown outcome may be sent to
-   * another endpoint. Without it such a write fails with `outcomeUnknown`.
+   * Allows the client to retry a write whose outcome is unknown, which may apply it twice. By default, such a
+   * write fails with `outcomeUnknown`.
    *
-   * A second one with a condition may be refused because of the first: if an error 100, 101 or 105 has `attempts`, only the
-   * value tells whether this write was carried out.
+   * The retry of a conditional write may fail because the first attempt succeeded. If error 100, 101 or 105
+   * has `attempts`, read the key to find out whether the write was applied.
    */
   readonly idempotent?: boolean | undefined;
 }
 
-/** Options of {@link Keys.set}. */
+/** Options for {@link Keys.set}. */
 export interface SetOptions extends WriteOptions {
-  /** True: only if the key is there. False: only if it is not. */
+  /** If true, the key must exist. If false, it must not. */
   readonly prevExist?: boolean | undefined;
-  /** Only if this is the value; not empty. */
+  /** Writes only if the key has this value. Must not be empty. */
   readonly prevValue?: Value | undefined;
-  /** Only if this is the modifiedIndex; at least 1. */
+  /** Writes only if the key has this modifiedIndex. Must be at least 1. */
   readonly prevIndex?: number | undefined;
-  /** Makes a directory; the value is ignored. */
+  /** Creates a directory and ignores the value. */
   readonly dir?: boolean | undefined;
-  /** Keeps the value and notifies no watcher; the value must be empty and `ttl` given. */
+  /** Resets the TTL without changing the value or notifying watchers. Requires `ttl` and an empty value. */
   readonly refresh?: boolean | undefined;
 }
 
-/** Options of {@link Keys.createInOrder}. There is no `idempotent`: a second one would be another key. */
+/**
+ * Options for {@link Keys.createInOrder}. `idempotent` is excluded because a retry would create a second key.
+ */
 export interface InOrderOptions extends Omit<WriteOptions, "idempotent"> {
-  /** Makes a directory; the value is ignored. */
+  /** Creates a directory and ignores the value. */
   readonly dir?: boolean | undefined;
 }
 
-/** The conditions of a compare; all given ones must hold. */
+/** The conditions for a compare-and-swap or compare-and-delete. If both are given, both must hold. */
 export type Compare =
   | { readonly prevValue: Value; readonly prevIndex?: number | undefined }
   | { readonly prevIndex: number; readonly prevValue?: Value | undefined };
 
-/** Options of {@link Keys.delete}. */
+/** Options for {@link Keys.delete}. */
 export interface DeleteOptions extends Omit<WriteOptions, "ttl"> {
-  /** Also an empty directory. */
+  /** Allows deleting an empty directory. */
   readonly dir?: boolean | undefined;
-  /** Also a directory with everything in it. */
+  /** Allows deleting a directory and all its contents. */
   readonly recursive?: boolean | undefined;
-  /** Only if this is the value; not empty. */
+  /** Deletes only if the key has this value. Must not be empty. */
   readonly prevValue?: Value | undefined;
-  /** Only if this is the modifiedIndex; at least 1. */
+  /** Deletes only if the key has this modifiedIndex. Must be at least 1. */
   readonly prevIndex?: number | undefined;
 }
 
 const FORM = "application/x-www-form-urlencoded";
-/** Of a value, encoded. nginx takes lines of 8 KiB, key included, and other proxies not much more. */
+/**
+ * The longest encoded value to put in a URL. nginx limits the request line to 8 KiB, and other proxies are
+ * similar.
+ */
 const URL_VALUE_MAX_CHARS = 2_048;
 
 /**
  * Reads and writes keys.
  *
- * A key is a path; a missing leading slash is added and doubled slashes are dropped. One at the end stays: with a right to
- * `/a/*` the directory itself is `/a/`. Every method throws EtcdError for what the server refuses, ClientError for the rest,
- * and `signal.reason` when aborted.
+ * A key is a path. The client adds a missing leading slash and collapses repeated slashes. It keeps a
+ * trailing slash, because the permission `/a/*` covers the directory as `/a/` but not as `/a`.
+ *
+ * Every method throws EtcdError if the server rejects the request, `signal.reason` if it is aborted, and
+ * ClientError otherwise.
  */
 export class Keys {
   readonly #requester: Requester;
   readonly #prefix: string;
 
-  /** `prefix`: clean; in front of all keys, and not in those that come back. */
+  /** `prefix` must be a clean key. It is prepended to requests and stripped from responses. */
   constructor(requester: Requester, prefix = "") {
     this.#requester = requester;
     this.#prefix = prefix;
   }
 
-  /** Reads a file, or a directory with its children. */
+  /** Reads a file, or a directory and its children. Throws error 100 if the key does not exist. */
   get(key: string, options: GetOptions = {}): Promise<KeyResult> {
     const { recursive, sorted, quorum } = options;
     return this.#send({
       method: "GET",
       path: keysUrl(this.#prefix, key, { recursive, sorted, quorum }),
       key,
-      isSafe: true,
+      isIdempotent: true,
       isQuorum: quorum,
       options,
     });
   }
 
-  /** The same; null if there is no such key. */
+  /** Like {@link get}, but returns null if the key does not exist. */
   async find(key: string, options: GetOptions = {}): Promise<KeyResult | null> {
     try {
       return await this.get(key, options);
@@ -119,7 +132,7 @@ export class Keys {
     }
   }
 
-  /** Writes a file, whatever was there; with conditions, only if they hold. */
+  /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
   async set(key: string, value: Value, options: SetOptions = {}): Promise<KeyResult> {
     const { prevExist, dir, refresh, ttl } = options;
     const { prevValue, prevIndex } = compareQuery(options);
@@ -131,12 +144,15 @@ export class Keys {
     return this.#write("PUT", key, query, form, options);
   }
 
-  /** Writes a file that must not be there yet. */
+  /** Creates a file. Throws error 105 if the key exists. */
   create(key: string, value: Value, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, value, { ...options, prevExist: false });
   }
 
-  /** Writes a file, or makes a directory, below `directory`, named by the index of the operation: later ones sort behind. */
+  /**
+   * Creates a file or directory in `directory`, named after the store index so that keys sort in creation
+   * order.
+   */
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
     const { dir, ttl } = options;
     if (dir !== true && !isValue(value)) throw noValue(directory, value);
@@ -144,45 +160,48 @@ export class Keys {
     return this.#write("POST", directory, { dir }, form, options);
   }
 
-  /** Writes a file that must be there; it keeps its createdIndex. */
+  /** Updates an existing file and keeps its createdIndex. Throws error 100 if the key does not exist. */
   update(key: string, value: Value, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, value, { ...options, prevExist: true });
   }
 
-  /** Gives a file that must be there a new TTL (seconds); keeps the value and notifies no watcher. */
+  /** Resets the TTL of an existing file, in seconds, without changing its value or notifying watchers. */
   refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl"> = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, ttl, refresh: true, prevExist: true });
   }
 
-  /** Writes a file if the conditions hold. */
+  /** Writes a file if the conditions hold. Throws error 101 if they do not. */
   async compareAndSwap(key: string, value: Value, options: WriteOptions & Compare): Promise<KeyResult> {
     checkCondition(options);
     return this.set(key, value, options);
   }
 
-  /** Removes a file, or with `dir` or `recursive` a directory; with conditions, a file and only if they hold. */
+  /** Deletes a file, or a directory if `dir` or `recursive` is set. Conditions apply only to files. */
   async delete(key: string, options: DeleteOptions = {}): Promise<KeyResult> {
     const { dir, recursive } = options;
     return this.#remove(key, { dir, recursive, ...compareQuery(options) }, options);
   }
 
-  /** Removes a file if the conditions hold. `prevValue` goes into the URL: for a long one take `prevIndex`. */
+  /**
+   * Deletes a file if the conditions hold. `prevValue` is sent in the URL, so use `prevIndex` for long
+   * values.
+   */
   async compareAndDelete(key: string, options: Omit<WriteOptions, "ttl"> & Compare): Promise<KeyResult> {
     checkCondition(options);
     return this.#remove(key, compareQuery(options), options);
   }
 
-  /** Makes a directory that must not be there yet. */
+  /** Creates a directory. Fails if the key exists. */
   mkdir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, dir: true, prevExist: false });
   }
 
-  /** Makes a directory, also in place of a file; an existing directory is an error. */
+  /** Creates a directory, replacing any file at that key. Fails if the directory exists. */
   setDir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, dir: true });
   }
 
-  /** Sets or removes the TTL of a directory that must be there. */
+  /** Sets or removes the TTL of an existing directory. */
   updateDir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, dir: true, prevExist: true });
   }
@@ -199,7 +218,7 @@ export class Keys {
       path: keysUrl(this.#prefix, key, query),
       key,
       body: { type: FORM, text: encodeParameters(form) },
-      isSafe: method === "PUT" && options.idempotent === true,
+      isIdempotent: method === "PUT" && options.idempotent === true,
       options,
     });
   }
@@ -209,7 +228,7 @@ export class Keys {
       method: "DELETE",
       path: keysUrl(this.#prefix, key, query),
       key,
-      isSafe: options.idempotent === true,
+      isIdempotent: options.idempotent === true,
       options,
     });
   }
@@ -219,16 +238,20 @@ export class Keys {
   }
 }
 
-/** Path and query of a key below `prefix`; no `..` leads out of that. */
+/** Builds the path and query for a key under `prefix`. A key cannot escape the prefix with `..`. */
 export function keysUrl(prefix: string, key: string, query: Parameters): string {
   const encoded = encodeParameters(query);
   return `/v2/keys${keyPath(prefix)}${keyPath(key) || "/"}${encoded === "" ? "" : `?${encoded}`}`;
 }
 
-/** @throws {ClientError} E_BAD_RESPONSE */
-export function keyResult(answer: Answer, prefix: string): KeyResult {
-  const event = decode(keyEventDecoder, answer);
-  const etcdIndex = etcdIndexOf(answer.header);
+/**
+ * Decodes a keys response and strips `prefix` from its nodes.
+ *
+ * @throws {ClientError} E_BAD_RESPONSE
+ */
+export function keyResult(reply: ApiResponse, prefix: string): KeyResult {
+  const event = decode(keyEventDecoder, reply);
+  const etcdIndex = etcdIndexOf(reply.header);
   if (prefix === "") return { ...event, etcdIndex };
   const { action, node, prevNode } = event;
   return {
@@ -240,18 +263,20 @@ export function keyResult(answer: Answer, prefix: string): KeyResult {
 }
 
 function withoutPrefix(node: Node, prefix: string): Node {
-  // A directory above all that this client sees is gone: for the client that is its root.
+  // If an ancestor of the prefix was deleted, report that as the deletion of the client's root.
   const key = node.key.startsWith(prefix) ? node.key.slice(prefix.length) : "";
   return { ...node, key, nodes: node.nodes?.map((child) => withoutPrefix(child, prefix)) ?? null };
 }
 
-/** The X-Etcd-Index header, or 0 without one. */
-export function etcdIndexOf(header: Answer["header"]): number {
+/** Returns the X-Etcd-Index header, or 0 if it is missing. */
+export function etcdIndexOf(header: ApiResponse["header"]): number {
   const text = header("x-etcd-index");
   return text !== null && /^\d+$/.test(text) ? Number(text) : 0;
 }
 
-/** False for what the types rule out, but who passes parsed JSON on has: it would be written as an empty value. */
+/**
+ * Rejects values that bypass the types, such as parsed JSON objects, which would be written as empty values.
+ */
 function isValue(value: unknown): boolean {
   if (typeof value === "object")
     return ArrayBuffer.isView(value) && "BYTES_PER_ELEMENT" in value && value.BYTES_PER_ELEMENT === 1;
@@ -264,18 +289,24 @@ function noValue(key: string, value: unknown): ClientError {
   });
 }
 
-/** Undefined, so that nothing is sent, for a directory without a value. */
+/** Returns the value to send, or undefined for a directory without a value. */
 function sentValue(value: Value, dir: boolean | undefined): Value | undefined {
   return dir === true && (!isValue(value) || value.length === 0) ? undefined : value;
 }
 
-/** Without one, as of a value that was not found, the server would write or remove whatever is there. */
+/**
+ * Throws if there is no condition, as when a lookup returned undefined. The server would write
+ * unconditionally.
+ */
 function checkCondition({ prevValue, prevIndex }: Compare): void {
   if (prevValue !== undefined || prevIndex !== undefined) return;
   throw new ClientError("E_CONFIG", "a compare needs prevValue or prevIndex");
 }
 
-/** Whether a proxy lets a request pass that has this value in its URL: the place for it in a DELETE, whose body nobody reads. */
+/**
+ * Returns whether a value is short enough for proxies to accept in a URL. A DELETE needs it there, because
+ * the server ignores its body.
+ */
 export function fitsUrl(value: Value | undefined): boolean {
   return encodeParameters({ value }).length <= URL_VALUE_MAX_CHARS;
 }
@@ -284,7 +315,7 @@ function compareQuery({
   prevValue,
   prevIndex,
 }: Pick<SetOptions, "prevValue" | "prevIndex">): Pick<SetOptions, "prevValue" | "prevIndex"> {
-  // The server takes both for "no condition": a compare that silently is none must not get that far.
+  // The server treats index 0 and an empty value as "no condition", which would silently skip the comparison.
   if (prevIndex !== undefined && !(prevIndex >= 1)) {
     throw new ClientError("E_CONFIG", `prevIndex must be at least 1, got ${String(prevIndex)}`);
   }

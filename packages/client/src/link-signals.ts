@@ -1,8 +1,12 @@
-// Signals that follow others for a while. AbortSignal.any would do it, but Node 22 keeps 200 bytes of each such signal for as
-// long as one of its sources lives: a consumer that waits again and again would fill its memory within days.
+// Links abort signals temporarily. AbortSignal.any is unsuitable because Node.js 22 retains 200 bytes per
+// combined signal for as long as any source lives, so a consumer that waits in a loop would run out of memory
+// within days.
 
-/** Aborts `target` with the first of `sources`, until the returned function is called. */
-export function relay(target: AbortController, ...sources: readonly (AbortSignal | undefined)[]): () => void {
+/** Aborts `target` when any of `sources` aborts. Returns a function that removes the link. */
+export function linkSignals(
+  target: AbortController,
+  ...sources: readonly (AbortSignal | undefined)[]
+): () => void {
   const removers = sources.map((source) => {
     if (source === undefined) return () => undefined;
     const abort = (): void => target.abort(source.reason);

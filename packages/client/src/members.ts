@@ -1,6 +1,6 @@
-// The members of the cluster and how to change them.
+// The members API: lists and changes cluster membership.
 
-import type { ApiRequest, RequestOptions, Requester } from "./requester.ts";
+import type { ApiRequest, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
 import { memberDecoder, membersDecoder } from "./schemas.ts";
 import type { Member } from "./schemas.ts";
@@ -8,7 +8,7 @@ import type { ServerOptions } from "./stats.ts";
 
 const JSON_TYPE = "application/json";
 
-/** Reads and changes the membership. Changes are never sent twice. */
+/** Lists and changes cluster membership. Changes with an unknown outcome are never retried. */
 export class Members {
   readonly #requester: Requester;
 
@@ -16,40 +16,40 @@ export class Members {
     this.#requester = requester;
   }
 
-  /** All members by id, as the answering server knows them, or the one at `endpoint`; works without a leader. */
+  /** Lists the members that the responding server knows, sorted by ID. Works without a leader. */
   async list({ endpoint, ...options }: ServerOptions = {}): Promise<readonly Member[]> {
-    const answer = await this.#requester.send({
+    const reply = await this.#requester.send({
       method: "GET",
       path: "/v2/members",
-      isSafe: true,
+      isIdempotent: true,
       endpoint,
       options,
     });
-    return decode(membersDecoder, answer).members;
+    return decode(membersDecoder, reply).members;
   }
 
   /**
-   * The leader.
+   * Returns the current leader.
    *
-   * @throws {EtcdError} status 503 if no endpoint knows one
+   * @throws {EtcdError} with status 503 if no endpoint knows a leader
    */
   async leader(options: RequestOptions = {}): Promise<Member> {
-    const answer = await this.#requester.send({
+    const reply = await this.#requester.send({
       method: "GET",
       path: "/v2/members/leader",
-      isSafe: true,
+      isIdempotent: true,
       options,
     });
-    return decode(memberDecoder, answer);
+    return decode(memberDecoder, reply);
   }
 
-  /** Adds a member that has yet to start. */
+  /** Adds a member to the cluster. Start the new member afterwards. */
   async add(peerURLs: readonly string[], options: RequestOptions = {}): Promise<Member> {
-    const answer = await this.#requester.send(change("POST", "/v2/members", options, peerURLs));
-    return decode(memberDecoder, answer);
+    const reply = await this.#requester.send(change("POST", "/v2/members", options, peerURLs));
+    return decode(memberDecoder, reply);
   }
 
-  /** Removes a member for good. */
+  /** Removes a member permanently. */
   async remove(id: string, options: RequestOptions = {}): Promise<void> {
     await this.#requester.send(change("DELETE", memberPath(id), options));
   }
@@ -66,7 +66,7 @@ function change(
   options: RequestOptions,
   peerURLs?: readonly string[],
 ): ApiRequest {
-  const request = { method, path, isSafe: false, options };
+  const request = { method, path, isIdempotent: false, options };
   return peerURLs === undefined
     ? request
     : { ...request, body: { type: JSON_TYPE, text: JSON.stringify({ peerURLs }) } };

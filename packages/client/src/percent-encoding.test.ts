@@ -20,11 +20,11 @@ describe("keyPath", () => {
     ["/🎉", "/%F0%9F%8E%89"],
     ["/\udcff\udc80x", "/%FF%80x"],
     ["/\u0000", "/%00"],
-  ])("key %j is sent as %j", (key, path) => {
+  ])("encodes the key %j as %j", (key, path) => {
     expect(keyPath(key)).toBe(path);
   });
 
-  test("any clean key survives encoding and decoding", () => {
+  test("round-trips any clean key", () => {
     const component = fc
       .string({ unit: "grapheme", minLength: 1 })
       .filter((c) => !c.includes("/") && !/^\.\.?$/.test(c));
@@ -38,13 +38,13 @@ describe("keyPath", () => {
 });
 
 describe("encodeParameters", () => {
-  test("names are sorted and what is undefined is left out", () => {
+  test("sorts names and omits undefined values", () => {
     expect(encodeParameters({ value: "v w", ttl: 30, dir: undefined, recursive: false })).toBe(
       "recursive=false&ttl=30&value=v+w",
     );
   });
 
-  test("any bytes survive encoding and decoding", () => {
+  test("round-trips arbitrary bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         const encoded = encodeParameters({ value: bytes });
@@ -54,20 +54,20 @@ describe("encodeParameters", () => {
     );
   });
 
-  test("ten million bytes are encoded without a piece of text for each", () => {
+  test("encodes 10 MB without allocating a string per byte", () => {
     const value = new Uint8Array(10_000_000).fill(0x61);
     value[5] = 0xff;
     const before = process.memoryUsage().heapUsed;
 
     const encoded = encodeParameters({ value });
 
-    // A string that grows by one character has an object of 20 bytes and more for each of them.
+    // Appending one character at a time would allocate at least 20 bytes per character.
     expect(process.memoryUsage().heapUsed - before).toBeLessThan(5 * value.length);
     expect(encoded.length).toBe("value=".length + value.length + 2);
     expect(encoded.slice(0, 17)).toBe("value=aaaaa%FFaaa");
   });
 
-  test("a lone surrogate of a raw byte is sent as that byte, and is what the byte itself gives", () => {
+  test("encodes a lone surrogate as the raw byte that it represents", () => {
     expect(encodeParameters({ value: "a\udc80\udcff" })).toBe("value=a%80%FF");
     expect(encodeParameters({ value: Uint8Array.of(0x61, 0x80, 0xff) })).toBe("value=a%80%FF");
   });

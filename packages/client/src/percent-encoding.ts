@@ -1,13 +1,14 @@
-// Keys and values on their way into a URL or a form. Both are byte strings: a Uint8Array is taken as it
-// is, a string is UTF-8 in which a lone surrogate U+DC80 to U+DCFF stands for the raw byte 0x80 to 0xff.
+// Percent-encodes keys and values for URLs and forms. Both are byte strings. A Uint8Array is sent unchanged.
+// A string is sent as UTF-8, except that lone surrogates U+DC80 to U+DCFF represent the raw bytes 0x80 to
+// 0xff.
 
-/** A key's value as callers give it: text, or any bytes. */
+/** A value to write. A string is sent as UTF-8, and a Uint8Array is sent unchanged. */
 export type Value = string | Uint8Array;
 
-/** Names and values of a query or a form, sent in the order of their names. */
+/** Query or form parameters. They are sent sorted by name. */
 export type Parameters = Readonly<Record<string, Value | number | boolean | undefined>>;
 
-/** 1 at each byte that belongs to it. */
+/** A lookup table with 1 for each byte in the set. */
 type ByteSet = Readonly<Uint8Array>;
 
 const HEX = "0123456789ABCDEF";
@@ -17,10 +18,12 @@ const ESCAPE_LENGTH = "%00".length;
 const RAW_BYTE_SURROGATE_BASE = 0xdc00;
 
 const UNRESERVED = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~");
-// What may also stand for itself inside a path (RFC 3986 pchar and the separator). "?", "#" and "%" may not.
+// Characters that need no escaping in a path: RFC 3986 pchar and the separator, but not "?", "#" or "%".
 const PATH_SAFE = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~/$&+,:;=@");
 
-/** A key as the server writes it: one slash in front of each part, no `.` or `..`; the root is the empty string. */
+/**
+ * Normalizes a key as the server does: one slash before each component, and no `.` or `..`. The root is "".
+ */
 export function cleanKey(key: string): string {
   const components: string[] = [];
   for (const component of key.split("/")) {
@@ -32,14 +35,14 @@ export function cleanKey(key: string): string {
 }
 
 /**
- * The URL path of a key. The server would redirect an unclean one; cleaning it here saves the round trip. A slash at its end
- * stays: who has a right to `/a/*` may ask for the directory as `/a/`, and not as `/a`.
+ * Returns the URL path for a key. Cleaning it here avoids a redirect from the server. A trailing slash is
+ * kept, because the permission `/a/*` covers `/a/` but not `/a`.
  */
 export function keyPath(key: string): string {
   return encode(cleanKey(key) + (key.endsWith("/") ? "/" : ""), PATH_SAFE, "%20");
 }
 
-/** `name=value&…` by name, as `application/x-www-form-urlencoded`; what is undefined is left out. */
+/** Encodes parameters as `application/x-www-form-urlencoded`, sorted by name. Omits undefined values. */
 export function encodeParameters(parameters: Parameters): string {
   return Object.keys(parameters)
     .toSorted()
@@ -51,7 +54,10 @@ export function encodeParameters(parameters: Parameters): string {
     .join("&");
 }
 
-/** Values may be megabytes: a text that grew by each of their bytes would keep the garbage collector busy for seconds. */
+/**
+ * Encodes into a buffer. Building a multi-megabyte string byte by byte would cause seconds of garbage
+ * collection.
+ */
 function encode(value: Value, safe: ByteSet, blank: string): string {
   const bytes = typeof value === "string" ? textBytes(value) : value;
   let length = 0;
@@ -76,14 +82,14 @@ function encode(value: Value, safe: ByteSet, blank: string): string {
 
 function textBytes(text: string): Uint8Array {
   if (text.isWellFormed()) return Buffer.from(text, "utf8");
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   for (const character of text) {
     const codePoint = character.codePointAt(0) ?? 0;
     const isRawByte =
       codePoint >= RAW_BYTE_SURROGATE_BASE + 0x80 && codePoint <= RAW_BYTE_SURROGATE_BASE + 0xff;
-    pieces.push(isRawByte ? Buffer.of(codePoint - RAW_BYTE_SURROGATE_BASE) : Buffer.from(character, "utf8"));
+    chunks.push(isRawByte ? Buffer.of(codePoint - RAW_BYTE_SURROGATE_BASE) : Buffer.from(character, "utf8"));
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 function asciiSet(characters: string): ByteSet {

@@ -4,7 +4,7 @@ import { ClientError, ERROR_TABLE } from "./errors.ts";
 import { decode } from "./decoder.ts";
 import { keyEventDecoder, parseServerError } from "./schemas.ts";
 
-test("any text either decodes or is E_BAD_RESPONSE, never another error", () => {
+test("decodes any text or throws E_BAD_RESPONSE", () => {
   const body = fc.oneof(fc.string(), fc.json(), fc.constant('{"action":"get","node":{"nodes":null}}'));
   fc.assert(
     fc.property(body, (text) => {
@@ -18,11 +18,11 @@ test("any text either decodes or is E_BAD_RESPONSE, never another error", () => 
   );
 });
 
-test("the error about an answer that is no object names no member", () => {
-  expect(() => decode(keyEventDecoder, { endpoint: "http://h:1", body: "<html>" })).toThrow(/API does$/);
+test("omits the field path if the body is not an object", () => {
+  expect(() => decode(keyEventDecoder, { endpoint: "http://h:1", body: "<html>" })).toThrow(/API response$/);
 });
 
-test("the error says which member of the answer is wrong", () => {
+test("names the invalid field in the error", () => {
   const body = '{"action":"get","node":{"key":"/a","createdIndex":-1}}';
 
   expect(() => decode(keyEventDecoder, { endpoint: "http://h:1", body })).toThrow(/at "node.createdIndex"/);
@@ -35,15 +35,15 @@ test.each([
   ],
   ['{"errorCode":105,"message":"m","index":12}', { errorCode: 105, etcdCause: "", index: 12 }],
   ['{"message":"Not found"}', { errorCode: null, message: "Not found", index: null }],
-])("error body %j is understood", (body, fields) => {
+])("parses the error body %j", (body, fields) => {
   expect(parseServerError(body)).toMatchObject(fields);
 });
 
-test.each(["404 page not found\n", "", "[]", "{}"])("%j is no error body", (body) => {
+test.each(["404 page not found\n", "", "[]", "{}"])("returns null for the non-error body %j", (body) => {
   expect(parseServerError(body)).toBeNull();
 });
 
-test("the error table has each code once, in order, with a status each", () => {
+test("lists each error code once, in order, with its status", () => {
   const codes = ERROR_TABLE.map((row) => row.errorCode);
 
   expect(codes).toEqual([...new Set(codes)].toSorted((a, b) => a - b));

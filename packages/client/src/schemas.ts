@@ -1,6 +1,6 @@
-// What the server may answer, one schema per response, checked at the edge and nowhere else. Wire shapes that are
-// absent become null. The types are written beside their schemas, because isolated declarations cannot infer them and
-// each field has its comment; the annotation lets the compiler refuse a schema that gives something else.
+// Response types and their schemas. Missing optional fields decode to null. The types are written by hand
+// because isolated declarations cannot infer them and each field needs a doc comment. The annotation on each
+// decoder makes the compiler check that the two agree.
 
 import * as z from "zod/mini";
 import { _default as withDefault } from "zod/mini";
@@ -8,7 +8,7 @@ import { decoder, parseJson } from "./decoder.ts";
 import type { Decoder } from "./decoder.ts";
 import type { EtcdErrorFields } from "./errors.ts";
 
-/** What an operation did; `get` for reads. */
+/** The operation that produced an event. Reads use `get`. */
 export type Action =
   | "get"
   | "set"
@@ -19,68 +19,72 @@ export type Action =
   | "compareAndDelete"
   | "expire";
 
-/** A file or directory, as it was when the answer was written. */
+/** A file or directory at the time of the response. */
 export interface Node {
-  /** Absolute; empty for the root. */
+  /** The absolute key. Empty for the root. */
   readonly key: string;
-  /** Null for directories and for nodes that are gone. Bytes that are not UTF-8 arrive as U+FFFD. */
+  /** The value, or null for a directory or a deleted node. Invalid UTF-8 is returned as U+FFFD. */
   readonly value: string | null;
-  /** False for files; also of a directory that expired, which only `prevNode` may tell. */
+  /** True for a directory. In an `expire` event, it may be set only on `prevNode`. */
   readonly dir: boolean;
-  /** Seconds left, rounded up; null without a TTL. */
+  /** The remaining seconds, rounded up, or null if there is no TTL. */
   readonly ttl: number | null;
-  /** RFC 3339 in UTC with up to nine fraction digits; null without a TTL. */
+  /** The expiry time in RFC 3339 UTC with up to nine fractional digits, or null if there is no TTL. */
   readonly expiration: string | null;
-  /** Children, if this is a directory that was expanded and has any. */
+  /** The children of a directory, or null if it is empty or was not expanded. */
   readonly nodes: readonly Node[] | null;
-  /** Store index of the write that made the node; an update or a compare-and-swap keeps it. 0 for the root. */
+  /** The store index at which the node was created. Updates and compare-and-swaps keep it. 0 for the root. */
   readonly createdIndex: number;
-  /** Store index of its last change, a refresh of the TTL included; of a node that is gone, that of its end. */
+  /** The store index of the node's last change, including a TTL refresh or its deletion. */
   readonly modifiedIndex: number;
 }
 
-/** What happened to one node. */
+/** An operation on one node. */
 export interface KeyEvent {
   readonly action: Action;
-  /** The node afterwards; of one that is gone, its key and indexes. */
+  /** The node after the operation. A deleted node has only its key and indexes. */
   readonly node: Node;
-  /** The node before, if there was one. */
+  /** The node before the operation, or null if there was none. */
   readonly prevNode: Node | null;
 }
 
-/** A member of the cluster. */
+/** A cluster member. */
 export interface Member {
-  /** Hexadecimal, without leading zeros. */
+  /** The member ID in hexadecimal, without leading zeros. */
   readonly id: string;
-  /** Empty until the member has started. */
+  /** The member's name. Empty until the member has started. */
   readonly name: string;
-  /** Where the other members reach it. */
+  /** The URLs at which other members reach this member. */
   readonly peerURLs: readonly string[];
-  /** Empty until the member has started. */
+  /** The URLs that the member advertises to clients. Empty until the member has started. */
   readonly clientURLs: readonly string[];
 }
 
 /**
- * `/v2/stats/self`: a server and its append traffic with other members. Rates are those of the last 200 requests
- * at most, and 0 without any in the last second. Times are RFC 3339 in the server's own zone.
+ * The `/v2/stats/self` response: a member's state and its raft append traffic. Rates cover at most the last
+ * 200 requests, and are 0 if there were none in the last second. Times are RFC 3339 in the server's time
+ * zone.
  */
 export interface SelfStats {
   readonly name: string;
-  /** Hexadecimal, without leading zeros. */
+  /** The member ID in hexadecimal, without leading zeros. */
   readonly id: string;
-  /** `StateLeader` or `StateFollower`; a follower that has lost its leader goes on saying so. */
+  /** `StateLeader` or `StateFollower`. A follower that has lost its leader still reports `StateFollower`. */
   readonly state: string;
   /** When the server started. */
   readonly startTime: string;
-  /** The last leader that the server knew: member id, for how long (as Go writes it, `1m2.5s`), since when. */
+  /**
+   * The last known leader: its member ID, its uptime as a Go duration such as `1m2.5s`, and when it became
+   * leader.
+   */
   readonly leaderInfo: { readonly leader: string; readonly uptime: string; readonly startTime: string };
-  /** Append requests received since the start. */
+  /** Append requests received since startup. */
   readonly recvAppendRequestCnt: number;
   /** Append requests received per second. */
   readonly recvPkgRate: number;
   /** Bytes of append requests received per second. */
   readonly recvBandwidthRate: number;
-  /** Append requests sent since the start. */
+  /** Append requests sent since startup. */
   readonly sendAppendRequestCnt: number;
   /** Append requests sent per second. */
   readonly sendPkgRate: number;
@@ -88,9 +92,9 @@ export interface SelfStats {
   readonly sendBandwidthRate: number;
 }
 
-/** A follower as its leader sees it. */
+/** The leader's statistics for one follower. */
 export interface FollowerStats {
-  /** Milliseconds until append requests were answered; `minimum` is 2^63 before the first one was. */
+  /** Append request latency in milliseconds. `minimum` is 2^63 until the first response. */
   readonly latency: {
     readonly current: number;
     readonly average: number;
@@ -98,58 +102,58 @@ export interface FollowerStats {
     readonly minimum: number;
     readonly maximum: number;
   };
-  /** Append requests to it that failed and that succeeded. */
+  /** The number of failed and successful append requests. */
   readonly counts: { readonly fail: number; readonly success: number };
 }
 
-/** `/v2/stats/leader`. Member ids are hexadecimal, without leading zeros. */
+/** The `/v2/stats/leader` response. Member IDs are hexadecimal, without leading zeros. */
 export interface LeaderStats {
-  /** Member id of the leader. */
+  /** The leader's member ID. */
   readonly leader: string;
-  /** By member id; empty for a single member. */
+  /** Statistics by member ID. Empty in a single-member cluster. */
   readonly followers: Readonly<Record<string, FollowerStats>>;
 }
 
 /**
- * `/v2/stats/store`: operations that this server's store carried out and refused. A restart goes on from the
- * numbers in its last snapshot. The server's own reads and writes count too.
+ * The `/v2/stats/store` response: counts of successful and failed store operations, including the server's
+ * internal ones. After a restart, the counts resume from the last snapshot.
  */
 export interface StoreStats {
   readonly getsSuccess: number;
   readonly getsFail: number;
-  /** Writes without a condition. */
+  /** Unconditional writes. */
   readonly setsSuccess: number;
   readonly setsFail: number;
   readonly deleteSuccess: number;
   readonly deleteFail: number;
-  /** Writes with `prevExist: true`, refreshes included. */
+  /** Writes with `prevExist: true`, including refreshes. */
   readonly updateSuccess: number;
   readonly updateFail: number;
-  /** Writes with `prevExist: false`, and in-order ones. */
+  /** Writes with `prevExist: false`, and in-order creates. */
   readonly createSuccess: number;
   readonly createFail: number;
   readonly compareAndSwapSuccess: number;
   readonly compareAndSwapFail: number;
   readonly compareAndDeleteSuccess: number;
   readonly compareAndDeleteFail: number;
-  /** Nodes that are gone because their TTL was over. */
+  /** Nodes that have expired. */
   readonly expireCount: number;
-  /** Watches that wait at this moment. */
+  /** Currently active watches. */
   readonly watchers: number;
 }
 
-/** `/version`. */
+/** The `/version` response. */
 export interface Version {
-  /** What this server runs, `2.3.8`. */
+  /** This server's version, such as `2.3.8`. */
   readonly etcdserver: string;
-  /** The lowest that all members run, `2.3.0`; `not_decided` until the members have agreed. */
+  /** The lowest version among the members, such as `2.3.0`, or `not_decided` until they have agreed. */
   readonly etcdcluster: string;
 }
 
 const index: Decoder<number> = decoder(() => z.int().check(z.nonnegative()));
 const count: Decoder<number> = decoder(() => z.number().check(z.nonnegative()));
 
-/** Absent and null are the same. */
+/** Decodes a missing field as null. */
 function orNull<T>(schema: z.ZodMiniType<T>): z.ZodMiniType<T | null> {
   return withDefault(z.nullable(schema), null);
 }
@@ -281,7 +285,7 @@ const serverError = decoder(() =>
   ]),
 );
 
-/** The fields of an error answer of any family, or null if the body is none. */
+/** Parses an error response from any of the APIs. Returns null if the body is not an error. */
 export function parseServerError(
   body: string,
 ): Pick<EtcdErrorFields, "errorCode" | "message" | "etcdCause" | "index"> | null {

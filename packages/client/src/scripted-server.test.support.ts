@@ -1,23 +1,25 @@
-// For the tests: an HTTP server that plays a script, and a clock that stands still.
+// Test doubles: a scripted HTTP server and manually driven clocks.
 
 import { createServer } from "node:http";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Clock } from "./clock.ts";
 
-/** One request as the server saw it. */
+/** A request that the server received. */
 export interface SeenRequest {
   readonly method: string;
-  /** Path and query, as sent. */
+  /** The path and query, as sent. */
   readonly url: string;
   readonly authorization: string | null;
   readonly contentType: string | null;
   readonly body: string;
 }
 
-/** Answers one request. */
+/** Handles one request. */
 export type Step = (response: ServerResponse, request: SeenRequest) => void;
 
-/** A server on a port of its own that answers the n-th request with the n-th step; then with the last one. */
+/**
+ * A server on an ephemeral port that handles the nth request with the nth step, and repeats the last step.
+ */
 export class ScriptedServer implements AsyncDisposable {
   readonly url: string;
   readonly seen: SeenRequest[] = [];
@@ -45,7 +47,7 @@ export class ScriptedServer implements AsyncDisposable {
     return scripted;
   }
 
-  /** Method, path and query of each request so far. */
+  /** The method, path and query of each request so far. */
   get lines(): string[] {
     return this.seen.map((request) => `${request.method} ${request.url}`);
   }
@@ -56,7 +58,7 @@ export class ScriptedServer implements AsyncDisposable {
   }
 }
 
-/** Answers a JSON value, by default with status 200 and store index 7. */
+/** Responds with JSON, by default with status 200 and store index 7. */
 export function json(value: unknown, status = 200, index: number | null = 7): Step {
   return (response) => {
     const headers = index === null ? {} : { "x-etcd-index": String(index) };
@@ -66,15 +68,15 @@ export function json(value: unknown, status = 200, index: number | null = 7): St
   };
 }
 
-/** Answers any text. */
+/** Responds with plain text. */
 export function text(body: string, status = 200): Step {
   return (response) => void response.writeHead(status, { "content-type": "text/plain" }).end(body);
 }
 
-/** Cuts the connection without an answer. */
+/** Destroys the connection without responding. */
 export const cut: Step = (response) => void response.destroy();
 
-/** Answers the head of a watch at this store index, then cuts the connection. */
+/** Sends the headers of a watch response at this store index, then destroys the connection. */
 export function cutAfterHead(index: number): Step {
   return (response) => {
     response.writeHead(200, { "content-type": "application/json", "x-etcd-index": String(index) });
@@ -83,22 +85,22 @@ export function cutAfterHead(index: number): Step {
   };
 }
 
-/** Never answers. */
+/** Never responds. */
 export const silence: Step = () => undefined;
 
-/** A URL that refuses connections. */
+/** Returns a URL that refuses connections. */
 export async function deadEndpoint(): Promise<string> {
   const server = await ScriptedServer.start();
   await server[Symbol.asyncDispose]();
   return server.url;
 }
 
-/** An event answer: action `set` at this index. */
+/** Returns the body of a `set` event at this index. */
 export function setEvent(key: string, value: string, index: number): unknown {
   return { action: "set", node: { key, value, modifiedIndex: index, createdIndex: index } };
 }
 
-/** A clock whose timers go off when the test says so; the delays asked for are kept. */
+/** A clock that records the requested delays and fires timers only when the test calls `fire`. */
 export class ManualClock implements Clock {
   readonly delays: number[] = [];
   readonly #pending = new Set<() => void>();
@@ -117,21 +119,24 @@ export class ManualClock implements Clock {
     return this.#pending.size;
   }
 
-  /** Sets off all timers. */
+  /** Fires all pending timers. */
   fire(): void {
     const due = [...this.#pending];
     this.#pending.clear();
     for (const callback of due) callback();
   }
 
-  /** Resolves when no timer is left. */
+  /** Resolves when no timer is pending. */
   async noTimer(): Promise<void> {
     if (this.#pending.size > 0) await new Promise<void>((resolve) => void this.#waiters.push(resolve));
   }
 }
 
-/** A clock whose timers go off in the next turn, for back-offs; what takes a `limitMs` or longer never does. */
-export function hastyClock(limitMs: number): Clock & { readonly delays: number[] } {
+/**
+ * Returns a clock that skips backoff: delays below `limitMs` fire on the next event-loop iteration, and
+ * others never fire.
+ */
+export function instantClock(limitMs: number): Clock & { readonly delays: number[] } {
   const delays: number[] = [];
   return {
     delays,

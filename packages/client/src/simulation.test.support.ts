@@ -1,14 +1,14 @@
-// For the tests: time that moves when nothing else does, a server in memory that answers keys as a real one does,
-// and a network between both that loses requests, answers and connections by a seed.
+// A seeded simulation for tests: virtual time, an in-memory model of the keys API, and a network that drops
+// requests, responses and connections.
 
 import { Client } from "./client.ts";
 import type { Clock } from "./clock.ts";
 import { ClientError } from "./errors.ts";
-import type { Transport, TransportRequest, TransportResponse } from "./transport.ts";
+import type { Transport, TransportRequest, TransportResponse } from "./transport/transport.ts";
 
 const EXPIRE_EVERY_MS = 500;
 
-/** Timers in virtual time; the next one goes off when all work at hand is done. */
+/** A virtual clock that fires the next timer once all pending work has run. */
 export class SimulatedTime implements Clock {
   nowMs: number = 0;
   readonly #timers = new Set<{ readonly atMs: number; readonly callback: () => void }>();
@@ -23,16 +23,16 @@ export class SimulatedTime implements Clock {
     return new Promise((resolve) => void this.after(delayMs, resolve));
   }
 
-  /** Lets time pass until the work is done; fails when it takes longer than `limitMs` of virtual time. */
+  /** Advances time until `work` settles. Throws if virtual time would pass `limitMs`. */
   async run<T>(work: Promise<T>, limitMs = 3_600_000): Promise<T> {
     let isDone = false;
     const done = work.finally(() => (isDone = true));
-    done.catch(() => undefined); // It is awaited below.
+    done.catch(() => undefined); // Awaited below.
     for (;;) {
       await new Promise((resolve) => void setImmediate(resolve));
       if (isDone) return done;
       const [next] = [...this.#timers].toSorted((a, b) => a.atMs - b.atMs);
-      if (next === undefined) throw new Error("everybody waits for somebody else");
+      if (next === undefined) throw new Error("deadlock: no timer is pending");
       if (next.atMs > limitMs) throw new Error(`not done after ${limitMs} ms of virtual time`);
       this.#timers.delete(next);
       this.nowMs = next.atMs;
@@ -41,7 +41,7 @@ export class SimulatedTime implements Clock {
   }
 }
 
-/** Numbers in [0, 1) that a seed determines (mulberry32). */
+/** Returns a seeded generator of numbers in [0, 1), using mulberry32. */
 function seededRandom(seed: number): () => number {
   let state = seed;
   return () => {
@@ -52,16 +52,16 @@ function seededRandom(seed: number): () => number {
   };
 }
 
-/** What a key holds. */
+/** A stored file. */
 export interface File {
   readonly value: string;
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  /** In virtual time; Infinity without a TTL. */
+  /** The expiry in virtual time, or Infinity if there is no TTL. */
   readonly expiresAtMs: number;
 }
 
-/** A node as the server writes it. */
+/** A node in wire format. */
 export interface WireNode {
   readonly key: string;
   readonly value?: string;
@@ -73,24 +73,24 @@ export interface WireNode {
   readonly modifiedIndex: number;
 }
 
-/** What happened to a key. */
+/** An event in wire format. */
 export interface WireEvent {
   readonly action: string;
   readonly node: WireNode;
   readonly isRefresh: boolean;
 }
 
-/** An answer as it goes over the wire; a watch has a head at once and its body later. */
+/** A response. For a watch, the headers are available immediately and the body resolves later. */
 export interface WireAnswer {
   readonly status: number;
   readonly index: number;
   readonly body: Promise<string>;
 }
 
-/** One server with files, TTLs, comparisons, in-order keys and a short history. */
+/** A model server with files, TTLs, comparisons, in-order keys and a bounded event history. */
 export class SimulatedServer {
   readonly files: Map<string, File> = new Map();
-  /** Everything that ever happened; watches see the last `historyLimit` of it. */
+  /** All events so far. Watches see only the last `historyLimit`. */
   readonly log: WireEvent[] = [];
   index: number = 0;
   readonly #time: SimulatedTime;
@@ -107,15 +107,15 @@ export class SimulatedServer {
     expire();
   }
 
-  /** Writes a file without a client. */
+  /** Writes a file directly, bypassing the network. */
   put(key: string, value: string): void {
     const { signal } = new AbortController();
     const path = `/v2/keys${key}`;
-    this.answer({ method: "PUT", endpoint: "", path, headers: {}, body: `value=${value}`, signal });
+    this.reply({ method: "PUT", endpoint: "", path, headers: {}, body: `value=${value}`, signal });
   }
 
-  /** Carries a request out at once. */
-  answer(request: TransportRequest): WireAnswer {
+  /** Executes a request immediately. */
+  reply(request: TransportRequest): WireAnswer {
     const url = new URL(request.path, "http://server");
     const key = decodeURIComponent(url.pathname.slice("/v2/keys".length)).replace(/\/$/, "");
     const query = url.searchParams;
@@ -126,7 +126,7 @@ export class SimulatedServer {
     return this.#write(request.method, key, (name) => query.get(name) ?? form.get(name));
   }
 
-  /** Removes a file without a request. */
+  /** Deletes a file directly, bypassing the network. */
   remove(key: string, action = "delete"): void {
     const file = this.files.get(key);
     if (file === undefined) return;
@@ -142,10 +142,10 @@ export class SimulatedServer {
       return this.#ok({ action: "get", node: { ...wireNode(key, file), ...this.#timeLeft(file) } });
     }
     const node = this.#directory(key);
-    return node === null ? this.#refuse(404, 100, key) : this.#ok({ action: "get", node });
+    return node === null ? this.#errorResponse(404, 100, key) : this.#ok({ action: "get", node });
   }
 
-  /** A `ttl` of 0 is left out, as real servers do. */
+  /** Returns the TTL fields. Like a real server, it omits a `ttl` of 0. */
   #timeLeft({ expiresAtMs }: File): Pick<WireNode, "expiration" | "ttl"> {
     if (expiresAtMs === Infinity) return {};
     const ttl = Math.ceil((expiresAtMs - this.#time.nowMs) / 1_000);
@@ -175,13 +175,13 @@ export class SimulatedServer {
     const prevExist = parameter("prevExist");
     const isCompare = prevValue !== null || prevIndex !== null;
     if (file === undefined && (isCompare || prevExist === "true" || method === "DELETE")) {
-      return this.#refuse(404, 100, key);
+      return this.#errorResponse(404, 100, key);
     }
-    if (file !== undefined && prevExist === "false") return this.#refuse(412, 105, key);
+    if (file !== undefined && prevExist === "false") return this.#errorResponse(412, 105, key);
     const isDifferent =
       (prevValue !== null && prevValue !== file?.value) ||
       (prevIndex !== null && Number(prevIndex) !== file?.modifiedIndex);
-    if (isDifferent) return this.#refuse(412, 101, key);
+    if (isDifferent) return this.#errorResponse(412, 101, key);
 
     if (method === "DELETE") {
       this.remove(key, isCompare ? "compareAndDelete" : "delete");
@@ -207,12 +207,12 @@ export class SimulatedServer {
     const from = Number(query.get("waitIndex") ?? this.index + 1);
     const history = this.log.slice(-this.#historyLimit);
     const oldest = history[0]?.node.modifiedIndex ?? 0;
-    if (from < oldest) return this.#refuse(400, 401, `[${oldest}/${from}]`);
+    if (from < oldest) return this.#errorResponse(400, 401, `[${oldest}/${from}]`);
     const isRecursive = query.get("recursive") === "true";
     const matches = ({ node, isRefresh }: WireEvent): boolean =>
       !isRefresh && (node.key === key || (isRecursive && node.key.startsWith(`${key}/`)));
-    const past = history.find((event) => event.node.modifiedIndex >= from && matches(event));
-    if (past !== undefined) return this.#ok(past);
+    const retained = history.find((event) => event.node.modifiedIndex >= from && matches(event));
+    if (retained !== undefined) return this.#ok(retained);
 
     const { promise, resolve } = Promise.withResolvers<string>();
     const watcher = (event: WireEvent): void => {
@@ -239,27 +239,27 @@ export class SimulatedServer {
     return { status: 200, index: this.index, body: Promise.resolve(`${JSON.stringify(body)}\n`) };
   }
 
-  #refuse(status: number, errorCode: number, cause: string): WireAnswer {
+  #errorResponse(status: number, errorCode: number, cause: string): WireAnswer {
     const error = { errorCode, message: `error ${errorCode}`, cause, index: this.index };
     return { status, index: this.index, body: Promise.resolve(JSON.stringify(error)) };
   }
 }
 
-/** What may happen to one request, each as likely as the number says, out of 1. */
+/** The probability of each fault, per request. */
 export interface Faults {
-  /** Never reaches the server. */
+  /** The connection is refused, so the request never reaches the server. */
   readonly refused: number;
-  /** The connection breaks, before or after the server has done its work. */
+  /** The connection breaks before or after the server applies the request. */
   readonly broken: number;
-  /** Broken, and the server does its work some time later. */
+  /** The connection breaks, and the server applies the request later. */
   readonly late: number;
-  /** A proxy answers in its own words, or the server says that it has no leader. */
+  /** A proxy responds with its own 503 page. */
   readonly unavailable: number;
-  /** Only of watches: the body ends too early, with or without a sign. */
+  /** A watch response is truncated, with or without a connection error. */
   readonly cutOff: number;
 }
 
-/** A client of a simulated server with two endpoints, and everything around it, by a seed. */
+/** Creates a seeded simulation. Its clients have two endpoints that lead to the same server. */
 export function simulate(
   seed: number,
   faults: Faults,
@@ -280,16 +280,16 @@ export interface Simulation {
   readonly random: () => number;
   readonly time: SimulatedTime;
   readonly server: SimulatedServer;
-  /** Another client of the same server. */
+  /** Creates another client for the same server. */
   readonly connect: (network?: FaultyNetwork) => Client;
 }
 
 /** No faults. */
-export const CALM: Faults = { refused: 0, broken: 0, late: 0, unavailable: 0, cutOff: 0 };
-/** A third of all requests goes wrong. */
-export const STORMY: Faults = { refused: 0.06, broken: 0.12, late: 0.04, unavailable: 0.06, cutOff: 0.2 };
+export const NO_FAULTS: Faults = { refused: 0, broken: 0, late: 0, unavailable: 0, cutOff: 0 };
+/** Fails about a third of all requests. */
+export const FAULTY: Faults = { refused: 0.06, broken: 0.12, late: 0.04, unavailable: 0.06, cutOff: 0.2 };
 
-/** A network to the server with faults, which may be changed as the test goes on. */
+/** A transport that injects faults. Tests may change `faults` at any time. */
 export class FaultyNetwork implements Transport {
   faults: Faults;
   readonly #server: SimulatedServer;
@@ -310,16 +310,16 @@ export class FaultyNetwork implements Transport {
     const happens = (likelihood: number): boolean => (draw -= likelihood) < 0;
     if (happens(refused)) throw new ClientError("E_UNREACHABLE", "refused");
     if (happens(broken)) {
-      if (this.#random() < 0.5) this.#server.answer(request);
+      if (this.#random() < 0.5) this.#server.reply(request);
       throw reset();
     }
     if (happens(late)) {
-      this.#time.after(this.#random() * 3_000, () => void this.#server.answer(request));
+      this.#time.after(this.#random() * 3_000, () => void this.#server.reply(request));
       throw reset();
     }
     if (happens(unavailable)) return response(503, 0, Promise.resolve("<html>no server</html>"));
 
-    const { status, index, body } = this.#server.answer(request);
+    const { status, index, body } = this.#server.reply(request);
     const isWatch = request.path.includes("wait=true") && status === 200;
     const whole = this.#within(request.signal, body);
     if (!isWatch || !happens(cutOff)) return response(status, index, whole);
@@ -330,7 +330,9 @@ export class FaultyNetwork implements Transport {
     return Promise.resolve();
   }
 
-  /** Ends after a while: with an error, in the middle of the event, or before it. */
+  /**
+   * Interrupts a watch body after a random delay: with an error, in the middle of the event, or before it.
+   */
   async #cut(body: Promise<string>): Promise<string> {
     const text = await Promise.race([body, this.#time.delay(this.#random() * 2_000).then(() => "")]);
     if (this.#random() < 0.5) throw reset();
@@ -354,13 +356,16 @@ export class FaultyNetwork implements Transport {
   }
 }
 
-/** Aborts with "enough" when the server has carried out the first request of this method, before its answer is read. */
-export function abortBehind(network: FaultyNetwork, method: string, controller: AbortController): void {
+/**
+ * Aborts with "enough" after the server applies the first `method` request, before the client reads the
+ * response.
+ */
+export function abortAfter(network: FaultyNetwork, method: string, controller: AbortController): void {
   const send = network.send.bind(network);
   network.send = async (request) => {
-    const answer = await send(request);
+    const reply = await send(request);
     if (request.method === method) controller.abort("enough");
-    return answer;
+    return reply;
   };
 }
 
@@ -371,7 +376,7 @@ function wireNode(key: string, file: File | undefined): WireNode {
 }
 
 function response(status: number, index: number, body: Promise<string>): TransportResponse {
-  body.catch(() => undefined); // Whoever reads the body gets the error.
+  body.catch(() => undefined); // The error surfaces when the body is read.
   return {
     status,
     header: (name) => (name === "x-etcd-index" ? String(index) : null),

@@ -1,29 +1,29 @@
-// The statistics a server keeps. They are per server: with several endpoints say which.
+// The stats API. Statistics are per member, so callers with several endpoints should pass `endpoint`.
 
 import { ClientError } from "./errors.ts";
-import type { Answer, RequestOptions, Requester } from "./requester.ts";
+import type { ApiResponse, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
 import type { Decoder } from "./decoder.ts";
 import { leaderStatsDecoder, selfStatsDecoder, storeStatsDecoder } from "./schemas.ts";
 import type { LeaderStats, SelfStats, StoreStats } from "./schemas.ts";
 
-/** A request that may be meant for one server. */
+/** Options for a request that can target a specific server. */
 export interface ServerOptions extends RequestOptions {
-  /** Ask this endpoint only. */
+  /** Sends the request to this endpoint only, without failover. */
   readonly endpoint?: string | undefined;
 }
 
-/** How far a server is. */
+/** A server's position in the store and in the raft log. */
 export interface RaftPosition {
   /** The store index. */
   readonly etcdIndex: number;
-  /** Index of the last log entry that the server has applied; etcd 3 tells that of the last committed one. */
+  /** The index of the last applied raft entry. etcd 3 reports the last committed entry instead. */
   readonly raftIndex: number;
-  /** Term of that entry. */
+  /** The term of the entry at `raftIndex`. */
   readonly raftTerm: number;
 }
 
-/** Reads statistics. */
+/** Reads server statistics. */
 export class Stats {
   readonly #requester: Requester;
 
@@ -31,32 +31,33 @@ export class Stats {
     this.#requester = requester;
   }
 
-  /** The server itself: name, id, role and append traffic. */
+  /** Returns the server's name, ID, raft state and append traffic. */
   self(options: ServerOptions = {}): Promise<SelfStats> {
     return this.#get("self", selfStatsDecoder, options);
   }
 
   /**
-   * The followers as the leader sees them.
+   * Returns the leader's statistics for each follower.
    *
-   * @throws {EtcdError} status 403 if the server is not the leader
+   * @throws {EtcdError} with status 403 if the server is not the leader
    */
   leader(options: ServerOptions = {}): Promise<LeaderStats> {
     return this.#get("leader", leaderStatsDecoder, options);
   }
 
-  /** Counts of store operations. */
+  /** Returns the counts of store operations. */
   store(options: ServerOptions = {}): Promise<StoreStats> {
     return this.#get("store", storeStatsDecoder, options);
   }
 
   /**
-   * How far a server is: its store and its log. Needs permission to read the root, where users are asked for.
+   * Returns the server's store index, raft index and term. If authentication is enabled, this requires read
+   * permission on the root directory.
    *
-   * @throws {ClientError} E_BAD_RESPONSE if the server does not say it
+   * @throws {ClientError} E_BAD_RESPONSE if the response lacks the index headers
    */
   async raft({ endpoint, ...options }: ServerOptions = {}): Promise<RaftPosition> {
-    const request = { method: "HEAD", path: "/v2/keys/", isSafe: true, endpoint, options } as const;
+    const request = { method: "HEAD", path: "/v2/keys/", isIdempotent: true, endpoint, options } as const;
     const { header } = await this.#requester.send(request);
     return {
       etcdIndex: indexIn(header, "x-etcd-index"),
@@ -72,7 +73,7 @@ export class Stats {
       await this.#requester.send({
         method: "GET",
         path: `/v2/stats/${name}`,
-        isSafe: true,
+        isIdempotent: true,
         endpoint,
         options,
       }),
@@ -80,8 +81,8 @@ export class Stats {
   }
 }
 
-function indexIn(header: Answer["header"], name: string): number {
+function indexIn(header: ApiResponse["header"], name: string): number {
   const text = header(name) ?? "";
   if (/^\d+$/.test(text)) return Number(text);
-  throw new ClientError("E_BAD_RESPONSE", `the answer has no usable header ${name}`);
+  throw new ClientError("E_BAD_RESPONSE", `the response has no valid ${name} header`);
 }

@@ -1,4 +1,4 @@
-// undici is loaded with the first request. In a bundle that it does not fit into, as one in ESM form without `require`, that fails.
+// undici is loaded on the first request, which fails in an ESM bundle that does not provide `require`.
 
 import { expect, test, vi } from "vitest";
 import { Cache, Client } from "./index.ts";
@@ -9,9 +9,9 @@ function unloadable(): never {
   throw new Error(REASON);
 }
 
-vi.mock("./undici-transport.ts", () => ({ UndiciTransport: unloadable }));
+vi.mock("./transport/undici-transport.ts", () => ({ UndiciTransport: unloadable }));
 
-test("an HTTP library that cannot be loaded ends each call with the reason, and no recipe tries for ever", async () => {
+test("fails calls and recipes without retrying if the HTTP library cannot be loaded", async () => {
   const client = new Client();
 
   await expect(client.keys.get("/a")).rejects.toThrow(REASON);
@@ -19,7 +19,7 @@ test("an HTTP library that cannot be loaded ends each call with the reason, and 
   await client.close();
 });
 
-test("so does a callback that throws", async () => {
+test("fails a recipe without retrying if onRequest throws", async () => {
   await using client = new Client({
     onRequest: () => {
       throw new Error("not now");

@@ -10,7 +10,7 @@ import {
   cut,
   cutAfterHead,
   deadEndpoint,
-  hastyClock,
+  instantClock,
   json,
   setEvent,
   silence,
@@ -20,7 +20,7 @@ import type { Step } from "./scripted-server.test.support.ts";
 
 const TIMEOUT_MS = 60_000;
 
-/** A server whose history begins at `oldest` and ends at `index`, asked for an older index. */
+/** Responds with error 401 for a history that spans `oldest` to `index`. */
 function cleared(oldest: number, wanted: number, index: number): Step {
   return clearedBecause(`the requested history has been cleared [${oldest}/${wanted}]`, index);
 }
@@ -30,14 +30,14 @@ function clearedBecause(cause: string, index: number): Step {
   return json({ errorCode: 401, message, cause, index }, 400);
 }
 
-/** Runs a watch against a script and returns its first events and the requests made. */
+/** Runs a watch against a script, and returns its first `count` events and its requests. */
 async function play(
   steps: readonly Step[],
   count: number,
   options: WatchOptions = {},
   clientOptions: Partial<ClientOptions> = {},
 ): Promise<{ events: WatchEvent[]; lines: string[]; delays: readonly number[] }> {
-  const clock = hastyClock(TIMEOUT_MS);
+  const clock = instantClock(TIMEOUT_MS);
   await using server = await ScriptedServer.start(...steps);
   await using client = new Client({
     endpoints: [server.url],
@@ -57,12 +57,12 @@ async function play(
 const values = (events: readonly WatchEvent[]): unknown[] =>
   events.map((event) => (event.type === "event" ? event.node.value : event.type));
 
-/** Values, and of gaps their bounds. */
+/** Maps each event to its value and each gap to its bounds. */
 const gapsOf = (events: readonly WatchEvent[]): unknown[] =>
   events.map((event) => (event.type === "gap" ? [event.from, event.through] : event.node.value));
 
-describe("where the next poll starts", () => {
-  test("the first poll asks for what is to come, each later one for what follows the last event", async () => {
+describe("waitIndex", () => {
+  test("omits waitIndex at first, then resumes after the last event", async () => {
     const { events, lines } = await play(
       [json(setEvent("/a", "one", 8)), json(setEvent("/a", "two", 20)), json(setEvent("/a", "three", 21))],
       3,
@@ -76,37 +76,37 @@ describe("where the next poll starts", () => {
     ]);
   });
 
-  test("a watch from 0, which means from now on, misses nothing when its connection breaks", async () => {
+  test("treats from: 0 as now and misses nothing after a reconnect", async () => {
     const { lines } = await play([cutAfterHead(7), json(setEvent("/a", "one", 8))], 1, { from: 0 });
 
     expect(lines).toEqual(["GET /v2/keys/a?wait=true", "GET /v2/keys/a?wait=true&waitIndex=8"]);
   });
 
-  test("from and recursive are sent", async () => {
+  test("sends from and recursive", async () => {
     const { lines } = await play([json(setEvent("/a/b", "one", 8))], 1, { from: 5, recursive: true });
 
     expect(lines).toEqual(["GET /v2/keys/a?recursive=true&wait=true&waitIndex=5"]);
   });
 
-  test("a first poll that breaks after it was accepted at index 7 goes on from 8, so nothing in between is lost", async () => {
+  test("resumes from index 8 if the first poll breaks after being accepted at index 7", async () => {
     const { events, lines } = await play([cutAfterHead(7), json(setEvent("/a", "one", 8))], 1);
 
     expect(values(events)).toEqual(["one"]);
     expect(lines).toEqual(["GET /v2/keys/a?wait=true", "GET /v2/keys/a?wait=true&waitIndex=8"]);
   });
 
-  test("a proxy that keeps the head of a watch until there is an event makes it miss nothing in between", async () => {
-    const hasty = hastyClock(TIMEOUT_MS);
-    let giveUp: (() => void) | null = null;
+  test("misses nothing if a proxy buffers the response headers until an event arrives", async () => {
+    const instant = instantClock(TIMEOUT_MS);
+    let fireTimeout: (() => void) | null = null;
     const clock: Clock = {
       after(delayMs, callback) {
-        if (giveUp !== null || delayMs < TIMEOUT_MS) return hasty.after(delayMs, callback);
-        giveUp = callback;
+        if (fireTimeout !== null || delayMs < TIMEOUT_MS) return instant.after(delayMs, callback);
+        fireTimeout = callback;
         return () => undefined;
       },
     };
     const { events, lines } = await play(
-      [() => giveUp?.(), json(null, 404), json(setEvent("/a", "one", 8))],
+      [() => fireTimeout?.(), json(null, 404), json(setEvent("/a", "one", 8))],
       1,
       {},
       { clock },
@@ -120,13 +120,13 @@ describe("where the next poll starts", () => {
     ]);
   });
 
-  test("a poll from an index that breaks is repeated from the same index: its event may be in the history", async () => {
+  test("repeats a broken poll from the same index, because its event may be in the history", async () => {
     const { lines } = await play([cutAfterHead(7), json(setEvent("/a", "one", 6))], 1, { from: 5 });
 
     expect(lines).toEqual(["GET /v2/keys/a?wait=true&waitIndex=5", "GET /v2/keys/a?wait=true&waitIndex=5"]);
   });
 
-  test("an answer without an event, as a server that stops gives, is a broken connection", async () => {
+  test("reconnects after an empty response, which a stopping server sends", async () => {
     const { events } = await play([text(""), json(setEvent("/a", "one", 8))], 1);
 
     expect(values(events)).toEqual(["one"]);
@@ -137,14 +137,14 @@ test.each([
   ["a body that ends inside the event", text('{"action":"set","node":{"key":"/a","val')],
   ["a proxy that reaches no member", text("<html>Service Unavailable</html>", 503)],
   ["an error in the place of the event", json({ errorCode: 401, message: "cleared", cause: "", index: 9 })],
-])("%s is a broken connection", async (_what, step) => {
+])("reconnects after %s", async (_what, step) => {
   const { events } = await play([step, json(setEvent("/a", "one", 8))], 1, { from: 8 });
 
   expect(values(events)).toEqual(["one"]);
 });
 
 describe("cleared history", () => {
-  test("a gap tells which indexes are lost, and the watch goes on with the oldest that the server has", async () => {
+  test("yields a gap with the missing indexes and resumes at the oldest retained event", async () => {
     const { events, lines } = await play([cleared(51, 2, 1050), json(setEvent("/a", "one", 60))], 2, {
       from: 2,
     });
@@ -159,7 +159,7 @@ describe("cleared history", () => {
     expect(lines[1]).toBe("GET /v2/keys/a?wait=true&waitIndex=51");
   });
 
-  test("a history that is cleared again meanwhile is another gap, which then goes up to the present", async () => {
+  test("skips to the current index after two consecutive gaps", async () => {
     const { events, lines } = await play(
       [cleared(51, 2, 1050), cleared(53, 51, 1052), json(setEvent("/a", "one", 1060))],
       3,
@@ -170,7 +170,7 @@ describe("cleared history", () => {
     expect(lines[2]).toBe("GET /v2/keys/a?wait=true&waitIndex=1053");
   });
 
-  test("after an event a gap is again only what is lost", async () => {
+  test("resumes at the oldest retained event again once an event has been delivered", async () => {
     const { events } = await play(
       [cleared(51, 2, 1050), json(setEvent("/a", "one", 60)), cleared(70, 61, 1069)],
       3,
@@ -183,9 +183,12 @@ describe("cleared history", () => {
   test.each([
     ["of another form", ""],
     ["about another index", "the requested history has been cleared [51/3]"],
-    ["with an oldest index that is no later one", "the requested history has been cleared [2/2]"],
-    ["with an oldest index that is yet to come", "the requested history has been cleared [2000/2]"],
-  ])("with a cause %s the gap goes up to the present", async (_what, cause) => {
+    [
+      "with an oldest index that is not after the requested one",
+      "the requested history has been cleared [2/2]",
+    ],
+    ["with an oldest index in the future", "the requested history has been cleared [2000/2]"],
+  ])("skips to the current index given a cause %s", async (_what, cause) => {
     const { events, lines } = await play(
       [clearedBecause(cause, 1050), json(setEvent("/a", "one", 1060))],
       2,
@@ -197,16 +200,16 @@ describe("cleared history", () => {
   });
 });
 
-/** Accepts a watch at this store index, and has no event. */
+/** Accepts a watch at this store index and sends no event. */
 function acceptedAt(index: number): Step {
   return (response) => response.writeHead(200, { "x-etcd-index": String(index) }).flushHeaders();
 }
 
-describe("a server at an index before the one that was seen", () => {
+describe("with a server below the last seen index", () => {
   const seen: Step = json(setEvent("/a", "one", 900));
   const absentAtSix: Step = json(null, 404, 6);
 
-  test("has another past, if the cluster was never there: all that it has may have been missed", async () => {
+  test("yields a gap over the whole history if the cluster has rolled back", async () => {
     const { events, lines } = await play(
       [seen, acceptedAt(5), absentAtSix, absentAtSix, json(setEvent("/a", "two", 7), 200, 6)],
       3,
@@ -222,7 +225,7 @@ describe("a server at an index before the one that was seen", () => {
     ]);
   });
 
-  test("is not asked for all that is in a directory", async () => {
+  test("probes a child key instead of reading the directory", async () => {
     const { lines } = await play([seen, acceptedAt(5), absentAtSix, absentAtSix, seen], 3, {
       recursive: true,
     });
@@ -230,27 +233,27 @@ describe("a server at an index before the one that was seen", () => {
     expect(lines.slice(2, 4)).toEqual(["HEAD /v2/keys/a/_", "GET /v2/keys/a/_?quorum=true"]);
   });
 
-  test("is only behind, if that index is there: the watch goes on waiting, and the cluster is not asked", async () => {
+  test("keeps waiting without a quorum read if the member was only lagging", async () => {
     const { promise: waiting, resolve } = Promise.withResolvers<ServerResponse>();
     const accepted: Step = (response, request) => {
       acceptedAt(5)(response, request);
       resolve(response);
     };
-    const asked: Step = (response, request) => {
+    const requested: Step = (response, request) => {
       json(null, 404, 900)(response, request);
       void waiting.then((watch) => watch.end(JSON.stringify(setEvent("/a", "two", 901))));
     };
-    const { events, lines } = await play([seen, accepted, asked], 2);
+    const { events, lines } = await play([seen, accepted, requested], 2);
 
     expect(values(events)).toEqual(["one", "two"]);
     expect(lines.slice(2)).toEqual(["HEAD /v2/keys/a"]);
   });
 
   test.each([
-    ["that was seen, has another past", true, ["gap", "two"]],
-    ["that may be yet to come, is waited for", undefined, ["two"]],
-  ])("asked from an index %s", async (_what, isSeen, expected) => {
-    // Who asks the cluster does it in the next turn here: the event comes behind that.
+    ["that was seen by yielding a gap", true, ["gap", "two"]],
+    ["in the future by waiting", undefined, ["two"]],
+  ])("handles a start index %s", async (_what, isSeen, expected) => {
+    // The rollback check runs on the next event-loop iteration here, so delay the event until after it.
     const accepted: Step = (response, request) => {
       acceptedAt(5)(response, request);
       if (isSeen === undefined)
@@ -265,7 +268,7 @@ describe("a server at an index before the one that was seen", () => {
     expect(values(events)).toEqual(expected);
   });
 
-  test("is found out behind a proxy that keeps the head of a watch, too", async () => {
+  test("detects a rollback behind a proxy that buffers response headers", async () => {
     const late = text("", 504);
     const { events } = await play([seen, late, json(null, 404, 5), absentAtSix, absentAtSix, seen], 2);
 
@@ -274,14 +277,14 @@ describe("a server at an index before the one that was seen", () => {
 });
 
 describe("reconnecting", () => {
-  test("the back-off doubles up to its limit and starts anew after an event", async () => {
+  test("doubles the backoff up to its limit and resets it after an event", async () => {
     const [one, two] = [json(setEvent("/a", "one", 8)), json(setEvent("/a", "two", 9), 200, 8)];
     const { delays } = await play([cut, cut, cut, cut, cut, cut, cut, one, cut, two], 2);
 
     expect(delays).toEqual([50, 100, 200, 400, 800, 1_600, 2_500, 50]);
   });
 
-  test("a server error is waited out", async () => {
+  test("retries after a server error", async () => {
     const { events } = await play(
       [json({ message: "Internal Server Error" }, 500), json(setEvent("/a", "one", 8))],
       1,
@@ -290,13 +293,13 @@ describe("reconnecting", () => {
     expect(values(events)).toEqual(["one"]);
   });
 
-  test("the next member takes over a broken watch", async () => {
+  test("resumes a broken watch on the next member", async () => {
     await using other = await ScriptedServer.start(json(setEvent("/a", "there", 9)));
     await using first = await ScriptedServer.start(cutAfterHead(7));
     await using client = new Client({
       endpoints: [first.url, other.url],
       endpointOrder: "given",
-      clock: hastyClock(TIMEOUT_MS),
+      clock: instantClock(TIMEOUT_MS),
       timeoutMs: TIMEOUT_MS,
     });
 
@@ -307,13 +310,13 @@ describe("reconnecting", () => {
     expect(other.lines).toEqual(["GET /v2/keys/a?wait=true&waitIndex=8"]);
   });
 
-  test("with a reconnectLimit the watch gives up after so many failures in a row", async () => {
+  test("throws once consecutive failures exceed reconnectLimit", async () => {
     const watching = play([cut], 1, { reconnectLimit: 2 });
 
     await expect(watching).rejects.toMatchObject({ code: "E_CONNECTION" });
   });
 
-  test("nobody there at all is E_UNREACHABLE once the limit is reached", async () => {
+  test("throws E_UNREACHABLE at the limit if no endpoint is reachable", async () => {
     await using client = new Client({ endpoints: [await deadEndpoint()] });
 
     await expect(client.watch("/a", { reconnectLimit: 0 }).next()).rejects.toMatchObject({
@@ -321,7 +324,7 @@ describe("reconnecting", () => {
     });
   });
 
-  test("what reconnecting cannot mend is thrown at once", async () => {
+  test("throws non-retryable errors immediately", async () => {
     const denied = json(
       { errorCode: 110, message: "The request requires user authentication", index: 0 },
       401,
@@ -332,9 +335,9 @@ describe("reconnecting", () => {
   });
 });
 
-test("the timeout of a watch ends with the head of the answer, so a quiet watch may last", async () => {
+test("applies the timeout only until the response headers arrive", async () => {
   const clock = new ManualClock();
-  const { promise: answered, resolve } = Promise.withResolvers<ServerResponse>();
+  const { promise: recordResponse, resolve } = Promise.withResolvers<ServerResponse>();
   await using server = await ScriptedServer.start((response) => {
     response.writeHead(200, { "x-etcd-index": "7" });
     response.write("\n", () => resolve(response));
@@ -342,7 +345,7 @@ test("the timeout of a watch ends with the head of the answer, so a quiet watch 
   await using client = new Client({ endpoints: [server.url], clock, timeoutMs: 250 });
 
   const next = client.watch("/a").next();
-  const response = await answered;
+  const response = await recordResponse;
   await clock.noTimer();
   clock.fire();
   response.end(JSON.stringify(setEvent("/a", "late", 8)));
@@ -351,7 +354,7 @@ test("the timeout of a watch ends with the head of the answer, so a quiet watch 
   expect(clock.delays).toEqual([250]);
 });
 
-test("a watch has a timeout of its own", async () => {
+test("accepts a per-watch timeout", async () => {
   const clock = new ManualClock();
   await using server = await ScriptedServer.start(json(setEvent("/a", "one", 8)));
   await using client = new Client({ endpoints: [server.url], clock });
@@ -361,9 +364,9 @@ test("a watch has a timeout of its own", async () => {
   expect(clock.delays).toEqual([250]);
 });
 
-describe("the end", () => {
-  test.each(["watch", "follow"] as const)("leaving a %s that waits ends it at once", async (what) => {
-    const { promise: asked, resolve } = Promise.withResolvers<void>();
+describe("cancellation", () => {
+  test.each(["watch", "follow"] as const)("disposing of a pending %s stops it immediately", async (what) => {
+    const { promise: requested, resolve } = Promise.withResolvers<void>();
     const accept: Step = (response, request) => {
       acceptedAt(7)(response, request);
       resolve();
@@ -375,13 +378,13 @@ describe("the end", () => {
     if (what === "follow") await events.next();
 
     const next = events.next();
-    await asked;
+    await requested;
     await events[Symbol.asyncDispose]();
 
     expect(await next).toEqual({ done: true, value: undefined });
   });
 
-  test("aborting ends a waiting watch with the signal's reason", async () => {
+  test("rejects a pending watch with the abort reason", async () => {
     const controller = new AbortController();
     const reason = new Error("enough");
     const abort: Step = (response, request) => {
@@ -392,7 +395,7 @@ describe("the end", () => {
     await expect(play([abort], 1, { signal: controller.signal })).rejects.toBe(reason);
   });
 
-  test("aborting ends a watch that is waiting to reconnect", async () => {
+  test("aborts a watch during its reconnect backoff", async () => {
     const controller = new AbortController();
     await using client = new Client({
       endpoints: [await deadEndpoint()],
@@ -408,13 +411,13 @@ describe("the end", () => {
     await expect(client.watch("/a", { signal: controller.signal }).next()).rejects.toBe("enough");
   });
 
-  test("closing the client ends a waiting watch with E_CLOSED", async () => {
-    const { promise: asked, resolve } = Promise.withResolvers<void>();
+  test("rejects a pending watch with E_CLOSED when the client closes", async () => {
+    const { promise: requested, resolve } = Promise.withResolvers<void>();
     await using server = await ScriptedServer.start(() => resolve());
     const client = new Client({ endpoints: [server.url] });
 
     const next = expect(client.watch("/a").next()).rejects.toMatchObject({ code: "E_CLOSED" });
-    await asked;
+    await requested;
     await client.close();
 
     await next;

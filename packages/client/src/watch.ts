@@ -1,76 +1,77 @@
-// A watch that outlives its connections: one long poll after the other, each starting where the last
-// event ended, so that nothing is missed or seen twice.
+// A watch that survives reconnects. It sends consecutive long polls, each starting after the last event, so
+// that no event is missed or repeated.
 //
-//   poll waitIndex=next ──► event: yield, next = modifiedIndex + 1
-//        ▲             ├──► 401, history cleared: yield a gap, next = oldest index that is kept
-//        │             │    401 again, right behind a gap: yield a gap, next = index of the server + 1
-//        └── back off ─┴──► broken: same next
+//   poll waitIndex=next ──► event: yield it, next = modifiedIndex + 1
+//        ▲             ├──► 401, history cleared: yield a gap, next = oldest retained index
+//        │             │    401 right after a gap: yield a gap, next = server index + 1
+//        └── back off ─┴──► connection failure: same next
 //
-// The second 401 in a row gives the kept events up: a server that forgets the oldest event faster than it is
-// asked for it would answer 401 for ever.
+// A second consecutive 401 skips the retained events. Otherwise, a server that clears its oldest event faster
+// than the client can request it would return 401 forever.
 //
-// Long polls and not `stream=true`: a stream of etcd 2.3.8 with a waitIndex in the past falls silent after
-// one event, and a slow one is dropped without a sign.
+// It does not use `stream=true`, because in etcd 2.3.8 a stream with a past waitIndex stops after one event,
+// and a slow stream is dropped silently.
 
 import { pause } from "./clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
 import type { EtcdError } from "./errors.ts";
 import { etcdIndexOf, keyResult, keysUrl } from "./keys.ts";
 import type { KeyResult } from "./keys.ts";
-import { findOtherPast, probeOf } from "./other-past.ts";
-import type { Answer, Requester } from "./requester.ts";
-import { backoffMs, isMendable } from "./retry.ts";
-import type { RetryDeps } from "./retry.ts";
+import { detectRollback, probeOf } from "./index-rollback.ts";
+import type { ApiResponse, Requester } from "./transport/requester.ts";
+import { backoffMs, isRetryable } from "./transport/retry.ts";
+import type { RetryDeps } from "./transport/retry.ts";
 
-/** What a watch yields. */
+/** What {@link Client.watch} yields: an event, or a gap in place of missed events. */
 export type WatchEvent =
   | (KeyResult & {
       readonly type: "event";
-      /** The store index when the server accepted the watch, not that of the event. */
+      /** The store index when the server accepted the watch. The event's index is `node.modifiedIndex`. */
       readonly etcdIndex: number;
     })
   | {
       /**
-       * Changes were missed: the server no longer has them. Read the key again. The watch goes on right behind the
-       * gap with what the server still has, so events up to the `etcdIndex` of that read are in what was read.
+       * Events were missed because the server has cleared them from its history. Read the key again. The
+       * watch resumes right after the gap, so that read already includes any events up to its `etcdIndex`.
        *
-       * A server that has never had the index that the watch goes on from, because a backup was restored or its data
-       * directory is a new one, is another gap: all that it has.
+       * If the store index has gone backwards, as after a restore or a wiped data directory, the gap covers
+       * the server's whole history.
        */
       readonly type: "gap";
-      /** First and last index of what may have been missed, inclusive. */
+      /** The first index that may have been missed. `through` is the last, inclusive. */
       readonly from: number;
       readonly through: number;
-      /** The server's error 401, or one like it for a server with another past. */
+      /** The server's error 401, or a synthetic one if the store index has gone backwards. */
       readonly error: EtcdError;
     };
 
-/** Options of {@link Client.watch}. */
+/** Options for {@link Client.watch}. */
 export interface WatchOptions {
-  /** Also everything below the key. */
+  /** Includes all descendants of the key. Default: false. */
   readonly recursive?: boolean | undefined;
-  /** The first index of interest, inclusive; default, and with 0: what happens after the watch is accepted. */
+  /** The first index to watch, inclusive. If omitted or 0, the watch starts when the server accepts it. */
   readonly from?: number | undefined;
   /**
-   * Whether the index before `from` was seen on this cluster. Then a server that has never been there has another past, and
-   * that is a gap; otherwise a watch from an index that is yet to come waits for it. Default: as soon as a server was there.
+   * Set this if `from - 1` is an index that you have seen on this cluster. A cluster below that index has
+   * then rolled back, and the watch yields a gap. Otherwise, the watch waits for a future index, and detects
+   * rollbacks only once a server has reached it. Default: false.
    */
   readonly seen?: boolean | undefined;
   /**
-   * How often in a row a connection may fail, or end, before the watch throws; default: no limit. Only an event begins a new
-   * row: behind a proxy that ends quiet connections any limit is reached some day.
+   * How many consecutive reconnects to allow before throwing. Only an event or a gap resets the count, so a
+   * quiet watch eventually reaches any limit if a proxy closes idle connections. Default: no limit.
    */
   readonly reconnectLimit?: number | undefined;
-  /** Per endpoint, until the server accepts the watch, each time; default that of the client. 0: no limit. */
+  /** The timeout per endpoint for the server to accept each poll. 0 disables it. Default: the client's. */
   readonly timeoutMs?: number | undefined;
-  /** Ends the watch; the loop then throws `signal.reason`. */
+  /** Cancels the watch, which then throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What a watch needs of its client. */
+/** The parts of the client that a watch depends on. */
 export interface WatchDeps extends RetryDeps {
   readonly requester: Requester;
-  /** Of all keys; see {@link Keys}. */
+  /** The client's key prefix. See {@link Keys}. */
   readonly prefix: string;
   readonly closed: AbortSignal;
 }
@@ -83,36 +84,37 @@ export async function* watch(
 ): AsyncGenerator<WatchEvent, void, void> {
   const { reconnectLimit = Infinity, recursive, timeoutMs, signal } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
-  // 0 is "from now on" to the server. Asked again behind a broken connection, that would be later.
+  // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
   let next = options.from === 0 ? null : (options.from ?? null);
   let failures = 0;
-  let isBehindGap = false;
-  const past = { isSeen: options.seen === true };
+  let isAfterGap = false;
+  const history = { isSeen: options.seen === true };
   for (;;) {
     const outcome = await poll(deps, key, {
       recursive,
       timeoutMs,
       signal,
       from: next,
-      isBehindGap,
-      past,
+      isAfterGap,
+      history,
     });
     next = outcome.next;
     if (outcome.event !== null) {
       failures = 0;
-      isBehindGap = outcome.event.type === "gap";
+      isAfterGap = outcome.event.type === "gap";
       yield outcome.event;
       continue;
     }
     if (++failures > reconnectLimit) throw outcome.error;
-    const hasWaited = isLate(outcome.error);
-    if (hasWaited && (next === null || past.isSeen)) {
+    const hasWaited = isTimeout(outcome.error);
+    if (hasWaited && (next === null || history.isSeen)) {
       const present = await nextIndex(deps, key, options);
       next ??= present;
-      // Joined only here: Node 22 keeps something of each such signal for as long as the client lives.
+      // Combine the signals only on this rare path, because Node.js 22 retains each combined signal while the
+      // client lives.
       const error =
-        past.isSeen && next !== null && present !== null && present < next
-          ? await findOtherPast(deps, {
+        history.isSeen && next !== null && present !== null && present < next
+          ? await detectRollback(deps, {
               key,
               recursive,
               from: next,
@@ -121,9 +123,9 @@ export async function* watch(
             })
           : null;
       if (error !== null) {
-        const seen = otherPast(error);
+        const seen = rollbackGap(error);
         next = seen.next;
-        isBehindGap = true;
+        isAfterGap = true;
         yield seen.event;
         continue;
       }
@@ -134,15 +136,15 @@ export async function* watch(
 
 interface PollOptions extends Pick<WatchOptions, "recursive" | "timeoutMs" | "signal"> {
   readonly from: number | null;
-  /** The last thing that the watch yielded was a gap. */
-  readonly isBehindGap: boolean;
-  /** Set when a server was at the index that the watch goes on from. */
-  readonly past: { isSeen: boolean };
+  /** True if the watch last yielded a gap. */
+  readonly isAfterGap: boolean;
+  /** `isSeen` is set once a server has reached the index from which the watch resumes. */
+  readonly history: { isSeen: boolean };
 }
 
 interface Seen {
   readonly event: WatchEvent;
-  /** Where the next poll begins. */
+  /** The start index for the next poll. */
   readonly next: number;
 }
 
@@ -150,75 +152,76 @@ type PollOutcome =
   | Seen
   | { readonly event: null; readonly error: ClientError | EtcdError; readonly next: number | null };
 
-/** One long poll; throws what another one would not mend. */
+/** Performs one long poll. Throws errors that are not retryable. */
 async function poll(
   deps: WatchDeps,
   key: string,
-  { recursive, timeoutMs, signal, from, isBehindGap, past }: PollOptions,
+  { recursive, timeoutMs, signal, from, isAfterGap, history }: PollOptions,
 ): Promise<PollOutcome> {
   const { requester, prefix } = deps;
   let next = from;
-  const over = new AbortController();
-  const found: { otherPast: EtcdError | null } = { otherPast: null };
+  const scope = new AbortController();
+  const found: { rollbackGap: EtcdError | null } = { rollbackGap: null };
   try {
-    const answer = await requester.send({
+    const reply = await requester.send({
       method: "GET",
       path: keysUrl(prefix, key, { wait: true, recursive, waitIndex: from ?? undefined }),
       key,
-      isSafe: true,
+      isIdempotent: true,
       options: { timeoutMs, signal },
       longPoll: {
-        // A watch from now on is from this index on, also when its connection breaks before the first event.
-        onHead: (header, leave) => {
+        // Record the start index, so that a watch from "now" misses nothing if it reconnects before its first
+        // event.
+        onHead: (header, abandon) => {
           if (header("x-etcd-index") === null) return;
           const following = etcdIndexOf(header) + 1;
           next ??= following;
-          if (following >= next) past.isSeen = true;
-          if (following >= next || !past.isSeen) return;
-          const doubt = { key, recursive, from: next, timeoutMs, signal: over.signal };
-          void findOtherPast(deps, doubt).then((error) => {
-            found.otherPast = error;
-            if (error !== null) leave();
+          if (following >= next) history.isSeen = true;
+          if (following >= next || !history.isSeen) return;
+          const check = { key, recursive, from: next, timeoutMs, signal: scope.signal };
+          void detectRollback(deps, check).then((error) => {
+            found.rollbackGap = error;
+            if (error !== null) abandon();
           });
         },
       },
     });
-    if (!hasEvent(answer.body)) return { event: null, error: endedWithoutEvent(answer), next };
-    const result = keyResult(answer, prefix);
-    past.isSeen = true;
+    if (!hasEvent(reply.body)) return { event: null, error: endedWithoutEvent(reply), next };
+    const result = keyResult(reply, prefix);
+    history.isSeen = true;
     return { event: { type: "event", ...result }, next: result.node.modifiedIndex + 1 };
   } catch (error) {
-    if (found.otherPast !== null && isMendable(error)) return otherPast(found.otherPast);
+    if (found.rollbackGap !== null && isRetryable(error)) return rollbackGap(found.rollbackGap);
     if (isCode(error, EtcdErrorCode.EventIndexCleared) && error.index !== null) {
-      const kept = isBehindGap ? null : oldestKept(error, from);
+      const kept = isAfterGap ? null : oldestKept(error, from);
       const through = kept === null ? error.index : kept - 1;
       return { event: { type: "gap", from: from ?? through, through, error }, next: through + 1 };
     }
-    if (isMendable(error)) return { event: null, error, next };
+    if (isRetryable(error)) return { event: null, error, next };
     throw error;
   } finally {
-    over.abort();
+    scope.abort();
   }
 }
 
-/** All that the server has is news. */
-function otherPast(error: EtcdError): Seen {
+/** Returns a gap that covers the server's whole history. */
+function rollbackGap(error: EtcdError): Seen {
   const through = error.index ?? 0;
   return { event: { type: "gap", from: 1, through, error }, next: through + 1 };
 }
 
-/** Whether somebody has let a poll wait until the time was over: this client, or a proxy that says so. */
-function isLate(error: ClientError | EtcdError): boolean {
+/** Returns whether the poll timed out, in the client or in a proxy. */
+function isTimeout(error: ClientError | EtcdError): boolean {
   return (
     error instanceof ClientError && (error.code === "E_TIMEOUT" || error.attempts.at(-1)?.status === 504)
   );
 }
 
 /**
- * Where a watch from now on begins, for one that was not accepted before it broke; null if nobody can tell.
+ * Returns the index after the server's current one, or null if the request fails.
  *
- * A proxy that collects answers, as nginx does unless told otherwise, passes the head of a watch on with its event. Until
- * then the watch looks like one that nobody accepts, and what happens between two polls would be lost.
+ * A buffering proxy, such as nginx by default, withholds a watch's headers until there is an event. The
+ * client then never learns its start index, and would miss changes between two polls.
  */
 async function nextIndex(
   { requester, prefix }: WatchDeps,
@@ -227,20 +230,27 @@ async function nextIndex(
 ): Promise<number | null> {
   try {
     const path = keysUrl(prefix, probeOf(key, recursive), {});
-    const accept = [400, 404]; // No such key, or one below a file: it may come to be.
+    const accept = [400, 404]; // The key may not exist yet, or its parent may be a file.
     const options = { timeoutMs, signal };
-    const { header } = await requester.send({ method: "HEAD", path, key, isSafe: true, accept, options });
+    const { header } = await requester.send({
+      method: "HEAD",
+      path,
+      key,
+      isIdempotent: true,
+      accept,
+      options,
+    });
     const index = etcdIndexOf(header);
     return index === 0 ? null : index + 1;
   } catch {
-    // What refuses this refuses the next poll as well, and that one reports it.
+    // The next poll will hit the same error and report it.
     return null;
   }
 }
 
 /**
- * The oldest index that the server's history still has, by the cause `… [oldest/wanted]` of its error 401; null
- * if the cause has another form, or numbers that cannot be.
+ * Parses the oldest retained index from the cause of error 401, `… [oldest/wanted]`. Returns null if the
+ * cause has another format or implausible numbers.
  */
 function oldestKept({ etcdCause, index }: EtcdError, wanted: number | null): number | null {
   const [, oldestText, wantedText] = /\[(\d+)\/(\d+)\]$/.exec(etcdCause) ?? [];
@@ -250,24 +260,24 @@ function oldestKept({ etcdCause, index }: EtcdError, wanted: number | null): num
 }
 
 /**
- * Whether a server has ended a watch with what it is for. A connection that broke before may look like one that has ended: a
- * proxy hides the difference. Nothing has come then, a part of the event, or the error that the server has cut the watch off
- * with; asked again, it says that in a way that is meant for programs.
+ * Returns whether a watch response contains an event. A proxy can make a broken connection look like a
+ * complete response. The body is then empty, truncated, or the error with which the server cancelled the
+ * watch. The next poll receives that error with a proper status.
  */
 function hasEvent(body: string): boolean {
   const text = body.trim();
   if (text === "") return false;
-  if (!text.startsWith("{")) return true; // something else: whoever reads it says so
+  if (!text.startsWith("{")) return true; // Not a JSON object, so let the decoder report it.
   try {
-    const answer: unknown = JSON.parse(text);
-    return typeof answer !== "object" || answer === null || !("errorCode" in answer);
+    const reply: unknown = JSON.parse(text);
+    return typeof reply !== "object" || reply === null || !("errorCode" in reply);
   } catch {
-    // That it cannot be parsed is the answer.
+    // The body is truncated.
     return false;
   }
 }
 
-function endedWithoutEvent({ endpoint }: Answer): ClientError {
+function endedWithoutEvent({ endpoint }: ApiResponse): ClientError {
   const message = `${endpoint} ended the watch without an event`;
   return new ClientError("E_CONNECTION", message, {
     attempts: [{ endpoint, code: "E_CONNECTION", message, status: null }],

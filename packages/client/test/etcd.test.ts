@@ -1,5 +1,5 @@
-// The client against a real etcd with the v2 API, started here on a port and in a directory of its own.
-// Needs the program `etcd` (3.x with --enable-v2) on PATH; KV_REQUIRE_PEERS=1 makes its absence a failure.
+// Tests the client against a real etcd, started on a free port with a temporary data directory. Requires etcd
+// 3.x with --enable-v2 on PATH. If it is missing, the tests are skipped, or fail with KV_REQUIRE_PEERS=1.
 
 import { spawn, spawnSync } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -8,8 +8,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePort } from "../../../scripts/free-port.mjs";
-import { Client } from "./client.ts";
+import { freePort } from "../../../scripts/support/free-port.mjs";
+import { Client } from "../src/client.ts";
 
 const START_TIMEOUT_MS = 20_000;
 const isPresent = spawnSync("etcd", ["--version"]).status === 0;
@@ -47,7 +47,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     await rm(directory, { recursive: true });
   });
 
-  test("a value that is too long for a URL is compared all the same", async () => {
+  test("compares a value that is too long for a URL", async () => {
     const { keys } = client;
     const long = "<".repeat(10_000);
     await keys.set("/long", long);
@@ -57,7 +57,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     expect((await keys.compareAndSwap("/long", "new", { prevValue: long })).node.value).toBe("new");
   });
 
-  test("a key goes through its life", async () => {
+  test("creates, swaps, refreshes, updates and deletes a key", async () => {
     const { keys } = client;
     const created = await keys.create("/life/ключ ?%", "1<&>\u2028", { ttl: 100 });
     expect(created).toMatchObject({
@@ -89,7 +89,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     });
   });
 
-  test("directories: made, listed, given a TTL, removed", async () => {
+  test("creates, lists, updates and deletes directories", async () => {
     const { keys } = client;
     await keys.mkdir("/dir");
     const first = await keys.createInOrder("/dir/queue", "a");
@@ -108,7 +108,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     });
   });
 
-  test("a value of any bytes is compared byte for byte", async () => {
+  test("compares binary values byte for byte", async () => {
     await client.keys.set("/bytes", Uint8Array.of(0, 0xff, 0x0a));
 
     await client.keys.compareAndSwap("/bytes", "text", { prevValue: "\0\udcff\n" });
@@ -116,7 +116,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     expect((await client.keys.get("/bytes")).node.value).toBe("text");
   });
 
-  test("a watch reads the history, then what comes, and tells of a gap", async () => {
+  test("watches past and new events, and reports a gap", async () => {
     const { node } = await client.keys.set("/watched", "0");
     const seen: unknown[] = [];
     for await (const event of client.watch("/watched", { from: node.modifiedIndex })) {
@@ -135,7 +135,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     expect(gap).toMatchObject({ type: "gap", from: node.modifiedIndex, error: { errorCode: 401 } });
   });
 
-  test("members, health, version and statistics are as the schemas say", async () => {
+  test("decodes members, health, version and statistics", async () => {
     const [member] = await client.members.list();
     expect(member).toMatchObject({ name: "n1", clientURLs: [url] });
     expect(await client.members.leader()).toEqual(member);
@@ -154,7 +154,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
   });
 });
 
-/** Resolves when the server says that it is ready; its log goes on to nowhere. */
+/** Resolves when the server logs that it is ready, and discards its later output. */
 async function ready(server: ChildProcess): Promise<void> {
   let log = "";
   for await (const chunk of server.stderr?.setEncoding("utf8").iterator({ destroyOnReturn: false }) ?? []) {
@@ -164,5 +164,5 @@ async function ready(server: ChildProcess): Promise<void> {
       return;
     }
   }
-  throw new Error(`etcd ended before it was ready:\n${log}`);
+  throw new Error(`etcd exited before it was ready:\n${log}`);
 }

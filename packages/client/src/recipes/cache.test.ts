@@ -2,7 +2,7 @@ import { getEventListeners } from "node:events";
 import { describe, expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import { ScriptedServer, json, silence } from "../scripted-server.test.support.ts";
-import { CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import { Cache } from "./cache.ts";
 
 interface ScriptNode {
@@ -14,7 +14,7 @@ interface ScriptNode {
 const at = (index: number): object => ({ modifiedIndex: index, createdIndex: index });
 const file = (key: string): object => ({ key, value: "old", ...at(1) });
 
-/** Plays a listing of `/c` and then events; the cache as it is after the last one. */
+/** Serves a listing of `/c` followed by `events`, and returns the final contents of the cache. */
 async function play(
   ...events: readonly (readonly [action: string, node: ScriptNode])[]
 ): Promise<Map<string, string>> {
@@ -35,7 +35,7 @@ async function play(
 
 const ALL = { "/c/a": "old", "/c/d/x": "old", "/c/d/xy": "old" };
 
-describe("what an event does to the copy", () => {
+describe("applying events", () => {
   test.each([
     ["set", { key: "/c/a", value: "new" }, { ...ALL, "/c/a": "new" }],
     ["create", { key: "/c/n", value: "new" }, { ...ALL, "/c/n": "new" }],
@@ -45,20 +45,20 @@ describe("what an event does to the copy", () => {
     ["delete", { key: "/c/d", dir: true }, { "/c/a": "old" }],
     ["update", { key: "/c/d", dir: true }, ALL],
     ["set", { key: "/c/a", dir: true }, { "/c/d/x": "old", "/c/d/xy": "old" }],
-    // Of a directory above, and of one whose name only begins alike.
+    // Deletions of an ancestor, of the root, and of a key that is a prefix of another key.
     ["delete", { key: "", dir: true }, {}],
     ["delete", { key: "/c", dir: true }, {}],
     ["delete", { key: "/c/d/x" }, { "/c/a": "old", "/c/d/xy": "old" }],
-    // The history shows hidden keys; a listing does not.
+    // The event history includes hidden keys, but listings do not.
     ["set", { key: "/c/_h/a", value: "new" }, ALL],
     ["set", { key: "/cc", value: "new" }, ALL],
-  ] as const)("%s of %j", async (action, node, expected) => {
+  ] as const)("applies %s of %j", async (action, node, expected) => {
     expect(Object.fromEntries(await play([action, node]))).toEqual(expected);
   });
 });
 
-test("the copy of a file is that file", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("caches a single file", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   server.put("/c/a", "1");
   const cache = await time.run(Cache.open(connect(), "/c/a"));
   server.put("/c/ab", "other");
@@ -69,22 +69,22 @@ test("the copy of a file is that file", async () => {
   expect([...cache.files]).toEqual([["/c/a", { value: "2", modifiedIndex: server.index }]]);
 });
 
-test("the other keys are not looked through when a file goes", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("does not scan other keys when a file is deleted", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   server.put("/c/a", "1");
   server.put("/c/b", "1");
   const cache = await time.run(Cache.open(connect(), "/c"));
-  using looked = vi.spyOn(cache.files, "keys");
+  using keysSpy = vi.spyOn(cache.files, "keys");
 
   server.remove("/c/a");
   await time.run(cache.atLeast(server.index));
 
-  expect(looked).not.toHaveBeenCalled();
+  expect(keysSpy).not.toHaveBeenCalled();
   expect([cache.get("/c/a"), cache.get("/c/b")]).toEqual([null, "1"]);
 });
 
-test("waiting for an index ends with the signal, and with the cache", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("atLeast rejects when its signal aborts or the cache closes", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const cache = await time.run(Cache.open(connect(), "/c"));
   const controller = new AbortController();
 
@@ -98,8 +98,8 @@ test("waiting for an index ends with the signal, and with the cache", async () =
   expect(cache.stopped.aborted).toBe(true);
 });
 
-test("waits leave no listener behind on their signal", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("atLeast leaves no listener on its signal", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const cache = await time.run(Cache.open(connect(), "/c"));
   const { signal } = new AbortController();
 
@@ -113,7 +113,7 @@ test("waits leave no listener behind on their signal", async () => {
   expect(getEventListeners(signal, "abort")).toEqual([]);
 });
 
-test("a cache that the server refuses does not open", async () => {
+test("fails to open if the server rejects the read", async () => {
   const refused = { errorCode: 110, message: "The request requires user authentication", index: 0 };
   await using server = await ScriptedServer.start(json(refused, 401));
   await using client = new Client({ endpoints: [server.url] });
@@ -121,11 +121,11 @@ test("a cache that the server refuses does not open", async () => {
   await expect(Cache.open(client, "/c")).rejects.toMatchObject({ errorCode: 110 });
 });
 
-test("whoever listens hears of each change, also of those that a new reading finds", async () => {
-  const { time, server, connect } = simulate(1, CALM, { historyLimit: 2 });
+test("notifies listeners of each change, including changes found after a gap", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS, { historyLimit: 2 });
   server.put("/c/a", "1");
   server.put("/c/b", "1");
-  const network = new FaultyNetwork(server, time, () => 0.5, CALM);
+  const network = new FaultyNetwork(server, time, () => 0.5, NO_FAULTS);
   const cache = await time.run(Cache.open(connect(network), "/c"));
   const seen: (readonly [string, string | null])[] = [];
   const stop = cache.onChange(({ key, file: changed }) => seen.push([key, changed?.value ?? null]));
@@ -135,11 +135,11 @@ test("whoever listens hears of each change, also of those that a new reading fin
   server.remove("/c/a");
   await time.run(cache.atLeast(server.index));
   const live = seen.splice(0);
-  network.faults = { ...CALM, refused: 1 };
+  network.faults = { ...NO_FAULTS, refused: 1 };
   server.remove("/c/b");
   for (const value of ["1", "2", "3", "4"]) server.put("/c/n", value);
   await time.run(time.delay(1_000));
-  network.faults = CALM;
+  network.faults = NO_FAULTS;
   await time.run(cache.atLeast(server.index));
   const missed = seen.splice(0);
   stop();
@@ -156,13 +156,13 @@ test("whoever listens hears of each change, also of those that a new reading fin
   await time.run(cache.close());
 });
 
-/** `/c` at `index`, with files that have a TTL. */
+/** Responds with a listing of `/c` at `index` in which every file has a TTL. */
 const kept = (index: number, ...files: readonly object[]): ReturnType<typeof json> => {
   const nodes = files.map((one) => ({ value: "up", ttl: 9, expiration: "2030-01-01T00:00:00Z", ...one }));
   return json({ action: "get", node: { key: "/c", dir: true, nodes, ...at(1) } }, 200, index);
 };
 
-test("whoever listens hears nothing of files that were only kept alive while changes were missed", async () => {
+test("does not notify listeners of files that were only refreshed during a gap", async () => {
   await using server = await ScriptedServer.start(
     kept(
       9,
@@ -187,13 +187,13 @@ test("whoever listens hears nothing of files that were only kept alive while cha
   expect(changed).toEqual(["/c/written"]);
 });
 
-/** `/c` with one file that was written at index 5. */
+/** Returns a listing of `/c` with one file written at index 5. */
 const listing = (value: string): object => ({
   action: "get",
   node: { key: "/c", dir: true, nodes: [{ key: "/c/a", value, ...at(5) }], ...at(1) },
 });
 
-test("whoever listens hears of a value that has the index of the one before, as behind a restored backup", async () => {
+test("notifies listeners of a new value at a reused index, as after a restore", async () => {
   const cleared = {
     errorCode: 401,
     message: "The event in requested index is outdated and cleared",

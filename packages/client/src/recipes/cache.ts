@@ -1,30 +1,30 @@
-// A live copy of the files below a key, fed by follow.ts. Whatever breaks on the way, the copy is the server's
-// state as of some store index, and that index only grows.
+// A local cache of the files under a key, kept current by follow.ts. Despite any failures, it always matches
+// the server's state at some store index, and that index increases unless the server is rolled back.
 
 import type { Client } from "../client.ts";
 import type { FollowEvent } from "../follow.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { KeyEvent, Node } from "../schemas.ts";
 
-/** A file as the copy knows it. */
+/** A file in a {@link Cache}. */
 export interface CachedFile {
-  /** Empty for a file without a value. */
+  /** The file's value, or an empty string if it has none. */
   readonly value: string;
-  /** Of the last write that watchers are told of: a refresh of the TTL is not. */
+  /** The index of the last write that notified watchers. TTL refreshes do not notify watchers. */
   readonly modifiedIndex: number;
 }
 
-/** A file that is different from now on. */
+/** A change to a cached file. */
 export interface CacheChange {
   readonly key: string;
-  /** Null when it is gone. */
+  /** The file after the change, or null if it was deleted or expired. */
   readonly file: CachedFile | null;
 }
 
 /**
- * The files of a directory, hidden ones left out, kept up to date until it is closed.
+ * A local copy of the files under a directory, kept current until it is closed.
  *
- * It holds files, not directories, and no TTLs: what expires disappears when the server says so.
+ * It omits hidden keys, directories and TTLs. An expiring file is removed when the server reports the expiry.
  */
 export class Cache implements AsyncDisposable {
   readonly #root: string;
@@ -42,9 +42,10 @@ export class Cache implements AsyncDisposable {
   }
 
   /**
-   * Starts a copy and resolves when it is complete for the first time.
+   * Opens a cache and resolves once the initial read is complete. If that fails, the cache is closed.
    *
-   * @throws {EtcdError} if the server refuses; signal.reason. Then nothing goes on behind.
+   * @throws {EtcdError} if the server rejects the read
+   * @throws signal.reason
    */
   static async open(
     client: Client,
@@ -61,40 +62,40 @@ export class Cache implements AsyncDisposable {
     }
   }
 
-  /** Files by key. The map changes under the reader, between two turns. */
+  /** The files by key. This is a live view, which can change across any `await`. */
   get files(): ReadonlyMap<string, CachedFile> {
     return this.#files;
   }
 
-  /** The value of a file as of {@link etcdIndex}, or null. */
+  /** Returns a file's value as of {@link etcdIndex}, or null if it is not in the cache. */
   get(key: string): string | null {
     return this.#files.get(cleanKey(key))?.value ?? null;
   }
 
   /**
-   * Calls `listener` for each file that changes from now on, in order; also for those that a reading after missed
-   * changes finds different. The function that is returned ends it.
+   * Calls `listener` for each later change, in order, including changes found by reading again after a gap.
+   * Returns a function that unsubscribes.
    */
   onChange(listener: (change: CacheChange) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** The copy has every change below the key up to this store index. */
+  /** The store index up to which the cache includes every change. */
   get etcdIndex(): number {
     return this.#etcdIndex;
   }
 
-  /** Aborted when the copy is kept up no more: closed, or with the error that ended it. */
+  /** A signal that aborts when the cache stops updating, because it was closed or hit an error. */
   get stopped(): AbortSignal {
     return this.#stopped.signal;
   }
 
   /**
-   * Resolves when the copy has the change of this store index, which must be one below the key, and of no hidden one: so a program
-   * finds what it wrote.
+   * Resolves once the cache includes the change at `etcdIndex`, so that you can read your own write. That
+   * change must be to a key under the cache's root that is not hidden.
    *
-   * @throws signal.reason, or the reason why the copy is kept up no more
+   * @throws signal.reason, or the reason why the cache stopped
    */
   async atLeast(
     etcdIndex: number,
@@ -113,13 +114,13 @@ export class Cache implements AsyncDisposable {
     }
   }
 
-  /** Ends it; the files stay as they are. May be called twice. */
+  /** Stops updating the cache and keeps its current contents. Idempotent. */
   async close(): Promise<void> {
     this.#closed.abort(new DOMException("the cache is closed", "AbortError"));
     await this.#running;
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -130,7 +131,7 @@ export class Cache implements AsyncDisposable {
         this.#take(change);
       }
     } catch (error) {
-      // Whoever uses the copy learns it from `stopped` and from `atLeast`.
+      // Callers receive the error through `stopped` and `atLeast`.
       this.#stopped.abort(error);
       this.#wake();
     }
@@ -149,7 +150,7 @@ export class Cache implements AsyncDisposable {
     this.#wake();
   }
 
-  /** What is found is taken out of `gone`. */
+  /** Adds a tree to the cache and removes each of its keys from `gone`. */
   #addAll(node: Node, gone: Set<string>): void {
     gone.delete(node.key);
     if (!node.dir) {
@@ -159,8 +160,8 @@ export class Cache implements AsyncDisposable {
   }
 
   /**
-   * Whether a file that was read anew is the one that is known, kept alive meanwhile. A refresh gives it another index, and no
-   * watcher hears of that: whoever reloads something at each change would do it for nothing after each gap.
+   * Returns whether a file was only refreshed since it was cached. A refresh changes modifiedIndex without
+   * notifying watchers. Reporting it would make listeners reload needlessly after every gap.
    */
   #isOnlyRefreshed({ key, value, expiration, createdIndex }: Node): boolean {
     const known = this.#files.get(key);
@@ -178,7 +179,7 @@ export class Cache implements AsyncDisposable {
         this.#removeAll(node.key);
         return;
       case "update":
-        // Of a directory only the TTL; what is in it stays.
+        // Updating a directory changes only its TTL, so its contents stay.
         if (!node.dir) this.#set(node);
         return;
       case "set":
@@ -190,31 +191,31 @@ export class Cache implements AsyncDisposable {
   }
 
   #set({ key, value, modifiedIndex }: Node): void {
-    // A server's history also shows changes of hidden keys, which its listings and live watches leave out.
+    // The server's history includes hidden keys, which listings and live watches omit.
     if (this.#isBelowRoot(key) && !this.#isHidden(key)) {
       const file = { value: value ?? "", modifiedIndex };
       const old = this.#files.get(key);
-      // A server that was set back to a backup gives indexes a second time.
+      // Compare the value too, because a server restored from backup reuses indexes.
       const isNew = old?.modifiedIndex !== modifiedIndex || old.value !== file.value;
       this.#files.set(key, file);
-      if (isNew) this.#tell({ key, file });
+      if (isNew) this.#notify({ key, file });
     }
   }
 
   #delete(key: string): void {
-    if (this.#files.delete(key)) this.#tell({ key, file: null });
+    if (this.#files.delete(key)) this.#notify({ key, file: null });
   }
 
-  /** A listener that throws is a defect of its program, not a reason to stop the copy. */
-  #tell(change: CacheChange): void {
+  /** Calls each listener in a microtask, so that a throwing listener does not stop the cache. */
+  #notify(change: CacheChange): void {
     for (const listener of this.#listeners) queueMicrotask(() => listener(change));
   }
 
-  /** Removes a file, or everything in a directory, which may also be one above the root. */
+  /** Removes a file, or the contents of a directory, which may be an ancestor of the root. */
   #removeAll(removed: string): void {
     const isFile = this.#files.has(removed);
     this.#delete(removed);
-    // Nothing is below a file, and to look through a hundred thousand keys takes milliseconds for each one that goes.
+    // A file has no children. Skip the scan, which takes milliseconds per deletion with 100,000 keys.
     if (isFile) return;
     const directory = `${removed}/`;
     for (const key of this.#files.keys()) {

@@ -1,15 +1,15 @@
-// A program that is told to end closes its client, and then Node waits for nothing but timers.
+// Checks that closing the client cancels all recipe timers, which would otherwise keep the process alive.
 
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import { Cache } from "./cache.ts";
 import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
 
-/** One hour: a heartbeat comes after twenty minutes. */
+/** One hour, so that the next heartbeat is 20 minutes away. */
 const TTL = 3_600;
 
 function countingClient({ time, server, random }: ReturnType<typeof simulate>): {
@@ -32,12 +32,12 @@ function countingClient({ time, server, random }: ReturnType<typeof simulate>): 
       };
     },
   };
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   return { client: new Client({ endpoints: ["http://a"], transport: network, clock }), network, timers };
 }
 
-test("with its client a recipe ends at once, and leaves no timer behind", async () => {
-  const simulation = simulate(1, CALM);
+test("closing the client stops every recipe immediately and leaves no timer", async () => {
+  const simulation = simulate(1, NO_FAULTS);
   const { time, connect } = simulation;
   const { client, timers } = countingClient(simulation);
   const held = await time.run(lock(client, "/lock", { ttl: TTL }));
@@ -45,7 +45,7 @@ test("with its client a recipe ends at once, and leaves no timer behind", async 
   await time.run(connect().keys.createInOrder("/queue/items", "1"));
   const item = await time.run(new Queue(client, "/queue", { ttl: TTL }).take());
   const waiting = lock(client, "/lock", { ttl: TTL });
-  waiting.catch(() => undefined); // it is awaited below
+  waiting.catch(() => undefined); // Awaited below.
   await time.run(time.delay(1_000));
 
   const beforeMs = time.nowMs;
@@ -61,13 +61,13 @@ test("with its client a recipe ends at once, and leaves no timer behind", async 
   await expect(registration.close()).rejects.toMatchObject({ code: "E_CLOSED" });
 });
 
-test("a cache that waits to ask again does not, once its client is closed", async () => {
-  const simulation = simulate(1, CALM);
+test("closing the client cancels a cache's backoff", async () => {
+  const simulation = simulate(1, NO_FAULTS);
   const { time } = simulation;
   const { client, network, timers } = countingClient(simulation);
-  network.faults = { ...CALM, refused: 1 };
+  network.faults = { ...NO_FAULTS, refused: 1 };
   const opening = Cache.open(client, "/c");
-  opening.catch(() => undefined); // it is awaited below
+  opening.catch(() => undefined); // Awaited below.
   await time.run(time.delay(60_000));
 
   await time.run(client.close());

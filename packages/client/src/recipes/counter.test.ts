@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
-import { CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
-import type { TransportRequest } from "../transport.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import type { TransportRequest } from "../transport/transport.ts";
 import { Counter } from "./counter.ts";
 
-test("a counter starts at 0 and returns sums", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("starts at 0 and returns the new total", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const counter = new Counter(connect(), "/n");
 
   expect(await time.run(counter.value())).toBe(0);
@@ -14,8 +14,8 @@ test("a counter starts at 0 and returns sums", async () => {
   expect(await time.run(counter.value())).toBe(-2);
 });
 
-test("a key with something else is no counter", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("rejects a key that does not contain a counter", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   server.put("/n", "many");
 
   await expect(time.run(new Counter(connect(), "/n").add(1))).rejects.toMatchObject({
@@ -23,15 +23,15 @@ test("a key with something else is no counter", async () => {
   });
 });
 
-test("an addition that is no integer is refused", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("rejects a non-integer amount", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
 
   await expect(time.run(new Counter(connect(), "/n").add(0.5))).rejects.toMatchObject({ code: "E_CONFIG" });
 });
 
-test("an addition whose answer is lost, and whose history too, fails with an unknown outcome", async () => {
-  const { time, server, random, connect } = simulate(1, CALM, { historyLimit: 3 });
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("fails with an unknown outcome if the response is lost and the history is cleared", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS, { historyLimit: 3 });
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   let isLost = false;
   network.send = async (request: TransportRequest) => {
@@ -47,9 +47,9 @@ test("an addition whose answer is lost, and whose history too, fails with an unk
   await expect(time.run(adding)).rejects.toMatchObject({ code: "E_HISTORY_CLEARED", outcomeUnknown: true });
 });
 
-test("an addition that somebody else was quicker than is made again, also when the server has forgotten that", async () => {
-  const { time, server, random, connect } = simulate(1, CALM, { historyLimit: 3 });
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("retries after losing a race, even if the history is cleared", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS, { historyLimit: 3 });
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   let isOvertaken = false;
   network.send = (request: TransportRequest) => {
@@ -64,9 +64,9 @@ test("an addition that somebody else was quicker than is made again, also when t
   expect(await time.run(new Counter(connect(network), "/n").add(1))).toBe(6);
 });
 
-test("an addition that a refresh was quicker than waits for no change, because there is none", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("retries after losing a race to a refresh, which produces no event", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   let isRefreshed = false;
   network.send = async (request: TransportRequest) => {
@@ -82,9 +82,9 @@ test("an addition that a refresh was quicker than waits for no change, because t
   expect(time.nowMs).toBeLessThan(10_000);
 });
 
-test("an addition outlives a backup that is restored meanwhile, also when others have written more since than it brought", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("survives a concurrent restore, even if the store index has since passed the old one", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   server.index = 10;
   network.send = (request: TransportRequest) => {
@@ -99,9 +99,9 @@ test("an addition outlives a backup that is restored meanwhile, also when others
   expect(await time.run(new Counter(connect(network), "/n").add(1))).toBe(8);
 });
 
-test("an addition that others are quicker than, again and again, gives way to them", async () => {
-  const { time, server, random } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("backs off after losing races repeatedly", async () => {
+  const { time, server, random } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   let overtakenCount = 0;
   network.send = (request: TransportRequest) => {
@@ -114,6 +114,6 @@ test("an addition that others are quicker than, again and again, gives way to th
 
   expect(await time.run(new Counter(client, "/n").add(1))).toBe(25);
 
-  // Its requests take a third of that (virtual) time.
+  // The requests alone take a third of this virtual time.
   expect(time.nowMs).toBeGreaterThan(2_450);
 });

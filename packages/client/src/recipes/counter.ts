@@ -1,24 +1,27 @@
-// A counter that each `add` changes exactly once, also when answers are lost.
+// A counter that applies each `add` exactly once, even if responses are lost.
 //
-// The key holds `<number> <tag>`; each write has a tag of its own and is a compare-and-swap on the
-// modifiedIndex that it is based on. After an unknown outcome the same swap is sent again: it succeeds, and
-// then the first one was not carried out and never can be; or the base has been superseded, and the first
-// change behind the base, which the history has, is either ours or it is not. A swap that was sent once and refused
-// is not ours either, also where a busy server has forgotten that change.
+// The key holds `<number> <tag>`. Each write has a unique tag and is a compare-and-swap on the modifiedIndex
+// that it read (the base). After an unknown outcome, the client resends the same swap. If that succeeds, the
+// first attempt was not applied and never can be. If it fails, the tag of the first event after the base
+// shows whose write won. If the swap was sent only once and that event is no longer in the history, the
+// rejection alone proves that another write won.
 
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
-import type { RequestOptions } from "../requester.ts";
-import { insist } from "../retry.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 
 const LONGEST_PAUSE_MS = 5_000;
 
-/** What the history has is told at once, so silence means that it has nothing. */
+/**
+ * How long to wait for a history lookup. The server returns past events immediately, so silence means there
+ * are none.
+ */
 const SILENCE_MS = 5_000;
 
-/** Adds to and reads one counter. It is never to be removed while it is in use. */
+/** A distributed integer counter. Do not delete its key while it is in use. */
 export class Counter {
   readonly #client: Client;
   readonly #key: string;
@@ -29,7 +32,7 @@ export class Counter {
   }
 
   /**
-   * The number, by a quorum read; 0 if nobody has counted yet.
+   * Returns the current value from a quorum read, or 0 if the counter does not exist.
    *
    * @throws {ClientError} E_NOT_A_COUNTER
    * @throws signal.reason
@@ -40,16 +43,17 @@ export class Counter {
   }
 
   /**
-   * Adds a whole number, once, and returns the sum.
+   * Adds an integer exactly once and returns the new total.
    *
-   * @throws {ClientError} E_HISTORY_CLEARED with `outcomeUnknown` if an answer was lost and a thousand
-   *   other writes came before it could be made up for; E_NOT_A_COUNTER
-   * @throws signal.reason; the number may then have been added
+   * @throws {ClientError} E_HISTORY_CLEARED with `outcomeUnknown` if a response was lost and 1,000 other
+   *   writes happened before the client could check the outcome
+   * @throws {ClientError} E_NOT_A_COUNTER
+   * @throws signal.reason, in which case the amount may have been added
    */
   async add(amount: number, options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
     const { signal } = options;
     for (let losses = 0; ; losses++) {
-      if (losses > 0) await this.#giveWay(losses, signal);
+      if (losses > 0) await this.#backOff(losses, signal);
       const base = await this.#readOrCreate(signal);
       const sum = numberOf(base) + amount;
       if (!Number.isSafeInteger(sum)) throw new ClientError("E_CONFIG", `${sum} is not an exact integer`);
@@ -59,22 +63,22 @@ export class Counter {
   }
 
   /**
-   * Of all who swap at the same time one succeeds. Thousands that an outage has gathered would keep the servers busy with
-   * refusals, and might never get done; two that meet by chance lose a millisecond. The pause grows slowly: who has just won
-   * tries again at once, and somebody who waits for seconds would lose to that one each time.
+   * Backs off after a lost race. Without backoff, thousands of clients reconnecting after an outage could
+   * livelock on failed swaps. A single collision costs a millisecond. The delay grows only quadratically,
+   * because the last winner retries immediately and would starve clients that wait for seconds.
    */
-  #giveWay(losses: number, signal: AbortSignal | undefined): Promise<void> {
+  #backOff(losses: number, signal: AbortSignal | undefined): Promise<void> {
     const { clock, closed, random } = this.#client;
     const delayMs = random() * Math.min(losses ** 2, LONGEST_PAUSE_MS);
     return pause(clock, delayMs, signal === undefined ? closed : [signal, closed]);
   }
 
-  /** Whether this swap, and not another write, came directly behind the base. */
+  /** Attempts the swap and returns whether it was the first write after `base`. */
   async #swap(base: Node, value: string, signal: AbortSignal | undefined): Promise<boolean> {
     let callCount = 0;
     let isSentOnce = false;
     try {
-      await insist(this.#client, signal, () => {
+      await retry(this.#client, signal, () => {
         callCount++;
         return this.#client.keys.compareAndSwap(this.#key, value, {
           prevIndex: base.modifiedIndex,
@@ -90,7 +94,7 @@ export class Counter {
     const changes = this.#client.watch(this.#key, { from: base.modifiedIndex + 1, seen: true, signal });
     const change = changes.next();
     if (isSentOnce) {
-      // Nobody is told of a refresh, nor of what came before a backup that was restored: there may be no change to wait for.
+      // There may be no event to wait for: refreshes produce none, and a restore drops earlier events.
       const { clock, closed } = this.#client;
       await pause(clock, SILENCE_MS, signal === undefined ? closed : [signal, closed], change);
       await changes.return();
@@ -98,7 +102,7 @@ export class Counter {
     const event = (await change).value;
     if (event?.type === "event") return event.node.value === value;
     if (isSentOnce) return false;
-    const message = `whether ${value} was written to ${this.#key} is not in the history any more`;
+    const message = `cannot determine whether ${value} was written to ${this.#key}: history cleared`;
     throw new ClientError("E_HISTORY_CLEARED", message, { outcomeUnknown: true });
   }
 
@@ -107,8 +111,8 @@ export class Counter {
       const node = await this.#read(signal);
       if (node !== null) return node;
       try {
-        // Nothing has been counted yet, so it does not matter who writes the zero, or how often it is tried.
-        await insist(this.#client, signal, () =>
+        // Creating the initial zero is safe to retry, and it does not matter which client wins.
+        await retry(this.#client, signal, () =>
           this.#client.keys.create(this.#key, "0 new", { idempotent: true, signal }),
         );
       } catch (error) {
@@ -121,7 +125,7 @@ export class Counter {
     try {
       const read = (): Promise<{ readonly node: Node }> =>
         this.#client.keys.get(this.#key, { quorum: true, signal });
-      return (await insist(this.#client, signal, read)).node;
+      return (await retry(this.#client, signal, read)).node;
     } catch (error) {
       if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
       throw error;

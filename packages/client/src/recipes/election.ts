@@ -1,26 +1,27 @@
-// Leader election: the holder of a lock is the leader, and the value beside its key says who that is.
+// Leader election on top of lock.ts. The lock holder is the leader, and its key's value identifies it.
 
 import type { Client } from "../client.ts";
-import { leavable } from "../leavable.ts";
-import type { RequestOptions } from "../requester.ts";
+import { cancellable } from "../cancellable-iterator.ts";
+import type { RequestOptions } from "../transport/requester.ts";
 import type { Node } from "../schemas.ts";
-import { lock, madeAt, oldestFirst, readPlaces } from "./lock.ts";
+import { lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
 
-/** Who leads. */
+/** The leader of an election. */
 export interface Leader {
-  /** As given to {@link campaign}. */
+  /** The value that the leader passed to {@link campaign}. */
   readonly value: string;
-  /** Larger than that of every earlier leader. */
+  /** A fencing token, greater than that of every earlier leader. */
   readonly fencingIndex: number;
-  /** The in-order key that it leads by, below the directory: that of its {@link Lock}. */
+  /** The leader's in-order key in the election directory, the same as its {@link Lock} key. */
   readonly key: string;
 }
 
 /**
- * Waits until this candidate leads; `value` says who it is.
+ * Joins an election and resolves when this candidate becomes the leader. `value` identifies the candidate.
  *
- * Releasing the lock resigns; its signal says when leadership is lost. Everything else is as for {@link lock}.
+ * Release the returned lock to resign. Its `signal` aborts if leadership is lost. See {@link lock} for
+ * details.
  */
 export async function campaign(
   client: Client,
@@ -32,23 +33,24 @@ export async function campaign(
 }
 
 /**
- * Who leads now, by a quorum read; null if nobody does.
+ * Returns the current leader from a quorum read, or null if there is none.
  *
- * @throws {EtcdError} if the server refuses; signal.reason
+ * @throws {EtcdError} if the server rejects the read
+ * @throws signal.reason
  */
 export async function leader(
   client: Client,
   directory: string,
   options: RequestOptions = {},
 ): Promise<Leader | null> {
-  const { places } = await readPlaces(client, directory, options);
-  return leaderOf(places);
+  const { entries } = await readEntries(client, directory, options);
+  return leaderOf(entries);
 }
 
 /**
- * Who leads now, and whoever leads next; null while nobody does.
+ * Yields the current leader and each later one, or null while there is no leader.
  *
- * A leader that lasted for less than it takes to look may be left out; the latest one never is.
+ * A very short-lived leader may be skipped, but the latest leader is always yielded.
  *
  * @throws signal.reason
  */
@@ -57,7 +59,7 @@ export function leaders(
   directory: string,
   options: RequestOptions = {},
 ): AsyncGenerator<Leader | null, void, void> {
-  return leavable(options.signal, (signal) => eachLeader(client, directory, { ...options, signal }));
+  return cancellable(options.signal, (signal) => eachLeader(client, directory, { ...options, signal }));
 }
 
 async function* eachLeader(
@@ -68,23 +70,23 @@ async function* eachLeader(
   const { signal, timeoutMs } = options;
   let last: Leader | null | undefined;
   for await (const change of client.follow(directory, { recursive: true, timeoutMs, signal })) {
-    // Who is lowest after an event depends on all others, so they are read.
+    // An event does not show which key is now lowest, so read the directory again.
     const now =
       change.type === "state" ? leaderOf(oldestFirst(change.node)) : await leader(client, directory, options);
-    // A server that was set back to a backup gives keys a second time.
+    // Compare the value too, because a server restored from backup reuses in-order keys.
     if (last !== undefined && last?.key === now?.key && last?.value === now?.value) continue;
     last = now;
     yield now;
   }
 }
 
-function leaderOf(places: readonly Node[]): Leader | null {
-  const [lowest] = places;
+function leaderOf(entries: readonly Node[]): Leader | null {
+  const [lowest] = entries;
   if (lowest === undefined) return null;
   const label = lowest.value ?? "";
   return {
     value: label.slice(label.indexOf("/") + 1),
-    fencingIndex: madeAt(lowest),
+    fencingIndex: creationIndex(lowest),
     key: lowest.key,
   };
 }

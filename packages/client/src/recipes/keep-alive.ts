@@ -1,42 +1,47 @@
-// The heartbeat of the recipes: refreshes the TTL of a key that holds a value of its own, and says so when
-// that is over.
+// The heartbeat for the recipes. It refreshes the TTL of a key that this client owns and signals if the key
+// is lost.
 //
-//   send refresh ─┬─ done ──► life starts anew at the moment of sending; again after a third of the TTL
-//                 ├─ broken ► again soon; when the life is over: lost
-//                 └─ refused (key gone, other value) ► lost
+//   refresh ─┬─ success ──► restart the local lease from the send time; repeat after a third of the TTL
+//            ├─ transient failure ──► retry with backoff; lost when the local lease expires
+//            └─ rejected (key missing or value changed) ──► lost
 //
-// The server counts the TTL from when it receives the request, which is after it was sent; so as long as the
-// clocks of client and servers run equally fast, the life ends here before it ends there.
+// The server counts the TTL from when it receives the request, which is after the send time. If client and
+// server clocks run at the same rate, the local lease therefore expires before the key does.
 
 import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
-import type { RequestOptions } from "../requester.ts";
-import { backoffMs, insist, isMendable } from "../retry.ts";
-import { relay } from "../relay.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
+import { linkSignals } from "../link-signals.ts";
 
-/** A key and what it holds while it is ours. */
+/** A key and the value that marks it as owned by this client. */
 export interface OwnKey {
   readonly key: string;
-  /** Written by nobody else, unless it is meant to be shared. */
+  /** The value, which is unique unless the key is meant to be shared. */
   readonly value: string;
-  /** Seconds. */
+  /** The TTL in seconds. */
   readonly ttl: number;
-  /** Where others may write the same value: since our write. Theirs has given the key another one. */
+  /**
+   * The createdIndex of this client's write. It identifies the owner if other clients may write the same
+   * value.
+   */
   readonly createdIndex?: number;
 }
 
-// Of the TTL. Less than all of it: servers compare their clocks with each other's, and expire every half second.
-const LIFE = 0.8;
+// The local lease as a fraction of the TTL. The margin allows for clock skew between members, which expire
+// keys every 500 ms.
+const LEASE_FRACTION = 0.8;
 const REFRESH_EVERY = 1 / 3;
-// Several endpoints can be asked before the life is over, also when the first ones are silent.
+// The heartbeat timeout as a fraction of the TTL. It leaves time to try several endpoints before the lease
+// expires.
 const REQUEST_TIMEOUT = 1 / 6;
-// Aborting must not take long, and a key that is left behind expires.
-const GIVE_UP_TIMEOUT_MS = 1_000;
+// The timeout for cleanup after an abort. Aborting should be quick, and a leftover key expires anyway.
+const CLEANUP_TIMEOUT_MS = 1_000;
 
-/** Keeps one key alive; at most one request is in flight. */
+/** Keeps one key alive, with at most one request in flight. */
 export class KeepAlive {
   readonly #client: Client;
   readonly #own: OwnKey;
@@ -44,19 +49,20 @@ export class KeepAlive {
   readonly #ended = new AbortController();
   readonly #confirmed = Promise.withResolvers<void>();
   readonly #running: Promise<void>;
-  #cancelLife: () => void;
+  #cancelLease: () => void;
   #isRemoved = false;
 
   private constructor(client: Client, own: OwnKey) {
     this.#client = client;
     this.#own = own;
-    this.#cancelLife = this.#startLife();
+    this.#cancelLease = this.#startLease();
     client.closed.addEventListener("abort", this.#onClosed, { once: true });
     this.#running = this.#run();
   }
 
   /**
-   * Starts, and resolves when the key has been refreshed once: then it is ours for a whole TTL.
+   * Starts the heartbeat and resolves after the first successful refresh, which secures the key for a full
+   * TTL.
    *
    * @throws {ClientError} E_LOST
    * @throws signal.reason
@@ -77,42 +83,43 @@ export class KeepAlive {
     }
   }
 
-  /** Aborted, with a ClientError E_LOST, when the key may be gone. Not aborted by `stop`. */
+  /** A signal that aborts with the ClientError E_LOST once the key may be gone. `stop` does not abort it. */
   get lost(): AbortSignal {
     return this.#lost.signal;
   }
 
-  /** Ends the heartbeat and leaves the key to its TTL. May be called twice. */
+  /** Stops the heartbeat and lets the key expire. Idempotent. */
   async stop(): Promise<void> {
     this.#ended.abort();
     await this.#running;
-    this.#endLife();
+    this.#endLease();
   }
 
   /**
-   * Ends the heartbeat and removes the key; resolves when it is gone, or must have outlived its TTL. After a
-   * failure it may be called again.
+   * Stops the heartbeat and deletes the key. Resolves when the key is deleted or the lease has expired. It is
+   * safe to call again after a failure.
    *
-   * @throws what the server refuses for another reason than that the key is gone
+   * @throws any server error other than one that shows the key is gone
    * @throws signal.reason
    */
   async remove({ signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     if (this.#isRemoved) return;
     const lost = this.#lost.signal;
-    const over = new AbortController();
-    const release = relay(over, lost, signal);
+    const scope = new AbortController();
+    const release = linkSignals(scope, lost, signal);
     this.#ended.abort();
     await this.#running;
     try {
-      await insist(this.#client, over.signal, () =>
-        removeOwn(this.#client, this.#own, { signal: over.signal }),
+      await retry(this.#client, scope.signal, () =>
+        removeOwn(this.#client, this.#own, { signal: scope.signal }),
       );
       this.#isRemoved = true;
-      this.#endLife();
+      this.#endLease();
     } catch (error) {
-      // Lost with its client, and not with its TTL: the key is still there.
+      // If the key was lost because the client closed, it still exists on the server, so report the failure.
       if (isClosed(lost.reason)) this.#client.closed.throwIfAborted();
-      // With the life over there is nothing left to remove. Until then it goes on: another call ends with it.
+      // Once the lease has expired, there is nothing to delete. Until then its timer keeps running, which
+      // bounds any later call.
       if (!lost.aborted) throw error;
     } finally {
       release();
@@ -123,35 +130,36 @@ export class KeepAlive {
     const { clock, random } = this.#client;
     const intervalMs = this.#own.ttl * 1_000 * REFRESH_EVERY;
     for (let failures = 0; !this.#ended.signal.aborted;) {
-      const cancelNextLife = this.#startLife();
+      const cancelNextLease = this.#startLease();
       const failure = await this.#refresh();
       if (failure === null) {
-        this.#cancelLife();
-        this.#cancelLife = cancelNextLife;
+        this.#cancelLease();
+        this.#cancelLease = cancelNextLease;
         this.#confirmed.resolve();
         failures = 0;
       } else {
-        cancelNextLife();
-        if (!isMendable(failure) && !this.#ended.signal.aborted) this.#lose(failure);
+        cancelNextLease();
+        if (!isRetryable(failure) && !this.#ended.signal.aborted) this.#lose(failure);
         failures++;
       }
       const delayMs = failures === 0 ? intervalMs : Math.min(backoffMs(failures, random), intervalMs);
-      // Rejects when this has ended, and then the loop is over.
+      // The pause rejects when the heartbeat stops, and the loop then exits.
       await pause(clock, delayMs, this.#ended.signal).catch(() => undefined);
     }
-    // A refresh that was answered all the same has begun another life.
-    if (this.#lost.signal.aborted) this.#cancelLife();
+    // A refresh that succeeded after the loss has started a new lease timer.
+    if (this.#lost.signal.aborted) this.#cancelLease();
   }
 
-  /** What went wrong, or null. */
+  /** Refreshes the key once. Returns the error, or null on success. */
   async #refresh(): Promise<unknown> {
     const { key, value, ttl } = this.#own;
     const timeoutMs = ttl * 1_000 * REQUEST_TIMEOUT;
     try {
-      // Twice is as good as once, so an unknown outcome is no reason to wait.
+      // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
       const options = { refresh: true, ttl, prevValue: value, idempotent: true, timeoutMs };
       const { node } = await this.#client.keys.set(key, "", { ...options, signal: this.#ended.signal });
-      // No recipe writes an empty value: the next heartbeat would take the key for somebody else's.
+      // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison
+      // would fail.
       if (node.value !== "") return null;
       const message = "the server empties keys that are refreshed: it is older than etcd 2.3.7";
       return new ClientError("E_BAD_RESPONSE", message);
@@ -160,17 +168,20 @@ export class KeepAlive {
     }
   }
 
-  /** Nobody refreshes the key any more, and timers that count its life would keep the process alive. */
+  /**
+   * Marks the key as lost when the client closes. Refreshes have stopped, and the lease timer would keep the
+   * process alive.
+   */
   readonly #onClosed = (): void => this.#lose(this.#client.closed.reason);
 
-  #endLife(): void {
-    this.#cancelLife();
+  #endLease(): void {
+    this.#cancelLease();
     this.#client.closed.removeEventListener("abort", this.#onClosed);
   }
 
-  #startLife(): () => void {
-    const lifeMs = this.#own.ttl * 1_000 * LIFE;
-    return this.#client.clock.after(lifeMs, () => this.#lose(null));
+  #startLease(): () => void {
+    const leaseMs = this.#own.ttl * 1_000 * LEASE_FRACTION;
+    return this.#client.clock.after(leaseMs, () => this.#lose(null));
   }
 
   #lose(cause: unknown): void {
@@ -178,23 +189,23 @@ export class KeepAlive {
     const { key, ttl } = this.#own;
     const reason = cause instanceof Error ? cause.message : `not refreshed within its TTL of ${ttl} s`;
     const error = new ClientError("E_LOST", `${key} is lost: ${reason}`, { cause });
-    this.#endLife();
+    this.#endLease();
     this.#lost.abort(error);
     this.#ended.abort();
     this.#confirmed.reject(error);
   }
 }
 
-/** Removes what is not wanted any more, as far as that is possible in short time; see {@link GIVE_UP_TIMEOUT_MS}. */
-export async function giveUp(remove: (options: RequestOptions) => Promise<unknown>): Promise<void> {
+/** Runs a best-effort cleanup, limited to {@link CLEANUP_TIMEOUT_MS}. */
+export async function tryCleanup(remove: (options: RequestOptions) => Promise<unknown>): Promise<void> {
   try {
-    await remove({ signal: AbortSignal.timeout(GIVE_UP_TIMEOUT_MS) });
+    await remove({ signal: AbortSignal.timeout(CLEANUP_TIMEOUT_MS) });
   } catch {
-    // The reason for giving up matters more, and without a heartbeat the key expires.
+    // The caller is reporting a more important error, and the key expires without a heartbeat.
   }
 }
 
-/** Removes the key if it has our value, and nobody has written the same since; that it is not ours, or gone, is as good. */
+/** Deletes the key if this client still owns it. Succeeds if the key is missing or has another owner. */
 export async function removeOwn(
   client: Client,
   own: Pick<OwnKey, "key" | "value" | "createdIndex">,
@@ -206,7 +217,7 @@ export async function removeOwn(
       await removeRead(client, own, options);
       return;
     } catch (error) {
-      // Who may write the key need not be allowed to read it.
+      // A role may have write permission without read permission.
       if (!isCode(error, EtcdErrorCode.Unauthorized) || !fitsUrl(value)) throw error;
     }
   }
@@ -217,7 +228,10 @@ export async function removeOwn(
   }
 }
 
-/** The same where the value does not tell whose it is, or no URL can hold it: it is compared here, and its index there. */
+/**
+ * Deletes an owned key whose value is shared or too long for a URL. Compares the value locally, then deletes
+ * by index.
+ */
 async function removeRead(
   client: Client,
   { key, value, createdIndex }: Pick<OwnKey, "key" | "value" | "createdIndex">,
@@ -225,7 +239,7 @@ async function removeRead(
 ): Promise<void> {
   for (;;) {
     const { node } = await readState(client, key, options);
-    if (node?.value !== value.toWellFormed()) return; // so it is printed
+    if (node?.value !== value.toWellFormed()) return; // The server returns well-formed strings.
     if (createdIndex !== undefined && node.createdIndex !== createdIndex) return;
     try {
       await client.keys.compareAndDelete(key, {
@@ -235,7 +249,7 @@ async function removeRead(
       });
       return;
     } catch (error) {
-      // A last heartbeat may have come in between.
+      // A final heartbeat may have changed the index, so read again.
       if (!isGone(error)) throw error;
     }
   }
@@ -247,26 +261,26 @@ function isClosed(reason: unknown): boolean {
   );
 }
 
-/** Whether a conditional write says that the key is not there, or holds something else. */
+/** Returns whether a conditional write failed because the key is missing or has another value. */
 function isGone(error: unknown): boolean {
   return isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.CompareFailed);
 }
 
-/** Whether what was held is lost, as opposed to a failure of something else. */
+/** Returns whether `error` reports a lost key. */
 export function isLost(error: unknown): error is ClientError {
   return error instanceof ClientError && error.code === "E_LOST";
 }
 
 /**
- * What has refused the heartbeat of something lost and would refuse the next one as well, as a role that may not write the key.
- * Null if the key is gone, or nobody has answered in time: then it can be had again.
+ * Returns the permanent cause of an E_LOST error, such as a role without write permission. Returns null if
+ * the key is gone or the heartbeat timed out, in which case the key can be acquired again.
  */
-export function refusalIn({ cause }: ClientError): EtcdError | ClientError | null {
+export function permanentCause({ cause }: ClientError): EtcdError | ClientError | null {
   if (cause instanceof EtcdError) return isGone(cause) ? null : cause;
   return cause instanceof ClientError && cause.code !== "E_CLOSED" ? cause : null;
 }
 
-/** @throws {ClientError} E_CONFIG unless a heartbeat can keep such a TTL */
+/** @throws {ClientError} E_CONFIG unless `ttl` is a positive integer */
 export function checkTtl(ttl: number): void {
   if (Number.isInteger(ttl) && ttl >= 1) return;
   throw new ClientError("E_CONFIG", `ttl must be a whole number of seconds, at least 1, got ${ttl}`);

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { abortBehind, CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import type { Simulation } from "../simulation.test.support.ts";
 import { campaign, leader, leaders } from "./election.ts";
 import { lock } from "./lock.ts";
 
 const TTL = 6;
 
-/** A client with a timeout of 9,999 ms, and the delays that it asks its clock for. */
+/** Returns a client with a 9,999 ms timeout, and a record of the delays that it schedules. */
 function recordingClient({ time, server, random }: Simulation): { client: Client; requestedMs: number[] } {
   const requestedMs: number[] = [];
   const clock: Clock = {
@@ -17,7 +17,7 @@ function recordingClient({ time, server, random }: Simulation): { client: Client
       return time.after(delayMs, callback);
     },
   };
-  const transport = new FaultyNetwork(server, time, random, CALM);
+  const transport = new FaultyNetwork(server, time, random, NO_FAULTS);
   return {
     client: new Client({ endpoints: ["http://a"], transport, clock, timeoutMs: 9_999 }),
     requestedMs,
@@ -25,8 +25,8 @@ function recordingClient({ time, server, random }: Simulation): { client: Client
 }
 
 describe("lock", () => {
-  test("waiters get the lock in the order in which they asked", async () => {
-    const { time, connect } = simulate(1, CALM);
+  test("grants the lock in request order", async () => {
+    const { time, connect } = simulate(1, NO_FAULTS);
     const order: number[] = [];
     const use = async (number: number): Promise<void> => {
       await time.delay(number * 100);
@@ -41,8 +41,8 @@ describe("lock", () => {
     expect(order).toEqual([0, 1, 2, 3]);
   });
 
-  test("keys that were copied, and have new indexes in any order, change neither holder nor order", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("keeps the holder and the order after keys are copied with new indexes", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     const first = await time.run(lock(connect(), "/lock", { ttl: TTL }));
     const order: number[] = [];
     const waiting = [1, 2].map(async (number) => {
@@ -54,8 +54,8 @@ describe("lock", () => {
     });
     await time.run(time.delay(1_000));
 
-    const places = [...server.files].toReversed();
-    for (const [key, { value }] of places) server.put(key, value);
+    const entries = [...server.files].toReversed();
+    for (const [key, { value }] of entries) server.put(key, value);
     await time.run(time.delay(1_000));
 
     expect(order).toEqual([]);
@@ -64,8 +64,8 @@ describe("lock", () => {
     expect(order).toEqual([1, 2]);
   });
 
-  test("who asks in a cluster that has begun anew is behind a holder who was copied there", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("queues a new waiter after a holder imported from a cluster with higher indexes", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     server.index = 5_000;
     const first = await time.run(lock(connect(), "/lock", { ttl: TTL }));
 
@@ -80,8 +80,8 @@ describe("lock", () => {
     await time.run(second);
   });
 
-  test("a held lock outlives its TTL many times over by its heartbeat, and is gone when released", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("holds the lock beyond its TTL and deletes the key on release", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     const held = await time.run(lock(connect(), "/lock", { ttl: TTL, label: "me" }));
 
     await time.run(time.delay(60_000));
@@ -95,14 +95,14 @@ describe("lock", () => {
     expect(held.signal.aborted).toBe(false);
   });
 
-  test("a holder that is cut off knows that it has lost the lock before the next one gets it", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
-    const network = new FaultyNetwork(server, time, random, CALM);
+  test("signals the loss to a partitioned holder before granting the lock to the next waiter", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const first = await time.run(lock(connect(network), "/lock", { ttl: TTL }));
     let lostAtMs = Number.NaN;
     first.signal.addEventListener("abort", () => (lostAtMs = time.nowMs), { once: true });
 
-    network.faults = { ...CALM, refused: 1 };
+    network.faults = { ...NO_FAULTS, refused: 1 };
     const cutOffAtMs = time.nowMs;
     const second = await time.run(lock(connect(), "/lock", { ttl: TTL }));
 
@@ -114,10 +114,10 @@ describe("lock", () => {
     expect(second.signal.aborted).toBe(false);
   });
 
-  test("a waiter is not left behind when the holder goes between its look and its watch", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
+  test("notices a release between the waiter's read and its watch", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
     const first = await time.run(lock(connect(), "/lock", { ttl: TTL }));
-    const network = new FaultyNetwork(server, time, random, CALM);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const send = network.send.bind(network);
     network.send = (request) => {
       if (request.path.includes("wait=true")) server.remove(first.key);
@@ -129,10 +129,10 @@ describe("lock", () => {
     expect(second.fencingIndex).toBeGreaterThan(first.fencingIndex);
   });
 
-  test("a waiter whose watch is silent, as behind a balancer whose machine is gone, gets its turn all the same", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
+  test("acquires the lock even if the watch connection is dead", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
     const first = await time.run(lock(connect(), "/lock", { ttl: TTL }));
-    const network = new FaultyNetwork(server, time, random, CALM);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const send = network.send.bind(network);
     network.send = (request) => {
       const isWatch = request.path.includes("wait=true");
@@ -145,12 +145,12 @@ describe("lock", () => {
     expect(second.fencingIndex).toBeGreaterThan(first.fencingIndex);
   });
 
-  test("a place that was made twice, its first answer lost, leaves nothing behind", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
-    const network = new FaultyNetwork(server, time, random, CALM);
+  test("deletes the duplicate key if the create request is applied twice", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const send = network.send.bind(network);
     network.send = (request) => {
-      if (request.method === "POST") server.answer(request);
+      if (request.method === "POST") server.reply(request);
       return send(request);
     };
 
@@ -159,8 +159,8 @@ describe("lock", () => {
     expect([...server.files.keys()]).toEqual([held.key]);
   });
 
-  test("a label that was cut off inside a character hinders nobody", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("accepts a label that ends in a lone surrogate", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
 
     const held = await time.run(campaign(connect(), "/lock", "\u{1f980}".slice(0, 1), { ttl: TTL }), 10_000);
 
@@ -168,14 +168,14 @@ describe("lock", () => {
     await time.run(held.release());
   });
 
-  test("a short outage is bridged, and then heartbeats are as rare as before", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
-    const network = new FaultyNetwork(server, time, random, CALM);
+  test("survives a short outage and returns to the normal heartbeat interval", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const held = await time.run(lock(connect(network), "/lock", { ttl: TTL }));
 
-    network.faults = { ...CALM, refused: 1 };
+    network.faults = { ...NO_FAULTS, refused: 1 };
     await time.run(time.delay((TTL * 1_000) / 3 + 500));
-    network.faults = CALM;
+    network.faults = NO_FAULTS;
     await time.run(time.delay(TTL * 1_000));
     const before = server.index;
     await time.run(time.delay(10 * TTL * 1_000));
@@ -185,8 +185,8 @@ describe("lock", () => {
     expect(server.index - before).toBeGreaterThanOrEqual(29);
   });
 
-  test("a lock that was released is disposed of without a word when its client is closed already", async () => {
-    const { time, connect } = simulate(1, CALM);
+  test("disposes of a released lock without error after the client is closed", async () => {
+    const { time, connect } = simulate(1, NO_FAULTS);
     const client = connect();
     const held = await time.run(lock(client, "/lock", { ttl: TTL }));
     await time.run(held.release());
@@ -195,8 +195,8 @@ describe("lock", () => {
     await expect(time.run(held[Symbol.asyncDispose]())).resolves.toBeUndefined();
   });
 
-  test("a lock whose key somebody removes is lost at the next heartbeat", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("detects a deleted key at the next heartbeat", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     const held = await time.run(lock(connect(), "/lock", { ttl: TTL }));
 
     server.remove(held.key);
@@ -205,29 +205,29 @@ describe("lock", () => {
     expect(held.signal.reason).toMatchObject({ code: "E_LOST", cause: { errorCode: 100 } });
   });
 
-  test("who waits takes nobody else's place for its own, as when a backup was restored and the indexes come again", async () => {
-    const { time, server, connect } = simulate(1, CALM);
-    const ttl = 600; // no heartbeat finds out in the time of this test
+  test("does not mistake another waiter's key for its own after a restore reuses indexes", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
+    const ttl = 600; // Long enough that no heartbeat runs during the test.
     await time.run(lock(connect(), "/lock", { ttl }));
     const controller = new AbortController();
     const waiting = lock(connect(), "/lock", { ttl, signal: controller.signal });
-    waiting.catch(() => undefined); // It is awaited below.
+    waiting.catch(() => undefined); // Awaited below.
     await time.run(time.delay(1_000));
-    const place = [...server.files.keys()].at(-1) ?? "";
+    const entry = [...server.files.keys()].at(-1) ?? "";
 
     server.files.clear();
-    server.index = Number(place.slice("/lock/".length)) - 1;
+    server.index = Number(entry.slice("/lock/".length)) - 1;
     const next = await time.run(lock(connect(), "/lock", { ttl }));
     const first = await time.run(Promise.race([waiting, time.delay(100_000)]));
     controller.abort("enough");
 
-    expect(next.key).toBe(place);
+    expect(next.key).toBe(entry);
     expect(first).toBeUndefined();
     await expect(time.run(waiting)).rejects.toBe("enough");
   });
 
-  test("aborting while waiting rejects with the reason and gives the place up", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("rejects with the abort reason and deletes the waiter's key", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     const held = await time.run(lock(connect(), "/lock", { ttl: TTL }));
     const controller = new AbortController();
     time.after(20_000, () => controller.abort("enough"));
@@ -239,24 +239,21 @@ describe("lock", () => {
     expect([...server.files.keys()]).toEqual([held.key]);
   });
 
-  test.each(["POST", "GET", "PUT"])(
-    "aborting during the first %s leaves no place for others to wait behind",
-    async (method) => {
-      const { time, server, random, connect } = simulate(1, CALM);
-      const network = new FaultyNetwork(server, time, random, CALM);
-      const controller = new AbortController();
-      abortBehind(network, method, controller);
+  test.each(["POST", "GET", "PUT"])("leaves no key behind if aborted during the first %s", async (method) => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+    const controller = new AbortController();
+    abortAfter(network, method, controller);
 
-      const asking = lock(connect(network), "/lock", { ttl: 3_600, signal: controller.signal });
+    const asking = lock(connect(network), "/lock", { ttl: 3_600, signal: controller.signal });
 
-      await expect(time.run(asking)).rejects.toBe("enough");
-      expect(server.index).toBeGreaterThan(1);
-      expect(server.files.size).toBe(0);
-    },
-  );
+    await expect(time.run(asking)).rejects.toBe("enough");
+    expect(server.index).toBeGreaterThan(1);
+    expect(server.files.size).toBe(0);
+  });
 
-  test("a closed client ends waiting", async () => {
-    const { time, connect } = simulate(1, CALM);
+  test("stops waiting when the client closes", async () => {
+    const { time, connect } = simulate(1, NO_FAULTS);
     await time.run(lock(connect(), "/lock", { ttl: TTL }));
     const client = connect();
     time.after(20_000, () => void client.close());
@@ -264,8 +261,8 @@ describe("lock", () => {
     await expect(time.run(lock(client, "/lock", { ttl: TTL }))).rejects.toMatchObject({ code: "E_CLOSED" });
   });
 
-  test("all requests but heartbeats have the lock's timeout, the waiting watch included", async () => {
-    const simulation = simulate(1, CALM);
+  test("applies timeoutMs to every request except heartbeats", async () => {
+    const simulation = simulate(1, NO_FAULTS);
     const { time, connect } = simulation;
     const first = await time.run(lock(connect(), "/lock", { ttl: TTL }));
     const { client, requestedMs } = recordingClient(simulation);
@@ -273,17 +270,17 @@ describe("lock", () => {
 
     await time.run(lock(client, "/lock", { ttl: TTL, timeoutMs: 7_777 }));
 
-    // Making a place, finding it, looking whose turn it is, waiting, looking again.
+    // Create the key, find it, check its position, watch, and check again.
     expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(5);
     expect(requestedMs).not.toContain(9_999);
   });
 
-  test("a release that nobody answers ends with its signal; another one ends with the TTL", async () => {
-    const { time, server, random, connect } = simulate(1, CALM);
-    const network = new FaultyNetwork(server, time, random, CALM);
+  test("aborts an unanswered release by signal, and resolves a second release when the TTL expires", async () => {
+    const { time, server, random, connect } = simulate(1, NO_FAULTS);
+    const network = new FaultyNetwork(server, time, random, NO_FAULTS);
     const held = await time.run(lock(connect(network), "/lock", { ttl: TTL }));
     const controller = new AbortController();
-    network.faults = { ...CALM, refused: 1 };
+    network.faults = { ...NO_FAULTS, refused: 1 };
     time.after(1_000, () => controller.abort("enough"));
 
     const releasing = held.release({ signal: controller.signal });
@@ -294,16 +291,16 @@ describe("lock", () => {
     expect(held.signal.reason).toMatchObject({ code: "E_LOST" });
   });
 
-  test.each([0, -1, 1.5, Number.NaN])("a TTL of %j is refused", async (ttl) => {
-    await expect(lock(simulate(1, CALM).connect(), "/lock", { ttl })).rejects.toMatchObject({
+  test.each([0, -1, 1.5, Number.NaN])("rejects a TTL of %j", async (ttl) => {
+    await expect(lock(simulate(1, NO_FAULTS).connect(), "/lock", { ttl })).rejects.toMatchObject({
       code: "E_CONFIG",
     });
   });
 });
 
 describe("election", () => {
-  test("who asks for the leader, and for each next one, does it with the timeout given", async () => {
-    const simulation = simulate(1, CALM);
+  test("applies timeoutMs to leader() and leaders()", async () => {
+    const simulation = simulate(1, NO_FAULTS);
     const { time, server } = simulation;
     const { client, requestedMs } = recordingClient(simulation);
     const next = leaders(client, "/election", { timeoutMs: 7_777 });
@@ -317,8 +314,8 @@ describe("election", () => {
     expect(requestedMs).toEqual([7_777, 7_777, 7_777, 7_777]);
   });
 
-  test("a leader by the key of the one before is another one, as behind a restored backup", async () => {
-    const { time, server, connect } = simulate(1, CALM);
+  test("reports a new leader that reuses the previous key, as after a restore", async () => {
+    const { time, server, connect } = simulate(1, NO_FAULTS);
     server.put("/election/1", "id/a");
     const next = leaders(connect(), "/election");
     await time.run(next.next());
@@ -328,8 +325,8 @@ describe("election", () => {
     expect((await time.run(next.next())).value).toMatchObject({ value: "b", key: "/election/1" });
   });
 
-  test("who campaigns first leads, and the next one follows when it resigns", async () => {
-    const { time, connect } = simulate(1, CALM);
+  test("elects the first candidate, then the next one when the first resigns", async () => {
+    const { time, connect } = simulate(1, NO_FAULTS);
     const client = connect();
     const seen: (string | null)[] = [];
     const watch = async (): Promise<void> => {

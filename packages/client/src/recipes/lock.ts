@@ -1,127 +1,135 @@
-// A fair lock: who wants it makes an in-order key with a TTL in a directory; the lowest key has the lock.
+// A fair distributed lock. Each waiter creates an in-order key with a TTL, and the lowest key holds the lock.
 //
-//   POST directory ──► my key ──► lowest? ─ yes ─► held, until released or not refreshed in time
-//                                    │ no
-//                                    └─► watch the key just below mine, look again when it changes
+//   POST directory ──► own key ──► lowest? ─ yes ─► held until released or not refreshed in time
+//                                     │ no
+//                                     └─► watch the preceding key, and check again when it changes
 //
-// Why there is one holder: createdIndex orders all keys of the directory for ever, and no key is ever created
-// below an existing one. So the lowest key stays the lowest until it is removed, and whoever sees itself as
-// the lowest by a quorum read holds the lock until its own key is removed. The same order makes createdIndex a
-// fencing token: each holder's is larger than those of all holders before it.
+// Mutual exclusion holds because the creation index totally orders the keys, and a new key never sorts before
+// an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
+// that key is deleted. The same order makes the creation index a fencing token, which increases with each
+// holder.
 
 import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 import { readState } from "../follow.ts";
-import type { RequestOptions } from "../requester.ts";
-import { backoffMs, insist, isMendable } from "../retry.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, giveUp, isLost, refusalIn, removeOwn } from "./keep-alive.ts";
+import { KeepAlive, checkTtl, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
 import type { OwnKey } from "./keep-alive.ts";
 import { nextChange } from "./next-change.ts";
-import { relay } from "../relay.ts";
+import { linkSignals } from "../link-signals.ts";
 
-/** Options of {@link lock}. */
+/** Options for {@link lock}. */
 export interface LockOptions {
-  /** Seconds after which the lock is free again when its holder has died; at least 1. */
+  /**
+   * The number of seconds after which the lock is released if its holder crashes. An integer of at least 1.
+   */
   readonly ttl: number;
-  /** Stored with the key, behind a unique identifier and a slash, for people who look. */
+  /** A label for operators, stored in the key's value as `<uuid>/<label>`. */
   readonly label?: string | undefined;
   /**
-   * Per endpoint and request, for a watch until it is accepted; default that of the client. 0: no limit. A
-   * heartbeat has a limit of its own, a sixth of the TTL.
+   * The timeout for each attempt of a request. For a watch, it covers only the wait for the response headers.
+   * 0 disables it. Default: the client's timeout. Heartbeats always time out after a sixth of the TTL.
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Ends waiting; `lock` then rejects with `signal.reason` and gives its place up. A place whose request was still on its way may
-   * stay until its TTL is over.
+   * Cancels waiting. `lock` then deletes its key and rejects with `signal.reason`. If the create request was
+   * still in flight, the key may remain until its TTL expires.
    */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * A lock that is held, by its heartbeat, while this process lives. Release it, or let `await using` do it.
+ * A held lock. A heartbeat keeps it held until you release it, directly or with `await using`.
  *
- * Code that keeps the event loop busy for half of the TTL or longer, such as `execSync`, may lose it without a word.
+ * Blocking the event loop for half the TTL or longer, for example with `execSync`, can lose the lock
+ * unnoticed.
  */
 export class Lock implements AsyncDisposable {
-  /** The key that stands for this holder. */
+  /** The holder's in-order key. */
   readonly key: string;
   /**
-   * Larger than that of every earlier holder. Hand it to what the lock protects and let that refuse smaller
-   * ones: only this is safe against a holder that was stopped for longer than its TTL.
+   * A fencing token, greater than that of every earlier holder. Pass it to the protected resource, which
+   * should reject lower tokens. This is the only protection against a holder that was paused for longer than
+   * its TTL.
    */
   readonly fencingIndex: number;
   readonly #keepAlive: KeepAlive;
 
-  /** Comes from {@link lock}. */
-  constructor(place: Place, keepAlive: KeepAlive) {
-    this.key = place.key;
-    this.fencingIndex = madeAt(place);
+  /** Use {@link lock} to acquire a lock. */
+  constructor(entry: InOrderKey, keepAlive: KeepAlive) {
+    this.key = entry.key;
+    this.fencingIndex = creationIndex(entry);
     this.#keepAlive = keepAlive;
   }
 
-  /** Aborted, with a ClientError E_LOST, when somebody else may have the lock. Not by `close`: stop the work before that. */
+  /**
+   * A signal that aborts with the ClientError E_LOST once another client may hold the lock. Releasing the
+   * lock does not abort it, so stop your work first.
+   */
   get signal(): AbortSignal {
     return this.#keepAlive.lost;
   }
 
   /**
-   * Resolves when the lock is free for the next one. May be called twice.
+   * Releases the lock and resolves when the next waiter can acquire it. Idempotent.
    *
-   * @throws signal.reason; there is no heartbeat any more then, so the lock is free when its TTL is over
-   * @throws what the server refuses
+   * @throws signal.reason. The heartbeat has stopped by then, so the lock is released when its TTL expires.
+   * @throws {EtcdError} if the server rejects the deletion
    */
   async release(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     await this.#keepAlive.remove(options);
   }
 
-  /** The same as `release`, by the name that everything else here has. */
+  /** An alias for `release`, for consistency with the other recipes. */
   close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     return this.release(options);
   }
 
-  /** The same as `release`, for `await using`. */
+  /** Calls `release`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
 }
 
-/** A key in the directory of a lock. */
-export type Place = Pick<Node, "key" | "createdIndex">;
+/** A key in a lock or queue directory. */
+export type InOrderKey = Pick<Node, "key" | "createdIndex">;
 
 /**
- * Waits for the lock that `directory` stands for, in the order in which clients asked.
+ * Acquires the lock at `directory`. Waiters are served in FIFO order.
  *
- * A client that is cut off while it waits, for longer than the TTL, queues up again at the end.
+ * A waiter that is disconnected for longer than the TTL rejoins at the end of the queue.
  *
- * @throws {EtcdError} if the server refuses; {ClientError} E_CONFIG, E_CLOSED
+ * @throws {EtcdError} if the server rejects a request
+ * @throws {ClientError} E_CONFIG, E_CLOSED
  * @throws signal.reason
  */
 export async function lock(client: Client, directory: string, options: LockOptions): Promise<Lock> {
   const { ttl, label = "", signal, timeoutMs } = options;
   checkTtl(ttl);
-  // As servers give it back: half a character, as of a name that was cut off, would never be found again.
+  // Servers return well-formed strings, so a label with a lone surrogate would never match the stored value.
   const value = `${globalThis.crypto.randomUUID()}/${label.toWellFormed()}`;
   for (;;) {
     signal?.throwIfAborted();
     let keepAlive: KeepAlive | null = null;
     let release: (() => void) | null = null;
     try {
-      const place = await takePlace(client, directory, { value, ttl, signal, timeoutMs });
-      keepAlive = await KeepAlive.start(client, { key: place.key, value, ttl }, signal);
-      const over = new AbortController();
-      release = relay(over, keepAlive.lost, signal);
-      await waitForTurn(client, directory, { key: place.key, value }, { signal: over.signal, timeoutMs });
-      return new Lock(place, keepAlive);
+      const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
+      keepAlive = await KeepAlive.start(client, { key: entry.key, value, ttl }, signal);
+      const scope = new AbortController();
+      release = linkSignals(scope, keepAlive.lost, signal);
+      await waitUntilFirst(client, directory, { key: entry.key, value }, { signal: scope.signal, timeoutMs });
+      return new Lock(entry, keepAlive);
     } catch (error) {
       const isAborted = signal?.aborted === true;
       const isOver = isLost(error) && !isAborted;
-      const refusal = isOver ? refusalIn(error) : null;
-      if (isOver && refusal === null) continue;
+      const rejection = isOver ? permanentCause(error) : null;
+      if (isOver && rejection === null) continue;
       await keepAlive?.stop();
-      await giveUp((limit) => removePlaces(client, directory, value, limit));
-      if (refusal !== null) throw refusal;
+      await tryCleanup((limit) => removeEntries(client, directory, value, limit));
+      if (rejection !== null) throw rejection;
       throw error;
     } finally {
       release?.();
@@ -129,102 +137,110 @@ export async function lock(client: Client, directory: string, options: LockOptio
   }
 }
 
-/** The files of the directory, the oldest first. */
-export async function readPlaces(
+/** Reads the keys of the holder and the waiters, oldest first. */
+export async function readEntries(
   client: Client,
   directory: string,
   options: RequestOptions,
-): Promise<{ readonly places: readonly Node[]; readonly etcdIndex: number }> {
-  const { node, etcdIndex } = await insist(client, options.signal, () =>
+): Promise<{ readonly entries: readonly Node[]; readonly etcdIndex: number }> {
+  const { node, etcdIndex } = await retry(client, options.signal, () =>
     readState(client, directory, options),
   );
-  return { places: oldestFirst(node), etcdIndex };
+  return { entries: oldestFirst(node), etcdIndex };
 }
 
-/** The files in a directory, in the order of their making. */
+/** Returns the files in a directory in creation order. */
 export function oldestFirst(directory: Node | null): readonly Node[] {
   const files = (directory?.nodes ?? []).filter((child) => !child.dir);
   return files.toSorted(byAge);
 }
 
 /**
- * Compares the age of in-order keys. An import can bring some from a cluster with greater indexes. Nothing is called by an index
- * above that of its making, so these are known, and older than what was made here since.
+ * Compares in-order keys, oldest first. Keys imported from another cluster sort before those created here,
+ * even if that cluster had higher indexes. An imported key is recognized by a name greater than its
+ * createdIndex.
  */
-export function byAge(a: Place, b: Place): number {
-  const [isOfOthersA, isOfOthersB] = [a, b].map((place) => madeAt(place) > place.createdIndex);
-  if (isOfOthersA !== isOfOthersB) return isOfOthersA === true ? -1 : 1;
-  return madeAt(a) - madeAt(b);
+export function byAge(a: InOrderKey, b: InOrderKey): number {
+  const [isImportedA, isImportedB] = [a, b].map((entry) => creationIndex(entry) > entry.createdIndex);
+  if (isImportedA !== isImportedB) return isImportedA === true ? -1 : 1;
+  return creationIndex(a) - creationIndex(b);
 }
 
 /**
- * The index at which a key was made: an in-order key is called by it. Its `createdIndex` is another one, in any order, when the
- * keys were copied since, as to a gateway and back.
+ * Returns the original creation index of an in-order key, which is its name. `createdIndex` is unreliable
+ * because copying keys, for example to a gateway and back, assigns new indexes in any order.
  */
-export function madeAt({ key, createdIndex }: Place): number {
+export function creationIndex({ key, createdIndex }: InOrderKey): number {
   const name = key.slice(key.lastIndexOf("/") + 1);
   return /^\d+$/.test(name) ? Number(name) : createdIndex;
 }
 
 /**
- * Makes a key with this value, which nobody else writes, and returns it.
+ * Creates an in-order key with the unique `value` and returns it.
  *
- * Creating is not idempotent. After an unknown outcome the directory is read, and the value tells whether a key
- * was made; only if there is none another one is. One that is made late has the same value and no heartbeat.
+ * Creation is not idempotent. After an unknown outcome, this reads the directory and retries only if no key
+ * has the value. A duplicate that is applied late has no heartbeat, so it expires.
  */
-async function takePlace(
+async function createEntry(
   client: Client,
   directory: string,
   { value, ttl, ...options }: RequestOptions & { readonly value: string; readonly ttl: number },
-): Promise<Place> {
+): Promise<InOrderKey> {
   const { signal } = options;
   for (let failures = 1; ; failures++) {
     try {
       await client.keys.createInOrder(directory, value, { ttl, ...options });
     } catch (error) {
-      if (!isMendable(error)) throw error;
+      if (!isRetryable(error)) throw error;
       const ended = signal === undefined ? client.closed : [signal, client.closed];
       await pause(client.clock, backoffMs(failures, client.random), ended);
     }
-    const { places } = await readPlaces(client, directory, options);
-    const [own, ...others] = places.filter((place) => place.value === value);
+    const { entries } = await readEntries(client, directory, options);
+    const [own, ...others] = entries.filter((entry) => entry.value === value);
     for (const { key } of others) {
       await removeOwn(client, { key, value }, options).catch((error: unknown) => {
-        if (!isMendable(error)) throw error;
+        if (!isRetryable(error)) throw error;
       });
     }
     if (own !== undefined) return own;
   }
 }
 
-/** @throws {ClientError} E_LOST if the place is gone */
-async function waitForTurn(
+/**
+ * Waits until `own` is the lowest key.
+ *
+ * @throws {ClientError} E_LOST if the key is gone
+ */
+async function waitUntilFirst(
   client: Client,
   directory: string,
   own: Pick<OwnKey, "key" | "value">,
   options: RequestOptions,
 ): Promise<void> {
   for (;;) {
-    const { places, etcdIndex } = await readPlaces(client, directory, options);
-    // A cluster that was set back to a backup gives keys a second time.
-    const position = places.findIndex(({ key, value }) => key === own.key && value === own.value);
+    const { entries, etcdIndex } = await readEntries(client, directory, options);
+    // Compare the value too, because a cluster restored from backup reuses in-order keys.
+    const position = entries.findIndex(({ key, value }) => key === own.key && value === own.value);
     if (position === 0) return;
-    const before = places[position - 1];
-    if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: it is not there`);
-    // Whatever happens to it, a gap included, is a reason to look again.
+    const before = entries[position - 1];
+    if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: the key no longer exists`);
+    // Check again after any event on the preceding key, or after a gap.
     await nextChange(client, before.key, { from: etcdIndex + 1, ...options });
   }
 }
 
-/** Also of a place whose making was cut off: others would wait behind it until its TTL is over. */
-async function removePlaces(
+/**
+ * Deletes every key with this value, including one from an aborted request, which would block waiters until
+ * it expires.
+ */
+async function removeEntries(
   client: Client,
   directory: string,
   value: string,
   options: RequestOptions,
 ): Promise<void> {
-  const { places } = await readPlaces(client, directory, options);
-  for (const place of places) {
-    if (place.value === value) await removeOwn(client, { key: place.key, value }, options);
+  const { entries } = await readEntries(client, directory, options);
+  for (const entry of entries) {
+    if (entry.value === value) await removeOwn(client, { key: entry.key, value }, options);
   }
 }

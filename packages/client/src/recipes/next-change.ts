@@ -1,21 +1,23 @@
-// How recipes wait for a change. Behind a balancer the connection of a watch may lead to a machine that is gone, and it takes
-// minutes until anybody notices. Heartbeats go on meanwhile by other connections, so that nobody else gets the turn either.
+// Waits for a change, with a periodic recheck as a fallback. Behind a load balancer, a watch connection to a
+// dead host can go undetected for minutes. Heartbeats continue on other connections, so the stuck waiter
+// would also block those queued after it.
 
 import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import type { WatchOptions } from "../watch.ts";
 
-const LOOK_AGAIN_MS = 30_000;
+const POLL_INTERVAL_MS = 30_000;
 
 /**
- * Resolves when there is a reason to look again: a change, a gap, or half a minute without a word.
+ * Resolves after an event, a gap or 30 seconds, whichever comes first.
  *
- * @throws {EtcdError} if the server refuses the watch; signal.reason
+ * @throws {EtcdError} if the server rejects the watch
+ * @throws signal.reason
  */
 export async function nextChange(client: Client, key: string, options: WatchOptions): Promise<void> {
   const changes = client.watch(key, { seen: true, ...options });
   const change = changes.next();
-  await pause(client.clock, LOOK_AGAIN_MS, options.signal ?? [], change);
+  await pause(client.clock, POLL_INTERVAL_MS, options.signal ?? [], change);
   await changes.return();
-  await change; // it may have been refused
+  await change; // Rethrows the error if the watch was rejected.
 }

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { ClientError } from "../errors.ts";
-import { abortBehind, CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import { Queue } from "./queue.ts";
 
 const TTL = 6;
 
-test("items are handed out in order, one consumer each, and are gone when done", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("delivers items in order, each to one consumer, and deletes them when done", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const queue = new Queue(connect(), "/q", { ttl: TTL });
   const other = new Queue(connect(), "/q", { ttl: TTL });
   const index = await time.run(queue.put("one"));
@@ -22,8 +22,8 @@ test("items are handed out in order, one consumer each, and are gone when done",
   expect(server.files.size).toBe(0);
 });
 
-test("items that were copied, and have new indexes in any order, keep theirs", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("keeps the order after items are copied with new indexes", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const queue = new Queue(connect(), "/q", { ttl: TTL });
   for (const value of ["one", "two", "three"]) await time.run(queue.put(value));
 
@@ -32,8 +32,8 @@ test("items that were copied, and have new indexes in any order, keep theirs", a
   expect((await time.run(queue.take())).value).toBe("one");
 });
 
-test("items that came from a cluster with greater indexes are older than what is put since", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("delivers items imported from a cluster with higher indexes first", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const queue = new Queue(connect(), "/q", { ttl: TTL });
   server.index = 1_000;
   for (const value of ["one", "two"]) await time.run(queue.put(value));
@@ -52,16 +52,16 @@ test("items that came from a cluster with greater indexes are older than what is
   expect(order).toEqual(["one", "two", "three"]);
 });
 
-test("a consumer waits for an item that is put later", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("waits for an item if the queue is empty", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const taking = new Queue(connect(), "/q", { ttl: TTL }).take();
   time.after(30_000, () => void new Queue(connect(), "/q", { ttl: TTL }).put("late"));
 
   expect((await time.run(taking)).value).toBe("late");
 });
 
-test("an item that is disposed of undone goes to the consumer that waits", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("redelivers an item that is closed without done()", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const queue = new Queue(connect(), "/q", { ttl: TTL });
   await time.run(queue.put("one"));
   const first = await time.run(queue.take());
@@ -74,8 +74,8 @@ test("an item that is disposed of undone goes to the consumer that waits", async
   expect([second.value, second.index]).toEqual(["one", first.index]);
 });
 
-test("the item of a consumer that dies is handed out again after the TTL, and the dead one knows", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("redelivers an item after its consumer's claim expires, and signals the loss", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const client = connect();
   await time.run(new Queue(client, "/q", { ttl: TTL }).put("one"));
   const first = await time.run(new Queue(client, "/q", { ttl: TTL }).take());
@@ -87,26 +87,26 @@ test("the item of a consumer that dies is handed out again after the TTL, and th
   expect(first.signal.reason).toMatchObject({ code: "E_LOST" });
 });
 
-test("who is done late takes away no item that a restored cluster has put into the same place", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("does not let a late done() delete a different item that reuses the key after a restore", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const queue = new Queue(connect(), "/q", { ttl: TTL });
   await time.run(queue.put("one"));
   const item = await time.run(queue.take());
-  const [place = "", claim = ""] = server.files.keys();
+  const [entry = "", claim = ""] = server.files.keys();
 
   server.remove(claim, "expire");
-  server.put(place, "another");
+  server.put(entry, "another");
   await time.run(time.delay(TTL * 1_000));
   await time.run(item.done());
 
   expect(item.signal.aborted).toBe(true);
-  expect(server.files.get(place)?.value).toBe("another");
+  expect(server.files.get(entry)?.value).toBe("another");
 });
 
-test("an item that is finished while it is being claimed is not handed out", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
+test("skips an item that is completed while it is being claimed", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
   const index = await time.run(new Queue(connect(), "/q", { ttl: TTL }).put("finished"));
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = (request) => {
     if (request.path.includes("/claims/")) server.remove(`/q/items/${String(index).padStart(20, "0")}`);
@@ -121,17 +121,17 @@ test("an item that is finished while it is being claimed is not handed out", asy
   expect([...server.files.keys()].filter((key) => key.startsWith("/q/claims/"))).toHaveLength(1);
 });
 
-test("an item whose claim was lost before it could be handed out is claimed again", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
+test("claims an item again if the claim is lost before delivery", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
   await time.run(new Queue(connect(), "/q", { ttl: TTL }).put("one"));
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   let isFirst = true;
   network.send = (request) => {
     if (isFirst && request.method === "GET" && request.path.includes("/items/")) {
       isFirst = false;
-      network.faults = { ...CALM, refused: 1 };
-      time.after(20_000, () => (network.faults = CALM));
+      network.faults = { ...NO_FAULTS, refused: 1 };
+      time.after(20_000, () => (network.faults = NO_FAULTS));
     }
     return send(request);
   };
@@ -143,9 +143,9 @@ test("an item whose claim was lost before it could be handed out is claimed agai
   expect(time.nowMs).toBeGreaterThan(20_000);
 });
 
-test("an item that is put between the look and the watch is not missed", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("does not miss an item added between the read and the watch", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = (request) => {
     if (request.path.includes("wait=true")) server.put("/q/items/00000000000000000001", "early");
@@ -157,9 +157,9 @@ test("an item that is put between the look and the watch is not missed", async (
   expect(item.value).toBe("early");
 });
 
-test("a consumer whose watch is silent, as behind a balancer whose machine is gone, finds a new item all the same", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("finds a new item even if the watch connection is dead", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = (request) => {
     const isWatch = request.path.includes("wait=true");
@@ -172,15 +172,15 @@ test("a consumer whose watch is silent, as behind a balancer whose machine is go
   expect(item.value).toBe("late");
 });
 
-test("done ends with its signal when the item is removed and the claim cannot be", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("aborts done() by signal if the item is deleted but the claim cannot be", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   await time.run(new Queue(connect(), "/q", { ttl: TTL }).put("one"));
   const item = await time.run(new Queue(connect(network), "/q", { ttl: TTL }).take());
   const controller = new AbortController();
   const send = network.send.bind(network);
   network.send = (request) => {
-    if (request.path.includes("/claims/")) network.faults = { ...CALM, refused: 1 };
+    if (request.path.includes("/claims/")) network.faults = { ...NO_FAULTS, refused: 1 };
     return send(request);
   };
   time.after(1_000, () => controller.abort("enough"));
@@ -190,16 +190,16 @@ test("done ends with its signal when the item is removed and the claim cannot be
   expect([...server.files.keys()].filter((key) => key.startsWith("/q/items/"))).toEqual([]);
 });
 
-test("put sends once and says that the outcome is unknown", async () => {
-  const { time, connect } = simulate(1, { ...CALM, broken: 1 });
+test("does not retry put, and reports an unknown outcome", async () => {
+  const { time, connect } = simulate(1, { ...NO_FAULTS, broken: 1 });
 
   const putting = new Queue(connect(), "/q", { ttl: TTL }).put("one");
 
   await expect(time.run(putting)).rejects.toMatchObject({ code: "E_CONNECTION", outcomeUnknown: true });
 });
 
-test("aborting ends waiting with the reason", async () => {
-  const { time, connect } = simulate(1, CALM);
+test("rejects take with the abort reason", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
   const controller = new AbortController();
   time.after(20_000, () => controller.abort("enough"));
 
@@ -208,23 +208,23 @@ test("aborting ends waiting with the reason", async () => {
   await expect(time.run(taking)).rejects.toBe("enough");
 });
 
-test("a consumer that is aborted while it claims an item leaves it to the next one at once", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
+test("releases the claim immediately if take is aborted while claiming", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
   await time.run(new Queue(connect(), "/q", { ttl: 3_600 }).put("one"));
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const controller = new AbortController();
-  abortBehind(network, "PUT", controller);
-  const impatient = new Queue(connect(network), "/q", { ttl: 3_600 });
+  abortAfter(network, "PUT", controller);
+  const consumer = new Queue(connect(network), "/q", { ttl: 3_600 });
 
-  await expect(time.run(impatient.take({ signal: controller.signal }))).rejects.toBe("enough");
+  await expect(time.run(consumer.take({ signal: controller.signal }))).rejects.toBe("enough");
 
   const next = await time.run(new Queue(connect(), "/q", { ttl: 3_600 }).take(), 60_000);
   expect(next.value).toBe("one");
 });
 
-test("who waits under a lock that is lost leaves no claim behind", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("releases the claim if take is aborted with a lock's E_LOST error", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const controller = new AbortController();
   const reason = new ClientError("E_LOST", "the lock is lost");
   const send = network.send.bind(network);

@@ -1,45 +1,48 @@
-// A queue of which nothing is lost: each item is handed to one consumer at a time, in the order in which the
-// items came, and again to another one if the first dies before it is done.
+// A FIFO work queue with at-least-once delivery. Each item goes to one consumer at a time, and is redelivered
+// if that consumer crashes before completing it.
 //
-//   <directory>/items/00000000000000000042    value, made by POST
-//   <directory>/claims/00000000000000000042   identifier of the consumer, with a TTL and a heartbeat
+//   <directory>/items/00000000000000000042    the value, created by POST
+//   <directory>/claims/00000000000000000042   the consumer's ID, with a TTL and a heartbeat
 //
-//   claim = create, must not exist ──► item still there? ─ yes ─► handed out ──► done: remove item, then claim
-//                                          └ no: remove claim
+//   create claim ──► item still exists? ─ yes ─► deliver ──► done: delete the item, then the claim
+//                          └ no: delete the claim
 //
-// An item is removed only by a consumer that says it is done, so what was put is handed out at least once. It is
-// handed out only under a claim and only while it exists, so more than once only after a claim was lost.
+// Only `done` deletes an item, so every item is delivered at least once. Delivery requires both a claim and
+// an existing item, so an item is redelivered only after its claim is released or lost.
 
 import type { Client } from "../client.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
-import type { RequestOptions } from "../requester.ts";
-import { insist } from "../retry.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, giveUp, isLost, refusalIn, removeOwn } from "./keep-alive.ts";
+import { KeepAlive, checkTtl, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
 import { byAge } from "./lock.ts";
 import { nextChange } from "./next-change.ts";
 
-/** Options of a {@link Queue}. */
+/** Options for {@link Queue}. */
 export interface QueueOptions {
-  /** Seconds after which an item goes to somebody else when its consumer has died; at least 1. */
+  /**
+   * The number of seconds after which an item is redelivered if its consumer crashes. An integer of at least
+   * 1.
+   */
   readonly ttl: number;
 }
 
 /**
- * An item that was handed out. Say {@link done}; disposing of it undone puts it back in its place. Until then nobody else gets
- * it while this process lives, also when the work on it has failed.
+ * A claimed item. Call {@link done} to complete it, or close it to return it to its position in the queue.
+ * Until then it stays claimed for as long as this process runs, even if processing has failed.
  */
 export class QueueItem implements AsyncDisposable {
-  /** As given to {@link Queue.put}. */
+  /** The value that was passed to {@link Queue.put}. */
   readonly value: string;
-  /** The item's place: its createdIndex. The same when it is handed out again. */
+  /** The item's createdIndex, which stays the same if the item is redelivered. */
   readonly index: number;
   readonly #client: Client;
   readonly #key: string;
   readonly #claim: KeepAlive;
 
-  /** Comes from {@link Queue.take}. */
+  /** Use {@link Queue.take} to claim an item. */
   constructor(client: Client, item: Node, claim: KeepAlive) {
     this.value = item.value ?? "";
     this.index = item.createdIndex;
@@ -48,48 +51,53 @@ export class QueueItem implements AsyncDisposable {
     this.#claim = claim;
   }
 
-  /** Aborted, with a ClientError E_LOST, when the item may have been handed to somebody else. Not by `close`. */
+  /**
+   * A signal that aborts with the ClientError E_LOST once another consumer may have the item. `close` does
+   * not abort it.
+   */
   get signal(): AbortSignal {
     return this.#claim.lost;
   }
 
   /**
-   * Removes the item; resolves when it is gone. May be called twice, and also after the claim was lost.
+   * Deletes the item from the queue. Idempotent, and safe to call after the claim is lost.
    *
-   * @throws signal.reason, and what the server refuses; then the item may be handed out again
+   * @throws signal.reason or a server error, in which case the item may be redelivered
    */
   async done(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     const { signal } = options;
     try {
-      await insist(this.#client, signal, async () => {
+      await retry(this.#client, signal, async () => {
         if (this.signal.aborted && !(await this.#isStillThere(signal))) return;
         await this.#client.keys.delete(this.#key, { idempotent: true, signal });
       });
     } catch (error) {
-      // Gone already, by a first attempt or by another consumer.
+      // An earlier attempt or another consumer already deleted the item.
       if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
     }
     await this.#claim.remove(options);
   }
 
-  /** A cluster that was set back to a backup, which ends all claims, gives its places a second time. */
+  /**
+   * Checks that the key still holds this item. A restore from backup drops claims and reuses in-order keys.
+   */
   async #isStillThere(signal: AbortSignal | undefined): Promise<boolean> {
     const { node } = await readState(this.#client, this.#key, { signal });
     return node !== null && (node.value ?? "") === this.value;
   }
 
-  /** Gives the claim up: unless `done` was called, somebody else gets the item now. May be called twice. */
+  /** Releases the claim. Unless `done` was called, the item becomes available again. Idempotent. */
   async close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     await this.#claim.remove(options);
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 }
 
-/** One queue. Any number of producers and consumers may share it. */
+/** A FIFO work queue with at-least-once delivery, shared by any number of producers and consumers. */
 export class Queue {
   readonly #client: Client;
   readonly #items: string;
@@ -97,7 +105,7 @@ export class Queue {
   readonly #directory: string;
   readonly #ttl: number;
 
-  /** @throws {ClientError} E_CONFIG */
+  /** @throws {ClientError} E_CONFIG if `ttl` is not a positive integer */
   constructor(client: Client, directory: string, { ttl }: QueueOptions) {
     checkTtl(ttl);
     this.#client = client;
@@ -108,10 +116,10 @@ export class Queue {
   }
 
   /**
-   * Puts an item at the end and returns its index.
+   * Appends an item and returns its index.
    *
-   * It is sent once. With `outcomeUnknown` the item may be in the queue or still get there: who puts it again
-   * makes it at least once, and then consumers must be able to tell.
+   * If the call fails with `outcomeUnknown`, the item may have been added or may be added later. The client
+   * does not retry. If you do, consumers must handle duplicates.
    */
   async put(value: string, options: RequestOptions = {}): Promise<number> {
     const { node } = await this.#client.keys.createInOrder(this.#items, value, options);
@@ -119,9 +127,10 @@ export class Queue {
   }
 
   /**
-   * Waits for an item that nobody works on, and claims it.
+   * Waits for the oldest unclaimed item and claims it.
    *
-   * @throws {EtcdError} if the server refuses; signal.reason
+   * @throws {EtcdError} if the server rejects a request
+   * @throws signal.reason
    */
   async take(options: Pick<RequestOptions, "signal"> = {}): Promise<QueueItem> {
     const { signal } = options;
@@ -131,7 +140,7 @@ export class Queue {
         const item = await this.#claim(node, signal);
         if (item !== null) return item;
       }
-      // A new item, a claim that ended, or a gap: each is a reason to look again.
+      // Check again after a new item, a released claim or a gap.
       await nextChange(this.#client, this.#directory, { recursive: true, from: etcdIndex + 1, signal });
     }
   }
@@ -139,7 +148,7 @@ export class Queue {
   async #readFree(
     signal: AbortSignal | undefined,
   ): Promise<{ readonly free: readonly Node[]; readonly etcdIndex: number }> {
-    const { node, etcdIndex } = await insist(this.#client, signal, () =>
+    const { node, etcdIndex } = await retry(this.#client, signal, () =>
       readState(this.#client, this.#directory, { recursive: true, signal }),
     );
     const claimed = new Set(childrenOf(node, "claims").map((claim) => nameOf(claim.key)));
@@ -147,7 +156,7 @@ export class Queue {
     return { free: free.toSorted(byAge), etcdIndex };
   }
 
-  /** The item, or null if somebody else has it or has finished it. */
+  /** Claims an item. Returns null if another consumer has claimed or completed it. */
   async #claim(node: Node, signal: AbortSignal | undefined): Promise<QueueItem | null> {
     const own = {
       key: `${this.#claims}/${nameOf(node.key)}`,
@@ -157,18 +166,18 @@ export class Queue {
     let claim: KeepAlive;
     try {
       await this.#createClaim(own, signal);
-      // Refuses with E_LOST if the claim is somebody else's.
+      // Rejects with E_LOST if another consumer owns the claim.
       claim = await KeepAlive.start(this.#client, own, signal);
     } catch (error) {
       const isOver = isLost(error) && signal?.aborted !== true;
-      const refusal = isOver ? refusalIn(error) : null;
-      if (isOver && refusal === null) return null;
-      await giveUp((options) => removeOwn(this.#client, own, options));
-      if (refusal !== null) throw refusal;
+      const rejection = isOver ? permanentCause(error) : null;
+      if (isOver && rejection === null) return null;
+      await tryCleanup((options) => removeOwn(this.#client, own, options));
+      if (rejection !== null) throw rejection;
       throw error;
     }
     try {
-      const { node: item } = await insist(this.#client, signal, () =>
+      const { node: item } = await retry(this.#client, signal, () =>
         readState(this.#client, node.key, { signal }),
       );
       claim.lost.throwIfAborted();
@@ -177,10 +186,10 @@ export class Queue {
       return null;
     } catch (error) {
       await claim.stop();
-      // What ends the waiting may be the loss of a lock.
+      // The caller's abort reason may itself be E_LOST, if the signal belongs to a lock.
       if (isLost(error) && signal?.aborted !== true) return null;
-      await giveUp((options) => removeOwn(this.#client, own, options));
-      signal?.throwIfAborted(); // the claim may be lost as well, as behind a pause of the machine
+      await tryCleanup((options) => removeOwn(this.#client, own, options));
+      signal?.throwIfAborted(); // The abort takes precedence if the claim was also lost, as after a VM pause.
       throw error;
     }
   }
@@ -190,8 +199,8 @@ export class Queue {
     signal: AbortSignal | undefined,
   ): Promise<void> {
     try {
-      // A second run finds the first one's key, with our value.
-      await insist(this.#client, signal, () =>
+      // A retry may find the key that the first attempt created. The first heartbeat verifies ownership.
+      await retry(this.#client, signal, () =>
         this.#client.keys.create(key, value, { ttl, idempotent: true, signal }),
       );
     } catch (error) {

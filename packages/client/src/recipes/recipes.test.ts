@@ -1,8 +1,8 @@
-// The promises of the recipes, over a network on which a third of all requests goes wrong.
+// Property tests for the recipes' guarantees, over a network that fails a third of all requests.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { STORMY, simulate } from "../simulation.test.support.ts";
+import { FAULTY, simulate } from "../simulation.test.support.ts";
 import type { Simulation } from "../simulation.test.support.ts";
 import { Cache } from "./cache.ts";
 import { Counter } from "./counter.ts";
@@ -12,21 +12,24 @@ import { register } from "./register.ts";
 
 const RUNS = { numRuns: 25 };
 
-async function storm(check: (simulation: Simulation) => Promise<void>, historyLimit = 1_000): Promise<void> {
-  const run = (seed: number): Promise<void> => check(simulate(seed, STORMY, { historyLimit }));
+async function withFaults(
+  check: (simulation: Simulation) => Promise<void>,
+  historyLimit = 1_000,
+): Promise<void> {
+  const run = (seed: number): Promise<void> => check(simulate(seed, FAULTY, { historyLimit }));
   await fc.assert(fc.asyncProperty(fc.nat(), run), RUNS);
 }
 
-test("a lock has one holder at a time, and each has a larger fencing index than the one before", async () => {
+test("a lock has one holder at a time, with increasing fencing indexes", async () => {
   let grantCount = 0;
-  await storm(async ({ time, random, connect }) => {
+  await withFaults(async ({ time, random, connect }) => {
     const holders = new Set<number>();
     let lastFencingIndex = 0;
     const contend = async (): Promise<void> => {
       const client = connect();
       for (let i = 0; i < 4; i++) {
         await using held = await lock(client, "/lock", { ttl: 5 });
-        // Whoever has lost the lock knows it by its signal before anybody else can have it.
+        // A holder's signal aborts before another client can acquire the lock.
         const isAlone = [...holders].every((fencingIndex) => fencingIndex === held.fencingIndex);
         expect(isAlone).toBe(true);
         expect(held.fencingIndex).toBeGreaterThan(lastFencingIndex);
@@ -44,8 +47,8 @@ test("a lock has one holder at a time, and each has a larger fencing index than 
   expect(grantCount).toBe(RUNS.numRuns * 12);
 });
 
-test("a counter counts each addition once", async () => {
-  await storm(async ({ time, connect }) => {
+test("a counter applies each addition exactly once", async () => {
+  await withFaults(async ({ time, connect }) => {
     const count = async (amount: number): Promise<void> => {
       const counter = new Counter(connect(), "/counter");
       for (let i = 0; i < 8; i++) await counter.add(amount);
@@ -57,15 +60,15 @@ test("a counter counts each addition once", async () => {
   });
 });
 
-test("each item that was put is taken, and twice only if a claim was lost", async () => {
-  await storm(async ({ time, server, random, connect }) => {
+test("a queue delivers every item, and redelivers only after a lost claim", async () => {
+  await withFaults(async ({ time, server, random, connect }) => {
     const put: string[] = [];
     const taken: string[] = [];
     let lostCount = 0;
     const produce = async (name: string): Promise<void> => {
       const queue = new Queue(connect(), "/queue", { ttl: 5 });
       for (let i = 0; i < 6; i++) {
-        // A failure says nothing about whether the item is there; only what was confirmed counts.
+        // A failed put may or may not have been applied, so only acknowledged items are checked.
         const wasPut = await queue.put(`${name}${i}`).then(
           () => true,
           () => false,
@@ -87,7 +90,7 @@ test("each item that was put is taken, and twice only if a claim was lost", asyn
         item.signal.addEventListener("abort", () => lostCount++, { once: true });
         await time.delay(random() * 4_000);
         if (random() < 0.2) {
-          // This consumer dies.
+          // Simulate a consumer crash.
           await client.close();
           client = connect();
           continue;
@@ -109,9 +112,9 @@ test("each item that was put is taken, and twice only if a claim was lost", asyn
   });
 });
 
-test("a cache has what the server has, also when the history is too short", async () => {
+test("a cache matches the server even if the event history overflows", async () => {
   const historyLimit = 5;
-  await storm(async ({ time, server, random, connect }) => {
+  await withFaults(async ({ time, server, random, connect }) => {
     const keys = ["/c/a", "/c/b/c", "/c/b/d", "/c/_hidden/e", "/cc", "/d"];
     const change = async (): Promise<void> => {
       for (let i = 0; i < 60; i++) {
@@ -136,8 +139,8 @@ test("a cache has what the server has, also when the history is too short", asyn
   }, historyLimit);
 });
 
-test("a registration stays, is written again when it was lost, and goes with its owner", async () => {
-  await storm(async ({ time, server, random, connect }) => {
+test("a registration is restored after expiry and removed on close", async () => {
+  await withFaults(async ({ time, server, random, connect }) => {
     const work = async (): Promise<void> => {
       const registration = await register(connect(), "/services/web/1", "10.0.0.1:80", { ttl: 5 });
       for (let i = 0; i < 5; i++) {
@@ -154,7 +157,7 @@ test("a registration stays, is written again when it was lost, and goes with its
     };
 
     await time.run(work());
-    // What was on its way when it ended, and then the TTL.
+    // Wait for delayed writes to be applied and then to expire.
     await time.run(time.delay(10_000));
     expect(server.files.has("/services/web/1")).toBe(false);
   });

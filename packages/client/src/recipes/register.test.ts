@@ -1,33 +1,33 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { abortBehind, CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import { register } from "./register.ts";
 
 const TTL = 6;
 
-/** As for a user whose role may write and not read. */
-function refuseReads(network: FaultyNetwork): void {
+/** Denies all reads, as for a role with only write permission. */
+function denyReads(network: FaultyNetwork): void {
   const send = network.send.bind(network);
   network.send = (request) => {
     if (request.method !== "GET") return send(request);
-    const refusal = { errorCode: 110, message: "no", cause: "Insufficient credentials", index: 0 };
+    const rejection = { errorCode: 110, message: "no", cause: "Insufficient credentials", index: 0 };
     const body = (async function* () {
-      yield Buffer.from(JSON.stringify(refusal));
+      yield Buffer.from(JSON.stringify(rejection));
     })();
     return Promise.resolve({ status: 401, header: () => null, body });
   };
 }
 
-test("a registration that was cut off for longer than its TTL is written again", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("recreates the key after an outage longer than the TTL", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
 
-  network.faults = { ...CALM, refused: 1 };
+  network.faults = { ...NO_FAULTS, refused: 1 };
   await time.run(time.delay(20_000));
   const whileCutOff = server.files.has("/web/1");
-  network.faults = CALM;
+  network.faults = NO_FAULTS;
   await time.run(time.delay(20_000));
 
   expect(whileCutOff).toBe(false);
@@ -35,15 +35,15 @@ test("a registration that was cut off for longer than its TTL is written again",
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration that is cut off right behind its first write is written again", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("recreates the key after an outage that starts right after the first write", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = async (request) => {
     const response = await send(request);
     if (server.index === 1) {
-      network.faults = { ...CALM, refused: 1 };
-      time.after(20_000, () => (network.faults = CALM));
+      network.faults = { ...NO_FAULTS, refused: 1 };
+      time.after(20_000, () => (network.faults = NO_FAULTS));
     }
     return response;
   };
@@ -55,9 +55,9 @@ test("a registration that is cut off right behind its first write is written aga
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration whose first write has waited for longer than its TTL, as for a leader, is written again", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("recreates the key if the first write was delayed for longer than the TTL", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = async (request) => {
     const response = await send(request);
@@ -71,12 +71,12 @@ test("a registration whose first write has waited for longer than its TTL, as fo
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration whose heartbeats are too slow for its TTL from the beginning says so", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("fails with E_LOST if no heartbeat ever succeeds within the TTL", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = (request) => {
-    network.faults = { ...CALM, refused: request.body?.includes("refresh=true") === true ? 1 : 0 };
+    network.faults = { ...NO_FAULTS, refused: request.body?.includes("refresh=true") === true ? 1 : 0 };
     return send(request);
   };
 
@@ -85,9 +85,9 @@ test("a registration whose heartbeats are too slow for its TTL from the beginnin
   await expect(time.run(registering)).rejects.toMatchObject({ code: "E_LOST", cause: null });
 });
 
-test("a registration outlives a proxy that has lost its servers, and says so in its own words", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("survives 404 responses from a proxy that has no backends", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
   const send = network.send.bind(network);
   network.send = () => {
@@ -104,9 +104,9 @@ test("a registration outlives a proxy that has lost its servers, and says so in 
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration that is cut off again while it comes back is written a third time", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("recreates the key again if a second outage interrupts recovery", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
   const send = network.send.bind(network);
   let outageCount = 0;
@@ -114,8 +114,8 @@ test("a registration that is cut off again while it comes back is written a thir
     const response = await send(request);
     if (request.path.includes("prevExist=false") && outageCount < 2) {
       outageCount++;
-      network.faults = { ...CALM, refused: 1 };
-      time.after(20_000, () => (network.faults = CALM));
+      network.faults = { ...NO_FAULTS, refused: 1 };
+      time.after(20_000, () => (network.faults = NO_FAULTS));
     }
     return response;
   };
@@ -128,8 +128,8 @@ test("a registration that is cut off again while it comes back is written a thir
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration that somebody else overwrites ends with E_TAKEN and leaves the key alone", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("aborts with E_TAKEN and leaves the key alone if another client overwrites it", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const registration = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
 
   server.put("/web/1", "there");
@@ -140,29 +140,29 @@ test("a registration that somebody else overwrites ends with E_TAKEN and leaves 
   expect(server.files.get("/web/1")?.value).toBe("there");
 });
 
-test("a registration ends with E_TAKEN also when the other process gives its value a TTL", async () => {
-  const { time, server, connect } = simulate(1, CALM);
-  const former = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
+test("aborts with E_TAKEN if the other client's value has a TTL", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
+  const previous = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
   const next = await time.run(register(connect(), "/web/1", "there", { ttl: TTL }));
 
   await time.run(time.delay(10_000));
 
-  expect(former.signal.reason).toMatchObject({ code: "E_TAKEN" });
+  expect(previous.signal.reason).toMatchObject({ code: "E_TAKEN" });
   expect(next.signal.aborted).toBe(false);
   expect(server.files.get("/web/1")?.value).toBe("there");
 });
 
-test("a registration outlives a backup that brings a value back whose time is over", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("survives a restore that brings back another client's expired value", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
   const send = network.send.bind(network);
   let isRestored = false;
   network.send = (request) => {
     if (!isRestored && request.path.includes("prevExist=false")) {
-      isRestored = true; // a leader removes it soon
-      const former = { value: "there", createdIndex: 1, modifiedIndex: 1, expiresAtMs: time.nowMs + 700 };
-      server.files.set("/web/1", former);
+      isRestored = true; // The leader deletes the restored key shortly.
+      const previous = { value: "there", createdIndex: 1, modifiedIndex: 1, expiresAtMs: time.nowMs + 700 };
+      server.files.set("/web/1", previous);
     }
     return send(request);
   };
@@ -175,16 +175,16 @@ test("a registration outlives a backup that brings a value back whose time is ov
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("a registration that may not be read outlives an outage that is over before its key", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
-  refuseReads(network);
+test("survives an outage shorter than the TTL without read permission", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  denyReads(network);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
 
-  network.faults = { ...CALM, refused: 1 };
-  await time.run(time.delay(5_200)); // given up after 4.8 s, and there for 6 s
+  network.faults = { ...NO_FAULTS, refused: 1 };
+  await time.run(time.delay(5_200)); // The local lease expires after 4.8 s, and the key after 6 s.
   const isStillThere = server.files.has("/web/1");
-  network.faults = CALM;
+  network.faults = NO_FAULTS;
   await time.run(time.delay(20_000));
 
   expect(isStillThere).toBe(true);
@@ -192,10 +192,10 @@ test("a registration that may not be read outlives an outage that is over before
   expect(server.files.get("/web/1")?.value).toBe("here");
 });
 
-test("a registration that may not be read ends with E_TAKEN, too", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
-  refuseReads(network);
+test("aborts with E_TAKEN without read permission", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  denyReads(network);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
 
   server.put("/web/1", "there");
@@ -204,8 +204,8 @@ test("a registration that may not be read ends with E_TAKEN, too", async () => {
   expect(registration.signal.reason).toMatchObject({ code: "E_TAKEN" });
 });
 
-test("closing removes the key, once", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("deletes the key on close, idempotently", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   const registration = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
 
   await time.run(registration.close());
@@ -215,13 +215,13 @@ test("closing removes the key, once", async () => {
   expect(registration.signal.aborted).toBe(false);
 });
 
-test("closing leaves the key to a process that has registered the same since, which removes it", async () => {
-  const { time, server, connect } = simulate(1, CALM);
-  const former = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
+test("leaves the key on close if a newer process has registered the same value", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
+  const previous = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
   const next = await time.run(register(connect(), "/web/1", "here", { ttl: TTL }));
 
-  await time.run(time.delay(10_000)); // both have refreshed it
-  await time.run(former.close());
+  await time.run(time.delay(10_000)); // Both processes have refreshed the key by now.
+  await time.run(previous.close());
   const isLeft = server.files.has("/web/1");
   await time.run(next.close());
 
@@ -229,10 +229,10 @@ test("closing leaves the key to a process that has registered the same since, wh
   expect(server.files.size).toBe(0);
 });
 
-test("closing removes the key also for who may write it and not read it", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
-  refuseReads(network);
+test("deletes the key on close without read permission", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  denyReads(network);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
 
   await time.run(registration.close());
@@ -240,9 +240,9 @@ test("closing removes the key also for who may write it and not read it", async 
   expect(server.files.size).toBe(0);
 });
 
-test("closing removes the key also while it is being written again", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("deletes the key on close while it is being recreated", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
   const { promise: closing, resolve } = Promise.withResolvers<void>();
   const send = network.send.bind(network);
@@ -258,12 +258,12 @@ test("closing removes the key also while it is being written again", async () =>
   expect(server.files.size).toBe(0);
 });
 
-test("closing ends with its signal when nobody answers, and the key with its TTL", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("aborts close by signal if the server is unreachable, and lets the key expire", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const registration = await time.run(register(connect(network), "/web/1", "here", { ttl: TTL }));
   const controller = new AbortController();
-  network.faults = { ...CALM, refused: 1 };
+  network.faults = { ...NO_FAULTS, refused: 1 };
   time.after(1_000, () => controller.abort("enough"));
 
   await expect(time.run(registration.close({ signal: controller.signal }))).rejects.toBe("enough");
@@ -273,8 +273,8 @@ test("closing ends with its signal when nobody answers, and the key with its TTL
   expect(server.files.has("/web/1")).toBe(false);
 });
 
-test("the writes of a registration have its timeout, the one after an outage included", async () => {
-  const { time, server, random } = simulate(1, CALM);
+test("applies timeoutMs to the first write and to later recreations", async () => {
+  const { time, server, random } = simulate(1, NO_FAULTS);
   const requestedMs: number[] = [];
   const clock: Clock = {
     after: (delayMs, callback) => {
@@ -282,7 +282,7 @@ test("the writes of a registration have its timeout, the one after an outage inc
       return time.after(delayMs, callback);
     },
   };
-  const transport = new FaultyNetwork(server, time, random, CALM);
+  const transport = new FaultyNetwork(server, time, random, NO_FAULTS);
   const client = new Client({ endpoints: ["http://a"], transport, clock });
   await time.run(register(client, "/web/1", "here", { ttl: TTL, timeoutMs: 7_777 }));
 
@@ -293,9 +293,9 @@ test("the writes of a registration have its timeout, the one after an outage inc
   expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(2);
 });
 
-test("a long value is kept and removed, also through a proxy that takes no long URLs", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("refreshes and deletes a long value without putting it in the URL", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   const longest = { path: 0 };
   network.send = (request) => {
@@ -313,17 +313,17 @@ test("a long value is kept and removed, also through a proxy that takes no long 
   expect(longest.path).toBeLessThan(4_096);
 });
 
-test("a registration without a value is refused", async () => {
-  await expect(register(simulate(1, CALM).connect(), "/web/1", "", { ttl: TTL })).rejects.toMatchObject({
+test("rejects an empty value", async () => {
+  await expect(register(simulate(1, NO_FAULTS).connect(), "/web/1", "", { ttl: TTL })).rejects.toMatchObject({
     code: "E_CONFIG",
   });
 });
 
-test("a registration that is aborted while it is written leaves no key", async () => {
-  const { time, server, random, connect } = simulate(1, CALM);
-  const network = new FaultyNetwork(server, time, random, CALM);
+test("leaves no key if aborted during the first write", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const controller = new AbortController();
-  abortBehind(network, "PUT", controller);
+  abortAfter(network, "PUT", controller);
 
   const writing = register(connect(network), "/web/1", "here", { ttl: 3_600, signal: controller.signal });
 
@@ -332,8 +332,8 @@ test("a registration that is aborted while it is written leaves no key", async (
   expect(server.files.size).toBe(0);
 });
 
-test("a registration that is aborted before it begins leaves the same one of another process alone", async () => {
-  const { time, server, connect } = simulate(1, CALM);
+test("leaves another process's identical key alone if already aborted", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
   await time.run(connect().keys.set("/web/1", "here"));
 
   const writing = register(connect(), "/web/1", "here", { ttl: TTL, signal: AbortSignal.abort("enough") });

@@ -1,43 +1,46 @@
-// Registration of a service: a key that is there as long as the process that wrote it, and a while longer.
+// Service registration: a key that exists while its process runs, and for up to one TTL afterwards.
 //
-//   set key=value ttl ──► refresh, refresh, … ──► key gone (cut off for longer than the TTL): write it again
-//                                            └──► somebody else's value: taken, the end
+//   set key=value ttl ──► refresh, refresh, … ──► key expired (outage longer than the TTL): recreate it
+//                                            └──► another client's value: stop with E_TAKEN
 
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import type { KeyResult } from "../keys.ts";
-import type { RequestOptions } from "../requester.ts";
-import { insist } from "../retry.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, giveUp, isLost, removeOwn } from "./keep-alive.ts";
+import { KeepAlive, checkTtl, tryCleanup, isLost, removeOwn } from "./keep-alive.ts";
 import type { OwnKey } from "./keep-alive.ts";
 
-/** How often the key may be lost before its first heartbeat succeeds. */
-const FIRST_LIVES = 3;
+/** How many times the key may be lost before its first heartbeat succeeds. */
+const MAX_START_ATTEMPTS = 3;
 
-/** As often as a leader removes what has expired. */
-const LOOK_AGAIN_MS = 500;
+/** Matches the interval at which the leader deletes expired keys. */
+const POLL_INTERVAL_MS = 500;
 
-/** So little time is left to a value that nobody refreshes any more. */
+/** A key with at most this many seconds left is assumed to have no heartbeat. */
 const LAST_SECONDS = 1;
 
-/** Options of {@link register}. */
+/** Options for {@link register}. */
 export interface RegisterOptions {
-  /** Seconds that the key outlives its process; at least 1. */
+  /** The number of seconds after which the key expires if its process crashes. An integer of at least 1. */
   readonly ttl: number;
-  /** Per endpoint and write; default that of the client. 0: no limit. A heartbeat has a sixth of the TTL. */
+  /**
+   * The timeout per write and endpoint. 0 disables it. Default: the client's. Heartbeats always time out
+   * after a sixth of the TTL.
+   */
   readonly timeoutMs?: number | undefined;
-  /** Ends the first write. */
+  /** Cancels the initial registration. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A service that is registered; disposing of it removes the key. */
+/** A registered service instance. Closing it deletes the key. */
 export class Registration implements AsyncDisposable {
-  /** As given to {@link register}. */
+  /** The key that was passed to {@link register}. */
   readonly key: string;
-  /** As given to {@link register}. */
+  /** The value that was passed to {@link register}. */
   readonly value: string;
   readonly #client: Client;
   readonly #ttl: number;
@@ -47,7 +50,7 @@ export class Registration implements AsyncDisposable {
   readonly #running: Promise<void>;
   #keepAlive: KeepAlive;
 
-  /** Comes from {@link register}. */
+  /** Use {@link register} to create a registration. */
   constructor(client: Client, own: OwnKey, keepAlive: KeepAlive, timeoutMs: number | undefined) {
     this.#client = client;
     this.key = own.key;
@@ -58,17 +61,21 @@ export class Registration implements AsyncDisposable {
     this.#running = this.#run();
   }
 
-  /** Aborted when this ends by itself: ClientError E_TAKEN, or what the server refuses. */
+  /**
+   * A signal that aborts if the registration fails, with the ClientError E_TAKEN or with the server's error.
+   */
   get signal(): AbortSignal {
     return this.#taken.signal;
   }
 
   /**
-   * Removes the key, if it still has this value, and no other process has registered the same since: as the next one does at a
-   * restart without a gap. May be called twice.
+   * Stops the heartbeat and deletes the key. Idempotent.
    *
-   * @throws signal.reason; the key then goes when its TTL is over
-   * @throws what the server refuses
+   * The key is kept if its value has changed, or if another process has since registered the same value, as
+   * in a zero-downtime restart.
+   *
+   * @throws signal.reason, in which case the key expires with its TTL
+   * @throws {EtcdError} if the server rejects the deletion
    */
   async close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#closed.abort();
@@ -76,12 +83,12 @@ export class Registration implements AsyncDisposable {
     await this.#keepAlive.remove(options);
   }
 
-  /** The same as `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  /** Writes the key anew each time it is lost. */
+  /** Recreates the key each time it is lost. */
   async #run(): Promise<void> {
     const own = { key: this.key, value: this.value, ttl: this.#ttl };
     const options = { timeoutMs: this.#timeoutMs, signal: this.#closed.signal };
@@ -94,23 +101,23 @@ export class Registration implements AsyncDisposable {
       }
     } catch (error) {
       if (!this.#closed.signal.aborted) this.#taken.abort(error);
-      // The key may be there again, and no heartbeat that would be removed with it.
-      else await giveUp((limit) => removeOwn(this.#client, own, limit));
+      // The key may have been recreated without a heartbeat yet, so `close` would not delete it.
+      else await tryCleanup((limit) => removeOwn(this.#client, own, limit));
     }
   }
 }
 
 /**
- * Writes `value` under `key`, whatever was there, and keeps it there.
+ * Sets `key` to `value`, overwriting any existing value, and keeps the key alive with a heartbeat. If the key
+ * expires during an outage, it is recreated.
  *
- * A write whose answer was lost is sent again, and the first one may be carried out after the second, even after
- * `close`: it then puts this value in place of a successor's, or back for one TTL. See the README for guards.
+ * Use a unique key for each process. The write is retried if its response is lost, and the first attempt can
+ * be applied late, even after `close`. It would then overwrite a successor's value or restore the key for one
+ * TTL.
  *
- * A key that expired because the cluster was out of reach is written again. Processes that must not share a key
- * need different keys, or different values.
- *
- * @throws {EtcdError} if the server refuses; {ClientError} E_CONFIG, E_CLOSED, E_LOST or E_TAKEN if the key was overwritten at
- *   once, and E_LOST if the servers are too slow for the TTL
+ * @throws {EtcdError} if the server rejects the write
+ * @throws {ClientError} E_CONFIG or E_CLOSED; E_LOST or E_TAKEN if the key is overwritten immediately; E_LOST
+ *   if the cluster is too slow for the TTL
  * @throws signal.reason
  */
 export async function register(
@@ -123,31 +130,32 @@ export async function register(
   if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
   const options = { ttl, idempotent: true, timeoutMs, signal };
   const own = { key, value, ttl };
-  signal?.throwIfAborted(); // with nothing written, the key is somebody else's
+  signal?.throwIfAborted(); // Check before the cleanup scope: any existing key belongs to another process.
   try {
-    const { node } = await insist(client, signal, () => client.keys.set(key, value, options));
+    const { node } = await retry(client, signal, () => client.keys.set(key, value, options));
     const written = { ...own, createdIndex: node.createdIndex };
     return new Registration(client, own, await startFirst(client, written, { timeoutMs, signal }), timeoutMs);
   } catch (error) {
-    // Nobody is to be sent to a service that has changed its mind.
-    if (signal?.aborted === true) await giveUp((limit) => removeOwn(client, own, limit));
+    // Delete the key so that clients are not routed to a service that cancelled its registration.
+    if (signal?.aborted === true) await tryCleanup((limit) => removeOwn(client, own, limit));
     throw error;
   }
 }
 
 /**
- * The first heartbeat. An outage just then is like a later one: the key is written again. So it is when the key has ended by
- * then: its write has waited for a leader, and the time to live counts from when a server got it. Where writing works each time
- * and no heartbeat does, the servers are too slow for the TTL, and nobody would hear of it.
+ * Starts the first heartbeat, recreating the key after an outage or if it has already expired. That happens
+ * when the write waits for a leader, because the TTL counts from when a server received it. Attempts are
+ * limited: if writes succeed but heartbeats never do, the cluster is too slow for the TTL and the caller
+ * needs to know.
  */
 async function startFirst(client: Client, own: OwnKey, options: RequestOptions): Promise<KeepAlive> {
   let written = own;
-  for (let lives = 1; ; lives++) {
+  for (let attempt = 1; ; attempt++) {
     try {
       return await KeepAlive.start(client, written, options.signal);
     } catch (error) {
       client.closed.throwIfAborted();
-      if (!isLost(error) || lives === FIRST_LIVES) throw error;
+      if (!isLost(error) || attempt === MAX_START_ATTEMPTS) throw error;
       if (error.cause !== null && !isCode(error.cause, EtcdErrorCode.KeyNotFound)) throw error;
     }
     written = await createAgain(client, own, options);
@@ -155,8 +163,8 @@ async function startFirst(client: Client, own: OwnKey, options: RequestOptions):
 }
 
 /**
- * The key as it is ours now. A value of somebody else may be over: a backup that was restored has brought it back, and it is there
- * until a leader removes it.
+ * Recreates the key and returns the new ownership record. If another client's value is about to expire, this
+ * waits for it, because a restore can bring back an expired key until the leader deletes it.
  *
  * @throws {ClientError} E_TAKEN
  */
@@ -171,30 +179,37 @@ async function createAgain(
   let others: Node | null = null;
   for (;;) {
     try {
-      const { node } = await insist(client, signal, create);
+      const { node } = await retry(client, signal, create);
       return { key, value, ttl, createdIndex: node.createdIndex };
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
-      const node = await insist(client, signal, () => lookAt(client, { key, value, ttl }, options));
-      // It may be our own, of a write whose answer was lost; or be gone again, and then the heartbeat finds out.
+      const node = await retry(client, signal, () => inspectKey(client, { key, value, ttl }, options));
+      // If the key is gone again, the heartbeat detects that. If it has this value, a write with a lost
+      // response may have created it.
       if (node === null) return { key, value, ttl };
-      if (node.value === value.toWellFormed()) return { key, value, ttl, createdIndex: node.createdIndex }; // so it is printed
+      // The server returns well-formed strings.
+      if (node.value === value.toWellFormed()) return { key, value, ttl, createdIndex: node.createdIndex };
       const isKept = others !== null && others.expiration !== node.expiration;
-      if (isKept || !isEnding(node)) {
-        throw new ClientError("E_TAKEN", `${key} holds the value of somebody else`, { cause: error });
+      if (isKept || !isExpiring(node)) {
+        throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
       }
       others = node;
     }
-    await pause(client.clock, LOOK_AGAIN_MS, signal === undefined ? client.closed : [signal, client.closed]);
+    await pause(
+      client.clock,
+      POLL_INTERVAL_MS,
+      signal === undefined ? client.closed : [signal, client.closed],
+    );
   }
 }
 
 /**
- * The key, or null if it is gone. Who may write it need not be allowed to read it: then a heartbeat shows it if it is ours.
+ * Reads the key, or returns null if it is missing. Without read permission, a conditional refresh checks
+ * ownership instead.
  *
  * @throws {ClientError} E_TAKEN
  */
-async function lookAt(client: Client, own: OwnKey, options: RequestOptions): Promise<Node | null> {
+async function inspectKey(client: Client, own: OwnKey, options: RequestOptions): Promise<Node | null> {
   const { key, value, ttl } = own;
   try {
     return (await readState(client, key, options)).node;
@@ -207,16 +222,16 @@ async function lookAt(client: Client, own: OwnKey, options: RequestOptions): Pro
   } catch (error) {
     if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
     if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
-    throw new ClientError("E_TAKEN", `${key} holds the value of somebody else`, { cause: error });
+    throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
   }
 }
 
-/** What is over has a `ttl` below one, or none. */
-function isEnding({ expiration, ttl }: Node): boolean {
+/** Returns whether a key is about to expire. An already expired key has a `ttl` below 1, or none. */
+function isExpiring({ expiration, ttl }: Node): boolean {
   return expiration !== null && (ttl ?? 0) <= LAST_SECONDS;
 }
 
-/** A new heartbeat, or null if the key is lost again already. */
+/** Starts a new heartbeat. Returns null if the key is already lost again. */
 async function startAgain(client: Client, own: OwnKey, signal: AbortSignal): Promise<KeepAlive | null> {
   try {
     return await KeepAlive.start(client, own, signal);

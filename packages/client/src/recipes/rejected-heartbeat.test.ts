@@ -1,8 +1,9 @@
-// Who may make a key and not refresh it, by a role or a proxy, is told so instead of trying for ever.
+// Checks that recipes fail, instead of retrying forever, if a role or proxy allows creating a key but not
+// refreshing it.
 
 import { expect, test } from "vitest";
 import type { Client } from "../client.ts";
-import { CALM, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
 import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
@@ -11,10 +12,10 @@ test.each<[string, string, (client: Client) => Promise<unknown>]>([
   ["a lock", "E_BAD_RESPONSE", (client) => lock(client, "/lock", { ttl: 5 })],
   ["a queue", "E_BAD_RESPONSE", (client) => new Queue(client, "/queue", { ttl: 5 }).take()],
   ["a registration", "E_LOST", (client) => register(client, "/web/1", "here", { ttl: 5 })],
-])("%s ends with the reason when its heartbeat is refused", async (_name, code, use) => {
-  const { time, server, random, connect } = simulate(1, CALM);
+])("%s fails if its heartbeat is rejected", async (_name, code, use) => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
   await time.run(connect().keys.createInOrder("/queue/items", "1"));
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
   network.send = async (request) => {
     if (request.body?.includes("refresh=true") !== true) return send(request);
@@ -31,12 +32,12 @@ test.each<[string, (client: Client) => Promise<unknown>]>([
   ["a lock", (client) => lock(client, "/lock", { ttl: 5 })],
   ["a queue", (client) => new Queue(client, "/queue", { ttl: 5 }).take()],
   ["a registration", (client) => register(client, "/web/1", "here", { ttl: 5 })],
-])("%s says that the server is too old when a heartbeat empties its key", async (_name, use) => {
-  const { time, server, random, connect } = simulate(1, CALM);
+])("%s reports an outdated server if a heartbeat empties its key", async (_name, use) => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
   await time.run(connect().keys.createInOrder("/queue/items", "1"));
-  const network = new FaultyNetwork(server, time, random, CALM);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
-  // So etcd 2.3.0 to 2.3.6 carry out a refresh that has a condition.
+  // Emulate how etcd 2.3.0 to 2.3.6 apply a conditional refresh.
   network.send = (request) =>
     send({ ...request, body: request.body?.replace("refresh=true", "value=") ?? null });
 

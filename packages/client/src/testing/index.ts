@@ -1,5 +1,5 @@
 /**
- * A server for the tests of programs that use the client.
+ * An in-process server for testing applications that use the client.
  *
  * @module @kv/client/testing
  */

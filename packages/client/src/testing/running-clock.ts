@@ -1,4 +1,4 @@
-// Time that runs as it does everywhere, and can be put forward: the hour until a key expires is over at once.
+// A clock that runs in real time and can also skip ahead, so that tests need not wait for keys to expire.
 
 import { systemClock, type Clock } from "@kv/server";
 
@@ -8,7 +8,7 @@ interface Timer {
   readonly cancel: () => void;
 }
 
-/** The machine's clock plus what it was put forward by. */
+/** The system clock plus an offset. */
 export class RunningClock implements Clock {
   #aheadMs = 0;
   readonly #timers = new Set<Timer>();
@@ -36,7 +36,9 @@ export class RunningClock implements Clock {
     systemClock.defer(callback);
   }
 
-  /** Puts the clock forward by whole milliseconds and fires, in order, what is due then or within `earlyMs`. */
+  /**
+   * Advances the clock by the integer `ms`, then fires, in order, all timers that are due within `earlyMs`.
+   */
   advance(ms: number, earlyMs: number): void {
     this.#aheadMs += ms;
     const untilMs = this.now() + earlyMs;
@@ -45,7 +47,7 @@ export class RunningClock implements Clock {
   }
 
   #fire(timer: Timer): void {
-    // One that came before may have cancelled it.
+    // An earlier callback may have cancelled this timer.
     if (!this.#timers.has(timer)) return;
     this.#drop(timer);
     timer.callback();

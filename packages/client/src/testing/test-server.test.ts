@@ -1,4 +1,4 @@
-// The server that other people's tests run on.
+// Tests for the in-process test server.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -7,13 +7,14 @@ import { expect, test } from "vitest";
 import { Client, lock } from "../index.ts";
 import { startTestServer } from "./index.ts";
 
-test("a server answers its client and everybody who knows its URL", async () => {
+test("serves its own client and other clients that use its URL", async () => {
   await using server = await startTestServer();
 
   const { node } = await server.client.keys.set("/a", "1");
   await using other = new Client({ endpoints: [server.url] });
 
-  expect(node.modifiedIndex).toBe(4); // as on a new etcd: three entries are the member's own
+  // As on a new etcd, the member's own writes use the first three indexes.
+  expect(node.modifiedIndex).toBe(4);
   expect((await other.keys.get("/a", { quorum: true })).node.value).toBe("1");
   expect(await other.health()).toBe(true);
   const { etcdIndex, raftIndex, raftTerm } = await other.stats.raft();
@@ -22,13 +23,13 @@ test("a server answers its client and everybody who knows its URL", async () => 
   expect(await other.sync()).toEqual([server.url]);
 });
 
-test("keys expire when the time of their TTL was let pass, and not before", async () => {
+test("expires keys only once the clock advances past their TTL", async () => {
   await using server = await startTestServer();
   const { keys } = server.client;
   await keys.set("/short", "1", { ttl: 3_600 });
   await keys.set("/long", "1", { ttl: 7_200 });
 
-  // The clock runs as well, so there is room for a slow machine.
+  // The clock also runs in real time, so leave a margin for slow machines.
   await server.advance(3_000_000);
   const before = await keys.get("/short");
   await server.advance(600_001);
@@ -38,7 +39,7 @@ test("keys expire when the time of their TTL was let pass, and not before", asyn
   expect((await keys.get("/long")).node.ttl).toBeLessThanOrEqual(3_600);
 });
 
-test("a watcher sees an expiry that was not waited for", async () => {
+test("notifies watchers of an expiry caused by advance()", async () => {
   await using server = await startTestServer();
   const { node } = await server.client.keys.set("/a", "1", { ttl: 3_600 });
   const events = server.client.watch("/a", { from: node.modifiedIndex + 1 });
@@ -50,7 +51,7 @@ test("a watcher sees an expiry that was not waited for", async () => {
   await events.return();
 });
 
-test("requests that are on their way when time jumps are carried out", async () => {
+test("completes requests that are in flight when the clock advances", async () => {
   await using server = await startTestServer();
   const writes = Array.from({ length: 50 }, (_, n) => server.client.keys.set(`/${n}`, "1"));
 
@@ -59,7 +60,7 @@ test("requests that are on their way when time jumps are carried out", async () 
   await expect(Promise.all(writes)).resolves.toHaveLength(50);
 });
 
-test("a lock is lost when its TTL was let pass without a heartbeat", async () => {
+test("releases a lock when the clock advances past its TTL", async () => {
   await using server = await startTestServer();
   const held = await lock(server.client, "/lock", { ttl: 30 });
 
@@ -70,7 +71,7 @@ test("a lock is lost when its TTL was let pass without a heartbeat", async () =>
   await held.release();
 });
 
-test("servers side by side know nothing of each other", async () => {
+test("isolates concurrent servers from each other", async () => {
   const servers = await Promise.all(Array.from({ length: 20 }, () => startTestServer()));
 
   await Promise.all(servers.map(({ client, url }) => client.keys.set("/a", url)));
@@ -80,7 +81,7 @@ test("servers side by side know nothing of each other", async () => {
   await Promise.all(servers.map((server) => server.close()));
 });
 
-test("users and passwords work", async () => {
+test("supports authentication", async () => {
   await using server = await startTestServer();
   await server.client.auth.setPassword("root", "secret");
   await server.client.auth.enable();
@@ -92,7 +93,7 @@ test("users and passwords work", async () => {
   await expect(server.client.auth.users()).rejects.toMatchObject({ status: 401 });
 });
 
-test("nothing answers after close, and closing twice is harmless", async () => {
+test("stops serving after close, which is idempotent", async () => {
   const server = await startTestServer();
   await server.close();
   await server.close();
@@ -103,19 +104,19 @@ test("nothing answers after close, and closing twice is harmless", async () => {
   await expect(server.advance(1)).rejects.toMatchObject({ code: "E_CLOSED" });
 });
 
-test.each([-1, 0.5, Number.NaN])("time cannot be moved by %d ms", async (ms) => {
+test.each([-1, 0.5, Number.NaN])("rejects advancing by %d ms", async (ms) => {
   await using server = await startTestServer();
 
   await expect(server.advance(ms)).rejects.toMatchObject({ code: "E_CONFIG" });
 });
 
-test("a process ends by itself when its servers are closed", async () => {
+test("lets the process exit after close", async () => {
   const program = `
     import { startTestServer } from ${JSON.stringify(new URL("index.ts", import.meta.url).href)};
     const server = await startTestServer();
     await server.client.keys.set("/a", "1");
     await server.close();
-    await new Promise((resolve) => setImmediate(resolve)); // libuv lets go of handles in the turn after
+    await new Promise((resolve) => setImmediate(resolve)); // libuv releases handles on the next iteration
     const left = process.getActiveResourcesInfo().filter((name) => !/^(Pipe|TTY|File|Immediate)/.test(name));
     console.log(JSON.stringify(left));
   `;

@@ -1,6 +1,5 @@
-// A server for tests, in this process. It is the real one, with a memory log in place of the disk: what it
-// answers, a cluster of one answers. The only part of this package that knows server code, and the only one
-// that needs @kv/server installed.
+// An in-process test server. It is the real server with an in-memory raft log, so it behaves like a
+// single-member cluster. Only this entry point imports @kv/server.
 
 import {
   clientHandler,
@@ -15,10 +14,10 @@ import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 import { RunningClock } from "./running-clock.ts";
 
-/** The server proposes its clock this often, and keys expire by what it proposes. */
+/** The interval at which the server proposes SYNC entries, which expire keys. */
 const SYNC_INTERVAL_MS = 500;
 
-// A test reads assertions, not the log of a server.
+// Discards the server's log output to keep test output readable.
 const SILENT: Logger = {
   debug: () => {},
   info: () => {},
@@ -28,33 +27,36 @@ const SILENT: Logger = {
   child: () => SILENT,
 };
 
-/** A running server of its own, empty at first. */
+/** A running, initially empty test server. */
 export interface TestServer extends AsyncDisposable {
-  /** Connected to this server; closed with it. */
+  /** A client for this server. It is closed with the server. */
   readonly client: Client;
-  /** Where it listens: `http://127.0.0.1:` and a free port. For clients of your own, or of another process. */
+  /**
+   * The server's URL, on 127.0.0.1 with an ephemeral port. Use it for your own clients or other processes.
+   */
   readonly url: string;
   /**
-   * Lets `ms` milliseconds pass for the server, in an instant: keys whose TTL ends within them are gone when
-   * this resolves. Clients notice nothing of it, so no heartbeat of a lock or registration is sent meanwhile.
+   * Advances the server's clock by `ms` milliseconds, and resolves once the keys that expire in that time are
+   * deleted. Client clocks are unaffected, so locks and registrations send no heartbeats for the skipped
+   * time.
    *
-   * @throws {ClientError} E_CONFIG unless `ms` is a whole number, 0 or more; E_CLOSED after `close`
+   * @throws {ClientError} E_CONFIG unless `ms` is a non-negative integer, or E_CLOSED after `close`
    */
   advance(ms: number): Promise<void>;
-  /** Ends the client, the connections and the server. May be called twice; nothing is left running. */
+  /** Closes the client, all connections and the server. Idempotent. */
   close(): Promise<void>;
 }
 
 /**
- * Starts a server and resolves when it takes writes, some milliseconds later.
+ * Starts an in-memory server and resolves when it accepts writes, which takes a few milliseconds.
  *
- * It has the store and the HTTP API of a real one: TTLs, watches, users, statistics. Its data is in memory
- * and goes with it. Any number can run side by side.
+ * It has the real store and HTTP API, including TTLs, watches, authentication and statistics. Its data is
+ * discarded on close. Any number of servers can run concurrently.
  */
 export async function startTestServer(): Promise<TestServer> {
   const clock = new RunningClock();
   const started = Promise.withResolvers<ReturnType<typeof clientHandler>>();
-  // The member publishes its URL, so the port is there before the member.
+  // Listen first, because the member needs its URL in order to publish it.
   const listener = await kvEngine(async (request) => (await started.promise)(request), {
     host: "127.0.0.1",
     port: 0,
@@ -65,20 +67,23 @@ export async function startTestServer(): Promise<TestServer> {
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));
   while (!isSettled(server)) await nextWrite(server);
-  return new LoneServer({ server, listener, clock });
+  return new MemoryTestServer({ server, listener, clock });
 }
 
-/** What a member writes by itself after its start is behind it, so the first index is always the same. */
+/**
+ * Returns whether the member has applied its own startup writes, so that tests always start at the same
+ * index.
+ */
 function isSettled(server: EtcdServer): boolean {
   return server.clusterVersion !== null && server.members().every(({ clientUrls }) => clientUrls.length > 0);
 }
 
-/** Goes through the log, and so resolves when everything proposed before has been applied. */
+/** Sends a quorum read through the raft log, and so resolves once all earlier proposals are applied. */
 async function nextWrite(server: EtcdServer): Promise<void> {
   await server.do(newRequest("QGET", "/1"));
 }
 
-class LoneServer implements TestServer {
+class MemoryTestServer implements TestServer {
   readonly client: Client;
   readonly url: string;
   readonly #server: EtcdServer;
@@ -99,7 +104,7 @@ class LoneServer implements TestServer {
       throw new ClientError("E_CONFIG", `milliseconds must be a whole number, 0 or more, got ${ms}`);
     }
     if (this.#closing !== null) throw new ClientError("E_CLOSED", "the test server is closed");
-    // What is on its way when the time jumps would have waited that long, and be timed out.
+    // Drain pending proposals first, because the jump would time them out.
     do await nextWrite(this.#server);
     while (this.#server.metrics().proposalsPending > 0);
     this.#clock.advance(ms, SYNC_INTERVAL_MS);

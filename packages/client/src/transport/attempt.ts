@@ -1,48 +1,51 @@
-// One request to one endpoint: the timeout, the end that somebody else puts to it, and what an answer or the lack
-// of one means.
+// Sends one request to one endpoint, applies the timeout and cancellation, and classifies the outcome.
 
-import { systemClock } from "./clock.ts";
-import { ClientError } from "./errors.ts";
-import type { Flight, Liveness } from "./liveness.ts";
+import { systemClock } from "../clock.ts";
+import { ClientError } from "../errors.ts";
+import type { InflightRequest, Failover } from "./failover.ts";
 import type { ApiRequest, RequesterOptions } from "./requester.ts";
 import { connectionError } from "./transport.ts";
 import type { TransportResponse } from "./transport.ts";
 
-/** A complete answer. */
-export interface Answer {
+/** A complete response. */
+export interface ApiResponse {
   readonly endpoint: string;
   readonly status: number;
   readonly header: (name: string) => string | null;
   readonly body: string;
 }
 
-/** Why an endpoint gave no answer. */
+/** An attempt that produced no response. */
 export interface Failure {
   readonly error: ClientError;
-  /** No other endpoint is to be asked, whatever the request. */
+  /** True if no other endpoint should be tried, even for an idempotent request. */
   readonly isFinal: boolean;
 }
 
-/** Makes attempts; any number at once. */
+/** Makes attempts, any number of them concurrently. */
 export class Attempts {
   readonly #options: RequesterOptions;
-  readonly #liveness: Liveness;
+  readonly #failover: Failover;
 
-  constructor(options: RequesterOptions, liveness: Liveness) {
+  constructor(options: RequesterOptions, failover: Failover) {
     this.#options = options;
-    this.#liveness = liveness;
+    this.#failover = failover;
   }
 
-  /** @throws signal.reason, or E_CLOSED; what `onRequest` throws, or the loading of the HTTP library */
-  async make(request: ApiRequest, endpoint: string): Promise<Answer | Failure> {
+  /**
+   * Sends `request` to `endpoint`.
+   *
+   * @throws signal.reason, E_CLOSED, or any error from `onRequest` or from loading the HTTP library
+   */
+  async make(request: ApiRequest, endpoint: string): Promise<ApiResponse | Failure> {
     const { clock, closed, onRequest, responseLimitBytes, timeoutCovers, transport } = this.#options;
     const { signal, timeoutMs = this.#options.timeoutMs } = request.options;
     throwIfEnded(signal, closed);
 
     const controller = new AbortController();
     const abort = (): void => controller.abort();
-    let ending: "timeout" | "left" | null = null;
-    const end = (why: "timeout" | "left"): void => {
+    let ending: "timeout" | "abandoned" | null = null;
+    const end = (why: "timeout" | "abandoned"): void => {
       ending ??= why;
       abort();
     };
@@ -52,11 +55,11 @@ export class Attempts {
     const endLate = (): void => {
       if (isTimed) end("timeout");
     };
-    // Time that somebody else makes has no standstill.
+    // Only the real clock is affected by a blocked event loop.
     const atTimeout = clock === systemClock ? () => afterInput(endLate) : endLate;
     const cancelAfter = timeoutMs === 0 ? () => undefined : clock.after(timeoutMs, atTimeout);
     const cancelTimer = (): void => {
-      isTimed = false; // it may have gone off, and wait for what has arrived
+      isTimed = false; // The timer may have fired already and be waiting for pending I/O.
       cancelAfter();
     };
     const { method, path, longPoll } = request;
@@ -64,15 +67,15 @@ export class Attempts {
     let isOpened = false;
     let mayBeSent = false;
     let hasHead = false;
-    const flight: Flight = {
+    const inflight: InflightRequest = {
       endpoint,
       needsLeader: needsLeader(request),
       isLongPoll: longPoll !== undefined,
       timeoutMs,
-      leave: () => {
-        if (request.endpoint !== undefined || (mayBeSent && !request.isSafe)) return;
-        // An answer that has begun will end; a long poll has only said that it waits.
-        if (!hasHead || longPoll !== undefined) end("left");
+      abandon: () => {
+        if (request.endpoint !== undefined || (mayBeSent && !request.isIdempotent)) return;
+        // Let a response that has started finish. A long poll's headers only mean that it is waiting.
+        if (!hasHead || longPoll !== undefined) end("abandoned");
       },
     };
     try {
@@ -80,8 +83,8 @@ export class Attempts {
       const headers = this.#headers(request);
       const opened = await transport();
       isOpened = true;
-      this.#liveness.begin(flight);
-      mayBeSent = opened.tellsSending !== true;
+      this.#failover.begin(inflight);
+      mayBeSent = (opened.reportsSending ?? opened.tellsSending) !== true;
       const response = await opened.send({
         method,
         endpoint,
@@ -92,34 +95,35 @@ export class Attempts {
         onSending: () => (mayBeSent = true),
       });
       hasHead = true;
-      this.#liveness.answered(flight, response.status);
+      this.#failover.recordResponse(inflight, response.status);
       if (longPoll !== undefined || timeoutCovers === "head") cancelTimer();
-      if (isSuccess(response.status)) longPoll?.onHead(response.header, () => end("left"));
+      if (isSuccess(response.status)) longPoll?.onHead(response.header, () => end("abandoned"));
       const text = await readBody(response, responseLimitBytes);
       return { endpoint, status: response.status, header: response.header, body: text };
     } catch (cause) {
       throwIfEnded(signal, closed);
-      // A defect of the program or its bundle, as an HTTP library that cannot be loaded: no endpoint would do better.
+      // This is a bug in the application or its bundle, such as an unloadable HTTP library. Failover would
+      // not help.
       if (!isOpened) throw cause;
       const error = failureOf(cause, { ending, endpoint, timeoutMs, mayBeSent });
-      // The same answer from another endpoint would be too large as well.
+      // An oversized response would be just as large on another endpoint.
       return { error, isFinal: error.code === "E_TOO_LARGE" || (hasHead && longPoll !== undefined) };
     } finally {
-      this.#liveness.end(flight);
+      this.#failover.end(inflight);
       cancelTimer();
       signal?.removeEventListener("abort", abort);
       closed.removeEventListener("abort", abort);
     }
   }
 
-  /** The status that `endpoint` answers a GET with; rejects without an answer. */
+  /** Sends a GET to `endpoint` and returns the status. Rejects if there is no response. */
   async statusOf(endpoint: string, path: string, signal: AbortSignal): Promise<number> {
     const { onRequest, responseLimitBytes, transport } = this.#options;
     onRequest?.({ method: "GET", endpoint, path, body: null });
     const headers = this.#headers({});
     const request = { method: "GET", endpoint, path, headers, body: null, signal };
     const response = await (await transport()).send(request);
-    await readBody(response, responseLimitBytes); // else its connection is of no use any more
+    await readBody(response, responseLimitBytes); // Drain the body so that the connection can be reused.
     return response.status;
   }
 
@@ -131,12 +135,12 @@ export class Attempts {
   }
 }
 
-/** Whether a member cannot answer on its own. */
+/** Returns whether the request goes through raft. */
 export function needsLeader({ method, isQuorum }: ApiRequest): boolean {
   return isQuorum === true || (method !== "GET" && method !== "HEAD");
 }
 
-/** Whether the request was carried out. */
+/** Returns whether the status is 2xx. */
 export function isSuccess(status: number): boolean {
   return status >= 200 && status < 300;
 }
@@ -144,7 +148,7 @@ export function isSuccess(status: number): boolean {
 function failureOf(
   cause: unknown,
   attempt: {
-    readonly ending: "timeout" | "left" | null;
+    readonly ending: "timeout" | "abandoned" | null;
     readonly endpoint: string;
     readonly timeoutMs: number;
     readonly mayBeSent: boolean;
@@ -154,8 +158,8 @@ function failureOf(
   if (ending !== null) {
     const message =
       ending === "timeout"
-        ? `${endpoint} did not answer within ${timeoutMs} ms`
-        : `${endpoint} has stopped answering`;
+        ? `${endpoint} did not respond within ${timeoutMs} ms`
+        : `${endpoint} stopped responding`;
     return new ClientError("E_TIMEOUT", message, { cause, outcomeUnknown: mayBeSent });
   }
   const error = cause instanceof ClientError ? cause : connectionError(cause);
@@ -170,7 +174,7 @@ async function readBody(response: TransportResponse, limitBytes: number): Promis
   for await (const chunk of response.body) {
     length += chunk.length;
     if (length > limitBytes) {
-      const message = `answer is longer than ${limitBytes} bytes, the client's responseLimitBytes`;
+      const message = `response exceeds responseLimitBytes (${limitBytes} bytes)`;
       throw new ClientError("E_TOO_LARGE", message, { outcomeUnknown: true });
     }
     chunks.push(chunk);
@@ -179,8 +183,8 @@ async function readBody(response: TransportResponse, limitBytes: number): Promis
 }
 
 /**
- * Calls back when what has arrived is read. Behind a standstill of this process the timers come first, and an answer that was
- * there in time would count as none.
+ * Calls `callback` after pending I/O has been read. After the event loop was blocked, timers run before I/O,
+ * so a response that arrived in time would otherwise be reported as a timeout.
  */
 function afterInput(callback: () => void): void {
   setImmediate(() => setImmediate(callback));

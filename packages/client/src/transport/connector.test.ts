@@ -1,26 +1,26 @@
 import net, { Socket, type LookupFunction } from "node:net";
 import { expect, test, vi } from "vitest";
-import { patientConnector } from "./connector.ts";
-import { Client } from "./client.ts";
-import { FrozenServer } from "./frozen-server.test.support.ts";
-import { ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
+import { retryingConnector } from "./connector.ts";
+import { Client } from "../client.ts";
+import { FrozenServer } from "../frozen-server.test.support.ts";
+import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
 
-test("a server that needs longer than a moment is reached by a name whose other address leads nowhere", async () => {
+test("connects to a slow server whose host name also has an unreachable address", async () => {
   await using server = await FrozenServer.start();
   let lookupCount = 0;
-  const lookup: LookupFunction = (_name, _options, answer) => {
+  const lookup: LookupFunction = (_name, _options, callback) => {
     if (++lookupCount === 2) server.thaw();
     const addresses = [
       { address: "127.0.0.1", family: 4 },
       { address: "::1", family: 6 },
     ];
-    process.nextTick(answer, null, addresses);
+    process.nextTick(callback, null, addresses);
   };
   const { port } = server;
   const target = { hostname: "name.example", host: `name.example:${port}`, protocol: "http:", port };
 
   const socket = await new Promise<Socket>((resolve, reject) => {
-    patientConnector(new Set(), { lookup })(target, (error, connected) => {
+    retryingConnector(new Set(), { lookup })(target, (error, connected) => {
       if (error === null) resolve(connected);
       else reject(error);
     });
@@ -30,7 +30,7 @@ test("a server that needs longer than a moment is reached by a name whose other 
   socket.destroy();
 });
 
-test("a server on another continent has time to answer before an address that is silent", async () => {
+test("allows each address 500 ms, enough for a server on another continent", async () => {
   using connect = vi.spyOn(net, "connect");
   await using server = await ScriptedServer.start(json(setEvent("/a", "v", 7)));
   await using client = new Client({ endpoints: [server.url] });
@@ -41,7 +41,7 @@ test("a server on another continent has time to answer before an address that is
 });
 
 test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
-  "a server that is silent is probed every half minute, and not given up for minutes",
+  "sends TCP keepalive probes every 30 s and tolerates several minutes of silence",
   async () => {
     using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
     await using server = await ScriptedServer.start(json(setEvent("/a", "v", 7)));

@@ -1,68 +1,75 @@
-// How connections are opened. Node gives an address of a name that has several half a second or less, then it goes on to
-// the next one and does not come back. A host on another continent, or one whose first packet is lost, is so out of
-// reach by its name as soon as that has an address which leads nowhere, say of IPv6 where there is none.
+// Opens connections, with a second round for slow hosts. If a name has several addresses, Node.js tries each
+// for at most 500 ms and never returns to it. One unreachable address, such as IPv6 without a route, then
+// makes a distant host unreachable, as does a lost SYN.
 //
-//   each address for a moment ──► all failed, and one was given up ──► each with time enough
+//   try each address briefly ──► all failed, at least one by timeout ──► try each with a longer timeout
 
 import { buildConnector } from "undici";
-import { errorsIn } from "./any-error.ts";
+import { errorsIn } from "../is-error.ts";
 
 /**
- * For one address of several. As long as the last one is silent there is no second round, so servers on all continents have to
- * answer in the first.
+ * The connect timeout per address in the first round. The second round cannot start while the last address
+ * hangs, so this must cover an intercontinental round trip.
  */
 const ATTEMPT_MS = 500;
 
-/** The same in a second round. A lost packet is sent again after a second. */
-const PATIENT_ATTEMPT_MS = 2_500;
+/** The connect timeout per address in the second round. A lost SYN is retransmitted after one second. */
+const RETRY_ATTEMPT_MS = 2_500;
 
 /**
- * Silence after which a server is probed, and again and again. A watch may wait for hours: its connection has ended without a
- * word when this machine has slept, the address has moved to another one, or a firewall on the way has forgotten it.
+ * The TCP keepalive idle time and probe interval. A watch can idle for hours, and its connection dies
+ * silently if this machine sleeps, the address moves to another host, or a firewall drops its state.
  */
 const PROBE_INTERVAL_MS = 30_000;
 
-/** Probes without an answer after which a server counts as gone: an outage of less than five minutes ends no watch. */
+/**
+ * The number of unanswered probes after which the connection is dropped. It tolerates outages of under five
+ * minutes.
+ */
 const PROBES_MAX = 9;
 
 /**
- * Silence before a probe where Node cannot be told how to go on: it asks every second then and gives up after ten. Firewalls
- * forget connections after four minutes and more.
+ * The keepalive idle time on Node.js versions that cannot set the interval and count, and send ten probes a
+ * second apart. Firewalls drop idle connections after four minutes or more.
  */
-const LONE_PROBE_MS = 210_000;
+const FALLBACK_KEEPALIVE_MS = 210_000;
 
-/** A connection, as far as somebody may want to give it up. */
+/** A socket that is still connecting. */
 export interface Opening {
   readonly destroy: () => unknown;
 }
 
 /**
- * Opens connections as undici does, and gives no address up for good before it had time to answer.
+ * Returns an undici connector that retries with a longer timeout if an address timed out.
  *
- * @param opening holds each socket until it is connected, or has failed.
+ * @param opening holds each socket until it connects or fails
  */
-export function patientConnector(
+export function retryingConnector(
   opening: Set<Opening>,
   options: buildConnector.BuildOptions,
 ): buildConnector.connector {
   const connectorWith = (autoSelectFamilyAttemptTimeout: number): buildConnector.connector =>
-    kept(
+    tracked(
       opening,
-      buildConnector({ ...options, keepAliveInitialDelay: LONE_PROBE_MS, autoSelectFamilyAttemptTimeout }),
+      buildConnector({
+        ...options,
+        keepAliveInitialDelay: FALLBACK_KEEPALIVE_MS,
+        autoSelectFamilyAttemptTimeout,
+      }),
     );
   const connectQuickly = connectorWith(ATTEMPT_MS);
-  const connect = connectorWith(PATIENT_ATTEMPT_MS);
+  const connect = connectorWith(RETRY_ATTEMPT_MS);
   return (target, callback) => {
     connectQuickly(target, (...result) => {
-      if (hasGivenUp(result[0])) connect(target, callback);
+      if (hasTimedOut(result[0])) connect(target, callback);
       else callback(...result);
     });
   };
 }
 
-function kept(opening: Set<Opening>, connect: buildConnector.connector): buildConnector.connector {
+function tracked(opening: Set<Opening>, connect: buildConnector.connector): buildConnector.connector {
   return (target, callback) => {
-    // It returns the socket, which its types do not say.
+    // The connector returns the socket, although its type does not declare that.
     const socket: unknown = connect(target, (...result) => {
       if (isOpening(socket)) opening.delete(socket);
       if (result[0] === null) probeWhenIdle(result[1]);
@@ -76,8 +83,8 @@ function isOpening(value: unknown): value is Opening {
   return typeof value === "object" && value !== null && "destroy" in value;
 }
 
-/** The errors of all addresses come together, and undici tells that one of them was a timeout. */
-function hasGivenUp(error: Error | null): boolean {
+/** Returns whether all addresses failed and undici reports a timeout for at least one. */
+function hasTimedOut(error: Error | null): boolean {
   return (
     error !== null &&
     errorsIn(error.cause).length > 0 &&
@@ -85,12 +92,12 @@ function hasGivenUp(error: Error | null): boolean {
   );
 }
 
-/** A socket, with or without TLS. */
+/** A TCP or TLS socket. */
 interface Probing {
   readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
 }
 
-/** Older releases of Node take no interval and no number of probes. */
+/** Sets the keepalive interval and probe count, which older Node.js versions do not support. */
 function probeWhenIdle(socket: Probing): void {
   if (socket.setKeepAlive.length >= 4)
     socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);

@@ -1,23 +1,23 @@
 import dns from "node:dns";
 import { expect, test, vi } from "vitest";
-import { Client } from "./client.ts";
-import { ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
-import { sharedLookup } from "./shared-lookup.ts";
-import { SimulatedTime } from "./simulation.test.support.ts";
+import { Client } from "../client.ts";
+import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
+import { sharedLookup } from "./dns-cache.ts";
+import { SimulatedTime } from "../simulation.test.support.ts";
 
-/** A system whose answers take so long, and are the number of the question. */
+/** Returns a shared lookup whose resolver takes `delayMs` and returns a new address for each query. */
 function lookupTaking(delayMs: number, error: Error | null = null) {
   const time = new SimulatedTime();
   let count = 0;
-  const lookup = sharedLookup((_name, _options, answer) => {
+  const lookup = sharedLookup((_name, _options, result) => {
     const address = `10.0.0.${++count}`;
-    time.after(delayMs, () => answer(error, address, 4));
+    time.after(delayMs, () => result(error, address, 4));
   }, time);
   const find = (name: string) => new Promise((resolve) => lookup(name, {}, (_, address) => resolve(address)));
   return { time, find };
 }
 
-test("who asks for a name while it is being looked up gets the same answer", async () => {
+test("coalesces concurrent lookups of the same name", async () => {
   const { time, find } = lookupTaking(5);
 
   const found = await time.run(Promise.all([find("a"), find("b"), find("a")]));
@@ -26,10 +26,10 @@ test("who asks for a name while it is being looked up gets the same answer", asy
 });
 
 test.each([
-  ["a quick answer is not kept", 5, null, 0, "10.0.0.2"],
-  ["a slow answer is kept", 5_000, null, 9_000, "10.0.0.1"],
-  ["a slow answer is not kept for long", 5_000, null, 11_000, "10.0.0.2"],
-  ["a slow failure is not kept", 5_000, new Error("no answer"), 0, "10.0.0.2"],
+  ["does not cache a fast result", 5, null, 0, "10.0.0.2"],
+  ["caches a slow result", 5_000, null, 9_000, "10.0.0.1"],
+  ["expires a cached result", 5_000, null, 11_000, "10.0.0.2"],
+  ["does not cache a slow failure", 5_000, new Error("no answer"), 0, "10.0.0.2"],
 ])("%s", async (_, delayMs, error, laterMs, expected) => {
   const { time, find } = lookupTaking(delayMs, error);
   await time.run(find("a"));
@@ -38,7 +38,7 @@ test.each([
   expect(await time.run(find("a"))).toBe(expected);
 });
 
-test("connections that a client opens together ask the system once", async () => {
+test("performs one lookup for connections that open concurrently", async () => {
   await using server = await ScriptedServer.start(json(setEvent("/a", "v", 7)));
   using lookup = vi.spyOn(dns, "lookup");
   await using client = new Client({ endpoints: [server.url.replace("127.0.0.1", "localhost")] });

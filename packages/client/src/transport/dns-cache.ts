@@ -1,39 +1,40 @@
-// Addresses of host names. The system looks up two at a time for the whole process, and a look-up cannot be ended. Where the
-// first of two name servers is silent each takes 5 s: with one for each connection they queue up until no request is in time.
+// Coalesces and caches DNS lookups. A process runs only two lookups at a time, and they cannot be cancelled.
+// If the first name server is down, each takes 5 s, so one lookup per connection would queue up until every
+// request times out.
 
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
-import type { Clock } from "./clock.ts";
+import type { Clock } from "../clock.ts";
 
-/** Quicker answers are not kept, so that a name that has moved is followed at once. */
+/** Only results slower than this are cached, so that DNS changes normally take effect immediately. */
 const SLOW_MS = 1_000;
-const KEPT_MS = 10_000;
+const CACHE_TTL_MS = 10_000;
 
-type Answer = Parameters<Parameters<LookupFunction>[2]>;
+type LookupResult = Parameters<Parameters<LookupFunction>[2]>;
 
-/** Looks each name up once at a time, and keeps for a while what was slow to come. Failures are not kept. */
+/** Wraps `system` to coalesce concurrent lookups and briefly cache slow results. Failures are not cached. */
 export function sharedLookup(system: LookupFunction, clock: Clock): LookupFunction {
-  const answers = new Map<string, Promise<Answer>>();
-  const ask = (key: string, hostname: string, options: dns.LookupOptions): Promise<Answer> => {
-    const { promise, resolve } = Promise.withResolvers<Answer>();
-    system(hostname, options, (...answer) => resolve(answer));
+  const results = new Map<string, Promise<LookupResult>>();
+  const query = (key: string, hostname: string, options: dns.LookupOptions): Promise<LookupResult> => {
+    const { promise, resolve } = Promise.withResolvers<LookupResult>();
+    system(hostname, options, (...result) => resolve(result));
     let isSlow = false;
     const cancel = clock.after(SLOW_MS, () => (isSlow = true));
-    answers.set(key, promise);
-    return promise.then((answer) => {
+    results.set(key, promise);
+    return promise.then((result) => {
       cancel();
-      if (isSlow && answer[0] === null) clock.after(KEPT_MS, () => answers.delete(key));
-      else answers.delete(key);
-      return answer;
+      if (isSlow && result[0] === null) clock.after(CACHE_TTL_MS, () => results.delete(key));
+      else results.delete(key);
+      return result;
     });
   };
   return (hostname, options, callback) => {
     const key = JSON.stringify([hostname, options]);
-    void (answers.get(key) ?? ask(key, hostname, options)).then((answer) => callback(...answer));
+    void (results.get(key) ?? query(key, hostname, options)).then((result) => callback(...result));
   };
 }
 
-/** Its timers keep no process alive. */
+/** A clock whose timers do not keep the process alive. */
 const idleClock: Clock = {
   after(delayMs, callback) {
     const timer = setTimeout(callback, delayMs).unref();
@@ -41,7 +42,10 @@ const idleClock: Clock = {
   },
 };
 
-/** One for all clients of a process. `dns.lookup` is read each time, as Node.js does: programs put caches in its place. */
+/**
+ * The lookup shared by all clients in the process. Like Node.js, it reads `dns.lookup` on each call, because
+ * applications replace it with caches.
+ */
 export const systemLookup: LookupFunction = sharedLookup(
   (hostname, options, callback) => dns.lookup(hostname, options, callback),
   idleClock,

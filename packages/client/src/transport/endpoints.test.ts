@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Endpoints, parseEndpoint } from "./endpoints.ts";
-import { ClientError } from "./errors.ts";
+import { ClientError } from "../errors.ts";
 
 const GIVEN = { order: "given", random: () => 0 } as const;
 
@@ -13,23 +13,26 @@ describe("parseEndpoint", () => {
     ["localhost:4001", "http://localhost:4001"],
     ["https://etcd.example:2379", "https://etcd.example:2379"],
     ["http://[::1]:2379", "http://[::1]:2379"],
-  ])("%s means %s", (given, endpoint) => {
+  ])("parses %s as %s", (given, endpoint) => {
     expect(parseEndpoint(given)).toBe(endpoint);
   });
 
   test.each([
     ["ftp://host:1", "endpoint scheme must be http or https, got ftp://host:1"],
     ["http://host:1/path", "endpoint http://host:1 must not have a path or a query"],
+    ["http:/host", 'endpoint "http:/host" has a malformed scheme; expected http:// or https://'],
+    ["https:host:1", 'endpoint "https:host:1" has a malformed scheme; expected http:// or https://'],
+    ["http//host:1", 'endpoint "http//host:1" has a malformed scheme; expected http:// or https://'],
     ["", "endpoint is empty"],
     [" ", "endpoint is empty"],
     ["http://host:notaport", 'endpoint "http://host:notaport" is not a URL'],
     ["http://root:secret@host:x", 'endpoint "http://host:x" is not a URL'],
     ["root:se/c@ret@host:x", 'endpoint "host:x" is not a URL'],
-  ])("%j is refused: %s", (given, message) => {
+  ])("rejects %j: %s", (given, message) => {
     expect(() => parseEndpoint(given)).toThrow(expect.objectContaining({ code: "E_CONFIG", message }));
   });
 
-  test("a password in an endpoint is refused and not repeated", () => {
+  test("rejects a password in an endpoint without echoing it", () => {
     expect(() => parseEndpoint("http://root:secret@host:1")).toThrow(
       expect.objectContaining({ code: "E_CONFIG", message: expect.not.stringContaining("secret") }),
     );
@@ -37,25 +40,25 @@ describe("parseEndpoint", () => {
 });
 
 describe("Endpoints", () => {
-  test("one that begins to end connections is left: it is about to stop", () => {
+  test("unpins an endpoint that starts closing connections, as during shutdown", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1"], GIVEN);
-    endpoints.answered("http://a:1", false);
+    endpoints.recordResponse("http://a:1", false);
 
-    endpoints.answered("http://a:1", true);
-    endpoints.answered("http://a:1", true); // to another request at the same time
+    endpoints.recordResponse("http://a:1", true);
+    endpoints.recordResponse("http://a:1", true); // A response to a concurrent request.
 
     expect(endpoints.inOrder()[0]).toBe("http://b:1");
   });
 
-  test("one behind a proxy that always ends connections is kept", () => {
+  test("keeps an endpoint whose proxy always closes connections", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1"], GIVEN);
 
-    for (let i = 0; i < 3; i++) endpoints.answered("http://a:1", true);
+    for (let i = 0; i < 3; i++) endpoints.recordResponse("http://a:1", true);
 
     expect(endpoints.inOrder()[0]).toBe("http://a:1");
   });
 
-  test("the pinned endpoint comes first and the others follow in their order", () => {
+  test("returns the pinned endpoint first, then the others in order", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1", "http://c:1"], GIVEN);
 
     endpoints.pin("http://b:1");
@@ -63,7 +66,7 @@ describe("Endpoints", () => {
     expect(endpoints.inOrder()).toEqual(["http://b:1", "http://c:1", "http://a:1"]);
   });
 
-  test("unpinning the first makes the next one first; unpinning another changes nothing", () => {
+  test("advances only if the unpinned endpoint was the pinned one", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1"], GIVEN);
 
     endpoints.unpin("http://b:1");
@@ -73,7 +76,7 @@ describe("Endpoints", () => {
     expect(endpoints.inOrder()).toEqual(["http://b:1", "http://a:1"]);
   });
 
-  test("the pinned endpoint stays pinned in a new list that has it", () => {
+  test("keeps the pinned endpoint if the new list contains it", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1"], GIVEN);
     endpoints.pin("http://b:1");
 
@@ -82,7 +85,7 @@ describe("Endpoints", () => {
     expect(endpoints.inOrder()).toEqual(["http://b:1", "http://d:1", "http://c:1"]);
   });
 
-  test("random order draws from the given randomness", () => {
+  test("shuffles with the given random source", () => {
     const endpoints = new Endpoints(["http://a:1", "http://b:1", "http://c:1"], {
       order: "random",
       random: () => 0,
@@ -91,13 +94,13 @@ describe("Endpoints", () => {
     expect(endpoints.all).toEqual(["http://b:1", "http://c:1", "http://a:1"]);
   });
 
-  test("an endpoint given twice is tried twice, and none at all is an error", () => {
+  test("keeps duplicate endpoints and rejects an empty list", () => {
     expect(new Endpoints(["a:1", "http://a:1/"], GIVEN).inOrder()).toEqual(["http://a:1", "http://a:1"]);
     expect(() => new Endpoints([], GIVEN)).toThrow(expect.objectContaining({ code: "E_NO_ENDPOINTS" }));
   });
 });
 
-test("any text is an origin, which stays as it is, or refused", () => {
+test("parses any text to a canonical origin or throws a ClientError", () => {
   const part = fc.constantFrom(
     "http://",
     "https:",

@@ -1,9 +1,11 @@
-// Which endpoint is asked first. The one that answered last is pinned: requests of one client go to one
-// member, so that a program reads what it wrote, until that member fails.
+// Tracks the order in which to try endpoints. The client pins one endpoint until it fails, so that an
+// application normally reads its own writes.
 
-import { ClientError } from "./errors.ts";
+import { ClientError } from "../errors.ts";
 
-/** `random`: spread clients over the members. `given`: the first one as long as it answers. */
+/**
+ * `random` shuffles the endpoints to spread clients across members. `given` tries them in the listed order.
+ */
 export type EndpointOrder = "random" | "given";
 
 /** The endpoints of a cluster and the order in which to try them. */
@@ -12,11 +14,11 @@ export class Endpoints {
   readonly #random: () => number;
   #endpoints: readonly string[] = [];
   #pinned = 0;
-  /** Those that left a connection open after their last answer. */
-  readonly #keepers = new Set<string>();
+  /** The endpoints whose last response kept the connection open. */
+  readonly #keepAliveEndpoints = new Set<string>();
 
   /**
-   * @param options.random uniform in [0, 1), as `Math.random`
+   * @param options.random uniform in [0, 1), like `Math.random`
    * @throws {ClientError} E_CONFIG, E_NO_ENDPOINTS
    */
   constructor(endpoints: readonly string[], options: { order: EndpointOrder; random: () => number }) {
@@ -25,41 +27,42 @@ export class Endpoints {
     this.replace(endpoints);
   }
 
-  /** All endpoints, in the order in which they were drawn or given. */
+  /** All endpoints, in shuffled or given order. */
   get all(): readonly string[] {
     return this.#endpoints;
   }
 
-  /** The endpoints for one request: the pinned one, then those behind it, each once. */
+  /** Returns the endpoints to try for one request, starting with the pinned one. */
   inOrder(): string[] {
     return [...this.#endpoints.slice(this.#pinned), ...this.#endpoints.slice(0, this.#pinned)];
   }
 
-  /** Makes `endpoint` the first to be asked from now on, if it is (still) in the list. */
+  /** Pins `endpoint` if it is still in the list. */
   pin(endpoint: string): void {
     const offset = this.#endpoints.indexOf(endpoint);
     if (offset >= 0) this.#pinned = offset;
   }
 
-  /** Asks the endpoint behind `endpoint` first from now on, if `endpoint` is the pinned one. */
+  /** If `endpoint` is pinned, pins the next one instead. */
   unpin(endpoint: string): void {
     if (this.#endpoints[this.#pinned] !== endpoint) return;
     this.#pinned = (this.#pinned + 1) % this.#endpoints.length;
   }
 
   /**
-   * `endpoint` has answered, and ends the connection or not. One that does, and did not before, is about to stop: the
-   * next one is asked from now on, before a request gets lost there. A proxy that always does changes nothing.
+   * Records a response. An endpoint that starts closing connections is shutting down, so this unpins it
+   * before a request is lost there. A proxy that always closes connections stays pinned.
    */
-  answered(endpoint: string, isConnectionEnded: boolean): void {
-    if (!isConnectionEnded) this.#keepers.add(endpoint);
-    else if (this.#keepers.delete(endpoint)) this.unpin(endpoint);
+  recordResponse(endpoint: string, isConnectionEnded: boolean): void {
+    if (!isConnectionEnded) this.#keepAliveEndpoints.add(endpoint);
+    else if (this.#keepAliveEndpoints.delete(endpoint)) this.unpin(endpoint);
   }
 
   /**
-   * Takes a new list; the pinned endpoint stays pinned if the new list has it.
+   * Replaces the list. The pinned endpoint stays pinned if the new list contains it.
    *
-   * @throws {ClientError} E_CONFIG for a bad URL, E_NO_ENDPOINTS for an empty list; then nothing changed
+   * @throws {ClientError} E_CONFIG for an invalid URL, or E_NO_ENDPOINTS for an empty list. The list is then
+   *   unchanged.
    */
   replace(endpoints: readonly string[]): void {
     const next = endpoints.map(parseEndpoint);
@@ -74,12 +77,18 @@ export class Endpoints {
 }
 
 /**
- * The canonical form of an endpoint: scheme, host and port. A missing scheme means http, so `host:port` will do.
+ * Returns the canonical form of an endpoint: scheme, host and port. The scheme defaults to http.
  *
- * @throws {ClientError} E_CONFIG if it is no http or https URL, or has more than scheme, host and port
+ * @throws {ClientError} E_CONFIG if the text is not an http or https URL, or has credentials, a path or a
+ *   query
  */
 export function parseEndpoint(text: string): string {
   if (text.trim() === "") throw new ClientError("E_CONFIG", "endpoint is empty");
+  // Without this check, "http:/host" would be read as the host "http" with a path.
+  if (!text.includes("://") && /^https?:(?!\d+\/?$)|^[a-z]+(?::\/|\/\/)./i.test(text)) {
+    const problem = "has a malformed scheme; expected http:// or https://";
+    throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} ${problem}`);
+  }
   const url = URL.parse(text.includes("://") ? text : `http://${text}`);
   if (url === null || url.host === "") {
     throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} is not a URL`);
@@ -102,7 +111,7 @@ export function parseEndpoint(text: string): string {
   return url.origin;
 }
 
-/** Of a text that is no URL: whatever may be a user and a password, up to the last "@", is left out. */
+/** Strips possible credentials, up to the last "@", from text that is not a valid URL. */
 function withoutUserinfo(text: string): string {
   const end = text.lastIndexOf("@") + 1;
   if (end === 0) return text;

@@ -1,24 +1,29 @@
 import { describe, expect, test } from "vitest";
-import { Client } from "./client.ts";
-import type { ClientOptions } from "./client.ts";
-import { setEvent } from "./scripted-server.test.support.ts";
-import { SimulatedTime } from "./simulation.test.support.ts";
+import { Client } from "../client.ts";
+import type { ClientOptions } from "../client.ts";
+import { setEvent } from "../scripted-server.test.support.ts";
+import { SimulatedTime } from "../simulation.test.support.ts";
 import type { Transport, TransportRequest, TransportResponse } from "./transport.ts";
 
 /**
- * `hung`: takes requests and never answers. `gone`: not even a connection. `leaderless`: answers what it can on its
- * own. `slow`: takes a second for writes. `without v2`: knows no path.
+ * The state of a simulated member.
+ *
+ * - `hung` accepts requests and never responds.
+ * - `gone` never accepts a connection.
+ * - `leaderless` serves only local reads.
+ * - `slow` takes one second per write.
+ * - `without v2` returns 404 for every path.
  */
-type State = "well" | "hung" | "gone" | "leaderless" | "slow" | "without v2";
+type State = "healthy" | "hung" | "gone" | "leaderless" | "slow" | "without v2";
 
 const ENDPOINTS = ["http://a", "http://b", "http://c"];
 
-/** Three members in virtual time, each in a state that the test chooses. */
+/** Three simulated members in virtual time, each in a state that the test controls. */
 class Members implements Transport {
-  readonly tellsSending = true;
+  readonly reportsSending = true;
   readonly time = new SimulatedTime();
-  readonly states = new Map<string, State>(ENDPOINTS.map((endpoint) => [endpoint, "well"]));
-  /** Keys by the member that was asked to write them. */
+  readonly states = new Map<string, State>(ENDPOINTS.map((endpoint) => [endpoint, "healthy"]));
+  /** Each write that was sent, with the member that received it. */
   readonly written: { readonly endpoint: string; readonly path: string }[] = [];
   readonly #changed = new Set<() => void>();
 
@@ -29,22 +34,22 @@ class Members implements Transport {
       clock: this.time,
       random: () => 0,
     } as const;
-    return new Client({ ...given, transport: this, patienceMs: 250, ...options });
+    return new Client({ ...given, transport: this, probeAfterMs: 250, ...options });
   }
 
-  /** One that has had an answer through a leader, and has no reason to doubt its endpoint. */
-  async clientAtWork(): Promise<Client> {
+  /** Returns a client that has completed a quorum read, so it does not probe before its first write. */
+  async warmClient(): Promise<Client> {
     const client = this.client();
     await this.time.run(client.keys.get("/a", { quorum: true }));
     return client;
   }
 
-  turn(endpoint: string, state: State): void {
+  setState(endpoint: string, state: State): void {
     this.states.set(endpoint, state);
     for (const check of this.#changed) check();
   }
 
-  /** Writes a key every 50 ms for so long; how many were not written. */
+  /** Writes a key every 50 ms for `durationMs` and returns the number of failed writes. */
   async load(client: Client, durationMs: number): Promise<number> {
     let lostCount = 0;
     const writes: Promise<unknown>[] = [];
@@ -66,7 +71,7 @@ class Members implements Transport {
     const isLocal = method === "GET" && !path.includes("quorum=true");
     await this.#until(signal, () => {
       const state = this.#stateOf(endpoint);
-      return state === "well" || state === "slow" || (state === "leaderless" && isLocal);
+      return state === "healthy" || state === "slow" || (state === "leaderless" && isLocal);
     });
     if (this.#stateOf(endpoint) === "slow" && method !== "GET") await this.time.delay(1_000);
     const isWithoutLeader =
@@ -106,11 +111,11 @@ class Members implements Transport {
 
 const [A = "", B = "", C = ""] = ENDPOINTS;
 
-describe("an endpoint that hangs", () => {
-  test("loses the writes of the first moment and no more, and none is sent twice", async () => {
+describe("with a hung endpoint", () => {
+  test("fails only the writes sent before detection, and sends none twice", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    members.turn(A, "hung");
+    await using client = await members.warmClient();
+    members.setState(A, "hung");
 
     const lost = await members.time.run(members.load(client, 10_000));
 
@@ -119,20 +124,20 @@ describe("an endpoint that hangs", () => {
     expect(new Set(paths).size).toBe(paths.length);
   });
 
-  test("loses no write when its host is gone: nothing has been sent", async () => {
+  test("fails no write if the host is down, because none was sent", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    members.turn(A, "gone");
+    await using client = await members.warmClient();
+    members.setState(A, "gone");
 
     expect(await members.time.run(members.load(client, 5_000))).toBe(0);
   });
 
-  test("is left by reads and by watches that wait", async () => {
+  test("moves reads and pending watches to another endpoint", async () => {
     const members = new Members();
     await using client = members.client();
     const event = client.watch("/a").next();
     await members.time.run(members.time.delay(100));
-    members.turn(A, "hung");
+    members.setState(A, "hung");
 
     const startMs = members.time.nowMs;
     const read = await members.time.run(client.keys.get("/a"));
@@ -143,42 +148,42 @@ describe("an endpoint that hangs", () => {
     expect(members.time.nowMs - startMs).toBeLessThan(1_000);
   });
 
-  test("is found out although a watch is all there is", async () => {
+  test("detects the hang if only a watch is active", async () => {
     const members = new Members();
     await using client = members.client();
     const event = client.watch("/a").next();
     await members.time.run(members.time.delay(100));
-    members.turn(A, "hung");
+    members.setState(A, "hung");
 
     expect((await members.time.run(event, 20_000)).value).toMatchObject({ node: { value: B } });
   });
 
-  test("is not left when it alone was asked for", async () => {
+  test("does not fail over a request that targets the endpoint", async () => {
     const members = new Members();
     await using client = members.client();
-    members.turn(A, "hung");
+    members.setState(A, "hung");
 
-    const asked = client.health({ endpoint: A, timeoutMs: 3_000 });
+    const requested = client.health({ endpoint: A, timeoutMs: 3_000 });
 
-    await expect(members.time.run(asked)).rejects.toMatchObject({ code: "E_TIMEOUT" });
+    await expect(members.time.run(requested)).rejects.toMatchObject({ code: "E_TIMEOUT" });
   });
 
-  test("is left for good, also where the next one hangs as well", async () => {
+  test("fails over to the third endpoint if the second is also down", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    members.turn(A, "hung");
-    members.turn(B, "gone");
+    await using client = await members.warmClient();
+    members.setState(A, "hung");
+    members.setState(B, "gone");
 
     expect(await members.time.run(members.load(client, 5_000))).toBeLessThanOrEqual(6);
     expect(members.written.at(-1)?.endpoint).toBe(C);
   });
 });
 
-describe("a member without a leader", () => {
-  test("is left by writes, but not by what it can answer", async () => {
+describe("with a leaderless member", () => {
+  test("moves writes but keeps local reads on the member", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    members.turn(A, "leaderless");
+    await using client = await members.warmClient();
+    members.setState(A, "leaderless");
 
     const read = await members.time.run(client.keys.get("/a"));
     const lost = await members.time.run(members.load(client, 5_000));
@@ -187,21 +192,21 @@ describe("a member without a leader", () => {
     expect(lost).toBeLessThanOrEqual(6);
   });
 
-  test("costs no write while all of them elect one: writes wait", async () => {
+  test("holds writes during an election instead of failing them", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
+    await using client = await members.warmClient();
+    for (const endpoint of ENDPOINTS) members.setState(endpoint, "leaderless");
     members.time.after(1_500, () => {
-      for (const endpoint of ENDPOINTS) members.turn(endpoint, "well");
+      for (const endpoint of ENDPOINTS) members.setState(endpoint, "healthy");
     });
 
     expect(await members.time.run(members.load(client, 4_000))).toBe(0);
   });
 
-  test("a write that waits for a leader ends with its signal, and was not sent", async () => {
+  test("aborts a held write without sending it", async () => {
     const members = new Members();
-    await using client = await members.clientAtWork();
-    for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
+    await using client = await members.warmClient();
+    for (const endpoint of ENDPOINTS) members.setState(endpoint, "leaderless");
     const controller = new AbortController();
     const first = client.keys.set("/first", "v", { timeoutMs: 1_000 }).catch(() => null);
     await members.time.run(members.time.delay(600));
@@ -215,14 +220,14 @@ describe("a member without a leader", () => {
   });
 });
 
-describe("the first write of a client", () => {
+describe("the first write", () => {
   test.each(["leaderless", "hung", "gone", "without v2"] as const)(
-    "does not go to a member that is %s",
+    "avoids a member that is %s",
     async (state) => {
       const members = new Members();
       await using client = members.client();
-      members.turn(A, state);
-      members.turn(B, state);
+      members.setState(A, state);
+      members.setState(B, state);
 
       await members.time.run(client.keys.set("/a", "v"));
 
@@ -230,55 +235,55 @@ describe("the first write of a client", () => {
     },
   );
 
-  test("with less time than the patience does not go to a member that hangs either", async () => {
+  test("avoids a hung member even if timeoutMs is below probeAfterMs", async () => {
     const members = new Members();
     await using client = members.client({ timeoutMs: 200 });
-    members.turn(A, "hung");
+    members.setState(A, "hung");
 
     await members.time.run(client.keys.set("/a", "v"));
 
     expect(members.written).toEqual([{ endpoint: B, path: "/v2/keys/a" }]);
   });
 
-  test("waits for an election, and goes to who has taken part in it", async () => {
+  test("waits for an election and goes to a member that has a leader", async () => {
     const members = new Members();
     await using client = members.client();
-    for (const endpoint of ENDPOINTS) members.turn(endpoint, "leaderless");
-    members.time.after(1_500, () => members.turn(B, "well"));
+    for (const endpoint of ENDPOINTS) members.setState(endpoint, "leaderless");
+    members.time.after(1_500, () => members.setState(B, "healthy"));
 
     await members.time.run(client.keys.set("/a", "v"));
 
     expect(members.written).toEqual([{ endpoint: B, path: "/v2/keys/a" }]);
   });
 
-  test("is sent all the same where nobody answers in time", async () => {
+  test("is sent anyway if no probe gets a response in time", async () => {
     const members = new Members();
     await using client = members.client();
-    for (const endpoint of ENDPOINTS) members.turn(endpoint, "hung");
-    members.time.after(3_000, () => members.turn(A, "well"));
+    for (const endpoint of ENDPOINTS) members.setState(endpoint, "hung");
+    members.time.after(3_000, () => members.setState(A, "healthy"));
 
     await members.time.run(client.keys.set("/a", "v"));
 
     expect(members.written).toEqual([{ endpoint: A, path: "/v2/keys/a" }]);
   });
 
-  test("costs one question where all is well, however many writes come with it and after it", async () => {
+  test("costs one probe in a healthy cluster, however many writes follow", async () => {
     const members = new Members();
-    const asked: string[] = [];
+    const requested: string[] = [];
     await using client = members.client({
-      onRequest: ({ method, endpoint }) => asked.push(`${method} ${endpoint}`),
+      onRequest: ({ method, endpoint }) => requested.push(`${method} ${endpoint}`),
     });
 
     await members.time.run(Promise.all([client.keys.set("/a", "v"), client.keys.set("/b", "v")]));
     await members.time.run(client.keys.set("/c", "v"));
 
-    expect(asked).toEqual([`GET ${A}`, `PUT ${A}`, `PUT ${A}`, `PUT ${A}`]);
+    expect(requested).toEqual([`GET ${A}`, `PUT ${A}`, `PUT ${A}`, `PUT ${A}`]);
   });
 
-  test("costs none without a choice, behind an answer of a leader, or where it may be repeated", async () => {
+  test("skips the probe with one endpoint, after a response through raft, or if idempotent", async () => {
     const members = new Members();
-    const asked: string[] = [];
-    const onRequest: ClientOptions["onRequest"] = ({ method }) => asked.push(method);
+    const requested: string[] = [];
+    const onRequest: ClientOptions["onRequest"] = ({ method }) => requested.push(method);
     await using alone = members.client({ endpoints: [A], onRequest });
     await using client = members.client({ onRequest });
 
@@ -286,28 +291,28 @@ describe("the first write of a client", () => {
     await members.time.run(client.keys.set("/a", "v", { idempotent: true }));
     await members.time.run(client.keys.set("/a", "v"));
 
-    expect(asked).toEqual(["PUT", "PUT", "PUT"]);
+    expect(requested).toEqual(["PUT", "PUT", "PUT"]);
   });
 });
 
 describe("chooseEndpoint", () => {
-  test("gives each member all of the time, and writes go to the one that has a leader", async () => {
+  test("gives each member the full timeout and pins the one that has a leader", async () => {
     const members = new Members();
-    await using client = members.client({ patienceMs: 0, timeoutMs: 1_000 });
-    members.turn(A, "leaderless");
-    members.turn(B, "hung");
-    members.turn(C, "gone");
-    members.time.after(900, () => members.turn(C, "well"));
+    await using client = members.client({ probeAfterMs: 0, timeoutMs: 1_000 });
+    members.setState(A, "leaderless");
+    members.setState(B, "hung");
+    members.setState(C, "gone");
+    members.time.after(900, () => members.setState(C, "healthy"));
 
     expect(await members.time.run(client.chooseEndpoint())).toBe(C);
 
     expect((await members.time.run(client.keys.set("/a", "v"))).node.value).toBe(C);
   });
 
-  test("finds none where nobody has a leader, and ends with its signal", async () => {
+  test("returns null if no member has a leader, and honours its signal", async () => {
     const members = new Members();
     await using client = members.client();
-    for (const endpoint of ENDPOINTS) members.turn(endpoint, "hung");
+    for (const endpoint of ENDPOINTS) members.setState(endpoint, "hung");
     expect(await members.time.run(client.chooseEndpoint())).toBeNull();
 
     const controller = new AbortController();
@@ -318,27 +323,37 @@ describe("chooseEndpoint", () => {
   });
 });
 
-test("an endpoint that is slow but well is not left", async () => {
+test("stays on an endpoint that is slow but healthy", async () => {
   const members = new Members();
   await using client = members.client();
-  members.turn(A, "slow");
+  members.setState(A, "slow");
 
   expect(await members.time.run(members.load(client, 3_000))).toBe(0);
 
   expect(new Set(members.written.map(({ endpoint }) => endpoint))).toEqual(new Set([A]));
 });
 
-test("without patience an endpoint may take until the timeout, and nothing else is asked", async () => {
+test("waits for the timeout without probing if probeAfterMs is 0", async () => {
   const members = new Members();
-  const asked: string[] = [];
+  const requested: string[] = [];
   await using client = members.client({
-    patienceMs: 0,
+    probeAfterMs: 0,
     rounds: 1,
-    onRequest: ({ path }) => asked.push(path),
+    onRequest: ({ path }) => requested.push(path),
   });
-  members.turn(A, "hung");
+  members.setState(A, "hung");
 
   await expect(members.time.run(client.keys.set("/a", "v"))).rejects.toMatchObject({ code: "E_TIMEOUT" });
 
-  expect(asked).toEqual(["/v2/keys/a"]);
+  expect(requested).toEqual(["/v2/keys/a"]);
+});
+
+test("accepts the deprecated patienceMs for probeAfterMs", async () => {
+  const members = new Members();
+  members.states.set("http://a", "hung");
+  await using client = members.client({ probeAfterMs: undefined, patienceMs: 250 });
+
+  await members.time.run(client.keys.create("/a", "1"));
+
+  expect(members.written).toMatchObject([{ endpoint: "http://b" }]);
 });

@@ -1,208 +1,217 @@
-// Finds out that an endpoint hangs long before a request to it times out: a process that is frozen or swapped out,
-// a host that is gone without a word, a member that waits for a leader or is still starting.
+// Detects a hung endpoint long before requests time out: a frozen or swapped-out process, a dead host, or a
+// member that has no leader or is still starting.
 //
-//   no answer within `patienceMs`, and none to anybody else meanwhile
-//        └─► ask the endpoint whether it is well, and a moment later the others
-//              ├─ it is: that request takes long, nothing else changes
-//              ├─ another one is: it is asked from now on, and gets what can be moved
-//              └─ nobody is: ask again, for as long as an election may take
+//   no response to any request within `probeAfterMs`
+//        └─► probe the endpoint, and shortly afterwards the others
+//              ├─ it is healthy: the request is just slow, so keep waiting
+//              ├─ another is healthy: pin it and move the requests that are safe to resend
+//              └─ none is healthy: probe again, for as long as an election may take
 //
-// Until that is known nothing is sent that needs a leader. A write that has not been sent can still go anywhere;
-// one that hangs cannot, because it may be carried out later. So the first write of a client waits for the same question:
-// a program that starts, writes once and ends has no second one to learn from.
+// Requests that need a leader are held during the search. An unsent write can still go to any endpoint, but a
+// sent one cannot be moved because it may be applied later. The client's first write therefore also waits for
+// a probe, which protects short-lived programs that write only once.
 
-import { pause } from "./clock.ts";
-import type { Clock } from "./clock.ts";
+import { pause } from "../clock.ts";
+import type { Clock } from "../clock.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { backoffMs } from "./retry.ts";
-import { relay } from "./relay.ts";
+import { linkSignals } from "../link-signals.ts";
 
-/** One request on its way to an endpoint. */
-export interface Flight {
+/** A request in flight to an endpoint. */
+export interface InflightRequest {
   readonly endpoint: string;
-  /** It goes through consensus; others are answered by a member on its own. */
+  /** True if the request goes through raft. A member serves other requests locally. */
   readonly needsLeader: boolean;
-  /** Waits for an event, which may take for ever. */
+  /** True if the request waits indefinitely for an event. */
   readonly isLongPoll: boolean;
-  /** Its own limit; 0: none. */
+  /** The request's timeout, or 0 for none. */
   readonly timeoutMs: number;
-  /** The endpoint hangs: to be ended here and sent elsewhere, if that is safe. */
-  readonly leave: () => void;
+  /** Cancels the request so that it can be sent to another endpoint, if that is safe. */
+  readonly abandon: () => void;
 }
 
-/** What has come of asking all endpoints. */
-export interface Findings {
-  /** The first that is well. */
-  readonly well: string | null;
-  /** Who else has answered until then. */
+/** The result of probing the endpoints. */
+export interface ProbeResult {
+  /** The first healthy endpoint, or null. */
+  readonly healthy: string | null;
+  /** The endpoints that had responded without a leader by then. */
   readonly leaderless: readonly string[];
 }
 
-/** What a {@link Liveness} needs. */
-export interface LivenessOptions {
+/** Options for {@link Failover}. */
+export interface FailoverOptions {
   readonly endpoints: Endpoints;
   readonly clock: Clock;
   /** Uniform in [0, 1). */
   readonly random: () => number;
-  /** How long an endpoint may be silent while it owes answers. 0: for ever, and nothing here does anything. */
-  readonly patienceMs: number;
-  /** The status that an endpoint answers a GET with; rejects without an answer. */
-  readonly ask: (endpoint: string, path: string, signal: AbortSignal) => Promise<number>;
+  /** How long an endpoint may leave requests unanswered. 0 disables automatic probing. */
+  readonly probeAfterMs: number;
+  /** Sends a GET and returns the status. Rejects if there is no response. */
+  readonly sendProbe: (endpoint: string, path: string, signal: AbortSignal) => Promise<number>;
   /** Resolves when the HTTP library is loaded. */
   readonly transport: () => Promise<unknown>;
-  /** Aborted when the client is closed. */
+  /** Aborts when the client closes. */
   readonly closed: AbortSignal;
 }
 
-/** The patience is counted in steps, so that a standstill of this process is not taken for one of the server. */
+/**
+ * `probeAfterMs` is counted in this many timer steps, so that a local pause is not mistaken for a hung
+ * server.
+ */
 const STEPS = 5;
-/** After a false alarm the patience grows up to this, so that a slow cluster is not asked all the time. */
+/** False alarms double the threshold up to this limit, so that a slow cluster is not probed constantly. */
 const MAX_STEPS = 4 * STEPS;
-/** Of a question, in the first round; grows with each. */
-const ANSWER_WITHIN_MS = 500;
-/** Of the question before the first write, which also has to connect. */
-const FIRST_ANSWER_WITHIN_MS = 1_000;
-/** An election takes one or two seconds. When nobody is well after this, requests go on as they are. */
+/** The probe timeout in the first round. It grows with each round. */
+const PROBE_TIMEOUT_MS = 500;
+/** The timeout for the probe before the first write, which also has to connect. */
+const FIRST_PROBE_TIMEOUT_MS = 1_000;
+/**
+ * How long to search for a healthy endpoint before releasing held requests. An election takes one or two
+ * seconds.
+ */
 const SEARCH_LIMIT_MS = 5_000;
-/** Who only waits for events hears nothing, so now and then the endpoint is asked. */
+/** How often to probe an endpoint with a pending watch, which would otherwise never reveal a hang. */
 const WATCH_CHECK_MS = 10_000;
 
-// Answered by a member on its own, at once, and to everybody: 200, or 503 without a leader. kv says the same when it is not
-// healthy, as while its disk hangs; etcd ignores the query.
+// A local request that needs no credentials and returns 200, or 503 if there is no leader. kv also returns
+// 503 if it is unhealthy, for example with a stalled disk. etcd ignores the query.
 const HAS_LEADER = "/v2/members/leader?healthy=true";
-// Through consensus. That there is no such key is a good answer.
+// A quorum read. "Key not found" counts as success.
 const REACHES_LEADER = "/v2/keys/_?quorum=true";
 
-/** What an endpoint says about itself. */
-type Health = "well" | "no leader" | "silent";
+/** The outcome of one probe. */
+type Health = "healthy" | "no leader" | "silent";
 
-/** Asks one endpoint, until `ended` is aborted at the latest. */
-type Question = (endpoint: string, ended: AbortSignal) => Promise<Health>;
+/** Probes one endpoint. `ended` cancels the probe. */
+type Probe = (endpoint: string, ended: AbortSignal) => Promise<Health>;
 
-interface Answers {
+interface ResponseCounts {
   all: number;
-  /** Those that took a leader. */
-  led: number;
+  /** The number of responses that required a leader. */
+  viaLeader: number;
 }
 
-/** Watches over the requests of one client. */
-export class Liveness {
-  readonly #options: LivenessOptions;
-  /** With what ends the count of its time without an answer. */
-  readonly #flights = new Map<Flight, () => void>();
-  readonly #answers = new Map<string, Answers>();
+/** Monitors one client's requests and switches endpoints if the current one hangs. */
+export class Failover {
+  readonly #options: FailoverOptions;
+  /** Maps each request to a function that cancels its silence timer. */
+  readonly #inflight = new Map<InflightRequest, () => void>();
+  readonly #responses = new Map<string, ResponseCounts>();
   #longPollCount = 0;
   #steps = STEPS;
-  /** Until a leader was looked for, or has had a part in an answer. */
+  /** True until the first search, or the first response that required a leader. */
   #isNew = true;
   #search: Promise<void> | null = null;
   #cancelWatchCheck: (() => void) | null = null;
 
-  constructor(options: LivenessOptions) {
+  constructor(options: FailoverOptions) {
     this.#options = options;
   }
 
-  /** There while it is not known which endpoint is well. What needs a leader waits for it. */
+  /** The search in progress for a healthy endpoint, or null. Requests that need a leader wait for it. */
   get search(): Promise<void> | null {
     return this.#search;
   }
 
-  /** A write is to come that cannot be sent twice, and waits for `timeoutMs`. The first one begins a {@link search}. */
+  /**
+   * Announces a non-idempotent write with the given timeout. The client's first one starts a {@link search}.
+   */
   expectWrite(timeoutMs: number): void {
     if (!this.#isNew || !this.#hasChoice()) return;
-    const headStartMs = Math.min(this.#options.patienceMs, timeoutMs === 0 ? Infinity : timeoutMs / 2);
+    const headStartMs = Math.min(this.#options.probeAfterMs, timeoutMs === 0 ? Infinity : timeoutMs / 2);
     this.#startSearch(() => this.#findLeader(headStartMs));
   }
 
   /**
-   * Asks the endpoint in use whether it has a leader, and the others if it has none or takes longer than `headStartMs`. The first
-   * that has one is used from then on.
+   * Pins the first endpoint that reports a leader. Probes the current endpoint first, and the others if it
+   * has no leader or takes longer than `headStartMs`.
    *
    * @throws signal.reason, or E_CLOSED
    */
-  async choose(headStartMs: number, withinMs: number, signal: AbortSignal): Promise<Findings> {
+  async choose(headStartMs: number, withinMs: number, signal: AbortSignal): Promise<ProbeResult> {
     const { endpoints, transport } = this.#options;
-    // The time that loading takes is not the endpoint's. That it fails is for the next request to say.
+    // Do not count the library's load time against the endpoint. The next request reports a load failure.
     await Promise.allSettled([transport()]);
     const [first = ""] = endpoints.inOrder();
-    const findings = await this.#askAll(first, headStartMs, signal, async (endpoint, ended) => {
+    const result = await this.#probeAll(first, headStartMs, signal, async (endpoint, ended) => {
       const status = await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended);
-      // An etcd 3 without the v2 API, or a proxy that knows nothing but keys: another one may be a better choice.
+      // A 404 comes from etcd 3 without the v2 API, or from a proxy that forwards only keys. Prefer another
+      // endpoint.
       return status === 404 ? "silent" : healthOf(status);
     });
     signal.throwIfAborted();
     this.#options.closed.throwIfAborted();
-    if (findings.well !== null && findings.well !== first) this.#goTo(findings.well, first);
-    return findings;
+    if (result.healthy !== null && result.healthy !== first) this.#switchTo(result.healthy, first);
+    return result;
   }
 
-  /** A request is about to be sent. */
-  begin(flight: Flight): void {
-    const { patienceMs } = this.#options;
+  /** Starts tracking a request that is about to be sent. */
+  begin(inflight: InflightRequest): void {
+    const { probeAfterMs } = this.#options;
     if (!this.#hasChoice()) return;
-    const isCounted = flight.timeoutMs === 0 || flight.timeoutMs > patienceMs;
-    this.#flights.set(flight, isCounted ? this.#countSilence(flight) : () => undefined);
-    if (flight.isLongPoll) this.#longPollCount++;
+    const isCounted = inflight.timeoutMs === 0 || inflight.timeoutMs > probeAfterMs;
+    this.#inflight.set(inflight, isCounted ? this.#countSilence(inflight) : () => undefined);
+    if (inflight.isLongPoll) this.#longPollCount++;
   }
 
-  /** The head of its answer is there. */
-  answered(flight: Flight, status: number): void {
-    const cancel = this.#flights.get(flight);
+  /** Records that a request's response headers have arrived. */
+  recordResponse(inflight: InflightRequest, status: number): void {
+    const cancel = this.#inflight.get(inflight);
     if (cancel === undefined) return;
     cancel();
-    const answers = this.#answersOf(flight.endpoint);
-    answers.all++;
-    if (flight.needsLeader && status < 500) {
-      answers.led++;
+    const responses = this.#responseCountsOf(inflight.endpoint);
+    responses.all++;
+    if (inflight.needsLeader && status < 500) {
+      responses.viaLeader++;
       this.#isNew = false;
     }
-    if (flight.isLongPoll) this.#startWatchCheck();
+    if (inflight.isLongPoll) this.#startWatchCheck();
   }
 
-  /** It is over, however it went. */
-  end(flight: Flight): void {
-    const cancel = this.#flights.get(flight);
+  /** Stops tracking a request, whatever its outcome. */
+  end(inflight: InflightRequest): void {
+    const cancel = this.#inflight.get(inflight);
     if (cancel === undefined) return;
     cancel();
-    this.#flights.delete(flight);
-    if (!flight.isLongPoll || --this.#longPollCount > 0) return;
+    this.#inflight.delete(inflight);
+    if (!inflight.isLongPoll || --this.#longPollCount > 0) return;
     this.#cancelWatchCheck?.();
     this.#cancelWatchCheck = null;
   }
 
   #hasChoice(): boolean {
-    const { endpoints, patienceMs } = this.#options;
-    return patienceMs > 0 && endpoints.all.length > 1;
+    const { endpoints, probeAfterMs } = this.#options;
+    return probeAfterMs > 0 && endpoints.all.length > 1;
   }
 
-  #countSilence({ endpoint, needsLeader }: Flight): () => void {
-    const { clock, patienceMs } = this.#options;
-    const answers = this.#answersOf(endpoint);
-    const heard = (): number => (needsLeader ? answers.led : answers.all);
-    let lastHeard = heard();
+  #countSilence({ endpoint, needsLeader }: InflightRequest): () => void {
+    const { clock, probeAfterMs } = this.#options;
+    const responses = this.#responseCountsOf(endpoint);
+    const responseCount = (): number => (needsLeader ? responses.viaLeader : responses.all);
+    let lastCount = responseCount();
     let silentSteps = 0;
     const step = (): void => {
-      silentSteps = heard() === lastHeard ? silentSteps + 1 : 0;
-      lastHeard = heard();
+      silentSteps = responseCount() === lastCount ? silentSteps + 1 : 0;
+      lastCount = responseCount();
       if (silentSteps >= this.#steps) {
         silentSteps = 0;
-        this.#doubt(endpoint);
+        this.#suspectEndpoint(endpoint);
       }
-      cancel = clock.after(patienceMs / STEPS, step);
+      cancel = clock.after(probeAfterMs / STEPS, step);
     };
-    let cancel = clock.after(patienceMs / STEPS, step);
+    let cancel = clock.after(probeAfterMs / STEPS, step);
     return () => cancel();
   }
 
-  #answersOf(endpoint: string): Answers {
-    const known = this.#answers.get(endpoint);
+  #responseCountsOf(endpoint: string): ResponseCounts {
+    const known = this.#responses.get(endpoint);
     if (known !== undefined) return known;
-    const answers = { all: 0, led: 0 };
-    this.#answers.set(endpoint, answers);
-    return answers;
+    const responses = { all: 0, viaLeader: 0 };
+    this.#responses.set(endpoint, responses);
+    return responses;
   }
 
-  #doubt(suspect: string): void {
+  #suspectEndpoint(suspect: string): void {
     this.#startSearch(() => this.#replace(suspect));
   }
 
@@ -217,36 +226,43 @@ export class Liveness {
       .finally(() => (this.#search = null));
   }
 
-  /** Usually one question, on the connection that the write needs anyway. Where nobody answers, the write finds out why. */
+  /**
+   * Finds an endpoint for the first write, usually with one probe on the connection that the write then
+   * reuses. If no endpoint responds, the write proceeds and reports the error.
+   */
   async #findLeader(headStartMs: number): Promise<void> {
-    const { well, leaderless } = await this.choose(headStartMs, FIRST_ANSWER_WITHIN_MS, this.#options.closed);
+    const { healthy, leaderless } = await this.choose(
+      headStartMs,
+      FIRST_PROBE_TIMEOUT_MS,
+      this.#options.closed,
+    );
     const [first = ""] = this.#options.endpoints.inOrder();
-    if (well === null && leaderless.length > 0) await this.#replace(first);
+    if (healthy === null && leaderless.length > 0) await this.#replace(first);
   }
 
-  /** Resolves when an endpoint is found that is well, or when it is time to go on without. */
+  /** Searches until an endpoint is healthy or the search limit is reached. */
   async #replace(suspect: string): Promise<void> {
-    const { clock, closed, patienceMs, random } = this.#options;
+    const { clock, closed, probeAfterMs, random } = this.#options;
     const limit = new AbortController();
     const cancelLimit = clock.after(SEARCH_LIMIT_MS, () => limit.abort());
     try {
       for (let round = 1; !limit.signal.aborted; round++) {
-        const { well, leaderless } = await this.#askAll(
+        const { healthy, leaderless } = await this.#probeAll(
           suspect,
-          round === 1 ? patienceMs : 0,
+          round === 1 ? probeAfterMs : 0,
           closed,
-          (endpoint, ended) => this.#askThroughLeader(endpoint, round * ANSWER_WITHIN_MS, ended),
+          (endpoint, ended) => this.#probeQuorum(endpoint, round * PROBE_TIMEOUT_MS, ended),
         );
-        if (well === suspect) {
+        if (healthy === suspect) {
           this.#steps = Math.min(this.#steps * 2, MAX_STEPS);
           return;
         }
-        // Without a leader a member still has what a read or a watch asks for; a silent one has nothing.
-        if (well !== null) this.#goTo(well, suspect);
+        // Prefer a leaderless member to an unresponsive one, because it can still serve reads and watches.
+        if (healthy !== null) this.#switchTo(healthy, suspect);
         else if (leaderless[0] !== undefined && !leaderless.includes(suspect)) {
-          this.#goTo(leaderless[0], suspect);
+          this.#switchTo(leaderless[0], suspect);
         }
-        if (well !== null) return;
+        if (healthy !== null) return;
         await pause(clock, backoffMs(round, random), closed);
       }
     } finally {
@@ -254,69 +270,69 @@ export class Liveness {
     }
   }
 
-  #goTo(endpoint: string, suspect: string): void {
+  #switchTo(endpoint: string, suspect: string): void {
     this.#steps = STEPS;
     this.#options.endpoints.pin(endpoint);
-    for (const flight of this.#flights.keys()) if (flight.endpoint === suspect) flight.leave();
+    for (const inflight of this.#inflight.keys()) if (inflight.endpoint === suspect) inflight.abandon();
   }
 
-  /** The first endpoint that is well, and who else answers. With a head start the suspect is asked before the others. */
-  async #askAll(
+  /** Probes all endpoints until one is healthy. `suspect` is probed `headStartMs` before the others. */
+  async #probeAll(
     suspect: string,
     headStartMs: number,
     signal: AbortSignal,
-    question: Question,
-  ): Promise<Findings> {
+    probe: Probe,
+  ): Promise<ProbeResult> {
     const { clock, closed, endpoints } = this.#options;
     const leaderless: string[] = [];
     const ended = new AbortController();
-    const release = relay(ended, signal);
-    const { promise: well, resolve } = Promise.withResolvers<string | null>();
-    const ask = async (endpoint: string): Promise<void> => {
+    const release = linkSignals(ended, signal);
+    const { promise: healthy, resolve } = Promise.withResolvers<string | null>();
+    const sendProbe = async (endpoint: string): Promise<void> => {
       if (ended.signal.aborted) return;
-      const health = await question(endpoint, ended.signal);
+      const health = await probe(endpoint, ended.signal);
       if (health === "no leader") leaderless.push(endpoint);
-      if (health !== "well") return;
+      if (health !== "healthy") return;
       resolve(endpoint);
       ended.abort();
     };
     try {
-      const first = ask(suspect);
+      const first = sendProbe(suspect);
       if (headStartMs > 0) await pause(clock, headStartMs, closed, first);
       const others = endpoints.inOrder().filter((endpoint) => endpoint !== suspect);
-      void Promise.all([first, ...others.map(ask)]).then(() => resolve(null));
-      return { well: await well, leaderless };
+      void Promise.all([first, ...others.map(sendProbe)]).then(() => resolve(null));
+      return { healthy: await healthy, leaderless };
     } finally {
       release();
       ended.abort();
     }
   }
 
-  async #askForLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
+  async #probeLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
     return healthOf(await this.#statusOf(endpoint, HAS_LEADER, withinMs, ended));
   }
 
-  async #askThroughLeader(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
-    const health = await this.#askForLeader(endpoint, withinMs, ended);
-    if (health !== "well") return health;
-    // The leader that it names may be the one that hangs.
+  async #probeQuorum(endpoint: string, withinMs: number, ended: AbortSignal): Promise<Health> {
+    const health = await this.#probeLeader(endpoint, withinMs, ended);
+    if (health !== "healthy") return health;
+    // The leader that the member reports may be the one that is hung.
     const reachesLeader = await this.#statusOf(endpoint, REACHES_LEADER, withinMs, ended);
-    return reachesLeader !== null && reachesLeader < 500 ? "well" : "no leader";
+    return reachesLeader !== null && reachesLeader < 500 ? "healthy" : "no leader";
   }
 
-  /** Null without an answer; why there is none does not matter. */
+  /** Returns the status of a GET, or null if there is no response for any reason. */
   async #statusOf(
     endpoint: string,
     path: string,
     withinMs: number,
     ended: AbortSignal,
   ): Promise<number | null> {
-    const { ask, clock, closed } = this.#options;
+    const { sendProbe, clock, closed } = this.#options;
     const late = new AbortController();
     const cancel = clock.after(withinMs, () => late.abort());
-    const release = relay(late, ended, closed);
+    const release = linkSignals(late, ended, closed);
     try {
-      return await ask(endpoint, path, late.signal);
+      return await sendProbe(endpoint, path, late.signal);
     } catch {
       return null;
     } finally {
@@ -335,10 +351,10 @@ export class Liveness {
 
   async #checkWatched(): Promise<void> {
     const { closed } = this.#options;
-    const watched = [...this.#flights.keys()].filter(({ isLongPoll }) => isLongPoll);
-    for (const endpoint of new Set(watched.map((flight) => flight.endpoint))) {
-      const health = await this.#askForLeader(endpoint, 2 * ANSWER_WITHIN_MS, closed);
-      if (health !== "well") this.#doubt(endpoint);
+    const watched = [...this.#inflight.keys()].filter(({ isLongPoll }) => isLongPoll);
+    for (const endpoint of new Set(watched.map((inflight) => inflight.endpoint))) {
+      const health = await this.#probeLeader(endpoint, 2 * PROBE_TIMEOUT_MS, closed);
+      if (health !== "healthy") this.#suspectEndpoint(endpoint);
     }
     if (this.#longPollCount > 0 && !closed.aborted) this.#startWatchCheck();
   }
@@ -346,5 +362,5 @@ export class Liveness {
 
 function healthOf(status: number | null): Health {
   if (status === null) return "silent";
-  return status < 500 ? "well" : "no leader";
+  return status < 500 ? "healthy" : "no leader";
 }

@@ -1,9 +1,9 @@
 import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
-import { Client } from "./client.ts";
-import type { ClientOptions } from "./client.ts";
-import type { Clock } from "./clock.ts";
-import { EtcdError } from "./errors.ts";
+import { Client } from "../client.ts";
+import type { ClientOptions } from "../client.ts";
+import type { Clock } from "../clock.ts";
+import { EtcdError } from "../errors.ts";
 import {
   ManualClock,
   ScriptedServer,
@@ -13,7 +13,7 @@ import {
   setEvent,
   silence,
   text,
-} from "./scripted-server.test.support.ts";
+} from "../scripted-server.test.support.ts";
 
 const OK = json(setEvent("/a", "v", 7));
 const RAFT_TIMEOUT = json(
@@ -21,13 +21,16 @@ const RAFT_TIMEOUT = json(
   500,
 );
 
-/** Asks nobody how they are, which liveness.test.ts is about: servers see the requests of the calls alone. */
+/**
+ * Returns a client with probing disabled, so that servers see only the test's requests. failover.test.ts
+ * covers probing.
+ */
 function clientOf(endpoints: readonly string[], options: Partial<ClientOptions> = {}): Client {
-  return new Client({ endpoints, endpointOrder: "given", patienceMs: 0, ...options });
+  return new Client({ endpoints, endpointOrder: "given", probeAfterMs: 0, ...options });
 }
 
 describe("failover", () => {
-  test("a write that found the connection refused goes to the next endpoint, which stays first", async () => {
+  test("sends a write to the next endpoint after a refused connection, and pins that endpoint", async () => {
     await using server = await ScriptedServer.start(OK);
     await using client = clientOf([await deadEndpoint(), server.url]);
     const refused: string[] = [];
@@ -43,7 +46,7 @@ describe("failover", () => {
     expect(refused.slice(1)).toEqual([server.url, server.url]);
   });
 
-  test("a write whose connection was cut is not sent to another endpoint", async () => {
+  test("does not retry a write after a connection reset", async () => {
     await using first = await ScriptedServer.start(cut);
     await using second = await ScriptedServer.start(OK);
     await using client = clientOf([first.url, second.url]);
@@ -59,7 +62,7 @@ describe("failover", () => {
     expect(second.lines).toEqual([]);
   });
 
-  test("a write that timed out is not sent to another endpoint", async () => {
+  test("does not retry a write after a timeout", async () => {
     const clock = new ManualClock();
     await using first = await ScriptedServer.start(() => clock.fire());
     await using second = await ScriptedServer.start(OK);
@@ -78,7 +81,7 @@ describe("failover", () => {
     ["set", (client: Client) => client.keys.set("/a", "v", { idempotent: true })],
     ["delete", (client: Client) => client.keys.delete("/a", { idempotent: true })],
     ["get", (client: Client) => client.keys.get("/a")],
-  ])("an idempotent request (%s) goes to the next endpoint after a cut connection", async (_name, call) => {
+  ])("retries an idempotent %s on the next endpoint after a connection reset", async (_name, call) => {
     await using first = await ScriptedServer.start(cut);
     await using second = await ScriptedServer.start(OK);
     await using client = clientOf([first.url, second.url]);
@@ -88,7 +91,7 @@ describe("failover", () => {
     expect(second.seen).toHaveLength(1);
   });
 
-  test("a write answered with a raft timeout is not sent again; a read is", async () => {
+  test("retries a read, but not a write, after a raft timeout", async () => {
     await using first = await ScriptedServer.start(RAFT_TIMEOUT);
     await using second = await ScriptedServer.start(OK);
     await using client = clientOf([first.url, second.url]);
@@ -105,7 +108,7 @@ describe("failover", () => {
     expect(second.lines).toEqual(["GET /v2/keys/a?quorum=true"]);
   });
 
-  test("an in-order write is never sent twice", async () => {
+  test("never retries an in-order create", async () => {
     await using first = await ScriptedServer.start(cut);
     await using second = await ScriptedServer.start(OK);
     await using client = clientOf([first.url, second.url]);
@@ -118,7 +121,7 @@ describe("failover", () => {
     expect(second.lines).toEqual([]);
   });
 
-  test("when all endpoints refuse, the error names each of them", async () => {
+  test("lists every endpoint in the error if all refuse the connection", async () => {
     const dead = [await deadEndpoint(), await deadEndpoint()];
     await using client = clientOf(dead);
 
@@ -129,20 +132,22 @@ describe("failover", () => {
     });
   });
 
-  test("an endpoint that was given twice is asked twice, as the list of attempts shows", async () => {
+  test("tries a duplicate endpoint twice", async () => {
     const dead = await deadEndpoint();
     await using client = clientOf([dead, dead], { rounds: 1 });
 
-    const asked = client.keys.get("/a");
+    const pendingRequest = client.keys.get("/a");
 
-    await expect(asked).rejects.toMatchObject({ attempts: [{ endpoint: dead }, { endpoint: dead }] });
+    await expect(pendingRequest).rejects.toMatchObject({
+      attempts: [{ endpoint: dead }, { endpoint: dead }],
+    });
   });
 
-  test("behind the last endpoint the first is asked again, after pauses that grow", async () => {
+  test("starts another round with increasing backoff after the last endpoint", async () => {
     const pauses: number[] = [];
     const clock: Clock = {
       after: (delayMs, callback) => {
-        if (delayMs === 0.5) return () => {}; // the timeout of a request
+        if (delayMs === 0.5) return () => {}; // The request timeout.
         pauses.push(delayMs);
         queueMicrotask(callback);
         return () => {};
@@ -159,22 +164,22 @@ describe("failover", () => {
     expect(pauses).toEqual([50, 100]);
   });
 
-  test("a pause between two rounds ends with the signal", async () => {
+  test("aborts the backoff between rounds by signal", async () => {
     const clock = new ManualClock();
     await using client = clientOf([await deadEndpoint()], { clock, timeoutMs: 0 });
     const controller = new AbortController();
 
-    const asked = client.keys.get("/a", { signal: controller.signal });
+    const pendingRequest = client.keys.get("/a", { signal: controller.signal });
     while (clock.delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
     controller.abort(new Error("no more"));
 
-    await expect(asked).rejects.toThrow("no more");
+    await expect(pendingRequest).rejects.toThrow("no more");
   });
 
   test.each([
-    ["more rounds are not wanted", 1, { idempotent: true }],
-    ["the write may have been carried out", 3, {}],
-  ])("no second round is begun when %s", async (_reason, rounds, options) => {
+    ["rounds is 1", 1, { idempotent: true }],
+    ["the write may have been applied", 3, {}],
+  ])("starts no second round if %s", async (_reason, rounds, options) => {
     await using server = await ScriptedServer.start(RAFT_TIMEOUT, OK);
     await using client = clientOf([server.url], { rounds });
 
@@ -183,7 +188,7 @@ describe("failover", () => {
     expect(server.lines).toHaveLength(1);
   });
 
-  test("a refusal tells of attempts in earlier rounds, one of which may be what is refused now", async () => {
+  test("includes attempts from earlier rounds in an error, because one may have been applied", async () => {
     const compareFailed = json({ errorCode: 101, message: "Compare failed", cause: "", index: 12 }, 412, 12);
     await using server = await ScriptedServer.start(cut, compareFailed);
     await using client = clientOf([server.url]);
@@ -193,7 +198,7 @@ describe("failover", () => {
     await expect(swapping).rejects.toMatchObject({ errorCode: 101, attempts: [{ code: "E_CONNECTION" }] });
   });
 
-  test("an answer below 500 ends the search, and is an EtcdError with all its fields", async () => {
+  test("stops at a status below 500 and throws an EtcdError with all fields", async () => {
     const missing = json({ errorCode: 100, message: "Key not found", cause: "/a", index: 12 }, 404, 12);
     await using first = await ScriptedServer.start(missing);
     await using second = await ScriptedServer.start(OK);
@@ -213,7 +218,7 @@ describe("failover", () => {
   });
 });
 
-describe("answers that are none", () => {
+describe("invalid responses", () => {
   test.each([
     ["not JSON", text("<html>")],
     ["JSON of another shape", json({ action: "set", node: { key: 1 } })],
@@ -221,7 +226,7 @@ describe("answers that are none", () => {
     ["a page instead of an error", text("404 page not found\n", 404)],
     ["a redirect", text("", 301)],
     ["nothing at all", text("")],
-  ])("%s is E_BAD_RESPONSE", async (_name, step) => {
+  ])("reports %s as E_BAD_RESPONSE", async (_name, step) => {
     await using server = await ScriptedServer.start(step);
     await using client = clientOf([server.url]);
 
@@ -233,24 +238,23 @@ describe("answers that are none", () => {
 
   test.each([
     ["a page", text("404 page not found\n", 404), { code: "E_BAD_RESPONSE" }],
-    ["JSON of a proxy", json({ message: "Too many requests" }, 429, null), { status: 429 }],
-    [
-      "a proxy's page for who was slow",
-      text("<h1>408 Request Time-out</h1>", 408),
-      { code: "E_BAD_RESPONSE" },
-    ],
-  ])("%s is waited out where the API was before, and no write is repeated", async (_what, answer, error) => {
-    await using server = await ScriptedServer.start(OK, answer, OK, answer);
-    await using client = clientOf([server.url]);
+    ["a proxy's JSON error", json({ message: "Too many requests" }, 429, null), { status: 429 }],
+    ["a proxy's 408 page", text("<h1>408 Request Time-out</h1>", 408), { code: "E_BAD_RESPONSE" }],
+  ])(
+    "retries reads, but not writes, after %s from a previously working endpoint",
+    async (_what, reply, error) => {
+      await using server = await ScriptedServer.start(OK, reply, OK, reply);
+      await using client = clientOf([server.url]);
 
-    await client.keys.get("/a");
-    await client.keys.get("/a");
-    await expect(client.keys.set("/a", "v")).rejects.toMatchObject(error);
+      await client.keys.get("/a");
+      await client.keys.get("/a");
+      await expect(client.keys.set("/a", "v")).rejects.toMatchObject(error);
 
-    expect(server.lines).toHaveLength(4);
-  });
+      expect(server.lines).toHaveLength(4);
+    },
+  );
 
-  test("what the server says is not there is no outage", async () => {
+  test("does not treat etcd's own 404 as an outage", async () => {
     const missing = json({ errorCode: 100, message: "Key not found", cause: "/a", index: 7 }, 404, null);
     await using server = await ScriptedServer.start(OK, missing, json({ message: "No such member" }, 404));
     await using client = clientOf([server.url]);
@@ -262,7 +266,7 @@ describe("answers that are none", () => {
     expect(server.lines).toHaveLength(3);
   });
 
-  test("a member that does not serve the API is left, as one of etcd 3 without --enable-v2", async () => {
+  test("unpins a member without the v2 API, such as etcd 3 without --enable-v2", async () => {
     await using without = await ScriptedServer.start(text("404 page not found\n", 404));
     await using member = await ScriptedServer.start(OK);
     await using client = clientOf([without.url, member.url]);
@@ -274,7 +278,7 @@ describe("answers that are none", () => {
     expect([without.lines.length, member.lines.length]).toEqual([1, 2]);
   });
 
-  test("an answer longer than the limit is given up, and no other endpoint is asked for it", async () => {
+  test("fails an oversized response without trying another endpoint", async () => {
     await using server = await ScriptedServer.start(json(setEvent("/a", "x".repeat(2_000), 7)));
     await using other = await ScriptedServer.start(OK);
     await using client = clientOf([server.url, other.url], { responseLimitBytes: 1_000 });
@@ -286,7 +290,7 @@ describe("answers that are none", () => {
 });
 
 describe("signals", () => {
-  test("an aborted call rejects with the signal's reason", async () => {
+  test("rejects an aborted call with the signal's reason", async () => {
     const controller = new AbortController();
     const reason = new Error("changed my mind");
     await using server = await ScriptedServer.start(() => controller.abort(reason));
@@ -297,7 +301,7 @@ describe("signals", () => {
     expect(server.lines).toHaveLength(1);
   });
 
-  test("a signal that is already aborted sends nothing", async () => {
+  test("sends nothing if the signal is already aborted", async () => {
     await using server = await ScriptedServer.start(OK);
     await using client = clientOf([server.url]);
 
@@ -306,7 +310,7 @@ describe("signals", () => {
     expect(server.lines).toEqual([]);
   });
 
-  test("no listener and no timer is left behind", async () => {
+  test("leaves no listener or timer behind", async () => {
     const clock = new ManualClock();
     const { signal } = new AbortController();
     await using server = await ScriptedServer.start(OK);
@@ -318,8 +322,8 @@ describe("signals", () => {
     expect(clock.pendingCount).toBe(0);
   });
 
-  test("closing the client ends what is in flight with E_CLOSED", async () => {
-    const { promise: asked, resolve } = Promise.withResolvers<void>();
+  test("rejects calls in flight with E_CLOSED when the client closes", async () => {
+    const { promise: pendingRequest, resolve } = Promise.withResolvers<void>();
     await using server = await ScriptedServer.start((response, request) => {
       silence(response, request);
       resolve();
@@ -327,7 +331,7 @@ describe("signals", () => {
     const client = clientOf([server.url]);
 
     const pending = expect(client.keys.get("/a")).rejects.toMatchObject({ code: "E_CLOSED" });
-    await asked;
+    await pendingRequest;
     await client.close();
     await client.close();
 
@@ -336,7 +340,7 @@ describe("signals", () => {
   });
 });
 
-test("credentials are sent with every request", async () => {
+test("sends credentials as basic authentication", async () => {
   await using server = await ScriptedServer.start(OK);
   await using client = clientOf([server.url], { credentials: { username: "root", password: "a:ö" } });
 

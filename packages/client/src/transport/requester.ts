@@ -1,83 +1,82 @@
-// One API request over several endpoints: which one is asked, when the next one may be, and what the
-// failures add up to.
+// Sends an API request across endpoints, decides when to retry, and combines the failures into one error.
 //
-//   not sent (refused, no route, certificate)     next endpoint
-//   outcome unknown (timeout, reset), or 5xx      next endpoint if the request is safe, else an error at once
-//   any other answer                              done
+//   not sent (refused, no route, certificate)     try the next endpoint
+//   outcome unknown (timeout, reset), or 5xx      try the next endpoint if idempotent, otherwise fail
+//   any other response                            done
 //
-// Behind the last endpoint the next one is the first, after a pause that grows, until all `rounds` are over.
-// So a write that may have been carried out is never carried out a second time by this package. What one endpoint
-// answers is attempt.ts; that one of them hangs is noticed by liveness.ts.
+// After the last endpoint, it backs off and starts again, up to `rounds` times. It never resends a
+// non-idempotent write that may have been applied. attempt.ts makes each attempt, and failover.ts detects
+// hung endpoints.
 
-import { ClientError, EtcdError } from "./errors.ts";
-import type { Attempt } from "./errors.ts";
+import { ClientError, EtcdError } from "../errors.ts";
+import type { Attempt } from "../errors.ts";
 import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
-import type { Answer } from "./attempt.ts";
-import { pause } from "./clock.ts";
-import type { Clock } from "./clock.ts";
+import type { ApiResponse } from "./attempt.ts";
+import { pause } from "../clock.ts";
+import type { Clock } from "../clock.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
-import { Liveness } from "./liveness.ts";
-import { backoffMs, isMendable, isProxyStatus, willPass } from "./retry.ts";
-import { parseServerError } from "./schemas.ts";
+import { Failover } from "./failover.ts";
+import { backoffMs, isRetryable, isProxyStatus, markTransient } from "./retry.ts";
+import { parseServerError } from "../schemas.ts";
 import type { Transport } from "./transport.ts";
 
-export type { Answer } from "./attempt.ts";
+export type { ApiResponse } from "./attempt.ts";
 
-/** Reported before each attempt, for a debug log. It contains no credentials. */
+/** The request passed to `onRequest` before each attempt. It contains no credentials. */
 export interface SentRequest {
   readonly method: string;
-  /** Scheme, host and port. */
+  /** The endpoint's scheme, host and port. */
   readonly endpoint: string;
-  /** Path and query, encoded. */
+  /** The encoded path and query. */
   readonly path: string;
-  /** As sent, a new password excepted; null without one. */
+  /** The request body with any password redacted, or null if there is none. */
   readonly body: string | null;
 }
 
 /**
- * How far a timeout reaches. `answer`: until the answer is complete. `head`: until its status and headers are
- * there, as etcdctl does it; a body may then take as long as it takes, and only `signal` ends it.
+ * The scope of `timeoutMs`. `answer` covers the whole response. `head` covers only the status and headers, as
+ * in etcdctl, after which only `signal` can interrupt the body.
  */
 export type TimeoutCovers = "answer" | "head";
 
-/** What every call of the API takes. */
+/** Options common to all API calls. */
 export interface RequestOptions {
-  /** Ends the call; it then rejects with `signal.reason`. */
+  /** Cancels the call, which then rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined;
-  /** Per endpoint, until the answer is complete or as `timeoutCovers` says; default that of the client. 0: no limit. */
+  /** The timeout per endpoint, in milliseconds. 0 disables it. Default: the client's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
 }
 
-/** One request to whichever endpoint answers. */
+/** An API request, independent of the endpoint that serves it. */
 export interface ApiRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
-  /** Path and query, encoded. */
+  /** The encoded path and query. */
   readonly path: string;
-  /** `shown` is what a debug log gets to see of a text with secrets. */
+  /** The request body. If it contains secrets, `shown` is the redacted text for `onRequest`. */
   readonly body?: { readonly type: string; readonly text: string; readonly shown?: string };
-  /** May be sent again although its outcome is unknown. */
-  readonly isSafe: boolean;
-  /** For errors: what the caller asked for. */
+  /** True if the request may be retried after an unknown outcome. */
+  readonly isIdempotent: boolean;
+  /** The key to report in errors. */
   readonly key?: string;
-  /** A read through consensus. Whatever is no read goes through it anyway. */
+  /** True for a quorum read. Writes always go through raft. */
   readonly isQuorum?: boolean | undefined;
-  /** Asks this endpoint only. */
+  /** Sends the request to this endpoint only. */
   readonly endpoint?: string | undefined;
-  /** Statuses that are answers although they are not 2xx. */
+  /** Non-2xx statuses to return instead of throwing. */
   readonly accept?: readonly number[];
   readonly options: RequestOptions;
   /**
-   * The answer may come much later than its head: the timeout covers the head only, and a failure after
-   * it is reported, not tried elsewhere, because the next endpoint would answer from a later index. `leave` ends it as if
-   * the endpoint had stopped answering.
+   * Marks a long poll. The timeout covers only the headers. A later failure is reported instead of retried,
+   * because another endpoint would start from a later index. `abandon` cancels the poll as if the endpoint
+   * had hung.
    */
   readonly longPoll?: {
-    readonly onHead: (header: (name: string) => string | null, leave: () => void) => void;
+    readonly onHead: (header: (name: string) => string | null, abandon: () => void) => void;
   };
 }
 
-/** What a Requester needs. */
+/** Options for {@link Requester}. */
 export interface RequesterOptions {
   readonly endpoints: Endpoints;
   readonly transport: () => Promise<Transport>;
@@ -86,63 +85,66 @@ export interface RequesterOptions {
   readonly random: () => number;
   readonly timeoutMs: number;
   readonly timeoutCovers: TimeoutCovers;
-  /** How often all endpoints are asked before a request fails; at least 1. */
+  /** How many times to try all endpoints. At least 1. */
   readonly rounds: number;
-  /** How long an endpoint may owe answers before others are looked at; 0: as long as it likes. */
-  readonly patienceMs: number;
+  /** How long an endpoint may leave requests unanswered before the others are probed. 0 disables probing. */
+  readonly probeAfterMs: number;
   readonly responseLimitBytes: number;
   /** The Authorization header, or null. */
   readonly authorization: string | null;
   readonly onRequest: ((request: SentRequest) => void) | null;
-  /** Aborted with an E_CLOSED error when the client is closed. */
+  /** Aborts with E_CLOSED when the client closes. */
   readonly closed: AbortSignal;
 }
 
-/** What came of asking the endpoints one after the other: the answer, or why there is none. */
+/** The outcome of trying each endpoint once. */
 type Round =
-  | { readonly answer: Answer }
+  | { readonly reply: ApiResponse }
   | { readonly error: ClientError | EtcdError; readonly mayRepeat: boolean };
 
-/** So that no other name is looked up and no other connection opened where all is well. */
+/**
+ * The current endpoint's head start when probing, which avoids extra DNS lookups and connections if it is
+ * healthy.
+ */
 const HEAD_START_MS = 250;
 
-/** Sends requests; any number at once. */
+/** Sends requests, any number of them concurrently. */
 export class Requester {
   readonly #options: RequesterOptions;
   readonly #attempts: Attempts;
-  readonly #liveness: Liveness;
-  /** The endpoints that have answered as the API does. */
+  readonly #failover: Failover;
+  /** The endpoints that have returned an etcd response. */
   readonly #known = new Set<string>();
 
   constructor(options: RequesterOptions) {
     this.#options = options;
-    this.#liveness = new Liveness({
+    this.#failover = new Failover({
       ...options,
-      ask: (endpoint, path, signal) => this.#attempts.statusOf(endpoint, path, signal),
+      sendProbe: (endpoint, path, signal) => this.#attempts.statusOf(endpoint, path, signal),
     });
-    this.#attempts = new Attempts(options, this.#liveness);
+    this.#attempts = new Attempts(options, this.#failover);
   }
 
   /**
-   * The first answer of an endpoint with a 2xx (or accepted) status. Endpoints are asked one after the other,
-   * and after a while once more, as long as nothing is done twice by it.
+   * Returns the first response with a 2xx or accepted status. Tries endpoints in order, for several rounds,
+   * as long as a retry is safe.
    *
-   * @throws {EtcdError} if the server answers with an error
-   * @throws {ClientError} if nothing usable is answered
+   * @throws {EtcdError} if the server returns an error
+   * @throws {ClientError} if there is no usable response
    * @throws signal.reason
    */
-  async send(request: ApiRequest): Promise<Answer> {
+  async send(request: ApiRequest): Promise<ApiResponse> {
     const { clock, closed, random } = this.#options;
     const { signal, timeoutMs = this.#options.timeoutMs } = request.options;
-    // A watch has its own way of coming back, and a question to one server is about that server.
+    // Watches reconnect by themselves, and a request for one endpoint should report that endpoint's state.
     const isSingle = request.longPoll !== undefined || request.endpoint !== undefined;
     const rounds = isSingle ? 1 : this.#options.rounds;
     const earlier: Attempt[] = [];
-    if (!request.isSafe && !isSingle && signal?.aborted !== true) this.#liveness.expectWrite(timeoutMs);
+    if (!request.isIdempotent && !isSingle && signal?.aborted !== true) this.#failover.expectWrite(timeoutMs);
     for (let round = 1; ; round++) {
-      const outcome = await this.#askAll(request, earlier);
-      if ("answer" in outcome) return outcome.answer;
-      if (!outcome.mayRepeat || !isMendable(outcome.error) || round >= rounds) throw outcome.error;
+      const outcome = await this.#tryEndpoints(request, earlier);
+      if ("reply" in outcome) return outcome.reply;
+      if (!outcome.mayRepeat || !isRetryable(outcome.error) || round >= rounds) throw outcome.error;
       earlier.push(...outcome.error.attempts);
       const ended = signal === undefined ? closed : [signal, closed];
       await pause(clock, backoffMs(round, random), ended);
@@ -152,64 +154,65 @@ export class Requester {
   /** See `Client.chooseEndpoint`. */
   async choose(options: RequestOptions): Promise<string | null> {
     const { signal = this.#options.closed, timeoutMs = this.#options.timeoutMs } = options;
-    return (await this.#liveness.choose(HEAD_START_MS, timeoutMs === 0 ? Infinity : timeoutMs, signal)).well;
+    return (await this.#failover.choose(HEAD_START_MS, timeoutMs === 0 ? Infinity : timeoutMs, signal))
+      .healthy;
   }
 
   /**
-   * Each endpoint once, or the only one that is wanted. The attempts of an error are those of this round; a refusal has the
-   * earlier ones, too, because one of them may be what it is about.
+   * Tries each endpoint once, or only `request.endpoint`. An error lists this round's attempts. A server's
+   * rejection also lists the earlier ones, because one of them may have been applied and caused it.
    */
-  async #askAll(request: ApiRequest, earlier: readonly Attempt[]): Promise<Round> {
+  async #tryEndpoints(request: ApiRequest, earlier: readonly Attempt[]): Promise<Round> {
     const { endpoints } = this.#options;
     const attempts: Attempt[] = [];
     const { endpoint: only } = request;
-    // An endpoint that was given twice is asked twice.
-    const left = only === undefined ? endpoints.inOrder() : [parseEndpoint(only)];
-    while (left.length > 0) {
-      if (only === undefined && needsLeader(request)) await this.#untilOneIsWell(request);
-      // Which one is first may have changed meanwhile.
-      const first = endpoints.inOrder().find((candidate) => left.includes(candidate));
-      const [endpoint = ""] = left.splice(first === undefined ? 0 : left.indexOf(first), 1);
+    // A duplicate endpoint is tried twice.
+    const remaining = only === undefined ? endpoints.inOrder() : [parseEndpoint(only)];
+    while (remaining.length > 0) {
+      if (only === undefined && needsLeader(request)) await this.#waitForHealthyEndpoint(request);
+      // The pinned endpoint may have changed while waiting.
+      const first = endpoints.inOrder().find((candidate) => remaining.includes(candidate));
+      const [endpoint = ""] = remaining.splice(first === undefined ? 0 : remaining.indexOf(first), 1);
       const outcome = await this.#attempts.make(request, endpoint);
       if ("error" in outcome) {
         const { error, isFinal } = outcome;
         attempts.push({ endpoint, code: error.code, message: error.message, status: null });
         endpoints.unpin(endpoint);
-        const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isSafe);
-        if (left.length > 0 && mayRepeat) continue;
+        const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isIdempotent);
+        if (remaining.length > 0 && mayRepeat) continue;
         const failure = withAttempts(error, attempts, request.key);
-        return { error: this.#passing(failure), mayRepeat };
+        return { error: this.#maybeMarkTransient(failure), mayRepeat };
       }
-      if (isOfEtcd(outcome)) this.#known.add(endpoint);
+      if (isEtcdResponse(outcome)) this.#known.add(endpoint);
 
       if (isSuccess(outcome.status) || request.accept?.includes(outcome.status) === true) {
-        // Connections that have carried a HEAD are ended by undici's own wish.
+        // undici itself requests that the connection be closed after a HEAD.
         const isEnded = request.method !== "HEAD" && outcome.header("connection") === "close";
-        endpoints.answered(endpoint, isEnded);
-        return { answer: outcome };
+        endpoints.recordResponse(endpoint, isEnded);
+        return { reply: outcome };
       }
-      if (outcome.status < 500 && !isOfWaitingProxy(outcome)) {
-        return { error: answeredError(outcome, attempts, request.key, earlier), mayRepeat: false };
+      if (outcome.status < 500 && !isProxyUnavailable(outcome)) {
+        return { error: responseError(outcome, attempts, request.key, earlier), mayRepeat: false };
       }
       attempts.push(statusAttempt(outcome));
       endpoints.unpin(endpoint);
-      if (left.length === 0 || !request.isSafe) {
-        const failure = answeredError(outcome, attempts, request.key);
-        return { error: this.#passing(failure), mayRepeat: request.isSafe };
+      if (remaining.length === 0 || !request.isIdempotent) {
+        const failure = responseError(outcome, attempts, request.key);
+        return { error: this.#maybeMarkTransient(failure), mayRepeat: request.isIdempotent };
       }
     }
     throw new ClientError("E_NO_ENDPOINTS", "there is no endpoint to connect to");
   }
 
-  /** The same error, which is no mistake in the options if one of those that were asked has answered before. */
-  #passing<E extends ClientError | EtcdError>(error: E): E {
+  /** Marks the error as transient, where applicable, if an attempted endpoint has worked before. */
+  #maybeMarkTransient<E extends ClientError | EtcdError>(error: E): E {
     const known = error.attempts.filter(({ endpoint }) => this.#known.has(endpoint));
-    return known.length > 0 ? willPass(error, known) : error;
+    return known.length > 0 ? markTransient(error, known) : error;
   }
 
-  /** Waits while that is being looked for, as long as one endpoint may take to answer. */
-  async #untilOneIsWell({ options }: ApiRequest): Promise<void> {
-    const { search } = this.#liveness;
+  /** Waits for any search for a healthy endpoint, up to the request's timeout. */
+  async #waitForHealthyEndpoint({ options }: ApiRequest): Promise<void> {
+    const { search } = this.#failover;
     if (search === null) return;
     const { clock, closed } = this.#options;
     const { signal, timeoutMs = this.#options.timeoutMs } = options;
@@ -218,31 +221,34 @@ export class Requester {
   }
 }
 
-/** The headers that answers about keys, members and users have, errors included. */
-function isOfEtcd({ header }: Answer): boolean {
+/**
+ * Returns whether the response has the headers that etcd sets on keys, members and auth responses, including
+ * errors.
+ */
+function isEtcdResponse({ header }: ApiResponse): boolean {
   return header("x-etcd-index") !== null || header("x-etcd-cluster-id") !== null;
 }
 
 /**
- * Whether a proxy says in its own words that it has no way to a server, as while those are restarted one after the other, or
- * too much to do. So does a member of etcd 3 whose v2 API is off.
+ * Returns whether the response comes from a proxy that is overloaded or has no backend, as during a rolling
+ * restart. An etcd 3 member with the v2 API disabled looks the same.
  */
-function isOfWaitingProxy(answer: Answer): boolean {
-  return isProxyStatus(answer.status) && !isOfEtcd(answer);
+function isProxyUnavailable(reply: ApiResponse): boolean {
+  return isProxyStatus(reply.status) && !isEtcdResponse(reply);
 }
 
-function answeredError(
-  answer: Answer,
+function responseError(
+  reply: ApiResponse,
   attempts: readonly Attempt[],
   key: string | undefined,
   earlier: readonly Attempt[] = [],
 ): EtcdError | ClientError {
-  const { status, endpoint } = answer;
-  const fields = parseServerError(answer.body);
+  const { status, endpoint } = reply;
+  const fields = parseServerError(reply.body);
   if (fields !== null) {
     return new EtcdError({ ...fields, status, endpoint, attempts: [...earlier, ...attempts], key });
   }
-  const message = `${endpoint} answered status ${status} without an etcd error${wordsOf(answer.body)}`;
+  const message = `${endpoint} answered status ${status} without an etcd error${bodyExcerpt(reply.body)}`;
   const attempt: Attempt = { endpoint, code: "E_BAD_RESPONSE", message, status };
   return new ClientError("E_BAD_RESPONSE", message, {
     outcomeUnknown: status >= 500,
@@ -251,13 +257,16 @@ function answeredError(
   });
 }
 
-/** One short line of text, such as "Client sent an HTTP request to an HTTPS server.", says more than a status. */
-function wordsOf(body: string): string {
+/**
+ * Returns a short plain-text body as a message suffix, such as "Client sent an HTTP request to an HTTPS
+ * server."
+ */
+function bodyExcerpt(body: string): string {
   const text = body.trim();
   return /^[^<{[\p{Cc}][^\p{Cc}]{0,200}$/u.test(text) ? `: ${text}` : "";
 }
 
-function statusAttempt({ endpoint, status, body }: Answer): Attempt {
+function statusAttempt({ endpoint, status, body }: ApiResponse): Attempt {
   const error = parseServerError(body);
   const cause = error === null || error.etcdCause === "" ? "" : ` (${error.etcdCause})`;
   const message = `${endpoint} answered status ${status}${error === null ? "" : `: ${error.message}${cause}`}`;

@@ -1,28 +1,28 @@
-// When trying again is right, and when to: shared by watches and recipes.
+// The retry policy and backoff, shared by requests, watches and recipes.
 
-import { isError } from "./any-error.ts";
-import { pause } from "./clock.ts";
-import type { Clock } from "./clock.ts";
-import { ClientError, EtcdError } from "./errors.ts";
-import type { Attempt } from "./errors.ts";
+import { isError } from "../is-error.ts";
+import { pause } from "../clock.ts";
+import type { Clock } from "../clock.ts";
+import { ClientError, EtcdError } from "../errors.ts";
+import type { Attempt } from "../errors.ts";
 
 const BACKOFF_MIN_MS = 100;
 const BACKOFF_MAX_MS = 5_000;
 
-/** What waiting between two attempts needs. */
+/** The dependencies for backing off between attempts. */
 export interface RetryDeps {
   readonly clock: Clock;
   /** Uniform in [0, 1). */
   readonly random: () => number;
-  /** Ends the waiting, too. */
+  /** Cancels the backoff when the client closes. */
   readonly closed?: AbortSignal;
 }
 
 /**
- * What is wrong with the server's certificate alone. An authority that this client does not know may be a new one, and a
- * server that refuses may refuse this client's certificate: both need the program to start again with other files.
+ * TLS errors that renewing the server's certificate fixes. An unknown CA and a rejected client certificate
+ * are excluded, because they require restarting the client with new files.
  */
-const MENDED_AT_SERVERS: ReadonlySet<unknown> = new Set([
+const SERVER_CERTIFICATE_ERRORS: ReadonlySet<unknown> = new Set([
   "CERT_HAS_EXPIRED",
   "CERT_NOT_YET_VALID",
   "ERR_TLS_CERT_ALTNAME_INVALID",
@@ -31,78 +31,84 @@ const MENDED_AT_SERVERS: ReadonlySet<unknown> = new Set([
   "UNSPECIFIED",
 ]);
 
-/** Also the server's own: an etcd 3 reads its files for each connection, and says this while they are being replaced. */
+/**
+ * The alert that etcd 3 sends while its certificate files are being replaced. It reads them for each
+ * connection.
+ */
 const FAILED_AT_SERVER = /alert internal error/;
 
-/** Failures that somebody will mend at the servers; see {@link willPass}. */
-const passing = new WeakSet<ClientError | EtcdError>();
+/** Errors that {@link markTransient} has attributed to a temporary server-side problem. */
+const transient = new WeakSet<ClientError | EtcdError>();
 
 /**
- * Says that a server that was asked has answered this client before, so the URL and its own certificates are right: the
- * certificate of the server has run out, or is being changed, or a proxy has lost the server. Without that it is a mistake in
- * the options, or in the URLs that members advertise, which nobody should wait for.
+ * Marks a certificate or proxy error as retryable. Call this only if an attempted endpoint has worked before,
+ * which proves that its URL and the client's TLS files are correct. On first contact, the same errors
+ * indicate a misconfiguration and should fail immediately.
  *
- * @param known what became of asking those that have answered before; at least one
+ * @param known the attempts on endpoints that have worked before, at least one
  */
-export function willPass<E extends ClientError | EtcdError>(error: E, known: readonly Attempt[]): E {
-  if (isOfServersCertificate(error) || isOfProxy(error) || isBesideOutage(error, known)) passing.add(error);
+export function markTransient<E extends ClientError | EtcdError>(error: E, known: readonly Attempt[]): E {
+  if (isServerCertificateError(error) || isProxyError(error) || coincidesWithOutage(error, known))
+    transient.add(error);
   return error;
 }
 
 /**
- * A cluster that changes to https advertises http as well. Who does not know its authority yet is served by the one, and
- * refuses the other each time that the first is out of order.
+ * Returns whether a TLS error coincides with an outage of a working endpoint. A cluster that is migrating to
+ * https advertises both schemes. A client without the new CA uses http, and hits the TLS error whenever that
+ * is down.
  */
-function isBesideOutage(error: ClientError | EtcdError, known: readonly Attempt[]): boolean {
+function coincidesWithOutage(error: ClientError | EtcdError, known: readonly Attempt[]): boolean {
   return error instanceof ClientError && error.code === "E_TLS" && known.some(({ code }) => code !== "E_TLS");
 }
 
-function isOfServersCertificate(error: ClientError | EtcdError): boolean {
+function isServerCertificateError(error: ClientError | EtcdError): boolean {
   const { cause } = error;
   if (!(error instanceof ClientError) || error.code !== "E_TLS" || !isError(cause)) return false;
-  return MENDED_AT_SERVERS.has(Reflect.get(cause, "code")) || FAILED_AT_SERVER.test(cause.message);
+  return SERVER_CERTIFICATE_ERRORS.has(Reflect.get(cause, "code")) || FAILED_AT_SERVER.test(cause.message);
 }
 
-/** A proxy that has no server, or no patience, has sent a page, or JSON with a message, as gateways for APIs do. */
-function isOfProxy(error: ClientError | EtcdError): boolean {
+/** Returns whether the error is a proxy's own response: an error page, or an API gateway's JSON message. */
+function isProxyError(error: ClientError | EtcdError): boolean {
   const status = error.attempts.at(-1)?.status;
   const isForeign = error instanceof EtcdError ? error.errorCode === null : error.code === "E_BAD_RESPONSE";
   return isForeign && isProxyStatus(status);
 }
 
 /**
- * What proxies answer themselves before a request has gone to any server: 404 without one, 429 with too much to do, 408 when the
- * request was slow to come, as from a process that stood still.
+ * Returns whether proxies use this status for requests that they did not forward: 404 if there is no backend,
+ * 429 if overloaded, and 408 if the request arrived slowly, as from a paused process.
  */
 export function isProxyStatus(status: number | null | undefined): boolean {
   return status === 404 || status === 408 || status === 429;
 }
 
-/** Whether the same request may succeed later: nobody could be reached, or who answered is out of order. */
-export function isMendable(error: unknown): error is ClientError | EtcdError {
-  if (error instanceof EtcdError) return error.status >= 500 || passing.has(error);
+/**
+ * Returns whether the same request may succeed later, because the server was unreachable or temporarily
+ * failing.
+ */
+export function isRetryable(error: unknown): error is ClientError | EtcdError {
+  if (error instanceof EtcdError) return error.status >= 500 || transient.has(error);
   if (!(error instanceof ClientError)) return false;
-  if (passing.has(error)) return true;
+  if (transient.has(error)) return true;
   if (["E_UNREACHABLE", "E_TIMEOUT", "E_CONNECTION"].includes(error.code)) return true;
-  // A proxy in front of the members says in its own words that it reaches none.
+  // A 5xx without an etcd error body comes from a proxy that cannot reach any member.
   return error.code === "E_BAD_RESPONSE" && (error.attempts.at(-1)?.status ?? 0) >= 500;
 }
 
-/** Doubles from the minimum to the maximum; half of it is random, so that clients do not return in step. */
+/** Returns an exponential backoff delay. Half of it is jitter, so that clients do not retry in lockstep. */
 export function backoffMs(failures: number, random: () => number): number {
   const full = Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), BACKOFF_MAX_MS);
   return full / 2 + (full / 2) * random();
 }
 
 /**
- * Repeats a call until it is answered, backing off in between.
+ * Retries `call` with backoff until it succeeds. Use it only for reads and idempotent writes.
  *
- * Only for calls that may be carried out twice: reads, and writes whose second run changes nothing.
- *
- * @throws what trying again cannot mend
+ * @throws any error that is not retryable
  * @throws signal.reason
  */
-export async function insist<T>(
+export async function retry<T>(
   deps: RetryDeps,
   signal: AbortSignal | undefined,
   call: () => Promise<T>,
@@ -112,7 +118,7 @@ export async function insist<T>(
     try {
       return await call();
     } catch (error) {
-      if (!isMendable(error)) throw error;
+      if (!isRetryable(error)) throw error;
     }
     await pause(deps.clock, backoffMs(failures, deps.random), ended);
   }

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { Client } from "./client.ts";
-import { ManualClock, ScriptedServer, setEvent } from "./scripted-server.test.support.ts";
+import { Client } from "../client.ts";
+import { ManualClock, ScriptedServer, setEvent } from "../scripted-server.test.support.ts";
 import type { Transport } from "./transport.ts";
 
-describe("what a timeout covers", () => {
-  test("the head: a body may come later than the timeout", async () => {
+describe("timeoutCovers", () => {
+  test('with "head", allows the body to arrive after the timeout', async () => {
     const clock = new ManualClock();
     const transport = slowBody(clock);
     await using client = new Client({
@@ -19,7 +19,7 @@ describe("what a timeout covers", () => {
     expect(clock.delays).toEqual([250]);
   });
 
-  test("the head: a server that sends none has timed out", async () => {
+  test('with "head", times out if no headers arrive', async () => {
     const clock = new ManualClock();
     await using server = await ScriptedServer.start(() => clock.fire());
     await using client = new Client({
@@ -33,7 +33,7 @@ describe("what a timeout covers", () => {
     await expect(client.keys.get("/a")).rejects.toMatchObject({ code: "E_TIMEOUT" });
   });
 
-  test("the whole answer, unless the client is told otherwise", async () => {
+  test("covers the whole response by default", async () => {
     const clock = new ManualClock();
     const transport = slowBody(clock);
     await using client = new Client({ endpoints: ["h:1"], clock, transport, rounds: 1, timeoutMs: 250 });
@@ -42,7 +42,7 @@ describe("what a timeout covers", () => {
   });
 });
 
-/** Answers the head, and the body when the timeout is over. */
+/** Returns a transport that sends the headers immediately and the body after the timeout. */
 function slowBody(clock: ManualClock): Transport {
   return {
     send: ({ signal }) =>
@@ -50,7 +50,7 @@ function slowBody(clock: ManualClock): Transport {
         status: 200,
         header: () => null,
         body: (async function* () {
-          await Promise.resolve(); // the head is there
+          await Promise.resolve(); // The client has the headers by now.
           clock.fire();
           signal.throwIfAborted();
           yield Buffer.from(JSON.stringify(setEvent("/a", "v", 7)));

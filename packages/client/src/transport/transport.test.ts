@@ -32,11 +32,11 @@ describe("connectionError", () => {
     ],
     ["a reset", failure({ code: "ECONNRESET" }), "E_CONNECTION", true],
     ["anything else", "thrown text", "E_CONNECTION", true],
-  ])("%s", (_name, cause, code, outcomeUnknown) => {
+  ])("classifies %s", (_name, cause, code, outcomeUnknown) => {
     expect(connectionError(cause)).toMatchObject({ code, outcomeUnknown });
   });
 
-  test("a host whose every address refuses is unreachable", () => {
+  test("reports E_UNREACHABLE if every address of a host refuses the connection", () => {
     const refused = failure({ code: "ECONNREFUSED", syscall: "connect" });
 
     expect(connectionError(new AggregateError([refused, refused]))).toMatchObject({
@@ -54,15 +54,15 @@ describe("connectionError", () => {
       "write EPROTO 40:error:0A000412:SSL routines:f:ssl/tls alert bad certificate:../a.c:9:",
       /^ssl\/tls alert bad certificate$/,
     ],
-  ])("a handshake that fails says why, without OpenSSL's files", (message, expected) => {
+  ])("reports why a handshake failed, without OpenSSL source paths", (message, expected) => {
     const cause = Object.assign(new Error(message), { code: "EPROTO", syscall: "write" });
 
     expect(connectionError(cause).message).toMatch(expected);
   });
 });
 
-// As those of Node's own modules are to code that runs under Jest.
-test("errors of another context are understood", () => {
+// Under Jest, errors from Node.js core modules come from another realm.
+test("classifies errors from another realm", () => {
   const refused = 'Object.assign(new Error("refused"), { syscall: "connect" })';
 
   for (const source of [refused, `new AggregateError([${refused}])`])

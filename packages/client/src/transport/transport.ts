@@ -1,61 +1,71 @@
-// How bytes get to an endpoint. The client needs no more than this of an HTTP library, so a program with
-// special needs (a cheap start, a proxy, a test) can bring its own. The default is undici-transport.ts.
+// The interface between the client and its HTTP library. Applications can implement it for faster startup, a
+// proxy or tests. The default implementation is in undici-transport.ts.
 
-import { errorsIn, isError } from "./any-error.ts";
-import { ClientError } from "./errors.ts";
+import { errorsIn, isError } from "../is-error.ts";
+import { ClientError } from "../errors.ts";
 
-/** One HTTP request, complete. */
+/** An HTTP request for a {@link Transport}. */
 export interface TransportRequest {
   readonly method: string;
-  /** Scheme, host and port: `http://127.0.0.1:2379`. */
+  /** The scheme, host and port, such as `http://127.0.0.1:2379`. */
   readonly endpoint: string;
-  /** Path and query, encoded. */
+  /** The encoded path and query. */
   readonly path: string;
-  /** Names in lower case. */
+  /** The request headers, with lower-case names. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Sent as UTF-8; null for none. */
+  /** The body to send as UTF-8, or null. */
   readonly body: string | null;
-  /** Aborting ends the request, also while the body is being read. */
+  /** Cancels the request, including while the response body is being read. */
   readonly signal: AbortSignal;
-  /** To be called before the first byte of the request is written, on a connection that is used again too; see {@link Transport.tellsSending}. */
+  /**
+   * Call this before writing the request's first byte, even on a reused connection. See
+   * {@link Transport.reportsSending}.
+   */
   readonly onSending?: (() => void) | undefined;
 }
 
-/** The head of an answer, and its body as it comes. */
+/** An HTTP response with a streaming body. */
 export interface TransportResponse {
-  /** HTTP status. */
+  /** The HTTP status. */
   readonly status: number;
-  /** The value of a header, name in lower case; null when it is missing. */
+  /** Returns the value of a header by its lower-case name, or null if it is missing. */
   readonly header: (name: string) => string | null;
-  /** Read at most once. Leaving the loop early ends the request. */
+  /** The body, which is read at most once. Exiting the loop early cancels the request. */
   readonly body: AsyncIterable<Uint8Array>;
 }
 
-/** Sends requests. It follows no redirect and retries nothing. */
+/** Sends HTTP requests. An implementation must not follow redirects or retry. */
 export interface Transport {
   /**
-   * True if `onSending` is called for each request. What fails before may be sent elsewhere, a write too; without
-   * this, a request counts as sent when it is handed over, unless its error says that it was not.
+   * Set this if the transport calls `onSending` for every request. The client can then safely retry any write
+   * that failed before that call. Otherwise, a request counts as sent unless its error proves that it was
+   * not.
    */
+  readonly reportsSending?: true;
+  /** @deprecated Use `reportsSending`. */
   readonly tellsSending?: true;
-  /** @throws whatever the HTTP library throws; see {@link connectionError}. */
+  /**
+   * Sends a request and resolves when the response headers arrive.
+   *
+   * @throws the HTTP library's error, which the client classifies with {@link connectionError}
+   */
   send(request: TransportRequest): Promise<TransportResponse>;
-  /** Ends all connections; may be called twice. */
+  /** Closes all connections. Must be idempotent. */
   close(): Promise<void>;
 }
 
-/** Certificates for https endpoints, as PEM text or bytes. */
+/** TLS settings for https endpoints. Each value is PEM, as a string or bytes. */
 export interface TlsOptions {
-  /** Who may sign a server's certificate; absent: the authorities that Node trusts. */
+  /** The CA certificates for verifying servers. Default: the CAs that Node.js trusts. */
   readonly ca?: string | Uint8Array | undefined;
-  /** The client's own certificate, for servers that ask for one; goes with `key`. */
+  /** The client certificate for mTLS. Requires `key`. */
   readonly cert?: string | Uint8Array | undefined;
-  /** The private key of `cert`, without a passphrase. */
+  /** The unencrypted private key for `cert`. */
   readonly key?: string | Uint8Array | undefined;
 }
 
-// Found by our side of the handshake, before the first byte of the request.
-const CERTIFICATE_REFUSED = new Set([
+// Certificate verification errors. The client detects them during the handshake, before it sends the request.
+const CERTIFICATE_ERRORS = new Set([
   "CERT_HAS_EXPIRED",
   "CERT_NOT_YET_VALID",
   "CERT_SIGNATURE_FAILURE",
@@ -68,21 +78,21 @@ const CERTIFICATE_REFUSED = new Set([
   "UNABLE_TO_GET_ISSUER_CERT",
   "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
   "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
-  "UNSPECIFIED", // most often a key that is too short, or a signature with SHA-1
+  "UNSPECIFIED", // Usually a key that is too short, or a SHA-1 signature.
 ]);
 
 /**
- * What an error of the HTTP library means.
+ * Converts an error from the HTTP library to a {@link ClientError}.
  *
- * Only a failure to look up, connect or trust the endpoint proves that nothing was sent; after everything
- * else the outcome is unknown.
+ * Only DNS, connect and certificate verification failures prove that nothing was sent. All other errors have
+ * `outcomeUnknown` set.
  */
 export function connectionError(cause: unknown): ClientError {
   const { code, syscall, message } = systemError(cause);
   if (syscall === "connect" || syscall === "getaddrinfo" || code === "UND_ERR_CONNECT_TIMEOUT") {
     return new ClientError("E_UNREACHABLE", message, { cause });
   }
-  if (CERTIFICATE_REFUSED.has(code)) return new ClientError("E_TLS", message, { cause });
+  if (CERTIFICATE_ERRORS.has(code)) return new ClientError("E_TLS", message, { cause });
   if (code.startsWith("ERR_SSL_") || code === "EPROTO") {
     return new ClientError("E_TLS", message, { cause, outcomeUnknown: true });
   }
@@ -90,21 +100,21 @@ export function connectionError(cause: unknown): ClientError {
 }
 
 function systemError(cause: unknown): { code: string; syscall: string; message: string } {
-  // A host with several addresses: one error per address, all of the same stage.
+  // A host with several addresses produces one error per address, all from the same stage.
   const [first] = errorsIn(cause);
   if (first !== undefined) return systemError(first);
   if (!isError(cause)) return { code: "", syscall: "", message: String(cause) };
-  // Node's word for an answer that breaks off says nothing to who reads it in a log.
+  // Node.js reports a truncated response as just "aborted", which is unhelpful in a log.
   const words =
-    cause.message === "aborted" ? "the connection was closed in the middle of an answer" : cause.message;
+    cause.message === "aborted" ? "the connection closed before the response was complete" : cause.message;
   const message = tlsReason(cause) ?? words;
   return { code: textField(cause, "code"), syscall: textField(cause, "syscall"), message };
 }
 
-// What OpenSSL makes of an answer that is not TLS.
+// OpenSSL's reasons for a response that is not TLS.
 const NOT_TLS = /wrong version number|packet length too long|http request/;
 
-/** OpenSSL's message names its source files; its reason says what happened. Null for other errors. */
+/** Extracts the reason from an OpenSSL error, without its source paths. Returns null for other errors. */
 function tlsReason(cause: Error): string | null {
   const inMessage = /:SSL routines:[^:]*:([^:]+)/.exec(cause.message)?.[1] ?? "";
   const reason = textField(cause, "reason") || inMessage;

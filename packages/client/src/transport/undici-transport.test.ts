@@ -12,14 +12,14 @@ import process from "node:process";
 import { TLSSocket } from "node:tls";
 import { Agent } from "undici";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { Client } from "./client.ts";
-import { FrozenServer } from "./frozen-server.test.support.ts";
-import { ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
-import type { Step } from "./scripted-server.test.support.ts";
+import { Client } from "../client.ts";
+import { FrozenServer } from "../frozen-server.test.support.ts";
+import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
+import type { Step } from "../scripted-server.test.support.ts";
 
 const EVENT = setEvent("/a", "v", 7);
 
-/** Node can read certificates but not make them. */
+/** Node.js can parse certificates but cannot generate them. */
 const hasOpenssl = spawnSync("openssl", ["version"]).status === 0;
 if (!hasOpenssl) {
   if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("there is no openssl on PATH");
@@ -31,7 +31,7 @@ interface Identity {
   readonly key: Buffer;
 }
 
-/** A certificate that is its own authority, and its key. */
+/** Generates a self-signed certificate and its key. */
 async function selfSigned(commonName: string): Promise<Identity> {
   const directory = await mkdtemp(join(tmpdir(), "kv-client-tls-"));
   const paths = ["-keyout", join(directory, "key"), "-out", join(directory, "crt")];
@@ -46,7 +46,7 @@ async function selfSigned(commonName: string): Promise<Identity> {
   return identity;
 }
 
-/** The URL of a server that begins to listen. */
+/** Starts listening and returns the server's URL. */
 async function listen(server: TcpServer): Promise<string> {
   await once(server.listen(0, "127.0.0.1"), "listening");
   const address = server.address();
@@ -78,7 +78,7 @@ describe.skipIf(!hasOpenssl)("https", () => {
 
   afterAll(() => stop(server));
 
-  test("a server whose authority is given is trusted, as bytes or as text", async () => {
+  test("trusts a CA given as bytes or as a string", async () => {
     await using withBytes = new Client({ endpoints: [url], tls: { ca: new Uint8Array(certificate) } });
     await using withText = new Client({ endpoints: [url], tls: { ca: certificate.toString("ascii") } });
 
@@ -86,7 +86,7 @@ describe.skipIf(!hasOpenssl)("https", () => {
     expect((await withText.keys.get("/a")).node.value).toBe("v");
   });
 
-  test("another server is E_TLS, and a write has then not been sent: the next endpoint gets it", async () => {
+  test("fails with E_TLS for an untrusted server, and sends the write to the next endpoint", async () => {
     await using other = await ScriptedServer.start(json(EVENT));
     await using alone = new Client({ endpoints: [url] });
     await using both = new Client({ endpoints: [url, other.url], endpointOrder: "given" });
@@ -101,7 +101,7 @@ describe.skipIf(!hasOpenssl)("https", () => {
 });
 
 test.skipIf(!hasOpenssl)(
-  "a server that would rather speak HTTP/2 is asked in HTTP/1.1, where nothing is sent twice",
+  "uses HTTP/1.1 even if the server offers HTTP/2, so that writes are never resent",
   async () => {
     const identity = await selfSigned("server");
     const versions: string[] = [];
@@ -120,18 +120,18 @@ test.skipIf(!hasOpenssl)(
   },
 );
 
-describe.skipIf(!hasOpenssl)("https with certificates on both sides", () => {
+describe.skipIf(!hasOpenssl)("mTLS", () => {
   const namesSeen: (string | string[] | undefined)[] = [];
-  let authority: Buffer;
+  let ca: Buffer;
   let own: Identity;
   let server: Server;
   let url = "";
 
   beforeAll(async () => {
     const identity = await selfSigned("server");
-    authority = identity.cert;
+    ca = identity.cert;
     own = await selfSigned("ann");
-    // TLS 1.3 lets a client send before it learns that its certificate is refused.
+    // Use TLS 1.2, because TLS 1.3 lets a client send before it learns that its certificate was rejected.
     const options = { ...identity, ca: own.cert, requestCert: true, maxVersion: "TLSv1.2" } as const;
     server = createServer(options, ({ socket }, response) => {
       if (socket instanceof TLSSocket) namesSeen.push(socket.getPeerCertificate().subject.CN);
@@ -142,9 +142,9 @@ describe.skipIf(!hasOpenssl)("https with certificates on both sides", () => {
 
   afterAll(() => stop(server));
 
-  test("the client shows its certificate, given as bytes or as text", async () => {
-    const text = { ca: authority, cert: own.cert.toString("ascii"), key: own.key.toString("ascii") };
-    await using withBytes = new Client({ endpoints: [url], tls: { ca: authority, ...own } });
+  test("presents a client certificate given as bytes or as a string", async () => {
+    const text = { ca: ca, cert: own.cert.toString("ascii"), key: own.key.toString("ascii") };
+    await using withBytes = new Client({ endpoints: [url], tls: { ca: ca, ...own } });
     await using withText = new Client({ endpoints: [url], tls: text });
 
     await withBytes.keys.get("/a");
@@ -153,8 +153,8 @@ describe.skipIf(!hasOpenssl)("https with certificates on both sides", () => {
     expect(namesSeen.splice(0)).toEqual(["ann", "ann"]);
   });
 
-  test("without one the handshake fails, and nothing is asked", async () => {
-    await using client = new Client({ endpoints: [url], tls: { ca: authority } });
+  test("fails the handshake without a client certificate, and sends no request", async () => {
+    await using client = new Client({ endpoints: [url], tls: { ca: ca } });
 
     await expect(client.keys.get("/a")).rejects.toMatchObject({ code: "E_TLS" });
 
@@ -163,7 +163,7 @@ describe.skipIf(!hasOpenssl)("https with certificates on both sides", () => {
 });
 
 test.skipIf(!hasOpenssl)(
-  "a watch ends when the client's own certificate has run out, also where no alert says so",
+  "fails a watch if the client certificate has expired, even without a TLS alert",
   async () => {
     const identity = await selfSigned("server");
     const own = await selfSigned("ann");
@@ -178,14 +178,15 @@ test.skipIf(!hasOpenssl)(
     const events = client.watch("/a", { signal: AbortSignal.timeout(15_000) });
     await events.next();
 
-    // Node closes without a word: to the server it is a stranger's, and by the clock here it is over.
+    // Make the server distrust the certificate, so that it closes silently, and move the local clock past the
+    // expiry.
     server.setSecureContext({ ...trusting, ca: identity.cert });
     server.closeAllConnections();
     vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 172_800_000 });
     try {
       await expect(events.next()).rejects.toMatchObject({
         code: "E_TLS",
-        message: expect.stringContaining("this client's certificate has run out on"),
+        message: expect.stringContaining("this client's certificate expired on"),
       });
     } finally {
       vi.useRealTimers();
@@ -195,7 +196,7 @@ test.skipIf(!hasOpenssl)(
 );
 
 test.skipIf(!hasOpenssl)(
-  "a certificate that has run out is not blamed while a proxy has no server, and closes before the handshake",
+  "does not blame an expired certificate if a proxy closes before the handshake",
   async () => {
     const proxy = createTcpServer((socket) => {
       socket.on("error", () => undefined).destroy();
@@ -212,36 +213,36 @@ test.skipIf(!hasOpenssl)(
   },
 );
 
-/** Whatever waits for no input is done by then. */
-async function turns(): Promise<void> {
-  for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+/** Runs enough event-loop iterations to finish all work that does not wait for I/O. */
+async function drainEventLoop(): Promise<void> {
+  for (let i = 0; i < 10; i++) await new Promise(setImmediate);
 }
 
-test("a request that waits for a connection ends with its signal at once, and what was not sent goes elsewhere", async () => {
+test("aborts a connecting request immediately, and fails over an unsent write", async () => {
   await using gone = await FrozenServer.start();
   await using other = await ScriptedServer.start(json(EVENT));
   const endpoints = [`http://127.0.0.1:${gone.port}`, other.url];
-  await using client = new Client({ endpoints, endpointOrder: "given", patienceMs: 0 });
+  await using client = new Client({ endpoints, endpointOrder: "given", probeAfterMs: 0 });
   const controller = new AbortController();
   let reason: unknown = null;
 
   await client.keys.set("/a", "v", { timeoutMs: 100 });
   await using alone = new Client({ endpoints: endpoints.slice(0, 1) });
   alone.keys.set("/a", "late", { signal: controller.signal }).catch((error: unknown) => (reason = error));
-  await turns();
+  await drainEventLoop();
   controller.abort("enough");
-  await turns();
+  await drainEventLoop();
 
   expect(reason).toBe("enough");
   expect(other.lines).toEqual(["PUT /v2/keys/a"]);
 
-  // Who has given up sends nothing when the host is there again.
+  // The aborted request must not be sent once the host recovers.
   alone.keys.get("/b").catch(() => null);
   gone.thaw();
   expect(await gone.received()).toMatch(/^GET \/v2\/keys\/b /);
 });
 
-test("requests to an https server that does not answer yet do not wait for each other's connection", async () => {
+test("opens connections to an unresponsive https server concurrently", async () => {
   let [count, ended] = [0, 0];
   const allCame = Promise.withResolvers<number>();
   const silent = createTcpServer((socket) => {
@@ -251,11 +252,11 @@ test("requests to an https server that does not answer yet do not wait for each 
   });
   await using client = new Client({ endpoints: [await listen(silent)] });
 
-  const answers = Promise.allSettled(["/a", "/b", "/c"].map((key) => client.keys.get(key)));
+  const responses = Promise.allSettled(["/a", "/b", "/c"].map((key) => client.keys.get(key)));
 
   expect(await allCame.promise).toBe(0);
   await client.close();
-  await answers;
+  await responses;
   silent.close();
 });
 
@@ -264,7 +265,7 @@ const withIndexes: Step = (response) => {
   response.writeHead(200, indexes).end(JSON.stringify(EVENT));
 };
 
-test("a server that ends the connection of a HEAD, as it was asked to, is not taken for one that stops", async () => {
+test("does not treat a connection closed after HEAD as a shutdown", async () => {
   await using first = await ScriptedServer.start(withIndexes);
   await using second = await ScriptedServer.start(withIndexes);
   await using client = new Client({ endpoints: [first.url, second.url], endpointOrder: "given" });
@@ -277,7 +278,7 @@ test("a server that ends the connection of a HEAD, as it was asked to, is not ta
   expect(second.lines).toEqual([]);
 });
 
-test("a given dispatcher is used and stays open when the client closes", async () => {
+test("uses a custom dispatcher and leaves it open on close", async () => {
   await using server = await ScriptedServer.start(json(EVENT));
   const dispatcher = new Agent();
   const first = new Client({ endpoints: [server.url], dispatcher });

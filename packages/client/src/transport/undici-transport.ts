@@ -1,59 +1,69 @@
-// The default transport. Loaded with the first request only: undici costs more to load than all the rest
-// of a short-lived program, and one that brings its own transport should not pay for it.
+// The default transport. It is loaded on the first request, because undici dominates the startup time of a
+// short-lived program and is not needed with a custom transport.
 
 import { X509Certificate } from "node:crypto";
 import { Agent } from "undici";
 import type { Dispatcher } from "undici";
-import { patientConnector } from "./connector.ts";
+import { normalizePem } from "./pem.ts";
+import { retryingConnector } from "./connector.ts";
 import type { Opening } from "./connector.ts";
-import { ClientError } from "./errors.ts";
-import { checkIdentity } from "./identity.ts";
-import { systemLookup } from "./shared-lookup.ts";
+import { ClientError } from "../errors.ts";
+import { checkServerIdentity } from "./tls-identity.ts";
+import { systemLookup } from "./dns-cache.ts";
 import { connectionError } from "./transport.ts";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport.ts";
 
-/** For so long connections may break by chance, as at a restart of the server, before the client's own certificate is blamed. */
-const CHANCE_MS = 2_000;
+/**
+ * How long connections may keep breaking, as in a server restart, before an expired client certificate is
+ * blamed.
+ */
+const RESET_GRACE_MS = 2_000;
 
-/** Sends requests through an undici dispatcher; the timeouts are the client's, so undici's are off. */
+/**
+ * Sends requests through an undici dispatcher. undici's timeouts are disabled because the client has its own.
+ */
 export class UndiciTransport implements Transport {
-  readonly tellsSending = true;
+  readonly reportsSending = true;
   readonly #dispatcher: Dispatcher;
-  /** The same, and it tells when a request is written. */
-  readonly #telling: Dispatcher;
+  /** The dispatcher with an interceptor that calls `onSending`. */
+  readonly #reportingDispatcher: Dispatcher;
   readonly #isOwn: boolean;
-  /** Connections that are not there yet: undici leaves them behind when it ends, and they keep the process alive. */
+  /**
+   * Sockets that are still connecting. undici does not destroy them on close, and they keep the process
+   * alive.
+   */
   readonly #opening = new Set<Opening>();
   readonly #ownCertificate: string | Buffer | null;
-  /** Since when connections break without an answer; null: none has since the last answer. */
+  /** When connections started breaking without a response, or null if none has since the last response. */
   #brokenSince: number | null = Number.NEGATIVE_INFINITY;
 
-  /** A given `dispatcher` is used as it is and stays the caller's to close. */
+  /** If `dispatcher` is given, it is used unchanged and the caller must close it. */
   constructor(options: { readonly dispatcher: Dispatcher | null; readonly tls: TlsOptions | null }) {
     this.#isOwn = options.dispatcher === null;
     this.#ownCertificate = (this.#isOwn && tlsConnectOptions(options.tls).cert) || null;
     this.#dispatcher =
       options.dispatcher ??
       new Agent({
-        connect: patientConnector(this.#opening, {
+        connect: retryingConnector(this.#opening, {
           ...tlsConnectOptions(options.tls),
-          checkServerIdentity: checkIdentity,
+          checkServerIdentity,
           lookup: systemLookup,
-          // Over HTTP/2 undici sends a write again when a server that is about to close says that it has not read it, and
-          // what waits for a stream may wait for ever.
+          // Over HTTP/2, undici resends a write that a closing server reports as unread, and a request can
+          // wait forever for a stream.
           allowH2: false,
         }),
-        // Here it says that requests need not wait for the first connection to tell whether the server speaks HTTP/2.
+        // At this level, the option stops requests from queueing until the first connection has negotiated a
+        // protocol.
         allowH2: false,
         headersTimeout: 0,
         bodyTimeout: 0,
       });
-    this.#telling = this.#dispatcher.compose(tellSending);
+    this.#reportingDispatcher = this.#dispatcher.compose(reportSending);
   }
 
   async send(request: TransportRequest): Promise<TransportResponse> {
     let isConnected = false;
-    const options: TellingOptions = {
+    const options: ReportingOptions = {
       origin: request.endpoint,
       path: request.path,
       method: request.method,
@@ -65,11 +75,13 @@ export class UndiciTransport implements Transport {
         request.onSending?.();
       },
     };
-    const answer = orAborted(this.#telling.request(options), request.signal).catch((cause: unknown) => {
-      // A proxy that has no server closes before the handshake, when nobody has seen a certificate.
-      throw (request.signal.aborted || !isConnected ? null : this.#refusal(cause)) ?? cause;
-    });
-    const { statusCode, headers, body } = await answer;
+    const reply = orAborted(this.#reportingDispatcher.request(options), request.signal).catch(
+      (cause: unknown) => {
+        // A proxy without backends closes before the handshake, so the certificate cannot be the cause.
+        throw (request.signal.aborted || !isConnected ? null : this.#expiredCertificateError(cause)) ?? cause;
+      },
+    );
+    const { statusCode, headers, body } = await reply;
     this.#brokenSince = null;
     return {
       status: statusCode,
@@ -82,22 +94,23 @@ export class UndiciTransport implements Transport {
   }
 
   /**
-   * A server in Node.js looks at the client's certificate behind the handshake, and closes without a word. Who has a
-   * certificate that has run out, and gets nothing but closed connections, would otherwise try again for ever.
+   * Returns an E_TLS error if an expired client certificate explains a closed connection. A Node.js server
+   * verifies the certificate after the handshake and closes without an alert, so the client would otherwise
+   * retry forever.
    */
-  #refusal(cause: unknown): ClientError | null {
+  #expiredCertificateError(cause: unknown): ClientError | null {
     const { code, message, outcomeUnknown } = connectionError(cause);
     if (code !== "E_CONNECTION") return null;
     this.#brokenSince ??= performance.now();
-    if (this.#ownCertificate === null || performance.now() - this.#brokenSince < CHANCE_MS) return null;
+    if (this.#ownCertificate === null || performance.now() - this.#brokenSince < RESET_GRACE_MS) return null;
     const { validTo } = new X509Certificate(this.#ownCertificate);
     if (Date.parse(validTo) > Date.now()) return null;
-    const reason = `${message}, and this client's certificate has run out on ${validTo}`;
+    const reason = `${message}, and this client's certificate expired on ${validTo}`;
     return new ClientError("E_TLS", reason, { cause, outcomeUnknown });
   }
 
   async close(): Promise<void> {
-    // Not close(): that would wait for watches that never end.
+    // Use destroy(), because close() would wait for pending watches.
     if (!this.#isOwn) return;
     await this.#dispatcher.destroy();
     for (const socket of this.#opening) socket.destroy();
@@ -105,28 +118,31 @@ export class UndiciTransport implements Transport {
 }
 
 /**
- * undici ends a request at once when it is under way, but not while it waits for a connection: ten seconds, when a host is
- * gone without a word. Such a request is not sent any more when the connection comes after all.
+ * Rejects as soon as `signal` aborts. undici ignores an abort while it is connecting, which takes 10 s if the
+ * host is down. It does not send the aborted request if the connection succeeds later.
  */
-async function orAborted<T>(answer: Promise<T>, signal: AbortSignal): Promise<T> {
+async function orAborted<T>(reply: Promise<T>, signal: AbortSignal): Promise<T> {
   const { promise: aborted, reject } = Promise.withResolvers<never>();
   const abort = (): void => reject(signal.reason);
   signal.addEventListener("abort", abort, { once: true });
   if (signal.aborted) abort();
   try {
-    return await Promise.race([answer, aborted]);
+    return await Promise.race([reply, aborted]);
   } finally {
     signal.removeEventListener("abort", abort);
   }
 }
 
-interface TellingOptions extends Dispatcher.RequestOptions {
+interface ReportingOptions extends Dispatcher.RequestOptions {
   readonly onSending: (() => void) | undefined;
 }
 
-/** undici begins a request when it has a connection for it, and hands the options on as they are. */
-const tellSending: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (options, handler) => {
-  const { onSending } = options as Partial<TellingOptions>;
+/**
+ * Calls `onSending` from `onRequestStart`, which undici invokes once it has a connection. undici passes
+ * custom options through.
+ */
+const reportSending: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (options, handler) => {
+  const { onSending } = options as Partial<ReportingOptions>;
   const begin = handler.onRequestStart?.bind(handler);
   if (onSending !== undefined) {
     if (begin === undefined) onSending();
@@ -140,7 +156,7 @@ const tellSending: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (opti
   return dispatch(options, handler);
 };
 
-/** An authority that another one has signed counts by itself, as in clients written in Go. */
+/** Converts the TLS options for Node.js. An intermediate CA is trusted on its own, as in Go clients. */
 function tlsConnectOptions(tls: TlsOptions | null): {
   ca?: string;
   allowPartialTrustChain?: boolean;
@@ -149,13 +165,8 @@ function tlsConnectOptions(tls: TlsOptions | null): {
 } {
   if (tls === null) return {};
   return {
-    ...(tls.ca === undefined ? {} : { ca: pem(tls.ca), allowPartialTrustChain: true }),
-    ...(tls.cert === undefined ? {} : { cert: pem(tls.cert) }),
-    ...(tls.key === undefined ? {} : { key: pem(tls.key) }),
+    ...(tls.ca === undefined ? {} : { ca: normalizePem(tls.ca), allowPartialTrustChain: true }),
+    ...(tls.cert === undefined ? {} : { cert: normalizePem(tls.cert) }),
+    ...(tls.key === undefined ? {} : { key: normalizePem(tls.key) }),
   };
-}
-
-/** `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place. */
-function pem(value: string | Uint8Array): string {
-  return Buffer.from(value).toString().replaceAll("----------BEGIN", "-----\n-----BEGIN");
 }
