@@ -2,12 +2,12 @@ import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions, Plugin } from "rolldown";
-import { bundledLicences } from "../../scripts/bundled-licences.mjs";
-import { OLDER_NODE, OLDER_NODE_FOR_UNDICI } from "../../scripts/older-node.mjs";
+import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
+import { OLDER_NODE, OLDER_NODE_FOR_UNDICI } from "../../scripts/release/older-node.mjs";
 
 const CONSOLE = join(import.meta.dirname, "dist", "console");
 
-/** The page that kvd serves lies beside it, as its own build has made it. */
+/** Copies the console's build output into dist/console, from where kvd serves it. */
 function withConsole(): Plugin {
   return {
     name: "with-console",
@@ -18,9 +18,9 @@ function withConsole(): Plugin {
   };
 }
 
-// The native CRC stays outside: it is optional and not JavaScript.
+// The native CRC module is not bundled: it is optional and is not JavaScript.
 const NATIVE = /^@node-rs\//;
-const GATEWAY = /\/start-gateway\.ts$/;
+const GATEWAY = /\/gateway\/start\.ts$/;
 
 const input: InputOptions = {
   platform: "node",
@@ -35,8 +35,8 @@ const output: OutputOptions = {
   codeSplitting: false,
 };
 
-// One file, so that a start reads one file. A gateway reads another one, which has all that it needs in it: what both
-// share would be a third file for every start.
+// Members and proxies load one bundle, and gateways load a second, self-contained one. Shared code is
+// duplicated, because a common chunk would add a file to every startup.
 export default defineConfig([
   {
     ...input,
@@ -47,7 +47,7 @@ export default defineConfig([
   },
   {
     ...input,
-    input: "src/start-gateway.ts",
+    input: "src/gateway/start.ts",
     external: [NATIVE],
     output: { ...output, file: "dist/gateway.js" },
   },

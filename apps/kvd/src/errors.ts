@@ -1,43 +1,42 @@
-// What can stop kvd before or while it serves. main.ts turns a code into a log line and an exit status.
+// Fatal errors of kvd. main.ts maps each one to a log line and an exit status.
 
-/**
- * `E_USAGE`: the command line cannot be read (exit 2). `E_VERIFY`: the flags contradict each other (exit 1).
- * `E_ENVIRONMENT`: a bad `ETCD_` variable. `E_UNSUPPORTED`: a flag asks for something kvd cannot do.
- * `E_CLUSTER`: the initial cluster cannot be read. `E_LISTEN`: an address cannot be listened on.
- * `E_TLS`: certificates cannot be used, or are missing where a URL is https.
- * `E_PASSWORD_FILE`: there is no password in the file that should hold it.
- * `E_DATA_DIR`: the data directory cannot be used. `E_CLUSTER_FILE`: what a proxy remembers names no member.
- * `E_DISCOVERY…`: the discovery service does not name a
- * cluster: it is full, this member or another one of its name is registered already, or anything else.
- * `E_EXPLAINED`: why is in the log already. All of these exit 1.
- */
+import type { ErrorFields } from "@kv/server";
+
+/** The kind of a fatal error. `E_USAGE` exits with status 2, all others with status 1. */
 export type KvdErrorCode =
-  | "E_USAGE"
-  | "E_VERIFY"
-  | "E_ENVIRONMENT"
-  | "E_UNSUPPORTED"
-  | "E_CLUSTER"
-  | "E_LISTEN"
-  | "E_TLS"
-  | "E_PASSWORD_FILE"
-  | "E_DATA_DIR"
-  | "E_CLUSTER_FILE"
-  | "E_DISCOVERY"
+  | "E_USAGE" // the command line cannot be parsed
+  | "E_VERIFY" // flags conflict
+  | "E_ENVIRONMENT" // an ETCD_ variable has an invalid value
+  | "E_UNSUPPORTED" // a flag requests a feature that kvd lacks
+  | "E_CLUSTER" // the initial cluster is invalid or cannot be resolved
+  | "E_LISTEN" // an address cannot be bound
+  | "E_TLS" // certificates are unusable, or missing for an https URL
+  | "E_PASSWORD_FILE" // a password file is unreadable or empty
+  | "E_DATA_DIR" // the data directory is unusable
+  | "E_CLUSTER_FILE" // a proxy's cluster file lists no member
+  | "E_DISCOVERY" // discovery failed for a reason other than the next three
   | "E_DISCOVERY_FULL"
   | "E_DISCOVERY_DUPLICATE_ID"
   | "E_DISCOVERY_DUPLICATE_NAME"
-  | "E_EXPLAINED";
+  | "E_EXPLAINED"; // the reason has already been logged
 
-/** A reason not to start. The message is the text etcd 2.3.8 prints. */
+/** An error that stops kvd. If etcd 2.3.8 has the same error, the message is etcd's text. */
 export class KvdError extends Error {
   override readonly name = "KvdError";
   readonly code: KvdErrorCode;
-  /** A second line for the operator. */
+  /** Advice that is printed on a second line. */
   readonly hint: string | null;
+  /** The message code and details, which are logged with the message. */
+  readonly fields: ErrorFields | undefined;
 
-  constructor(code: KvdErrorCode, message: string, options: { hint?: string; cause?: unknown } = {}) {
+  constructor(
+    code: KvdErrorCode,
+    message: string,
+    options: { hint?: string; fields?: ErrorFields; cause?: unknown } = {},
+  ) {
     super(message, { cause: options.cause });
     this.code = code;
     this.hint = options.hint ?? null;
+    this.fields = options.fields;
   }
 }

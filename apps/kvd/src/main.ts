@@ -1,75 +1,70 @@
 #!/usr/bin/env node
-// kvd: parse, decide, start, wait, exit. Everything else is in the files named below.
+// The entry point of kvd: parses the flags, starts the member, proxy or gateway, and handles its exit.
 
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { systemClock } from "@kv/server";
-import { configFrom } from "./config.ts";
-import type { KvdConfig } from "./config.ts";
-import { setFlagsFromEnvironment } from "./environment.ts";
+import { configFrom } from "./config/config.ts";
+import type { KvdConfig } from "./config/config.ts";
+import { setFlagsFromEnvironment } from "./config/environment.ts";
 import { KvdError } from "./errors.ts";
-import { FlagSet, ignoredFlagText } from "./flag-set.ts";
-import { flagList, USAGE, versionLines } from "./help.ts";
-import { LogOutput } from "./log-output.ts";
-import { createLogger, parsePackageLevels } from "./logger.ts";
-import type { Logger, LoggerOptions, RootLogger } from "./logger.ts";
-import { isForeseen, reasonOf } from "./reasons.ts";
-import { isHangupIgnored } from "./hangup.ts";
+import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
+import { flagList, USAGE, versionLines } from "./config/help.ts";
+import { LogOutput } from "./log/stderr-writer.ts";
+import { createLogger, parsePackageLevels } from "./log/logger.ts";
+import type { Logger, LoggerOptions, RootLogger } from "./log/logger.ts";
+import { fieldsOf, isExpectedError, reasonOf } from "./log/format-error.ts";
 import {
-  endWhileStarting,
-  ignoreHangup,
-  ignoreUserSignals,
-  showStateOnQuit,
+  dumpStateOnQuit,
+  exitOnSignalsDuringStartup,
+  ignoreSignals,
   stopOnSignals,
-} from "./signals.ts";
-import { ServiceManager } from "./service-manager.ts";
+} from "./process/signals.ts";
+import { ServiceManager } from "./process/sd-notify.ts";
 import { start } from "./start.ts";
 
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
 const STANDARD_ERROR = 2;
-/** The longest that a timer knows. */
+/** The maximum delay of a Node.js timer. */
 const FOREVER_MS = 2 ** 31 - 1;
 
 const output = new LogOutput(STANDARD_ERROR);
 await main(process.argv.slice(2));
 
-async function main(words: readonly string[]): Promise<void> {
+async function main(args: readonly string[]): Promise<void> {
   const flags = new FlagSet();
   let logger = openLog({ format: "etcd", level: "info", packageLevels: new Map() });
   try {
-    const { isHelp, rest } = flags.parse(words);
+    const { isHelp, rest } = flags.parse(args);
     if (isHelp) return print(USAGE + flagList());
     logger = openLog({ format: formatOf(flags), level: "info", packageLevels: new Map() });
-    for (const name of flags.ignored) {
-      logger.child({ pkg: "flags" }).warn(ignoredFlagText(name));
-    }
+    for (const name of flags.ignored) warnIgnoredFlag(logger.child({ pkg: "flags" }), name);
     const [stray] = rest;
     if (stray !== undefined) throw new KvdError("E_VERIFY", `'${stray}' is not a valid flag`);
     if (flags.get("version")) return print(`${versionLines().join("\n")}\n`);
     setFlagsFromEnvironment(flags, process.env, logger.child({ pkg: "flags" }));
     const config = configFrom(flags);
     logger = loggerFrom(flags);
-    dieOnLooseErrors(logger);
+    exitOnUncaughtErrors(logger);
     await run(config, logger);
   } catch (error) {
     fail(error, logger.child({ pkg: "etcdmain" }));
   }
 }
 
-/** Resolves when a member has stopped by itself; signals end the process from elsewhere. */
+/** Runs the server until it stops on its own. Signal handlers exit the process directly. */
 async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
-  // While a start fails, nothing else may keep the process alive until the reason is out.
+  // Keep the event loop alive. During a failing start, it could otherwise drain before the error is logged.
   setInterval(() => undefined, FOREVER_MS);
   const log = logger.child({ pkg: "etcdmain" });
   for (const line of versionLines()) log.info(line);
   const cpus = availableParallelism();
   log.info(`setting maximum number of CPUs to 1, total number of available CPUs is ${cpus}`);
-  for (const warning of config.warnings) log.warn(warning);
+  for (const { message, ...fields } of config.warnings) log.warn(message, fields);
 
-  ignoreUserSignals();
-  endWhileStarting();
-  if (isHangupIgnored()) ignoreHangup();
+  ignoreSignals();
+  exitOnSignalsDuringStartup();
   const manager = new ServiceManager(process.env, { logger: log, clock: systemClock });
   manager.starting();
   const running = await start(config, logger);
@@ -80,7 +75,7 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
     active: process.getActiveResourcesInfo(),
     ...running.state(),
   });
-  showStateOnQuit(state, output);
+  dumpStateOnQuit(state, output);
   const stop = async (): Promise<void> => {
     manager.stopping();
     await running.close().catch((error: unknown) => fail(error, log));
@@ -90,17 +85,17 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
   if ((await running.stopped) === "removed") {
     manager.stopping();
     await running.close();
-    end(0);
+    exit(0);
   }
 }
 
-/** The variables have lines of their own, before all of them are read. */
+/** Determines the log format early, because reading the environment variables already logs lines. */
 function formatOf(flags: FlagSet): "etcd" | "json" {
   const word = flags.isSet("log-format") ? flags.get("log-format") : process.env["ETCD_LOG_FORMAT"];
   return word === "json" ? "json" : "etcd";
 }
 
-/** The log as the flags want it. A bad list of levels only warns. */
+/** Creates the configured logger. Invalid package levels cause only a warning. */
 function loggerFrom(flags: FlagSet): RootLogger {
   const format = flags.get("log-format");
   const level = flags.get("debug") ? "debug" : "info";
@@ -108,59 +103,62 @@ function loggerFrom(flags: FlagSet): RootLogger {
   if (typeof packageLevels !== "string") return openLog({ format, level, packageLevels });
   const logger = openLog({ format, level, packageLevels: new Map() });
   const text = `couldn't parse log level string: ${packageLevels}, continuing with default levels`;
-  logger.child({ pkg: "etcdmain" }).warn(text);
+  logger.child({ pkg: "etcdmain" }).warn(text, { code: "log-levels-invalid" });
   return logger;
 }
 
 function openLog(options: LoggerOptions): RootLogger {
   const logger = createLogger(options, output);
   const log = logger.child({ pkg: "etcdmain" });
-  output.onLost = ({ count, reason }) => log.warn("lines of this log were lost", { count, reason });
+  output.onLost = ({ count, reason }) =>
+    log.warn("log lines were dropped", { code: "log-lines-dropped", count, reason });
   return logger;
 }
 
-/** An error that nobody expected leaves the state unknown: this process must not go on. */
-function dieOnLooseErrors(logger: Logger): void {
+/** Exits on an uncaught exception or unhandled rejection, after which the state of the process is unknown. */
+function exitOnUncaughtErrors(logger: Logger): void {
   const log = logger.child({ pkg: "etcdmain" });
   process.on("uncaughtException", (error) => fail(error, log));
   process.on("unhandledRejection", (reason) => fail(reason, log));
 }
 
-/** Says why and ends the process. */
 function fail(error: unknown, log: Logger): never {
   const code = error instanceof KvdError ? error.code : null;
   if (error instanceof KvdError && code === "E_USAGE") {
     output.write(`${error.message}\n`);
     if (error.hint !== null) output.write(`${error.hint}\n`);
     print(USAGE);
-    return end(EXIT_USAGE);
+    return exit(EXIT_USAGE);
   }
   if (error instanceof KvdError && code === "E_VERIFY") {
-    log.error(`error verifying flags, ${error.message}. See 'etcd --help'.`);
+    log.error(`error verifying flags, ${error.message}. See 'kvd --help'.`);
     if (error.hint !== null) log.error(error.hint);
   } else if (code !== "E_EXPLAINED") {
-    if (!isForeseen(error)) for (const line of stackOf(error)) log.error(line);
-    log.critical(reasonOf(error));
+    const isBug = !isExpectedError(error);
+    if (isBug) for (const line of stackOf(error)) log.error(line);
+    log.critical(
+      reasonOf(error),
+      fieldsOf(error) ?? (isBug ? { code: "internal-error" } : { code: "fatal-error" }),
+    );
   }
-  return end(EXIT_FAILURE);
+  return exit(EXIT_FAILURE);
 }
 
-/** Where it happened, for who mends the bug. */
+/** Returns the stack frames of an error, for a bug report. */
 function stackOf(error: unknown): readonly string[] {
   return error instanceof Error ? (error.stack ?? "").split("\n").slice(1) : [];
 }
 
-/** Ends the process when the log is out. */
-function end(status: number): never {
+function exit(status: number): never {
   output.flush();
   process.exit(status);
 }
 
 function print(text: string): void {
   process.stdout.once("error", (error: NodeJS.ErrnoException) => {
-    if (error.code === "EPIPE") end(0); // who reads has seen enough
+    if (error.code === "EPIPE") exit(0); // the reader closed the pipe, as `head` does
     output.write(`${reasonOf(error)}\n`);
-    end(EXIT_FAILURE);
+    exit(EXIT_FAILURE);
   });
   process.stdout.write(text);
 }

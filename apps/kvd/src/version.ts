@@ -1,8 +1,8 @@
-// kvd's own version; the one that clients see is that of the etcd in whose place it stands.
+// kvd's own version. Clients see the version of the etcd release that kvd is compatible with.
 
 import { readFileSync } from "node:fs";
 
-/** As in package.json, which lies beside the directory of this program's files. */
+/** Reads the version from package.json, which is one level above both src/ and dist/. */
 export function ownVersion(): string {
   const manifest: unknown = JSON.parse(readFileSync(new URL("../package.json", import.meta.url), "utf8"));
   if (typeof manifest === "object" && manifest !== null && "version" in manifest)

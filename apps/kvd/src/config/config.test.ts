@@ -2,15 +2,15 @@ import { describe, expect, test } from "vitest";
 import { configFrom } from "./config.ts";
 import { FlagSet } from "./flag-set.ts";
 
-function config(...words: string[]) {
+function config(...args: string[]) {
   const flags = new FlagSet();
-  flags.parse(words);
+  flags.parse(args);
   return configFrom(flags);
 }
 
 const NO_TLS = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile: "", caFile: "" };
 
-test("without flags the configuration is etcd's", () => {
+test("uses etcd's defaults without flags", () => {
   expect(config()).toStrictEqual({
     server: {
       name: "default",
@@ -55,62 +55,62 @@ test("without flags the configuration is etcd's", () => {
   });
 });
 
-test("the configuration cannot be changed", () => {
+test("freezes the configuration", () => {
   const { server } = config();
 
   expect(Object.isFrozen(server)).toBe(true);
 });
 
-test("another name shows in the data directory and in the default cluster", () => {
+test("derives the default data directory and initial cluster from --name", () => {
   const { server } = config("--name", "infra9");
 
   expect(server.dataDir).toBe("infra9.etcd");
   expect(server.initialCluster).toBe("infra9=http://localhost:2380,infra9=http://localhost:7001");
 });
 
-test("a cluster that was given keeps its names", () => {
+test("keeps the names in an explicit --initial-cluster", () => {
   expect(config("--name=a", "--initial-cluster=default=http://x:1").server.initialCluster).toBe(
     "default=http://x:1",
   );
 });
 
-test("a snapshot count of 0 is the default", () => {
+test("treats a snapshot count of 0 as the default", () => {
   expect(config("--snapshot-count=0").server.snapshotCount).toBe(10_000);
 });
 
-test("addr is advertised and, without bind-addr, bound on all interfaces", () => {
+test("advertises --addr and, without --bind-addr, binds its port on all interfaces", () => {
   const { server, listenClientUrls } = config("--addr=10.0.0.1:4001");
 
   expect(server.advertiseClientUrls).toStrictEqual(["http://10.0.0.1:4001"]);
   expect(listenClientUrls).toStrictEqual(["http://[::]:4001"]);
 });
 
-test("peer-addr and peer-bind-addr stand for the peer URLs", () => {
+test("maps --peer-addr and --peer-bind-addr to peer URLs", () => {
   const { server, listenPeerUrls } = config("--peer-addr=10.0.0.1:7001", "--peer-bind-addr=127.0.0.1:7002");
 
   expect(server.initialAdvertisePeerUrls).toStrictEqual(["http://10.0.0.1:7001"]);
   expect(listenPeerUrls).toStrictEqual(["http://127.0.0.1:7002"]);
 });
 
-test("an election timeout of exactly five heartbeats and one of 50 s are accepted", () => {
+test("accepts election timeouts from five heartbeats to 50 s", () => {
   expect(config("--heartbeat-interval=200").server.heartbeatMs).toBe(200);
   expect(config("--election-timeout=50000").server.electionMs).toBe(50_000);
 });
 
 test.each([["--proxy=on"], ["--proxy=readonly"], ["--discovery=http://h/token"]])(
-  "who may become a proxy need not advertise: %s",
+  "does not require --advertise-client-urls of a possible proxy: %s",
   (flag) => {
     expect(config("--listen-client-urls=http://a:1", flag).listenClientUrls).toStrictEqual(["http://a:1"]);
   },
 );
 
-test("who exits when the discovered cluster is full must advertise", () => {
+test("requires --advertise-client-urls with --discovery-fallback=exit", () => {
   expect(() =>
     config("--listen-client-urls=http://a:1", "--discovery=http://h/token", "--discovery-fallback=exit"),
   ).toThrow("-advertise-client-urls is required");
 });
 
-test("with a discovery token the cluster begins with this member, and ids are computed from the token", () => {
+test("uses the discovery URL as the cluster token and lists only this member", () => {
   const { server, discovery } = config(
     "--name=m",
     "--initial-advertise-peer-urls=http://a:1,http://a:2",
@@ -123,7 +123,7 @@ test("with a discovery token the cluster begins with this member, and ids are co
   expect(discovery).toStrictEqual({ url: "http://h:1/v2/keys/token", proxy: "", fallback: "proxy" });
 });
 
-test("certificate flags are read for clients and for members apart", () => {
+test("keeps client and peer TLS flags separate", () => {
   const { clientTls, peerTls } = config(
     "--cert-file=c",
     "--key-file=k",
@@ -135,22 +135,43 @@ test("certificate flags are read for clients and for members apart", () => {
   expect(peerTls).toStrictEqual({ ...NO_TLS, caFile: "p" });
 });
 
-test("the v3 preview is accepted and has no effect", () => {
+describe.each(["--take-over-v3-data", "--etcd3-peers"])("with %s", (mode) => {
+  const CA_FILES = ["--trusted-ca-file=c", "--peer-trusted-ca-file=p"];
+
+  test.each([
+    [[mode, ...CA_FILES], true, true],
+    [[mode, "--peer-trusted-ca-file=p"], false, true],
+    [[mode, ...CA_FILES, "--client-cert-auth=false"], false, true],
+    [[mode, ...CA_FILES, "--peer-client-cert-auth=0"], true, false],
+    [[mode], false, false],
+    [[`${mode}=false`, ...CA_FILES], false, false],
+  ])("%j requires certificates from clients: %s, from peers: %s", (args, clients, peers) => {
+    const { clientTls, peerTls } = config(...args);
+
+    expect([clientTls.clientCertAuth, peerTls.clientCertAuth]).toStrictEqual([clients, peers]);
+  });
+});
+
+test("accepts and ignores --experimental-v3demo", () => {
   expect(config("--experimental-v3demo").warnings).toStrictEqual([
-    "--experimental-v3demo has no effect: there is no v3 API",
+    expect.objectContaining({ code: "flag-ignored", flag: "--experimental-v3demo" }),
   ]);
 });
 
-test("a flag that has become the value of the one before it, whose variable is empty, is told of", () => {
-  const words = ["--initial-cluster-token", "--client-cert-auth", "--log-level", "--ui=on", "--name", "-1"];
+test("warns if a flag was parsed as the value of the preceding flag", () => {
+  const args = ["--initial-cluster-token", "--client-cert-auth", "--log-level", "--ui=on", "--name", "-1"];
 
-  expect(config(...words).warnings).toStrictEqual([
-    expect.stringMatching(/^--initial-cluster-token has taken "--client-cert-auth" for its value/),
-    expect.stringMatching(/^--log-level has taken "--ui=on" for its value/),
+  expect(config(...args).warnings).toStrictEqual([
+    expect.objectContaining({
+      code: "flag-value-is-flag",
+      flag: "--initial-cluster-token",
+      value: "--client-cert-auth",
+    }),
+    expect.objectContaining({ code: "flag-value-is-flag", flag: "--log-level", value: "--ui=on" }),
   ]);
 });
 
-test("names of hosts and origins may be written as URLs are", () => {
+test("accepts hosts and origins written as URLs", () => {
   const hosts =
     "--host-whitelist=kv.example.com,http://a.example.com:2379/,b.example.com.,c.example.com:2379";
 
@@ -163,44 +184,44 @@ test("names of hosts and origins may be written as URLs are", () => {
   expect(config("--cors=http://ui.example.com/").cors).toStrictEqual(["http://ui.example.com"]);
 });
 
-test("a list of hosts that names none does not let clients use any name", () => {
+test("rejects a non-empty --host-whitelist that contains no host name", () => {
   expect(() => config("--host-whitelist=:2379")).toThrow('no host name in ":2379"');
   expect(config("--host-whitelist=::1").hostWhitelist).toStrictEqual(["::1"]);
   expect(config("--host-whitelist=").hostWhitelist).toStrictEqual([]);
 });
 
-test("an origin without a scheme, which no browser sends, is told of", () => {
+test("warns about a CORS origin without a scheme", () => {
   expect(config("--cors=*,null,http://a,ui.example.com").warnings).toStrictEqual([
-    "--cors: ui.example.com is no origin; did you mean http://ui.example.com or https://ui.example.com?",
+    expect.objectContaining({ code: "cors-origin-without-scheme", value: "ui.example.com" }),
   ]);
 });
 
-describe("a gateway", () => {
-  test("needs to know where etcd is, and which of its keys to serve", () => {
+describe("gateway mode", () => {
+  test("parses the etcd endpoints and prefix, and checks dependent flags", () => {
     expect(config("--gateway=http://b:1,http://a:1", "--gateway-prefix=/v2").gateway).toMatchObject({
       endpoints: ["http://a:1", "http://b:1"],
       prefix: "/v2",
     });
-    expect(() => config("--gateway-prefix=/v2")).toThrow("-gateway-prefix needs -gateway");
-    expect(() => config("--gateway=http://a:1", "--gateway-user=u")).toThrow("belong together");
+    expect(() => config("--gateway-prefix=/v2")).toThrow("-gateway-prefix requires -gateway");
+    expect(() => config("--gateway=http://a:1", "--gateway-user=u")).toThrow("must be set together");
   });
 
-  test("starts where a unit or an image names a data directory, and says that it has none", () => {
+  test("ignores --data-dir with a warning", () => {
     expect(config("--gateway=http://a:1", "--data-dir=d").warnings).toEqual([
-      "--data-dir: a gateway keeps no data, and writes nothing there",
+      expect.objectContaining({ code: "flag-ignored", flag: "--data-dir" }),
     ]);
     expect(config("--data-dir=d").warnings).toEqual([]);
   });
 
   test.each(["--wal-dir=d", "--initial-cluster=a=http://a:1", "--proxy=on", "--force-new-cluster"])(
-    "refuses %s, which it cannot honour",
+    "rejects %s",
     (flag) => {
-      expect(() => config("--gateway=http://a:1", flag)).toThrow("has no meaning with -gateway");
+      expect(() => config("--gateway=http://a:1", flag)).toThrow("cannot be used with -gateway");
     },
   );
 });
 
-test("the flag that serves the v2 API on etcd 3.4 may stay, and cannot be turned off", () => {
+test("accepts --enable-v2=true and rejects --enable-v2=false", () => {
   expect(config("--enable-v2=true")).toStrictEqual(config());
   expect(() => config("--enable-v2=false")).toThrow("--enable-v2=false is not supported");
 });

@@ -1,124 +1,107 @@
-// From flags to the configuration of one process. The checks run in etcd's order, because a command
-// line with two faults must report the same one.
+// Builds the process configuration from flags. The checks run in etcd's order, so that a command line with
+// two errors reports the same one as etcd.
 
 import { UrlError, parseInitialCluster } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
-import type { ConsoleMode } from "./console.ts";
-import type { EngineName } from "./listeners.ts";
-import { KvdError } from "./errors.ts";
+import { KvdError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { FLAGS } from "./flags.ts";
 import type { FlagName } from "./flags.ts";
-import type { TlsFiles } from "./tls.ts";
-import type { UpstreamTimeouts } from "./proxy/upstream.ts";
+import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
 
-/** How to find the first members through a discovery service. */
 export interface DiscoveryConfig {
-  /** "": not so. */
+  /** The discovery URL, or "" if discovery is not used. */
   readonly url: string;
-  /** An HTTP proxy on the way; "": none. */
+  /** The HTTP proxy for requests to the service, or "" for none. */
   readonly proxy: string;
-  /** What to be when the cluster is full. */
+  /** The action to take if the cluster is full. */
   readonly fallback: "exit" | "proxy";
 }
 
-/** How to run as a proxy. Milliseconds. */
+/** Settings for proxy mode. Durations are in milliseconds. */
 export interface ProxyConfig {
-  /** `off`: only when the data directory is a proxy's, or the discovered cluster is full; then as `on`. */
+  /**
+   * With `off`, the process still runs as an `on` proxy if its data directory belongs to a proxy or the
+   * discovered cluster is full.
+   */
   readonly mode: "off" | "readonly" | "on";
   readonly failureWaitMs: number;
   readonly refreshIntervalMs: number;
   readonly timeouts: UpstreamTimeouts;
 }
 
-/** The etcd 3 whose keys a gateway serves. */
+/** Settings for gateway mode, which serves the keys of an etcd 3 cluster. */
 export interface GatewayConfig {
   readonly endpoints: readonly string[];
   readonly prefix: string;
-  /** Not even as the empty one. */
+  /** True if --gateway-prefix was not set at all, as opposed to set to "". */
   readonly isPrefixUnnamed: boolean;
   readonly tls: TlsFiles;
-  /** A v3 user; "": none, or the name in the certificate. */
+  /** The v3 user. If "", the gateway is unauthenticated or etcd uses its certificate's CN. */
   readonly user: string;
   readonly passwordFile: string;
 }
 
-/** How to run this process: the member and where it listens. Frozen. */
+/** The validated, frozen configuration of the process. */
 export interface KvdConfig {
   readonly server: ServerConfig;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
-  /** Holds a new password for the user root; "": none. */
+  /** The file that holds a new root password, or "" for none. */
   readonly rootPasswordFile: string;
-  /** Origins that browsers may call from. */
+  /** Origins allowed by CORS. */
   readonly cors: readonly string[];
-  /** Names that clients may call it by without TLS; `*` or none: any. */
+  /** Host header values accepted without TLS. `*` or an empty list accepts all. */
   readonly hostWhitelist: readonly string[];
   readonly ui: ConsoleMode;
   readonly clientTls: TlsFiles;
   readonly peerTls: TlsFiles;
   readonly httpEngine: EngineName;
   readonly discovery: DiscoveryConfig;
-  /** The domain whose SRV records name the members; "": not so. */
+  /** The domain whose SRV records list the members, or "" if SRV discovery is not used. */
   readonly discoverySrv: string;
   readonly proxy: ProxyConfig;
-  /** null: this is no gateway. */
+  /** null unless the process runs as a gateway. */
   readonly gateway: GatewayConfig | null;
-  /** The data directory was not given but made up from the name. */
+  /** True if the data directory was derived from the member name. */
   readonly isDefaultDataDir: boolean;
-  /** A flag says where the cluster is. */
+  /** True if --initial-cluster, --discovery or --discovery-srv is set. */
   readonly isClusterNamed: boolean;
-  /** What was given and has no effect; to be logged. */
-  readonly warnings: readonly string[];
+  /** Warnings about ineffective or suspicious flags, for the caller to log. */
+  readonly warnings: readonly ConfigWarning[];
 }
 
-/** A URL flag and the address flag of etcd 0.4 that does the same. */
-interface FlagPair {
-  readonly urls:
-    | "listen-peer-urls"
-    | "listen-client-urls"
-    | "initial-advertise-peer-urls"
-    | "advertise-client-urls";
-  readonly address: "addr" | "bind-addr" | "peer-addr" | "peer-bind-addr";
-  /** Flags that make the address an https one. */
-  readonly certificate: readonly ["cert-file" | "peer-cert-file", "key-file" | "peer-key-file"];
-}
+/** The address flags of etcd 0.4, by the URL flag that replaced them. */
+const ADDRESS_FLAGS = {
+  "listen-peer-urls": "peer-bind-addr",
+  "initial-advertise-peer-urls": "peer-addr",
+  "listen-client-urls": "bind-addr",
+  "advertise-client-urls": "addr",
+} as const;
 
-const PEER_CERTIFICATE = ["peer-cert-file", "peer-key-file"] as const;
-const CLIENT_CERTIFICATE = ["cert-file", "key-file"] as const;
-const LISTEN_PEER: FlagPair = {
-  urls: "listen-peer-urls",
-  address: "peer-bind-addr",
-  certificate: PEER_CERTIFICATE,
-};
-const ADVERTISE_PEER: FlagPair = {
-  urls: "initial-advertise-peer-urls",
-  address: "peer-addr",
-  certificate: PEER_CERTIFICATE,
-};
-const LISTEN_CLIENT: FlagPair = {
-  urls: "listen-client-urls",
-  address: "bind-addr",
-  certificate: CLIENT_CERTIFICATE,
-};
-const ADVERTISE_CLIENT: FlagPair = {
-  urls: "advertise-client-urls",
-  address: "addr",
-  certificate: CLIENT_CERTIFICATE,
-};
+/** Selects the client flags or their `peer-` counterparts. */
+type FlagPrefix = "" | "peer-";
 
 const BOOTSTRAP_FLAGS = ["initial-cluster", "discovery", "discovery-srv"] as const;
-const DATA_DIR_WARNING = "--data-dir: a gateway keeps no data, and writes nothing there";
-const V3_WARNING = "--experimental-v3demo has no effect: there is no v3 API";
+const DATA_DIR_WARNING: ConfigWarning = {
+  message: "flag ignored: a gateway stores no data",
+  code: "flag-ignored",
+  flag: "--data-dir",
+};
+const V3_WARNING: ConfigWarning = {
+  message: "flag ignored: kvd has no v3 API",
+  code: "flag-ignored",
+  flag: "--experimental-v3demo",
+};
 const ELECTION_MAX_MS = 50_000;
 const ELECTION_HEARTBEATS_MIN = 5;
 const DEFAULT_SNAPSHOT_COUNT = 10_000;
 
 /**
- * Checks the flags against each other and makes the configuration.
+ * Validates the flags against each other and builds the configuration.
  *
- * @throws {KvdError} `E_VERIFY` for flags that contradict each other, `E_UNSUPPORTED` for what kvd cannot do.
+ * @throws {KvdError} `E_VERIFY` for conflicting flags, `E_UNSUPPORTED` for features that kvd lacks.
  */
 export function configFrom(flags: FlagSet): KvdConfig {
   if (BOOTSTRAP_FLAGS.filter((name) => flags.isSet(name)).length > 1) {
@@ -126,12 +109,12 @@ export function configFrom(flags: FlagSet): KvdConfig {
       'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"',
     );
   }
-  bindWhatIsAdvertised(flags, ADVERTISE_PEER.address, LISTEN_PEER.address);
-  bindWhatIsAdvertised(flags, ADVERTISE_CLIENT.address, LISTEN_CLIENT.address);
-  const listenPeerUrls = urlsOf(flags, LISTEN_PEER);
-  const initialAdvertisePeerUrls = urlsOf(flags, ADVERTISE_PEER);
-  const listenClientUrls = urlsOf(flags, LISTEN_CLIENT);
-  const advertiseClientUrls = urlsOf(flags, ADVERTISE_CLIENT);
+  defaultBindAddress(flags, "peer-");
+  defaultBindAddress(flags, "");
+  const listenPeerUrls = urlsOf(flags, "listen-peer-urls", "peer-");
+  const initialAdvertisePeerUrls = urlsOf(flags, "initial-advertise-peer-urls", "peer-");
+  const listenClientUrls = urlsOf(flags, "listen-client-urls", "");
+  const advertiseClientUrls = urlsOf(flags, "advertise-client-urls", "");
 
   if (!mayBecomeProxy(flags) && flags.isSet("listen-client-urls") && !flags.isSet("advertise-client-urls")) {
     throw new KvdError(
@@ -144,7 +127,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   }
   checkElection(flags.get("heartbeat-interval"), flags.get("election-timeout"));
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
-  refuseUnsupported(flags);
+  assertSupported(flags);
 
   const name = flags.get("name");
   const server: ServerConfig = Object.freeze({
@@ -158,7 +141,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     maxWals: flags.get("max-wals"),
     initialCluster,
     initialClusterState: flags.get("initial-cluster-state"),
-    // Ids are computed from the discovery token in place of the other one.
+    // With discovery, IDs derive from the discovery URL instead of the cluster token.
     initialClusterToken: flags.get("discovery") || flags.get("initial-cluster-token"),
     initialAdvertisePeerUrls,
     advertiseClientUrls,
@@ -201,20 +184,30 @@ export function configFrom(flags: FlagSet): KvdConfig {
       ...flags.warnings,
       ...(flags.get("experimental-v3demo") ? [V3_WARNING] : []),
       ...(flags.isSet("gateway") && flags.isSet("data-dir") ? [DATA_DIR_WARNING] : []),
-      ...uselessOrigins(flags.get("cors")),
+      ...originWarnings(flags.get("cors")),
     ],
   });
 }
 
-/** What no browser sends: pages from there would be refused for no reason that the log tells. */
-function uselessOrigins(origins: readonly string[]): readonly string[] {
+/**
+ * Warns about origins without a scheme. They match no request, and nothing else in the log would explain why.
+ */
+function originWarnings(origins: readonly string[]): readonly ConfigWarning[] {
   return origins
     .filter((origin) => !["*", "null"].includes(origin) && !/^[a-z][a-z0-9+.-]*:\/\//i.test(origin))
-    .map((origin) => `--cors: ${origin} is no origin; did you mean http://${origin} or https://${origin}?`);
+    .map((value) => ({
+      message: "CORS origin has no scheme and matches no request; add http:// or https://",
+      code: "cors-origin-without-scheme",
+      flag: "--cors",
+      value,
+    }));
 }
 
-/** Flags of members and proxies, which a gateway cannot honour. Not the data directory: units and images always name one. */
-const NOT_OF_GATEWAYS: readonly FlagName[] = [
+/**
+ * Member and proxy flags that a gateway rejects. --data-dir is allowed, because systemd units and container
+ * images always set it.
+ */
+const NON_GATEWAY_FLAGS: readonly FlagName[] = [
   "wal-dir",
   "listen-peer-urls",
   "initial-advertise-peer-urls",
@@ -250,20 +243,20 @@ function gatewayOf(flags: FlagSet): GatewayConfig | null {
     clientCertAuth: false,
   };
   if (endpoints.length === 0) {
-    const alone = GATEWAY_FLAGS.find((name) => flags.isSet(name));
-    if (alone !== undefined) throw verifyError(`-${alone} needs -gateway`);
+    const orphan = GATEWAY_FLAGS.find((name) => flags.isSet(name));
+    if (orphan !== undefined) throw verifyError(`-${orphan} requires -gateway`);
     return null;
   }
-  const strange = NOT_OF_GATEWAYS.find((name) => flags.isSet(name));
-  if (strange !== undefined)
-    throw verifyError(`-${strange} has no meaning with -gateway, which keeps no data`);
+  const conflicting = NON_GATEWAY_FLAGS.find((name) => flags.isSet(name));
+  if (conflicting !== undefined) throw verifyError(`-${conflicting} cannot be used with -gateway`);
   if ((user === "") !== (passwordFile === ""))
-    throw verifyError("-gateway-user and -gateway-password-file belong together");
+    throw verifyError("-gateway-user and -gateway-password-file must be set together");
   return { endpoints, prefix, isPrefixUnnamed: !flags.isSet("gateway-prefix"), tls, user, passwordFile };
 }
 
 /**
- * Checks that the initial cluster can be read. etcd does so on every start, after it has looked at the data directory.
+ * Checks that --initial-cluster can be parsed. etcd does this on every start, after inspecting the data
+ * directory.
  *
  * @throws {KvdError} `E_CLUSTER`
  */
@@ -273,27 +266,28 @@ export function checkInitialCluster(initialCluster: string): void {
   } catch (error) {
     if (!(error instanceof UrlError)) throw error;
     const nameless = initialCluster.split(",").find((one) => one.trim() !== "" && !one.includes("="));
-    const cure = nameless === undefined ? "" : `(${quote(nameless)} has not the form name=URL)`;
-    throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${error.message}${cure}`, {
+    const hint = nameless === undefined ? "" : `(${quote(nameless)} is not of the form name=URL)`;
+    throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${error.message}${hint}`, {
       cause: error,
+      fields: { code: "initial-cluster-invalid" },
     });
   }
 }
 
-/** `addr` without `bind-addr` listens on the same port of all interfaces. */
-function bindWhatIsAdvertised(flags: FlagSet, address: FlagPair["address"], bind: FlagPair["address"]): void {
-  if (!flags.isSet(address) || flags.isSet(bind)) return;
-  const given = flags.get(address);
-  flags.set(bind, `[::]${given.slice(given.lastIndexOf(":"))}`);
+/** If `addr` is set without `bind-addr`, binds its port on all interfaces. */
+function defaultBindAddress(flags: FlagSet, prefix: FlagPrefix): void {
+  if (!flags.isSet(`${prefix}addr`) || flags.isSet(`${prefix}bind-addr`)) return;
+  const given = flags.get(`${prefix}addr`);
+  flags.set(`${prefix}bind-addr`, `[::]${given.slice(given.lastIndexOf(":"))}`);
 }
 
-function urlsOf(flags: FlagSet, pair: FlagPair): readonly string[] {
-  if (!flags.isSet(pair.address)) return flags.get(pair.urls);
-  if (flags.isSet(pair.urls)) {
-    throw verifyError(`Set only one of flags -${pair.urls} and -${pair.address}`);
-  }
-  const isHttps = pair.certificate.some((name) => flags.get(name) !== "");
-  return [`${isHttps ? "https" : "http"}://${flags.get(pair.address)}`];
+/** Reads a URL flag or its etcd 0.4 equivalent, which uses https if a certificate or key file is set. */
+function urlsOf(flags: FlagSet, name: keyof typeof ADDRESS_FLAGS, prefix: FlagPrefix): readonly string[] {
+  const address = ADDRESS_FLAGS[name];
+  if (!flags.isSet(address)) return flags.get(name);
+  if (flags.isSet(name)) throw verifyError(`Set only one of flags -${name} and -${address}`);
+  const isHttps = flags.get(`${prefix}cert-file`) !== "" || flags.get(`${prefix}key-file`) !== "";
+  return [`${isHttps ? "https" : "http"}://${flags.get(address)}`];
 }
 
 function mayBecomeProxy(flags: FlagSet): boolean {
@@ -312,18 +306,31 @@ function checkElection(heartbeatMs: number, electionMs: number): void {
   }
 }
 
-/** The certificate flags for client listeners, or with `peer-` for members. */
-function tlsFilesOf(flags: FlagSet, prefix: "" | "peer-"): TlsFiles {
+function tlsFilesOf(flags: FlagSet, prefix: FlagPrefix): TlsFiles {
   return Object.freeze({
     certFile: flags.get(`${prefix}cert-file`),
     keyFile: flags.get(`${prefix}key-file`),
-    clientCertAuth: flags.get(`${prefix}client-cert-auth`),
+    clientCertAuth: requiresCertificates(flags, prefix),
     trustedCaFile: flags.get(`${prefix}trusted-ca-file`),
     caFile: flags.get(`${prefix}ca-file`),
   });
 }
 
-/** The default names the member `default`; with another name it names that. With a discovery token it is this member. */
+/**
+ * Whether listeners require client certificates. etcd 3.4 requires them whenever a trusted CA file is set,
+ * and etcd 2.3 only with `--client-cert-auth`. A member that replaces etcd 3.4 follows its rule unless the
+ * flag is set explicitly, so that a takeover does not open the cluster.
+ */
+function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
+  if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
+  const replacesEtcd3 = flags.get("take-over-v3-data") || flags.get("etcd3-peers");
+  return replacesEtcd3 && flags.get(`${prefix}trusted-ca-file`) !== "";
+}
+
+/**
+ * Returns the initial cluster. The default value takes the member's name; with discovery it lists only this
+ * member.
+ */
 function initialClusterOf(flags: FlagSet, advertised: readonly string[]): string {
   const given = flags.get("initial-cluster");
   const name = flags.get("name") || "default";
@@ -331,15 +338,13 @@ function initialClusterOf(flags: FlagSet, advertised: readonly string[]): string
   return given === FLAGS["initial-cluster"].initial ? given.replaceAll("default=", `${name}=`) : given;
 }
 
-/** What kvd understands but cannot do must not be ignored: the operator counts on it. */
-function refuseUnsupported(flags: FlagSet): void {
-  const wanted: readonly (readonly [text: string, isWanted: boolean])[] = [
-    ["enable-pprof", flags.get("enable-pprof")],
-    ["enable-v2=false", !flags.get("enable-v2")],
-  ];
-  const refused = wanted.find(([, isWanted]) => isWanted);
-  if (refused === undefined) return;
-  throw new KvdError("E_UNSUPPORTED", `--${refused[0]} is not supported by this version of kvd`);
+/** Rejects flags that kvd recognizes but does not implement. Ignoring them would mislead the operator. */
+function assertSupported(flags: FlagSet): void {
+  if (!flags.get("enable-pprof") && flags.get("enable-v2")) return;
+  const flag = flags.get("enable-pprof") ? "--enable-pprof" : "--enable-v2=false";
+  throw new KvdError("E_UNSUPPORTED", `${flag} is not supported by this version of kvd`, {
+    fields: { code: "unsupported-setting" },
+  });
 }
 
 function verifyError(message: string): KvdError {

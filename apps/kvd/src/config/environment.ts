@@ -1,21 +1,23 @@
-// ETCD_ variables: every flag has one, the command line beats it, an empty one counts as not set.
+// Reads flags from ETCD_* environment variables. The command line takes precedence, and an empty variable
+// counts as unset.
 
-import { KvdError } from "./errors.ts";
-import { ignoredFlagText, quote } from "./flag-set.ts";
+import { KvdError } from "../errors.ts";
+import { quote, warnIgnoredFlag } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
-import { isFlagOfEtcd3, substituteFor } from "./flags-of-etcd3.ts";
+import { isEtcd3Flag, isSafeToIgnore, substituteFor } from "./etcd3-flags.ts";
 import { FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
-import type { Logger } from "./logger.ts";
-import { nearest } from "./nearest.ts";
+import type { Logger } from "../log/logger.ts";
+import { nearest } from "./suggest.ts";
 
 const PREFIX = "ETCD_";
-/** What somebody may take for it who only knows the program's name. */
+/** A likely mistake by users who know only the program's name. */
 const WRONG_PREFIX = "KVD_";
 
 /**
  * Sets the flags that were not given on the command line from their variables, and logs what it used.
  *
  * @throws {KvdError} `E_ENVIRONMENT` for a bad value; of several, the last in the order of the flags' names.
+ * `E_UNSUPPORTED` for a variable of etcd 3 that is unsafe to ignore.
  */
 export function setFlagsFromEnvironment(
   flags: FlagSet,
@@ -33,46 +35,65 @@ export function setFlagsFromEnvironment(
     if (value === "" || shadowed.has(variable)) continue;
     const reason = flags.set(name, value);
     if (reason !== null) {
-      problem = new KvdError("E_ENVIRONMENT", `invalid value ${quote(value)} for ${variable}: ${reason}`);
+      problem = new KvdError("E_ENVIRONMENT", `invalid value ${quote(value)} for ${variable}: ${reason}`, {
+        fields: { code: "env-invalid" },
+      });
     }
-    if (IGNORED_FLAGS.has(name)) logger.warn(ignoredFlagText(name));
+    if (IGNORED_FLAGS.has(name)) warnIgnoredFlag(logger, name);
     logger.info(`recognized and used environment variable ${variable}=${value}`);
   }
   for (const [variable, value = ""] of Object.entries(environment)) {
     if (value === "") continue;
     if (variable.startsWith(WRONG_PREFIX)) {
-      const meant = PREFIX + variable.slice(WRONG_PREFIX.length);
-      // Scripts keep there what they give to flags, and the version that they fetch.
-      const isSet = shadowed.has(meant) || (environment[meant] ?? "") !== "";
-      if (known.has(meant) && !isSet && meant !== variableOf("version"))
-        logger.warn(`environment variable ${variable} has no effect: did you mean ${meant}?`);
+      const suggestion = PREFIX + variable.slice(WRONG_PREFIX.length);
+      // Scripts use KVD_* variables for values that they pass as flags and for the version to download.
+      const isSet = shadowed.has(suggestion) || (environment[suggestion] ?? "") !== "";
+      if (known.has(suggestion) && !isSet && suggestion !== variableOf("version"))
+        logger.warn("environment variable ignored: kvd reads the ETCD_ prefix", {
+          code: "env-wrong-prefix",
+          variable,
+          expected: suggestion,
+        });
     }
     if (!variable.startsWith(PREFIX)) continue;
     if (shadowed.has(variable)) {
       logger.info(`recognized environment variable ${variable}, but unused: shadowed by corresponding flag `);
     } else if (!known.has(variable)) {
+      problem ??= unsupportedError(variable, value);
       const shown = SECRET.test(variable) ? variable : `${variable}=${value}`;
-      logger.warn(`unrecognized environment variable ${shown}${cureOf(variable, value)}`);
+      const hint = hintFor(variable, value);
+      logger.warn(`unrecognized environment variable ${shown}`, {
+        code: "env-unrecognized",
+        ...(hint === null ? {} : { hint }),
+      });
     }
   }
   if (problem !== null) throw problem;
 }
 
-/** Images of etcd set passwords of users so, for scripts of theirs. */
+/** Variables whose values are not logged. etcd container images pass passwords to their scripts this way. */
 const SECRET = /PASS|SECRET|TOKEN|CREDENTIAL/;
-/** Some of them switch authentication on by it. */
-const PASSWORD_OF_IMAGES = "ETCD_ROOT_PASSWORD";
+/** Some etcd container images enable authentication when this variable is set. */
+const IMAGE_ROOT_PASSWORD = "ETCD_ROOT_PASSWORD";
 
-/** On a command line some flags of etcd 3 stop the start: who sets them counts on being protected. */
-function cureOf(variable: string, value: string): string {
-  if (variable === PASSWORD_OF_IMAGES) return ": kvd asks for passwords after `kvctl auth enable` only";
+/** Returns an error if ignoring the variable would change the data that is served or weaken security. */
+function unsupportedError(variable: string, value: string): KvdError | null {
   const name = flagOf(variable);
-  if (isFlagOfEtcd3(name)) {
-    const substitute = substituteFor(name, value);
-    return substitute === null ? "" : `: ${substitute}`;
-  }
-  const meant = nearest(name, Object.keys(FLAGS));
-  return meant === null ? "" : `: did you mean ${variableOf(meant)}?`;
+  if (!isEtcd3Flag(name) || isSafeToIgnore(name)) return null;
+  const substitute = substituteFor(name, value);
+  if (substitute === null) return null;
+  return new KvdError("E_UNSUPPORTED", `${variable} is not supported: ${substitute}`, {
+    fields: { code: "unsupported-setting" },
+  });
+}
+
+/** Suggests an alternative to an unrecognized variable. */
+function hintFor(variable: string, value: string): string | null {
+  if (variable === IMAGE_ROOT_PASSWORD) return "this does not enable authentication; run kvctl auth enable";
+  const name = flagOf(variable);
+  if (isEtcd3Flag(name)) return substituteFor(name, value);
+  const suggestion = nearest(name, Object.keys(FLAGS));
+  return suggestion === null ? null : `did you mean ${variableOf(suggestion)}?`;
 }
 
 /** `data-dir` → `ETCD_DATA_DIR`. */

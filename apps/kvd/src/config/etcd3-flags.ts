@@ -1,7 +1,9 @@
-// The flags that etcd 3 has and etcd 2.3 had not, so that a command line of etcd 3.4 starts kvd too. Most of them
-// tune what kvd does not have; those that an operator counts on, for access or for monitoring, stop the start.
+// Flags that etcd 3 added, so that an etcd 3.4 command line also starts kvd. Most tune features that kvd
+// lacks and are ignored. Flags that operators rely on for access control or monitoring prevent startup.
 
-const WITHOUT_EFFECT = [
+import { boolean } from "./flag-values.ts";
+
+const IGNORED = [
   "auth-token",
   "auth-token-ttl",
   "auto-compaction-mode",
@@ -36,28 +38,32 @@ const WITHOUT_EFFECT = [
   "unsafe-no-fsync",
 ];
 
-const CRL = "kvd reads no revocation lists; let an authority of its own sign the certificates that may stay";
-const NAMES = "kvd does not look at names in certificates; use an authority that signs for this cluster only";
+const CRL = "kvd does not read CRLs; to revoke a certificate, rotate the CA";
+const NAMES = "kvd does not restrict certificates by CN or hostname; use a CA dedicated to this cluster";
+const V3_DISCOVERY = "kvd does not support v3 discovery; use --discovery or --initial-cluster";
 
-/** With what to use in their place. */
-const REFUSED: Readonly<Record<string, string>> = {
-  "auto-tls": "kvd makes no certificates; name yours with --cert-file and --key-file",
-  "cipher-suites": "kvd takes them from Node.js: NODE_OPTIONS=--tls-cipher-list=…",
+/** Unsupported flags, each with a hint that names the alternative. */
+const UNSUPPORTED: Readonly<Record<string, string>> = {
+  "auto-tls": "kvd does not generate certificates; set --cert-file and --key-file",
+  "cipher-suites": "set cipher suites through Node.js: NODE_OPTIONS=--tls-cipher-list=LIST",
   "client-cert-allowed-hostname": NAMES,
   "client-crl-file": CRL,
-  "config-file": "kvd reads no such file; give flags or ETCD_ variables",
-  "discovery-srv-name": "kvd looks for service names without a suffix; use --initial-cluster",
+  "config-file": "kvd does not read configuration files; use flags or ETCD_* environment variables",
+  "discovery-endpoints": V3_DISCOVERY,
+  "discovery-srv-name": "kvd does not support SRV name suffixes; use --initial-cluster",
+  "discovery-token": V3_DISCOVERY,
   "experimental-enable-v2v3":
-    "use --gateway to serve the v2 API from the keys of an etcd 3, and copy the keys that etcd has served so: kvctl export and import",
+    "use --gateway to serve the v2 API from etcd 3, and copy the existing keys with kvctl export and kvctl import",
   "listen-metrics-urls":
-    "/metrics and /health are at the client URLs. A further one in --listen-client-urls serves the keys as well, with http to whoever reaches it: let that be http://127.0.0.1:PORT",
-  "peer-auto-tls": "kvd makes no certificates; name yours with --peer-cert-file and --peer-key-file",
+    "kvd serves /metrics and /health on the client URLs. Every client URL also serves keys, so bind an additional http URL to 127.0.0.1 only",
+  "peer-auto-tls": "kvd does not generate certificates; set --peer-cert-file and --peer-key-file",
   "peer-cert-allowed-cn": NAMES,
   "peer-cert-allowed-hostname": NAMES,
   "peer-crl-file": CRL,
+  "tls-min-version": "the minimum TLS version of kvd is always TLS1.2",
 };
 
-/** Those that stand alone on the command line. */
+/** Boolean flags, which do not consume the next argument. */
 const BOOLEANS: ReadonlySet<string> = new Set([
   "auto-tls",
   "enable-grpc-gateway",
@@ -71,20 +77,29 @@ const BOOLEANS: ReadonlySet<string> = new Set([
   "unsafe-no-fsync",
 ]);
 
-const NAMES_OF_ALL: ReadonlySet<string> = new Set([...WITHOUT_EFFECT, ...Object.keys(REFUSED)]);
+const ALL_NAMES: ReadonlySet<string> = new Set([...IGNORED, ...Object.keys(UNSUPPORTED)]);
 
-/** Whether only etcd 3 has a flag of this name. */
-export function isFlagOfEtcd3(name: string): boolean {
-  return NAMES_OF_ALL.has(name);
+/** Whether the flag exists only in etcd 3. */
+export function isEtcd3Flag(name: string): boolean {
+  return ALL_NAMES.has(name);
 }
 
-/** Whether such a flag stands alone on the command line. */
-export function isBooleanOfEtcd3(name: string): boolean {
+export function isEtcd3Boolean(name: string): boolean {
   return BOOLEANS.has(name);
 }
 
-/** What to use in place of a flag that stops the start, or null. One that switches nothing on does not stop it. */
+/**
+ * Returns the alternative to an unsupported flag, or null if the flag can be ignored or its value enables
+ * nothing.
+ */
 export function substituteFor(name: string, value: string): string | null {
-  if (value === "" || value === "false") return null;
-  return REFUSED[name] ?? null;
+  if (value === "") return null;
+  if (BOOLEANS.has(name) && boolean.safeParse(value).data === false) return null;
+  if (name === "tls-min-version" && value === "TLS1.2") return null;
+  return UNSUPPORTED[name] ?? null;
+}
+
+/** Whether ignoring an unsupported flag can neither change the data that is served nor weaken security. */
+export function isSafeToIgnore(name: string): boolean {
+  return name === "listen-metrics-urls";
 }

@@ -1,47 +1,43 @@
-// The flags of one process, read from the command line the way Go's flag package does: order of
-// checks, texts and exit statuses are etcd's contract, and a parser library has its own.
+// Parses the command line as Go's flag package does. A parser library would not reproduce etcd's order of
+// checks, messages and exit statuses.
 
-import { KvdError } from "./errors.ts";
-import { nearest } from "./nearest.ts";
-import { isBooleanOfEtcd3, isFlagOfEtcd3, substituteFor } from "./flags-of-etcd3.ts";
+import { KvdError } from "../errors.ts";
+import type { Logger } from "../log/logger.ts";
+import { nearest } from "./suggest.ts";
+import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { FlagName, FlagValue } from "./flags.ts";
+import type { ConfigWarning } from "./types.ts";
 
-/** The flags of one process: their values and which of them were given. The last one given wins. */
+/** Holds flag values and tracks which flags were set. If a flag is repeated, the last value wins. */
 export class FlagSet {
   readonly #texts = new Map<FlagName, string>();
-  readonly #ignored: string[] = [];
-  readonly #warnings: string[] = [];
+  /** The ignored flags that were set, in order. */
+  readonly ignored: string[] = [];
+  /** Warnings about arguments that parse but look like mistakes, for the caller to log. */
+  readonly warnings: ConfigWarning[] = [];
 
-  /** Flags without effect that were given, in order. */
-  get ignored(): readonly string[] {
-    return this.#ignored;
-  }
-
-  /** What can be read, and looks like a slip all the same; to be logged. */
-  get warnings(): readonly string[] {
-    return this.#warnings;
-  }
-
-  /** Whether the flag was given on the command line or in the environment. */
   isSet(name: FlagName): boolean {
     return this.#texts.has(name);
   }
 
-  /** The value given, else the default. The addresses of etcd 0.4 have none: ask `isSet` before. */
+  /**
+   * Returns the flag's value or its default. The etcd 0.4 address flags have no default, so check `isSet`
+   * first.
+   */
   get<Name extends FlagName>(name: Name): FlagValue<Name> {
     const { schema, initial } = FLAGS[name];
     return schema.parse(this.#texts.get(name) ?? initial);
   }
 
   /**
-   * Gives a flag its value. `name` may also be an ignored or a removed one.
+   * Sets a flag. `name` may also be an ignored or removed flag.
    *
-   * @returns why the value is not acceptable, or null.
+   * @returns the reason why the value is invalid, or null.
    */
   set(name: string, value: string): string | null {
     if (IGNORED_FLAGS.has(name)) {
-      this.#ignored.push(name);
+      this.ignored.push(name);
       return null;
     }
     if (REMOVED_FLAGS.has(name)) return `flag "-${name}" is no longer supported.`;
@@ -53,55 +49,61 @@ export class FlagSet {
   }
 
   /**
-   * Reads a command line, as far as it consists of flags.
+   * Parses arguments up to the first one that is not a flag.
    *
-   * @returns whether it asks for help, and the words left over.
+   * @returns whether help was requested, and the remaining arguments.
    * @throws {KvdError} `E_USAGE`
    */
-  parse(words: readonly string[]): { readonly isHelp: boolean; readonly rest: readonly string[] } {
+  parse(args: readonly string[]): { readonly isHelp: boolean; readonly rest: readonly string[] } {
     let at = 0;
-    while (at < words.length) {
-      const token = words[at] ?? "";
+    while (at < args.length) {
+      const token = args[at] ?? "";
       if (!token.startsWith("-") || token === "-") break;
       at++;
       if (token === "--") break;
 
       const { name, value } = splitFlag(token);
-      if (isFlagOfEtcd3(name)) {
-        const next = value === null && !isBooleanOfEtcd3(name) ? (words[at++] ?? "") : null;
-        if (next !== null) this.#doubt(name, next);
-        this.#passOver(name, value ?? next ?? "true");
+      if (isEtcd3Flag(name)) {
+        const next = value === null && !isEtcd3Boolean(name) ? (args[at++] ?? "") : null;
+        if (next !== null) this.#warnIfFlagLike(name, next);
+        this.#ignoreEtcd3Flag(name, value ?? next ?? "true");
         continue;
       }
-      if (!mayBeGiven(name)) {
+      if (!isKnownFlag(name)) {
         if (name === "help" || name === "h") return { isHelp: true, rest: [] };
-        throw usageError(`flag provided but not defined: -${name}`, nearMissText(name));
+        throw usageError(`flag provided but not defined: -${name}`, suggestionFor(name));
       }
       if (value !== null) this.#setFromCommandLine(name, value);
       else if (isBoolean(name)) this.#setFromCommandLine(name, "true");
       else {
-        const next = words[at++];
+        const next = args[at++];
         if (next === undefined) throw usageError(`flag needs an argument: -${name}`);
-        this.#doubt(name, next);
+        this.#warnIfFlagLike(name, next);
         this.#setFromCommandLine(name, next);
       }
     }
-    return { isHelp: false, rest: words.slice(at) };
+    return { isHelp: false, rest: args.slice(at) };
   }
 
-  /** Of an empty variable without quotes nothing is left, and the flag behind it becomes the value. */
-  #doubt(name: string, value: string): void {
+  /**
+   * Warns if a value looks like a flag. The shell drops an empty, unquoted variable, so the next flag becomes
+   * the value.
+   */
+  #warnIfFlagLike(name: string, value: string): void {
     const taken = /^--?([^-=][^=]*)/.exec(value)?.[1];
-    if (taken === undefined || !(mayBeGiven(taken) || isFlagOfEtcd3(taken))) return;
-    this.#warnings.push(
-      `--${name} has taken ${quote(value)} for its value, which does nothing else then: is a variable empty?`,
-    );
+    if (taken === undefined || !(isKnownFlag(taken) || isEtcd3Flag(taken))) return;
+    this.warnings.push({
+      message: "flag value looks like another flag; check for an empty shell variable",
+      code: "flag-value-is-flag",
+      flag: `--${name}`,
+      value,
+    });
   }
 
-  #passOver(name: string, value: string): void {
+  #ignoreEtcd3Flag(name: string, value: string): void {
     const substitute = substituteFor(name, value);
-    if (substitute !== null) throw usageError(`kvd has no flag -${name} as etcd 3 has`, substitute);
-    this.#ignored.push(name);
+    if (substitute !== null) throw usageError(`etcd 3 flag -${name} is not supported`, substitute);
+    this.ignored.push(name);
   }
 
   #setFromCommandLine(name: string, value: string): void {
@@ -112,8 +114,8 @@ export class FlagSet {
   }
 }
 
-/** Whether a flag of this name may be given: a real, an ignored or a removed one. */
-function mayBeGiven(name: string): boolean {
+/** Whether the name is a supported, ignored or removed flag. */
+function isKnownFlag(name: string): boolean {
   return isFlag(name) || IGNORED_FLAGS.has(name) || REMOVED_FLAGS.has(name);
 }
 
@@ -121,7 +123,7 @@ function isBoolean(name: string): boolean {
   return IGNORED_FLAGS.has(name) || (isFlag(name) && FLAGS[name].isBoolean);
 }
 
-/** `-name`, `--name`, `-name=value`: one dash is as good as two. */
+/** Splits `-name`, `--name` or `-name=value`. One dash and two are equivalent. */
 function splitFlag(token: string): { readonly name: string; readonly value: string | null } {
   const body = token.slice(token.startsWith("--") ? 2 : 1);
   if (body.startsWith("-") || body.startsWith("=")) throw usageError(`bad flag syntax: ${token}`);
@@ -134,18 +136,19 @@ function usageError(message: string, hint?: string): KvdError {
   return new KvdError("E_USAGE", message, hint === undefined ? {} : { hint });
 }
 
-function nearMissText(name: string): string | undefined {
-  const meant = nearest(name, Object.keys(FLAGS));
-  return meant === null ? undefined : `did you mean --${meant}?`;
+function suggestionFor(name: string): string | undefined {
+  const suggestion = nearest(name, Object.keys(FLAGS));
+  return suggestion === null ? undefined : `did you mean --${suggestion}?`;
 }
 
-/** What is logged when an ignored flag was given. */
-export function ignoredFlagText(name: string): string {
-  if (isFlagOfEtcd3(name)) return `flag "-${name}" of etcd 3 has no effect here - ignoring.`;
-  return `flag "-${name}" is no longer supported - ignoring.`;
+export function warnIgnoredFlag(logger: Pick<Logger, "warn">, name: string): void {
+  const message = isEtcd3Flag(name)
+    ? "flag ignored: this etcd 3 setting has no effect in kvd"
+    : `flag "-${name}" is no longer supported - ignoring.`;
+  logger.warn(message, { code: "flag-ignored", flag: `--${name}` });
 }
 
-/** A text in double quotes with escapes, as Go prints it with %q. */
+/** Quotes and escapes a string, like Go's %q. */
 export function quote(value: string): string {
   return JSON.stringify(value);
 }

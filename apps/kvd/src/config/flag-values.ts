@@ -1,14 +1,13 @@
-// The value types of etcd's flags, as schemas from the text on the command line to a typed value.
-// The message of an issue is what etcd prints after the last colon.
+// Schemas that convert flag text to typed values. An issue's message is the text that etcd prints after the
+// last colon.
 
 import { isIP } from "node:net";
 import { parseUrls, UrlError } from "@kv/server";
 import { z } from "zod";
 
-/** Any text, the empty one included. */
 export const text = z.string();
 
-/** Go's boolean literals. */
+/** The literals that Go's `strconv.ParseBool` accepts. */
 export const boolean = z
   .enum(["1", "t", "T", "true", "TRUE", "True", "0", "f", "F", "false", "FALSE", "False"], {
     error: "parse error",
@@ -16,11 +15,13 @@ export const boolean = z
   .transform((literal) => /^[1tT]/.test(literal));
 
 const UINT64_MAX = 2n ** 64n - 1n;
-// Digits as in Go source: 0x, 0o, 0b, a leading 0 for octal, single underscores between digits.
+// Go integer syntax: 0x, 0o and 0b prefixes, a leading 0 for octal, and single underscores between digits.
 const UNSIGNED =
   /^(?:0[xX](?:_?[0-9a-fA-F])+|0[bB](?:_?[01])+|0[oO](?:_?[0-7])+|0(?:_?[0-7])*|[1-9](?:_?[0-9])*)$/;
 
-/** An unsigned 64-bit number. Above 2^53 the value is rounded: as a count or a duration it means "never" anyway. */
+/**
+ * An unsigned 64-bit integer. Values above 2^53 are rounded; as counts or durations they mean "never" anyway.
+ */
 export const unsigned = z.string().transform((literal, context) => {
   const value = UNSIGNED.test(literal)
     ? BigInt(literal.replaceAll("_", "").replace(/^0(?=[0-7])/, "0o"))
@@ -30,21 +31,20 @@ export const unsigned = z.string().transform((literal, context) => {
   return z.NEVER;
 });
 
-/** An unsigned number of milliseconds that is divided by: 0 makes no sense. (etcd 2.3.8 dies of a division.) */
+/** A non-zero number of milliseconds, used as a divisor. etcd 2.3.8 panics on 0. */
 export const positive = unsigned.refine((value) => value > 0, { error: "must be at least 1" });
 
-/** A signed number; only its syntax matters. */
+/** A signed integer. Only its syntax is checked. */
 export const integer = z
   .string()
   .regex(/^[+-]?\d+$/, { error: "parse error" })
   .transform(Number);
 
-/** One word of a set. */
-export function word<const Words extends readonly [string, ...string[]]>(words: Words) {
-  return z.enum(words, { error: "invalid value" });
+export function word<const Words extends readonly [string, ...string[]]>(args: Words) {
+  return z.enum(args, { error: `invalid value (allowed: ${args.join(", ")})` });
 }
 
-/** A comma-separated list of URLs, sorted. */
+/** A comma-separated list of URLs. The result is sorted. */
 export const urlList = z.string().transform((list, context): readonly string[] => {
   try {
     return parseUrls(list.split(","));
@@ -55,12 +55,11 @@ export const urlList = z.string().transform((list, context): readonly string[] =
   }
 });
 
-/** The same, or nothing at all. */
 export const optionalUrlList = z.union([z.literal("").transform((): readonly string[] => []), urlList]);
 
-/** Origins for CORS, comma separated: `*` or URLs. Empty: none. */
+/** A comma-separated list of CORS origins, each `*` or a URL. May be empty. */
 export const origins = z.string().transform((list, context): readonly string[] => {
-  // Browsers send an origin without the slash that they show behind it.
+  // Browsers display a trailing slash but do not send it in the Origin header.
   const found = list === "" ? [] : list.split(",").map((origin) => origin.replace(/\/$/, ""));
   const bad = found.find((origin) => origin !== "*" && /[\s\p{Cc}]|^:|%(?![0-9A-Fa-f]{2})/u.test(origin));
   if (bad === undefined) return found;
@@ -68,14 +67,14 @@ export const origins = z.string().transform((list, context): readonly string[] =
   return z.NEVER;
 });
 
-/** Host names, comma separated. Of a URL or `host:port`, as other flags have them, the name counts. */
+/** A comma-separated list of host names. A URL or `host:port` is reduced to its host. */
 export const hostNames = z.string().transform((list, context): readonly string[] => {
   const names = list
     .split(",")
     .map((name) => hostNameIn(name.trim()))
     .filter((name) => name !== "");
   if (names.length > 0 || list === "") return names;
-  // A list without a name lets clients use any, which is not what somebody has typed it for.
+  // An empty result would accept every host, which is the opposite of what the operator intended.
   context.addIssue(`no host name in ${JSON.stringify(list)}`);
   return z.NEVER;
 });
@@ -84,7 +83,7 @@ function hostNameIn(name: string): string {
   return isIP(name) === 0 ? name.replace(/^https?:\/\//i, "").replace(/\.?(?::\d*)?\/?$/, "") : name;
 }
 
-/** `IP:port`, the address form of etcd 0.4. Empty is refused; the default is "". */
+/** `IP:port`, the address format of etcd 0.4. The default is "", but an explicit empty value is rejected. */
 export const ipAddress = z.string().transform((address, context) => {
   const match = /^(?:\[([^\]]*)\]|([^:]*)):(.*)$/.exec(address);
   if (match === null || isIP(match[1] ?? match[2] ?? "") === 0) {

@@ -1,5 +1,5 @@
-// The table of all flags of etcd 2.3.8. The command line (flag-set.ts), the ETCD_ variables
-// (environment.ts) and the help text (help.ts) are read off it.
+// The flag table, which includes every flag of etcd 2.3.8. It drives command-line parsing (flag-set.ts),
+// environment variables (environment.ts) and the help text (help.ts).
 
 import type { z } from "zod";
 import {
@@ -16,13 +16,13 @@ import {
   word,
 } from "./flag-values.ts";
 
-/** One flag: how its text is read, what holds when it is not given, and its line in the help. */
+/** The definition of a flag: its parser, default and help text. */
 interface Flag<Value> {
   readonly section: string;
   readonly schema: z.ZodType<Value, string>;
-  /** As the user would write it; not checked against the schema when it is "". */
+  /** The default in command-line syntax. "" need not satisfy the schema. */
   readonly initial: string;
-  /** Stands alone on the command line. */
+  /** A boolean flag does not consume the next argument. */
   readonly isBoolean: boolean;
   readonly description: string;
 }
@@ -36,138 +36,205 @@ const proxy = inSection("proxy");
 const gateway = inSection("gateway");
 const security = inSection("security");
 const logging = inSection("logging");
-const unsafe = inSection("unsafe (can break the guarantees of the cluster)");
-const profiling = inSection("profiling");
-const preview = inSection("v3 preview (accepted, without effect)");
-const old = inSection("old names");
-const etcd3 = inSection("etcd 3");
+const unsafe = inSection("unsafe");
+const general = inSection("general");
+const compatibility = inSection("compatibility");
+const deprecated = inSection("deprecated");
 
 const TABLE = {
-  name: member(text, "default", "name of this member, as it is called in initial-cluster"),
-  "data-dir": member(text, "", "where this member keeps its data; <name>.etcd when empty"),
-  "wal-dir": member(text, "", "a directory of its own for the write-ahead log"),
-  "snapshot-count": member(unsigned, "10000", "applied entries from one snapshot to the next"),
-  "heartbeat-interval": member(positive, "100", "milliseconds between heartbeats of the leader"),
+  name: member(text, "default", "member name, as used in --initial-cluster"),
+  "data-dir": member(text, "", "path to the data directory; <name>.etcd if empty"),
+  "wal-dir": member(text, "", "path to a dedicated WAL directory; inside --data-dir if empty"),
+  "snapshot-count": member(unsigned, "10000", "number of applied entries between snapshots"),
+  "heartbeat-interval": member(positive, "100", "interval between leader heartbeats, in milliseconds"),
   "election-timeout": member(
     unsigned,
     "1000",
-    "milliseconds without a leader until an election; the same on all members",
+    "election timeout in milliseconds, from 5 heartbeat intervals to 50000; use the same value on all members",
   ),
-  "listen-peer-urls": member(urlList, DEFAULT_PEER_URLS, "addresses to listen on for other members"),
-  "listen-client-urls": member(urlList, DEFAULT_CLIENT_URLS, "addresses to listen on for clients"),
-  "max-snapshots": member(unsigned, "5", "snapshot files to keep; 0 keeps all"),
-  "max-wals": member(unsigned, "5", "log files to keep; 0 keeps all"),
+  "listen-peer-urls": member(
+    urlList,
+    DEFAULT_PEER_URLS,
+    "comma-separated URLs to listen on for peer traffic",
+  ),
+  "listen-client-urls": member(
+    urlList,
+    DEFAULT_CLIENT_URLS,
+    "comma-separated URLs to listen on for client traffic",
+  ),
+  "max-snapshots": member(unsigned, "5", "number of snapshot files to retain; 0 retains all"),
+  "max-wals": member(unsigned, "5", "number of WAL files to retain; 0 retains all"),
   "http-engine": member(
     word(["kv", "node"]),
     "kv",
-    "what speaks HTTP: kv's own engine, or the one of Node.js",
+    "HTTP server implementation: kv (built in) or node (node:http)",
   ),
-  cors: member(origins, "", "origins that browsers may call from, comma separated; * for all"),
+  cors: member(origins, "", "comma-separated origins allowed by CORS; * allows all"),
   "host-whitelist": member(
     hostNames,
     "*",
-    "names that http clients may call this member by, comma separated; * for all",
+    "comma-separated Host header values accepted from clients without TLS; * accepts all",
   ),
-  ui: member(
-    word(["on", "read-only", "off"]),
-    "on",
-    "the console, a page for people at /ui/ of the client addresses",
-  ),
+  ui: member(word(["on", "read-only", "off"]), "on", "web console at /ui/: on, read-only or off"),
 
   "initial-advertise-peer-urls": clustering(
     urlList,
     DEFAULT_PEER_URLS,
-    "where the other members reach this one",
+    "comma-separated peer URLs to advertise to the other members",
   ),
   "initial-cluster": clustering(
     text,
     "default=http://localhost:2380,default=http://localhost:7001",
-    "the members of the cluster at its first start: name=url, comma separated",
+    "members to bootstrap the cluster with, as comma-separated name=URL pairs",
   ),
   "initial-cluster-state": clustering(
     word(["new", "existing"]),
     "new",
-    "start a new cluster or join an existing one",
+    "new (bootstrap a cluster) or existing (join a running cluster)",
   ),
-  "initial-cluster-token": clustering(text, "etcd-cluster", "text that tells clusters with equal URLs apart"),
-  "advertise-client-urls": clustering(urlList, DEFAULT_CLIENT_URLS, "where clients reach this member"),
-  discovery: clustering(text, "", "URL of a discovery token to find the other members with"),
+  "initial-cluster-token": clustering(
+    text,
+    "etcd-cluster",
+    "bootstrap token; clusters with different tokens get different IDs",
+  ),
+  "advertise-client-urls": clustering(
+    urlList,
+    DEFAULT_CLIENT_URLS,
+    "comma-separated client URLs to advertise to clients",
+  ),
+  discovery: clustering(text, "", "discovery URL used to bootstrap the cluster"),
   "discovery-fallback": clustering(
     word(["exit", "proxy"]),
     "proxy",
-    "what to do when the discovered cluster is full",
+    "action if the discovered cluster is full: exit or proxy",
   ),
-  "discovery-proxy": clustering(text, "", "HTTP proxy for talking to the discovery service"),
-  "discovery-srv": clustering(text, "", "DNS domain whose SRV records name the members"),
-  "strict-reconfig-check": clustering(boolean, "false", "refuse member changes that would cost the quorum"),
+  "discovery-proxy": clustering(text, "", "HTTP proxy for requests to the discovery service"),
+  "discovery-srv": clustering(text, "", "DNS domain whose SRV records are used to bootstrap the cluster"),
+  "strict-reconfig-check": clustering(
+    boolean,
+    "false",
+    "reject membership changes that would cause quorum loss",
+  ),
 
-  proxy: proxy(word(["off", "readonly", "on"]), "off", "run as a proxy instead of a member"),
-  "proxy-failure-wait": proxy(unsigned, "5000", "milliseconds a failed endpoint is left alone"),
-  "proxy-refresh-interval": proxy(unsigned, "30000", "milliseconds between looks at the member list"),
-  "proxy-dial-timeout": proxy(unsigned, "1000", "milliseconds to connect to a member; 0 for no limit"),
-  "proxy-write-timeout": proxy(unsigned, "5000", "milliseconds to send a request; 0 for no limit"),
-  "proxy-read-timeout": proxy(unsigned, "0", "milliseconds to read an answer; 0 for no limit"),
+  proxy: proxy(word(["off", "readonly", "on"]), "off", "proxy mode: off, readonly or on"),
+  "proxy-failure-wait": proxy(
+    unsigned,
+    "5000",
+    "time before a failed endpoint is tried again, in milliseconds",
+  ),
+  "proxy-refresh-interval": proxy(
+    unsigned,
+    "30000",
+    "interval between refreshes of the endpoint list, in milliseconds",
+  ),
+  "proxy-dial-timeout": proxy(
+    unsigned,
+    "1000",
+    "timeout for connecting to a member, in milliseconds; 0 disables it",
+  ),
+  "proxy-write-timeout": proxy(
+    unsigned,
+    "5000",
+    "timeout for sending a request, in milliseconds; 0 disables it",
+  ),
+  "proxy-read-timeout": proxy(
+    unsigned,
+    "0",
+    "timeout for reading a response, in milliseconds; 0 disables it",
+  ),
 
   gateway: gateway(
     optionalUrlList,
     "",
-    "client URLs of an etcd 3 whose v3 keys are served instead of own data",
+    "run as a gateway that serves the v2 API from the etcd 3 cluster at these comma-separated client URLs",
   ),
-  "gateway-prefix": gateway(text, "", "what its keys begin with that are served; all when empty"),
-  "gateway-trusted-ca-file": gateway(text, "", "authorities that sign its certificates"),
-  "gateway-cert-file": gateway(text, "", "certificate to show to it; its name is the user, if it has users"),
-  "gateway-key-file": gateway(text, "", "the private key of that certificate"),
-  "gateway-user": gateway(text, "", "v3 user with a password"),
-  "gateway-password-file": gateway(text, "", "holds the password of that user"),
+  "gateway-prefix": gateway(text, "", "serve only v3 keys with this prefix; all keys if empty"),
+  "gateway-trusted-ca-file": gateway(
+    text,
+    "",
+    "path to the CA bundle that verifies etcd's server certificates",
+  ),
+  "gateway-cert-file": gateway(
+    text,
+    "",
+    "path to the client certificate for etcd; with authentication enabled, its CN is the v3 user",
+  ),
+  "gateway-key-file": gateway(text, "", "path to the private key for --gateway-cert-file"),
+  "gateway-user": gateway(text, "", "v3 user to authenticate as; requires --gateway-password-file"),
+  "gateway-password-file": gateway(text, "", "path to a file that contains the password of --gateway-user"),
 
-  "cert-file": security(text, "", "certificate for https client listeners"),
-  "key-file": security(text, "", "its private key"),
-  "client-cert-auth": security(boolean, "false", "demand certificates from clients"),
-  "trusted-ca-file": security(text, "", "authorities that sign client certificates"),
-  "ca-file": security(text, "", "old: trusted-ca-file and client-cert-auth in one"),
-  "peer-cert-file": security(text, "", "certificate for members, both listening and calling"),
-  "peer-key-file": security(text, "", "its private key"),
-  "peer-client-cert-auth": security(boolean, "false", "demand certificates from members"),
-  "peer-trusted-ca-file": security(text, "", "authorities that sign member certificates"),
-  "peer-ca-file": security(text, "", "old: peer-trusted-ca-file and peer-client-cert-auth in one"),
+  "cert-file": security(text, "", "path to the TLS certificate for https client URLs"),
+  "key-file": security(text, "", "path to the private key for --cert-file"),
+  "client-cert-auth": security(
+    boolean,
+    "false",
+    "require client certificates (mTLS); implied by --trusted-ca-file with --take-over-v3-data or --etcd3-peers",
+  ),
+  "trusted-ca-file": security(text, "", "path to the CA bundle that verifies client certificates"),
+  "ca-file": security(text, "", "deprecated: equivalent to --trusted-ca-file with --client-cert-auth"),
+  "peer-cert-file": security(
+    text,
+    "",
+    "path to the TLS certificate for incoming and outgoing peer connections",
+  ),
+  "peer-key-file": security(text, "", "path to the private key for --peer-cert-file"),
+  "peer-client-cert-auth": security(
+    boolean,
+    "false",
+    "require peer certificates (mTLS); implied by --peer-trusted-ca-file with --take-over-v3-data or --etcd3-peers",
+  ),
+  "peer-trusted-ca-file": security(text, "", "path to the CA bundle that verifies peer certificates"),
+  "peer-ca-file": security(
+    text,
+    "",
+    "deprecated: equivalent to --peer-trusted-ca-file with --peer-client-cert-auth",
+  ),
 
-  debug: logging(boolean, "false", "log at level DEBUG"),
-  "log-package-levels": logging(text, "", "levels of single packages: package=LEVEL, comma separated"),
+  debug: logging(boolean, "false", "set the log level to DEBUG"),
+  "log-package-levels": logging(
+    text,
+    "",
+    "comma-separated package=LEVEL pairs; LEVEL is CRITICAL, ERROR, WARNING, NOTICE, INFO, DEBUG or TRACE",
+  ),
   "log-format": logging(
     word(["etcd", "json"]),
     "etcd",
-    "lines as etcd writes them, or one JSON object per line",
+    "log format: etcd (text) or json (one object per line)",
   ),
 
-  "force-new-cluster": unsafe(boolean, "false", "make a cluster of one out of an existing data directory"),
+  "force-new-cluster": unsafe(
+    boolean,
+    "false",
+    "create a single-member cluster from an existing data directory",
+  ),
   "take-over-v3-data": unsafe(
     boolean,
     "false",
-    "serve the v2 part of a directory that etcd 3 wrote; v3 data stays where it is, unserved",
+    "serve the v2 keys of a data directory written by etcd 3; v3 data is kept but not served",
   ),
   "etcd3-peers": unsafe(
     boolean,
     "false",
-    "be a member beside members of etcd 3.4, for v2 data, to move away from it",
+    "run alongside etcd 3.4 members during a rolling migration; v2 data only",
   ),
-  "root-password-file": unsafe(
-    text,
-    "",
-    "give the user root the password in this file, when the old one is lost",
+  "root-password-file": unsafe(text, "", "reset the password of the root user to the contents of this file"),
+  "enable-pprof": general(boolean, "false", "not supported"),
+  version: general(boolean, "false", "print the version and exit"),
+
+  "experimental-v3demo": compatibility(boolean, "false", "ignored: kvd has no v3 API"),
+  "experimental-gRPC-addr": compatibility(text, "127.0.0.1:2378", "ignored: kvd has no v3 API"),
+  "experimental-auto-compaction-retention": compatibility(integer, "0", "ignored: kvd has no v3 API"),
+
+  addr: deprecated(ipAddress, "", "IP:port form of --advertise-client-urls"),
+  "bind-addr": deprecated(ipAddress, "", "IP:port form of --listen-client-urls"),
+  "peer-addr": deprecated(ipAddress, "", "IP:port form of --initial-advertise-peer-urls"),
+  "peer-bind-addr": deprecated(ipAddress, "", "IP:port form of --listen-peer-urls"),
+
+  "enable-v2": compatibility(
+    boolean,
+    "true",
+    "accepted for compatibility with etcd 3.4; the v2 API is always enabled",
   ),
-  "enable-pprof": profiling(boolean, "false", "serve profiles on the client addresses"),
-  version: profiling(boolean, "false", "print the version and exit"),
-
-  "experimental-v3demo": preview(boolean, "false", "the v3 API"),
-  "experimental-gRPC-addr": preview(text, "127.0.0.1:2378", "its address"),
-  "experimental-auto-compaction-retention": preview(integer, "0", "hours of history it keeps"),
-
-  addr: old(ipAddress, "", "advertise-client-urls as IP:port"),
-  "bind-addr": old(ipAddress, "", "listen-client-urls as IP:port"),
-  "peer-addr": old(ipAddress, "", "initial-advertise-peer-urls as IP:port"),
-  "peer-bind-addr": old(ipAddress, "", "listen-peer-urls as IP:port"),
-
-  "enable-v2": etcd3(boolean, "true", "serve the v2 API; there is no other, so it cannot be off"),
 } as const;
 
 /** The name of a flag, without dashes. */
@@ -177,13 +244,18 @@ type FlagValues = {
   readonly [Name in FlagName]: (typeof TABLE)[Name] extends Flag<infer Value> ? Value : never;
 };
 
-/** What a flag's text becomes. */
+/** The parsed type of a flag. */
 export type FlagValue<Name extends FlagName> = FlagValues[Name];
 
-/** The table, with the type of each value spelled out. */
+/** All flags by name, typed by their values. */
 export const FLAGS: { readonly [Name in FlagName]: Flag<FlagValues[Name]> } = TABLE;
 
-/** Flags of etcd 0.4 that are read and have no effect. */
+/** The flags that help, the man page and completion list. `--enable-pprof` only prevents the start. */
+export const DOCUMENTED_FLAGS: readonly (readonly [name: string, flag: Flag<unknown>])[] = Object.entries(
+  FLAGS,
+).filter(([name]) => name !== "enable-pprof");
+
+/** etcd 0.4 flags that are accepted and ignored. */
 export const IGNORED_FLAGS: ReadonlySet<string> = new Set([
   "cluster-active-size",
   "cluster-remove-delay",
@@ -200,10 +272,10 @@ export const IGNORED_FLAGS: ReadonlySet<string> = new Set([
   "vv",
 ]);
 
-/** Flags of etcd 0.4 that stop the start. */
+/** etcd 0.4 flags that prevent startup. */
 export const REMOVED_FLAGS: ReadonlySet<string> = new Set(["peers", "peers-file"]);
 
-/** Whether this is the name of a flag with a value. */
+/** Whether the name is in the flag table. */
 export function isFlag(name: string): name is FlagName {
   return Object.hasOwn(FLAGS, name);
 }

@@ -1,28 +1,27 @@
-// What kvd says about itself on standard output: the usage lines, the list of flags, the version.
-// The list is made from the flags' own descriptions.
+// The usage, flag list and version that kvd prints to stdout. The flag list is generated from the flag table.
 
 import process from "node:process";
 import { RELEASE } from "@kv/server";
-import { FLAGS, IGNORED_FLAGS } from "./flags.ts";
-import { ownVersion } from "./version.ts";
+import { DOCUMENTED_FLAGS, IGNORED_FLAGS } from "./flags.ts";
+import { ownVersion } from "../version.ts";
 
-/** Printed after an error on the command line, and above the list of flags. */
+/** Printed after a command-line error and before the flag list. */
 export const USAGE = `usage: kvd [flags]
-       start a member of a cluster
+       start a cluster member, proxy or gateway
 
        kvd --version
        print the version
 
        kvd -h | --help
-       print all flags
+       list all flags with their defaults
 `;
 
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
-/** The whole list of flags, by section. */
+/** Formats all documented flags, grouped by section. */
 export function flagList(): string {
   const sections = new Map<string, string[]>();
-  for (const [name, flag] of Object.entries(FLAGS)) {
+  for (const [name, flag] of DOCUMENTED_FLAGS) {
     const lines = sections.get(flag.section) ?? [];
     sections.set(flag.section, lines);
     const initial = flag.initial === "" ? "''" : flag.initial;
@@ -32,20 +31,25 @@ export function flagList(): string {
   const list = [...sections].map(([section, lines]) => `${section} flags:\n${lines.join("\n")}\n`).join("\n");
   return `
 ${list}
-flags of etcd 0.4 that are accepted and ignored:
+etcd 0.4 flags that are accepted and ignored:
 ${ignored}
 
-Flags of etcd 3.4 that tune what kvd does not have are ignored too, with a warning.
-Every flag can also be given as a variable: --data-dir as ETCD_DATA_DIR. The command line wins.
+etcd 3.4 flags that tune v3 storage, gRPC or logging are ignored with a warning.
+Every flag can be set as an environment variable, such as ETCD_DATA_DIR for --data-dir.
+Command-line flags take precedence.
 `;
 }
 
-/** The four lines of `--version`, which are also the first of the log. Scripts look for the first: it is the version of etcd that kvd stands in for. */
+/**
+ * The output of `--version`, also logged at startup. The first four lines have etcd's format and order,
+ * because scripts parse them; the first one names the etcd release that kvd is compatible with.
+ */
 export function versionLines(): readonly string[] {
   return [
     `etcd Version: ${RELEASE.version}`,
     `Git SHA: not an etcd build (kvd ${ownVersion()})`,
     `Go Version: none (Node.js ${process.version})`,
     `Go OS/Arch: ${process.platform}/${ARCHITECTURES[process.arch] ?? process.arch}`,
+    `kvd Version: ${ownVersion()}`,
   ];
 }

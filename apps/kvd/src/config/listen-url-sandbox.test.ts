@@ -1,8 +1,8 @@
-// Where the system does not tell a process which addresses the machine has.
+// Tests for a sandbox that does not let the process list its network interfaces.
 
 import type * as Os from "node:os";
 import { expect, test, vi } from "vitest";
-import { isListenedAt } from "./address.ts";
+import { isListenedAt } from "./listen-url.ts";
 
 function networkInterfaces(): never {
   const details = { code: "ERR_SYSTEM_ERROR", errno: 97, syscall: "uv_interface_addresses" };
@@ -11,7 +11,7 @@ function networkInterfaces(): never {
 
 vi.mock("node:os", async (importOriginal) => ({ ...(await importOriginal<typeof Os>()), networkInterfaces }));
 
-test("a member that may not ask for the addresses of its machine goes on, and knows that it does not know them", () => {
+test("isListenedAt returns null if the result depends on interfaces that it cannot list", () => {
   const everywhere = ["http://0.0.0.0:2380"];
 
   expect(isListenedAt("http://192.0.2.1:2380", everywhere)).toBeNull();

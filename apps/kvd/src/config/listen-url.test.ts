@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { addressOf, isEveryAddress, isOwnMachine } from "./address.ts";
+import { addressOf, isWildcardAddress, isLocalAddress } from "./listen-url.ts";
 
 test.each([
   ["http://127.0.0.1:2379", { host: "127.0.0.1", port: 2379 }],
@@ -7,7 +7,7 @@ test.each([
   ["http://:2379", { host: "", port: 2379 }],
   ["http://[::1]:2380", { host: "::1", port: 2380 }],
   ["https://user:secret@host.example:443?x=1", { host: "host.example", port: 443 }],
-])("%s", (url, address) => {
+])("parses %s", (url, address) => {
   expect(addressOf(url)).toStrictEqual(address);
 });
 
@@ -20,6 +20,6 @@ test.each([
   ["http://[::1]:2379", true, false],
   ["http://10.0.0.1:2379", false, false],
   ["http://localhost.example.com:2379", false, false],
-])("%s leads to the own machine: %s; names all addresses: %s", (url, isOwn, isEvery) => {
-  expect([isOwnMachine(url), isEveryAddress(url)]).toStrictEqual([isOwn, isEvery]);
+])("%s is local: %s, is a wildcard: %s", (url, isLocal, isWildcard) => {
+  expect([isLocalAddress(url), isWildcardAddress(url)]).toStrictEqual([isLocal, isWildcard]);
 });

@@ -1,44 +1,51 @@
-// A listen URL taken apart. Which URLs are acceptable at all is decided by @kv/server;
-// Go's parser is laxer than WHATWG's, so `new URL` would refuse some of them.
+// Parses and classifies listen URLs that @kv/server has validated. `new URL` cannot be used, because it
+// rejects some URLs that Go's parser accepts.
 
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
-import { isSystemError } from "./system-error.ts";
+import { isSystemError } from "../log/system-error.ts";
 
-/** Where to listen. `host` is "" for all interfaces; IPv6 addresses are without brackets. */
+/** A listen address. `host` is "" for all interfaces, and IPv6 addresses have no brackets. */
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-/** Takes apart a URL that `parseUrls` has accepted; an absent port is 0. */
+/** Extracts the address from a URL that `parseUrls` has accepted. A missing port is 0. */
 export function addressOf(url: string): Address {
   const match = /^https?:\/\/(?:[^/?#]*@)?(?:\[([^\]]*)\]|([^:/?#]*)):(\d*)/i.exec(url);
   if (match === null) throw new TypeError(`not a checked URL: ${url}`);
   return { host: match[1] ?? match[2] ?? "", port: Number(match[3]) };
 }
 
-/** Whether a checked URL leads whoever uses it to the machine that they are on. */
-export function isOwnMachine(url: string): boolean {
-  const { host } = addressOf(url);
-  return isEveryAddress(url) || host === "localhost" || host === "::1" || host.startsWith("127.");
+/**
+ * Whether a validated URL has a loopback or wildcard host, so that dialing it reaches the caller's own
+ * machine.
+ */
+export function isLocalAddress(url: string): boolean {
+  return isWildcardAddress(url) || isLoopback(url);
 }
 
-/** Whether a checked URL names all addresses of a machine, which only a listener can mean. */
-export function isEveryAddress(url: string): boolean {
+export function isLoopback(url: string): boolean {
+  const { host } = addressOf(url);
+  return host === "localhost" || host === "::1" || host.startsWith("127.");
+}
+
+/** Whether a validated URL has a wildcard host, which is meaningful only for a listener. */
+export function isWildcardAddress(url: string): boolean {
   return ["", "0.0.0.0", "::"].includes(addressOf(url).host);
 }
 
 /**
- * Whether who listens at these URLs may be reached at `url`, as far as this machine knows: a name may lead anywhere. null: the
- * system does not tell which addresses are its own.
+ * Whether `url` may reach one of the listeners. A host name matches if its port does, because it may resolve
+ * to any address. Returns null if the local addresses cannot be listed.
  */
 export function isListenedAt(url: string, listening: readonly string[]): boolean | null {
   const { host, port } = addressOf(url);
-  const there = listening.filter((one) => addressOf(one).port === port);
-  if (there.length === 0) return false;
-  if (isIP(host) === 0 || there.some((one) => addressOf(one).host === host)) return true;
-  return there.some(isEveryAddress) && isOwnAddress(host);
+  const onPort = listening.filter((one) => addressOf(one).port === port);
+  if (onPort.length === 0) return false;
+  if (isIP(host) === 0 || onPort.some((one) => addressOf(one).host === host)) return true;
+  return onPort.some(isWildcardAddress) && isOwnAddress(host);
 }
 
 function isOwnAddress(host: string): boolean | null {
@@ -47,7 +54,7 @@ function isOwnAddress(host: string): boolean | null {
     const addresses = Object.values(networkInterfaces()).flatMap((known) => known ?? []);
     return addresses.some(({ address }) => address === host);
   } catch (error) {
-    // A unit may leave AF_NETLINK out of RestrictAddressFamilies=, and there may be no file descriptor left.
+    // A systemd unit may omit AF_NETLINK from RestrictAddressFamilies=, or file descriptors may be exhausted.
     if (!isSystemError(error)) throw error;
     return null;
   }

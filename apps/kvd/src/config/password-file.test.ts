@@ -19,26 +19,26 @@ test.each([
   ["new-password\r\n", "new-password"],
   [" two words \n\n", " two words "],
   ["new-password\n \r\n", "new-password"],
-])("of %j line ends and empty lines are none of the password", async (content, password) => {
+])("strips trailing newlines and blank lines from %j", async (content, password) => {
   expect(await readPassword(file(content), "root-password-file")).toBe(password);
 });
 
-test.each(["utf8", "utf16le"] as const)("a byte-order mark is none of the password: %s", async (encoding) => {
+test.each(["utf8", "utf16le"] as const)("strips a byte-order mark in %s", async (encoding) => {
   const content = Buffer.from("\ufeffnew-password\r\n", encoding);
 
   expect(await readPassword(file(content), "root-password-file")).toBe("new-password");
 });
 
-test("without the flag there is no password", async () => {
+test("returns null if the flag is not set", async () => {
   expect(await readPassword("", "root-password-file")).toBeNull();
 });
 
 test.each([
-  ["an empty file", () => file("\n"), "is empty"],
-  ["no file", () => join(dir, "nowhere"), "cannot read --root-password-file"],
-])("%s stops the start", async (_, path, message) => {
-  const reading = readPassword(path(), "root-password-file");
-
-  await expect(reading).rejects.toThrow(message);
-  await expect(reading).rejects.toMatchObject({ code: "E_PASSWORD_FILE" });
+  ["an empty file", () => file("\n"), "password-file-empty"],
+  ["no file", () => join(dir, "nowhere"), "password-file-unreadable"],
+])("fails with %s", async (_, path, code) => {
+  await expect(readPassword(path(), "root-password-file")).rejects.toMatchObject({
+    code: "E_PASSWORD_FILE",
+    fields: { code, flag: "--root-password-file" },
+  });
 });

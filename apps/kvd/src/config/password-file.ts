@@ -1,13 +1,13 @@
-// Passwords that flags name by their file, so that no list of processes shows them.
+// Reads passwords from files, which keeps them out of the process list.
 
 import { readFile } from "node:fs/promises";
-import { KvdError } from "./errors.ts";
+import { KvdError } from "../errors.ts";
 import type { FlagName } from "./flags.ts";
-import { isSystemError } from "./system-error.ts";
+import { isSystemError } from "../log/system-error.ts";
 
 /**
- * The password in the file of a flag, as kvctl reads the same file: without line ends and empty lines behind it, and without
- * a byte-order mark. null without a file.
+ * Reads a password file as kvctl does, stripping a byte-order mark, trailing newlines and trailing blank
+ * lines. Returns null if `path` is empty.
  *
  * @throws {KvdError} `E_PASSWORD_FILE`
  */
@@ -15,14 +15,21 @@ export async function readPassword(path: string, flag: FlagName): Promise<string
   if (path === "") return null;
   const bytes = await readFile(path).catch((error: unknown) => {
     if (!isSystemError(error)) throw error;
-    throw new KvdError("E_PASSWORD_FILE", `cannot read --${flag}`, { cause: error });
+    throw new KvdError("E_PASSWORD_FILE", "cannot read password file", {
+      fields: { code: "password-file-unreadable", flag: `--${flag}`, path },
+      cause: error,
+    });
   });
   const password = new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/[\r\n]\s*$/, "");
-  if (password === "") throw new KvdError("E_PASSWORD_FILE", `the file of --${flag} is empty: ${path}`);
+  if (password === "") {
+    throw new KvdError("E_PASSWORD_FILE", "password file is empty", {
+      fields: { code: "password-file-empty", flag: `--${flag}`, path },
+    });
+  }
   return password;
 }
 
-/** Editors and PowerShell begin a file in UTF-16 with a mark that says so. */
+/** Detects UTF-16 by the byte-order mark that editors and PowerShell write. */
 function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if (first === 0xff && second === 0xfe) return "utf-16le";
   return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";

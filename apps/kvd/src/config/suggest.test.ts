@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { FLAGS } from "./flags.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "./suggest.ts";
 
 test.each([
   ["data-dri", "data-dir"],
@@ -11,6 +11,6 @@ test.each([
   ["nope", null],
   ["auto-compaction-retention", null],
   ["", null],
-])("%s: %s", (typed, meant) => {
-  expect(nearest(typed, Object.keys(FLAGS))).toBe(meant);
+])("for %j suggests %s", (typed, suggestion) => {
+  expect(nearest(typed, Object.keys(FLAGS))).toBe(suggestion);
 });

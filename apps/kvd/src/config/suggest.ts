@@ -1,19 +1,19 @@
-// Which name somebody meant who mistyped it.
+// Suggests a correction for a mistyped name.
 
-/** The name with the fewest differing letters, if they are few: one in four. */
+/** Returns the closest name, or null if more than a quarter of the typed characters differ. */
 export function nearest(typed: string, names: readonly string[]): string | null {
   let best: string | null = null;
   let bestDistance = Math.floor(typed.length / 4) + 1;
   for (const name of names) {
-    const distance = distanceBetween(typed.replaceAll("_", "-").toLowerCase(), name);
+    const distance = editDistance(typed.replaceAll("_", "-").toLowerCase(), name);
     if (distance < bestDistance) [best, bestDistance] = [name, distance];
   }
   return best;
 }
 
-/** How many letters have to be inserted, left out or replaced to turn `a` into `b`. */
-function distanceBetween(a: string, b: string): number {
-  // Each row holds the distances of a beginning of `a` from all beginnings of `b`.
+/** Returns the Levenshtein distance between `a` and `b`. */
+function editDistance(a: string, b: string): number {
+  // Each row holds the distances from one prefix of `a` to every prefix of `b`.
   let row = Array.from({ length: b.length + 1 }, (_, length) => length);
   for (let i = 1; i <= a.length; i++) {
     const next = [i];

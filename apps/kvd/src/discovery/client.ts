@@ -1,27 +1,27 @@
-// The requests that go to a discovery service: the v2 keys API below the path of a token, which may
-// be any path, with queries in the order in which etcd sends them.
+// An HTTP client for a discovery service. It uses the v2 keys API under the token's path, which may be any
+// path, and orders query parameters as etcd does.
 
 import { connectionError } from "@kv/client";
 import { checkIdentity, systemHosts } from "@kv/rafthttp";
 import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
-import { KvdError } from "./errors.ts";
-import { dialErrorText } from "./system-error.ts";
+import { KvdError } from "../errors.ts";
+import { dialErrorText } from "../log/system-error.ts";
+import { parseJson } from "../parse-json.ts";
 
-/** A key as the service answers it. */
 export interface DiscoveryNode {
   readonly key: string;
-  /** "" for directories and for keys that are gone. */
+  /** "" for directories and deleted keys. */
   readonly value: string;
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  /** Children, in no order. */
+  /** The children, unordered. */
   readonly nodes: readonly DiscoveryNode[];
 }
 
-/** What became of a request. Only `unreachable` may be another time different. */
-export type DiscoveryAnswer =
+/** The result of a request. Only `unreachable` is worth retrying. */
+export type DiscoveryResult =
   | { readonly kind: "event"; readonly node: DiscoveryNode; readonly etcdIndex: number }
   | {
       readonly kind: "error";
@@ -30,38 +30,39 @@ export type DiscoveryAnswer =
       readonly cause: string;
       readonly index: number;
     }
-  /** An answer that is none of the v2 API. */
+  /** The response is not from a v2 API. */
   | { readonly kind: "garbage" }
-  /** No answer, or the server has no leader. */
+  /** The server did not respond or has no leader. */
   | { readonly kind: "unreachable"; readonly reason: string };
 
 const REQUEST_TIMEOUT_MS = 5_000;
 /**
- * For one address of a name that has several. Node gives each but the last one half a second or less, and does not come back:
- * a service farther away would never be reached.
+ * The connect timeout per address of a multi-address host. By default Node.js gives each address but the last
+ * at most 500 ms and does not retry it, so a distant service would be unreachable.
  */
 const ATTEMPT_MS = REQUEST_TIMEOUT_MS / 4;
 const REDIRECTS_MAX = 10;
-const ANSWER_LIMIT_BYTES = 1_048_576;
+const RESPONSE_MAX_BYTES = 1_048_576;
 
 const node: z.ZodType<DiscoveryNode> = z.object({
-  key: z.string(),
+  // The root directory (a token URL that ends in /v2/keys) has no key and no indexes.
+  key: z.string().default(""),
   value: z.string().default(""),
-  createdIndex: z.number(),
-  modifiedIndex: z.number(),
+  createdIndex: z.number().default(0),
+  modifiedIndex: z.number().default(0),
   get nodes() {
     return z.array(node).default([]);
   },
 });
-const eventAnswer = z.object({ node });
-const errorAnswer = z.object({
+const eventResponse = z.object({ node });
+const errorResponse = z.object({
   errorCode: z.number(),
   message: z.string(),
   cause: z.string().default(""),
   index: z.number().default(0),
 });
 
-/** The service behind one token. One request at a time. */
+/** A client for one discovery token. It sends one request at a time. */
 export class DiscoveryService {
   /** Scheme, host and port. */
   readonly origin: string;
@@ -69,19 +70,21 @@ export class DiscoveryService {
   readonly #dispatcher: Dispatcher;
 
   /**
-   * `url` is the token's; `proxy` is null or an HTTP proxy, whose `http://` may be left out. `beforeTls` is called
-   * before each request with https, also where a redirect leads there.
+   * `url` is the token URL. `proxy` is an HTTP proxy, with or without `http://`, or null. `beforeTls` is
+   * called before each https request, including redirected ones.
    *
-   * @throws {KvdError} `E_DISCOVERY` when one of them is no such URL.
+   * @throws {KvdError} `E_DISCOVERY` if `url` or `proxy` is invalid.
    */
   constructor(url: string, proxy: string | null, beforeTls: () => void) {
     const parsed = URL.parse(url);
     if (parsed === null || !/^https?:$/.test(parsed.protocol) || parsed.host === "") {
-      throw new KvdError("E_DISCOVERY", `invalid discovery URL ${JSON.stringify(url)}`);
+      throw new KvdError("E_DISCOVERY", `invalid discovery URL ${JSON.stringify(url)}`, {
+        fields: { code: "discovery-url-invalid" },
+      });
     }
     this.origin = parsed.origin;
     this.#path = parsed.pathname.replace(/\/+$/, "");
-    // As etcd: services have sent those who came with http on to https.
+    // Follow redirects as etcd does: discovery services have redirected http to https.
     this.#dispatcher = dispatcherFor(proxy).compose(
       (dispatch) => (options, handler) => {
         if (String(options.origin).startsWith("https:")) beforeTls();
@@ -91,60 +94,52 @@ export class DiscoveryService {
     );
   }
 
-  /** Reads a key below the token; "" is the token itself. */
-  get(key: string): Promise<DiscoveryAnswer> {
-    return this.#send("GET", `${key}?quorum=false&recursive=false&sorted=false`, { isWait: false });
+  /** Reads a key under the token. "" reads the token directory. */
+  get(key: string): Promise<DiscoveryResult> {
+    return this.#send("GET", `${key}?quorum=false&recursive=false&sorted=false`);
   }
 
-  /** Creates a key, which must not be there. */
-  create(key: string, value: string): Promise<DiscoveryAnswer> {
+  /** Creates a key. Fails if the key exists. */
+  create(key: string, value: string): Promise<DiscoveryResult> {
     const body = new URLSearchParams({ value }).toString();
-    return this.#send("PUT", `${key}?prevExist=false`, { isWait: false, body });
+    return this.#send("PUT", `${key}?prevExist=false`, { body });
   }
 
-  /** Waits for a change of a key at `waitIndex` or later, however long that takes. */
-  async wait(
+  /** Waits, without a timeout, for a change to the key at or after `waitIndex`. */
+  wait(
     key: string,
     { recursive, waitIndex }: { readonly recursive: boolean; readonly waitIndex: number },
-  ): Promise<DiscoveryAnswer> {
-    for (;;) {
-      const target = `${key}?recursive=${recursive}&wait=true&waitIndex=${waitIndex}`;
-      const answer = await this.#send("GET", target, { isWait: true });
-      if (answer !== "empty") return answer;
-    }
+  ): Promise<DiscoveryResult> {
+    return this.#send("GET", `${key}?recursive=${recursive}&wait=true&waitIndex=${waitIndex}`, {
+      isWait: true,
+    });
   }
 
-  /** Ends all connections. */
   close(): Promise<void> {
     return this.#dispatcher.destroy();
   }
 
-  #send(
-    method: "GET" | "PUT",
-    target: string,
-    options: { isWait: false; body?: string },
-  ): Promise<DiscoveryAnswer>;
-  #send(method: "GET", target: string, options: { isWait: true }): Promise<DiscoveryAnswer | "empty">;
   async #send(
     method: "GET" | "PUT",
     target: string,
-    options: { readonly isWait: boolean; readonly body?: string },
-  ): Promise<DiscoveryAnswer | "empty"> {
-    const { isWait, body = null } = options;
+    { isWait = false, body }: { readonly isWait?: boolean; readonly body?: string } = {},
+  ): Promise<DiscoveryResult> {
     try {
-      const response = await request(`${this.origin}${this.#path}${target}`, {
-        dispatcher: this.#dispatcher,
-        method,
-        body,
-        headers: body === null ? {} : { "content-type": "application/x-www-form-urlencoded" },
-        headersTimeout: isWait ? 0 : REQUEST_TIMEOUT_MS,
-        bodyTimeout: 0,
-        signal: isWait ? null : AbortSignal.timeout(REQUEST_TIMEOUT_MS),
-      });
-      const text = await textOf(response.body);
-      // A wait may end without an event: the server's time for it was over.
-      if (isWait && response.statusCode === 200 && text.trim() === "") return "empty";
-      return answerOf(response.statusCode, response.headers["x-etcd-index"], text);
+      for (;;) {
+        const response = await request(`${this.origin}${this.#path}${target}`, {
+          dispatcher: this.#dispatcher,
+          method,
+          body: body ?? null,
+          headers: body === undefined ? {} : { "content-type": "application/x-www-form-urlencoded" },
+          headersTimeout: isWait ? 0 : REQUEST_TIMEOUT_MS,
+          bodyTimeout: 0,
+          signal: isWait ? null : AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+        });
+        const text = await textOf(response.body);
+        // An empty body means that the server timed out the watch.
+        if (isWait && response.statusCode === 200 && text.trim() === "") continue;
+        return parseResponse(response.statusCode, response.headers["x-etcd-index"], text);
+      }
     } catch (error) {
       if (error instanceof KvdError) throw error;
       return { kind: "unreachable", reason: dialErrorText(error) ?? connectionError(error).message };
@@ -152,41 +147,41 @@ export class DiscoveryService {
   }
 }
 
-function answerOf(status: number, index: string | string[] | undefined, text: string): DiscoveryAnswer {
-  if (status >= 500) return { kind: "unreachable", reason: `server answered status ${status}` };
+/** Creates the error for a discovery failure that has no more specific code. */
+export function discoveryError(message: string, cause?: unknown): KvdError {
+  return new KvdError("E_DISCOVERY", message, { fields: { code: "discovery-failed" }, cause });
+}
+
+function parseResponse(status: number, index: string | string[] | undefined, text: string): DiscoveryResult {
+  if (status >= 500) return { kind: "unreachable", reason: `server returned status ${status}` };
   const json = parseJson(text);
   if (status < 300) {
-    const event = eventAnswer.safeParse(json);
+    const event = eventResponse.safeParse(json);
     if (!event.success) return { kind: "garbage" };
     return { kind: "event", node: event.data.node, etcdIndex: Number(index ?? 0) };
   }
-  const error = errorAnswer.safeParse(json);
+  const error = errorResponse.safeParse(json);
   return error.success ? { kind: "error", ...error.data } : { kind: "garbage" };
 }
 
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null; // no JSON is no answer of the v2 API; the schema says so
-  }
-}
-
-/** @throws {KvdError} `E_DISCOVERY` when the answer is longer than any list of members. */
+/**
+ * Reads a response body.
+ *
+ * @throws {KvdError} `E_DISCOVERY` if it is larger than any plausible member list.
+ */
 async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
   const chunks: Uint8Array[] = [];
   let sizeBytes = 0;
   for await (const chunk of body) {
     sizeBytes += chunk.length;
-    if (sizeBytes > ANSWER_LIMIT_BYTES)
-      throw new KvdError("E_DISCOVERY", "discovery: bad discovery endpoint");
+    if (sizeBytes > RESPONSE_MAX_BYTES) throw discoveryError("discovery: bad discovery endpoint");
     chunks.push(chunk);
   }
   return Buffer.concat(chunks, sizeBytes).toString("utf8");
 }
 
 function dispatcherFor(proxy: string | null): Dispatcher {
-  // An address that comes too late for one attempt, as while the first of two name servers is silent, serves the next one.
+  // This lookup keeps a late DNS result for the next attempt, which helps when the first name server is down.
   const { lookup } = systemHosts;
   const connect = {
     timeout: REQUEST_TIMEOUT_MS,
@@ -197,7 +192,11 @@ function dispatcherFor(proxy: string | null): Dispatcher {
   if (proxy === null) return new Agent({ connect });
   const uri = URL.parse(/^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`);
   if (uri === null || !/^https?:$/.test(uri.protocol)) {
-    throw new KvdError("E_DISCOVERY", `invalid proxy address ${JSON.stringify(proxy)}: no URL`);
+    throw new KvdError(
+      "E_DISCOVERY",
+      `invalid proxy address ${JSON.stringify(proxy)}: expected an http or https URL`,
+      { fields: { code: "discovery-proxy-invalid" } },
+    );
   }
   return new ProxyAgent({
     uri: uri.href,

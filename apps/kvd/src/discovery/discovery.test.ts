@@ -8,10 +8,10 @@ import { systemHosts } from "@kv/rafthttp";
 import { memberId } from "@kv/server";
 import { joinThroughDiscovery, readDiscovery } from "./discovery.ts";
 import type { DiscoveryOptions } from "./discovery.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 
 const FIXTURE = join(
-  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../conformance/fixtures"),
+  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),
   "peer/discovery-size2/transcript.json",
 );
 const TOKEN = "/v2/keys/disc/tok";
@@ -29,7 +29,7 @@ interface Transcript {
   readonly connections: readonly { readonly exchanges: readonly Exchange[] }[];
 }
 
-/** A service on a port of its own that keeps what it was asked. */
+/** A fake discovery service that records its requests. */
 class Service implements AsyncDisposable {
   readonly url: string;
   readonly lines: string[] = [];
@@ -41,11 +41,11 @@ class Service implements AsyncDisposable {
   private constructor(server: ReturnType<typeof createServer>) {
     this.#server = server;
     const address = server.address();
-    if (address === null || typeof address === "string") throw new Error("no port was given");
+    if (address === null || typeof address === "string") throw new Error("the server has no port");
     this.url = `http://127.0.0.1:${address.port}`;
   }
 
-  static async start(answer: (n: number, line: string) => Reply): Promise<Service> {
+  static async start(respond: (n: number, line: string) => Reply): Promise<Service> {
     const server = createServer();
     await new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve));
     const service = new Service(server);
@@ -54,7 +54,7 @@ class Service implements AsyncDisposable {
         const line = `${request.method} ${request.url}`;
         service.lines.push(line);
         if (request.method === "PUT") service.bodies.push(body);
-        const reply = answer(service.lines.length - 1, line);
+        const reply = respond(service.lines.length - 1, line);
         if (reply === "cut") return response.destroy();
         if (reply.location !== undefined) response.setHeader("Location", reply.location);
         return response.writeHead(reply.status, { "X-Etcd-Index": String(reply.index ?? 9) }).end(reply.body);
@@ -92,7 +92,15 @@ async function textOf(request: IncomingMessage): Promise<string> {
   return text;
 }
 
-/** A file or directory below the token, as the keys API prints it. */
+test("accepts a token at the root of the key space, whose node has no key or index", async () => {
+  const nodes = [{ key: "/1", value: "a=http://a:1", createdIndex: 3, modifiedIndex: 3 }];
+  const root = { status: 200, body: JSON.stringify({ action: "get", node: { dir: true, nodes } }) };
+  await using service = await Service.start((n) => (n === 0 ? event("/_config/size", "1", 2) : root));
+
+  expect(await readDiscovery(service.options("/v2/keys"))).toBe("a=http://a:1");
+});
+
+/** A response with one node under the token. */
 function event(name: string, value: string, createdIndex: number): Reply {
   const node = { key: `/disc/tok${name}`, value, createdIndex, modifiedIndex: createdIndex };
   return { status: 200, body: JSON.stringify({ action: "create", node }), index: createdIndex };
@@ -116,11 +124,11 @@ function size(value: string): Reply {
   return event("/_config/size", value, 2);
 }
 
-function refused(status: number, errorCode: number, message: string): Reply {
+function errorReply(status: number, errorCode: number, message: string): Reply {
   return { status, body: JSON.stringify({ errorCode, message, cause: "/disc/tok", index: 9 }) };
 }
 
-/** Answers by what is asked, the n-th of the list for each; the last one stays. */
+/** Replies by request kind. Each kind steps through its list and then repeats the last reply. */
 function script(replies: Readonly<Record<"size" | "list" | "put" | "self" | "wait", readonly Reply[]>>) {
   const counts = { size: 0, list: 0, put: 0, self: 0, wait: 0 };
   return (_n: number, line: string): Reply => {
@@ -145,7 +153,7 @@ const A = ["a1", "a=http://a:1", 5] as const;
 const B = ["b2", "b=http://b:1", 6] as const;
 const C = ["c3", "c=http://c:1", 7] as const;
 
-describe("against the calls that etcd 2.3.8 was seen to make", () => {
+describe("compared with a recording of etcd 2.3.8", () => {
   const { connections } = JSON.parse(readFileSync(FIXTURE, "utf8")) as Transcript;
   const own = [
     { id: "9edfbf04fdbf3aa5", name: "d1", url: "http://127.0.0.1:22711" },
@@ -153,12 +161,12 @@ describe("against the calls that etcd 2.3.8 was seen to make", () => {
   ];
   const found = "d1=http://127.0.0.1:22711,d2=http://127.0.0.1:22721";
 
-  test.each([0, 1])("member %i makes the same calls and finds the same cluster", async (n) => {
+  test.each([0, 1])("member %i sends the same requests and finds the same cluster", async (n) => {
     const exchanges = connections[n]?.exchanges ?? [];
     await using service = await Service.start(replayed(exchanges));
     const { id, name, url } = own[n] ?? { id: "", name: "", url: "" };
 
-    // The ids of the recording come from the recorded token.
+    // The recorded IDs derive from the recorded token URL.
     expect(memberId([url], `http://127.0.0.1:22702${TOKEN}`, null)).toBe(id);
     const cluster = await joinThroughDiscovery(service.options(), { id, cluster: `${name}=${url}` });
 
@@ -178,7 +186,7 @@ describe("against the calls that etcd 2.3.8 was seen to make", () => {
     expect(service.lines).toStrictEqual(linesOf(exchanges));
   });
 
-  test("as a proxy it then takes the first two", async () => {
+  test("a proxy uses the first two members", async () => {
     const exchanges = connections[3]?.exchanges ?? [];
     await using service = await Service.start(replayed(exchanges));
 
@@ -200,7 +208,7 @@ function replayed(exchanges: readonly Exchange[]) {
   };
 }
 
-test("members are taken in the order of registration, whatever the order of the list", async () => {
+test("orders members by registration, not by list order", async () => {
   await using service = await Service.start(
     script({
       size: [size("3")],
@@ -220,7 +228,7 @@ test("members are taken in the order of registration, whatever the order of the 
   ]);
 });
 
-test("the wait goes on behind each event; removals and repeated keys do not count", async () => {
+test("resumes the watch after each event and ignores deletions and duplicate keys", async () => {
   await using service = await Service.start(
     script({
       size: [size("3")],
@@ -243,7 +251,7 @@ test("the wait goes on behind each event; removals and repeated keys do not coun
 });
 
 test.each(["/b2", ""])(
-  "who is removed during the wait (token%s) does not count: those who come later do not see it",
+  "drops a member that is deleted during the watch (token%s), because later members will not see it",
   async (gone) => {
     const [c, d] = [
       ["c3", "c=http://c:1", 8],
@@ -265,7 +273,7 @@ test.each(["/b2", ""])(
   },
 );
 
-test("a wait that is cut off begins again with the list", async () => {
+test("lists the members again after a watch is interrupted", async () => {
   await using service = await Service.start(
     script({
       size: [size("2")],
@@ -280,7 +288,7 @@ test("a wait that is cut off begins again with the list", async () => {
   expect(service.pauses).toStrictEqual([2_000]);
 });
 
-test("waits that are cut off again and again are no reason to look more and more seldom", async () => {
+test("does not increase the backoff when watches are interrupted repeatedly", async () => {
   await using service = await Service.start(
     script({
       size: [size("2")],
@@ -295,21 +303,21 @@ test("waits that are cut off again and again are no reason to look more and more
   expect(service.pauses).toStrictEqual([2_000, 2_000, 2_000]);
 });
 
-test("a history that was cleared meanwhile is looked up anew", async () => {
+test("lists the members again after the event history is cleared", async () => {
   await using service = await Service.start(
     script({
       size: [size("2")],
       list: [list(4), list(5, A), list(2_000, A, B)],
       put: [event("/a1", "a=http://a:1", 5)],
       self: [event("/a1", "a=http://a:1", 5)],
-      wait: [refused(400, 401, "The event in requested index is outdated and cleared")],
+      wait: [errorReply(400, 401, "The event in requested index is outdated and cleared")],
     }),
   );
 
   expect(await joinThroughDiscovery(service.options(), SELF)).toBe("a=http://a:1,b=http://b:1");
 });
 
-test("who registers too late finds the cluster full afterwards", async () => {
+test("reports a full cluster after losing the race to register", async () => {
   await using service = await Service.start(
     script({
       size: [size("1")],
@@ -325,7 +333,7 @@ test("who registers too late finds the cluster full afterwards", async () => {
   });
 });
 
-test("an unreachable service is tried again after 2, 4, 8 … seconds, at most 256", async () => {
+test("retries an unreachable service with exponential backoff from 2 to 256 seconds", async () => {
   const failures = 10;
   await using service = await Service.start((n) =>
     n < failures ? { status: 503, body: "" } : n === failures ? size("1") : list(4, B),
@@ -334,58 +342,58 @@ test("an unreachable service is tried again after 2, 4, 8 … seconds, at most 2
   expect(await readDiscovery(service.options())).toBe("b=http://b:1");
   expect(service.pauses.map((ms) => ms / 1_000)).toStrictEqual([2, 4, 8, 16, 32, 64, 128, 256, 256, 256]);
   expect(service.log.slice(0, 2)).toStrictEqual([
-    "E error #0: server answered status 503",
+    "E error #0: server returned status 503 [code=discovery-unreachable]",
     `I cluster status check: error connecting to ${service.url}, retrying in 2s`,
   ]);
 });
 
-test("a refused connection is called as Go calls it", async () => {
+test("logs a refused connection in Go's wording", async () => {
   const gone = await Service.start(() => "cut");
   await gone[Symbol.asyncDispose]();
   const stop = new Error("enough");
 
   await expect(readDiscovery(gone.options(TOKEN, { pause: () => Promise.reject(stop) }))).rejects.toBe(stop);
   expect(gone.log[0]).toBe(
-    `E error #0: dial tcp ${gone.url.slice("http://".length)}: connect: connection refused`,
+    `E error #0: dial tcp ${gone.url.slice("http://".length)}: connect: connection refused [code=discovery-unreachable]`,
   );
 });
 
-describe("refusals", () => {
+describe("errors", () => {
   const registered = { put: [event("/a1", "", 5)], self: [event("/a1", "", 5)], wait: [] };
 
   test.each([
     [
       "no size",
-      { size: [refused(404, 100, "Key not found")], list: [] },
+      { size: [errorReply(404, 100, "Key not found")], list: [] },
       "100: Key not found (/disc/tok) [9]",
     ],
     ["a bad size", { size: [size("abc")], list: [] }, "discovery: size key is bad"],
     ["size 0", { size: [size("0")], list: [] }, "discovery: size key is bad"],
     ["no v2 API", { size: [{ status: 200, body: "<html>" }], list: [] }, "discovery: bad discovery endpoint"],
     [
-      "one name twice",
+      "a duplicate name",
       { size: [size("2")], list: [list(4), list(6, A, ["b2", "a=http://b:1", 6])] },
       "discovery: found duplicate name",
     ],
     [
-      "a registration that is no URL",
+      "a registration that is not a URL",
       { size: [size("2")], list: [list(4), list(6, A, ["b2", "nonsense", 6])] },
       "discovery: invalid URL",
     ],
-  ])("%s", async (_name, replies, message) => {
+  ])("fails on %s", async (_name, replies, message) => {
     await using service = await Service.start(script({ ...registered, ...replies }));
 
     await expect(joinThroughDiscovery(service.options(), SELF)).rejects.toThrow(message);
     expect(service.pauses).toStrictEqual([]);
   });
 
-  test("an id that is registered already", async () => {
+  test("fails if the ID is already registered", async () => {
     await using service = await Service.start(
       script({
         ...registered,
         size: [size("2")],
         list: [list(4, A)],
-        put: [refused(412, 105, "Key already exists")],
+        put: [errorReply(412, 105, "Key already exists")],
       }),
     );
 
@@ -395,7 +403,7 @@ describe("refusals", () => {
     });
   });
 
-  test("a registration whose answer is lost is not repeated", async () => {
+  test("does not retry a registration whose response is lost", async () => {
     await using service = await Service.start(
       script({ ...registered, size: [size("2")], list: [list(4)], put: ["cut"] }),
     );
@@ -406,13 +414,13 @@ describe("refusals", () => {
     expect(service.bodies).toHaveLength(1);
   });
 
-  test.each(["garbage", "ftp://h/x", "http://"])("%j is no discovery URL", async (url) => {
+  test.each(["garbage", "ftp://h/x", "http://"])("rejects the discovery URL %j", async (url) => {
     await expect(
       readDiscovery({ url, proxy: null, logger: recordingLogger([]), pause: () => Promise.resolve() }),
     ).rejects.toThrow(`invalid discovery URL "${url}"`);
   });
 
-  test.each(["%%%", "htp://127.0.0.1:1"])("a proxy address that is none: %s", async (proxy) => {
+  test.each(["%%%", "htp://127.0.0.1:1"])("rejects the proxy address %s", async (proxy) => {
     await expect(
       readDiscovery({
         url: "http://127.0.0.1:1/t",
@@ -424,37 +432,34 @@ describe("refusals", () => {
   });
 });
 
-test.each(["http://", ""])(
-  "through an HTTP proxy given as %sHOST:PORT the full URL is asked for",
-  async (scheme) => {
-    await using proxy = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
-    const url = "http://discovery.invalid/token/";
+test.each(["http://", ""])("sends absolute URLs to an HTTP proxy given as %sHOST:PORT", async (scheme) => {
+  await using proxy = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
+  const url = "http://discovery.invalid/token/";
 
-    const cluster = await readDiscovery(
-      proxy.options("", { url, proxy: proxy.url.replace("http://", scheme) }),
-    );
+  const cluster = await readDiscovery(
+    proxy.options("", { url, proxy: proxy.url.replace("http://", scheme) }),
+  );
 
-    expect(cluster).toBe("b=http://b:1");
-    expect(proxy.lines).toStrictEqual([
-      "GET http://discovery.invalid/token/_config/size?quorum=false&recursive=false&sorted=false",
-      "GET http://discovery.invalid/token?quorum=false&recursive=false&sorted=false",
-    ]);
-  },
-);
+  expect(cluster).toBe("b=http://b:1");
+  expect(proxy.lines).toStrictEqual([
+    "GET http://discovery.invalid/token/_config/size?quorum=false&recursive=false&sorted=false",
+    "GET http://discovery.invalid/token?quorum=false&recursive=false&sorted=false",
+  ]);
+});
 
 test.each(["directly", "through a proxy"])(
-  "a service that is far away has time to answer at one address of several, %s",
-  async (way) => {
+  "gives each address of a distant service enough time to connect, %s",
+  async (route) => {
     await using service = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
     using connect = vi.spyOn(net, "connect");
 
-    await readDiscovery(service.options(TOKEN, { proxy: way === "directly" ? null : service.url }));
+    await readDiscovery(service.options(TOKEN, { proxy: route === "directly" ? null : service.url }));
 
     expect(connect).toHaveBeenCalledWith(expect.objectContaining({ autoSelectFamilyAttemptTimeout: 1_250 }));
   },
 );
 
-test("the service's name is looked up where an answer that comes late is kept for the next attempt", async () => {
+test("resolves the service with the lookup that keeps late DNS results", async () => {
   await using service = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
   using lookup = vi.spyOn(systemHosts, "lookup");
   const options = service.options(TOKEN);
@@ -464,13 +469,13 @@ test("the service's name is looked up where an answer that comes late is kept fo
   expect(lookup).toHaveBeenCalledWith("localhost", expect.anything(), expect.anything());
 });
 
-test("a service that has moved is followed", async () => {
+test("follows redirects", async () => {
   await using service = await Service.start((n) => (n === 0 ? size("1") : list(4, B)));
-  await using former = await Service.start((_, line) => ({
+  await using redirector = await Service.start((_, line) => ({
     status: 307,
     body: "",
     location: service.url + line.split(" ")[1],
   }));
 
-  expect(await readDiscovery(former.options())).toBe("b=http://b:1");
+  expect(await readDiscovery(redirector.options())).toBe("b=http://b:1");
 });

@@ -1,27 +1,26 @@
-// Finding the first members of a cluster through a token on a discovery service, which is a v2 key
-// space: each member writes itself below the token and waits until as many as wanted have done so.
+// Bootstraps a cluster through a discovery service, which is a v2 key space. Each member registers under the
+// token and waits until the expected number of members have registered.
 //
 //   status (size, list) ─► register ─► see self ─► status ─► wait ─► name=url,…
 
 import { parseInitialCluster, UrlError } from "@kv/server";
-import { DiscoveryService } from "./discovery-service.ts";
-import type { DiscoveryAnswer, DiscoveryNode } from "./discovery-service.ts";
-import { KvdError } from "./errors.ts";
-import type { Logger } from "./logger.ts";
-import { trustSystem } from "./system-authorities.ts";
+import { discoveryError, DiscoveryService } from "./client.ts";
+import type { DiscoveryResult, DiscoveryNode } from "./client.ts";
+import { KvdError } from "../errors.ts";
+import type { Logger } from "../log/logger.ts";
+import { trustSystem } from "../tls/system-ca.ts";
 
-/** Where the token is and what finding members needs. */
 export interface DiscoveryOptions {
-  /** The token's URL, exactly as given: ids are computed from it. */
+  /** The token URL exactly as configured, because member IDs derive from it. */
   readonly url: string;
-  /** An HTTP proxy on the way to the service; null: none. */
+  /** The HTTP proxy for requests to the service, or null. */
   readonly proxy: string | null;
   readonly logger: Logger;
-  /** Waits between attempts to reach the service. It must keep the process alive. */
+  /** Sleeps between retries. Its timer must keep the process alive. */
   readonly pause: (delayMs: number) => Promise<void>;
 }
 
-/** Who registers: the own id, computed with the token's URL, and `name=url[,name=url]`. */
+/** This member's ID, derived from the token URL, and its `name=url[,name=url]` entry. */
 export interface Registration {
   readonly id: string;
   readonly cluster: string;
@@ -31,15 +30,16 @@ const SIZE_KEY = "/_config/size";
 const CONFIG_NAME = "_config";
 const ERROR_NODE_EXISTS = 105;
 const ERROR_HISTORY_CLEARED = 401;
-/** From the eighth on all pauses are equal: four minutes. */
-const DOUBLINGS_MAX = 8;
+/** Caps the backoff at 2^8 seconds, about four minutes. */
+const BACKOFF_EXPONENT_MAX = 8;
 const SECOND_MS = 1_000;
 
 /**
  * Registers with the token and waits for the other members.
  *
- * @returns the initial cluster, `name=url,name=url`, in the order in which the members registered.
- * @throws {KvdError} `E_DISCOVERY_FULL`, `E_DISCOVERY_DUPLICATE_ID`, `E_DISCOVERY_DUPLICATE_NAME`, `E_DISCOVERY`
+ * @returns the initial cluster as `name=url,name=url`, in registration order.
+ * @throws {KvdError} `E_DISCOVERY_FULL`, `E_DISCOVERY_DUPLICATE_ID`, `E_DISCOVERY_DUPLICATE_NAME`,
+ *   `E_DISCOVERY`
  */
 export async function joinThroughDiscovery(
   options: DiscoveryOptions,
@@ -47,15 +47,15 @@ export async function joinThroughDiscovery(
 ): Promise<string> {
   await using discovery = new Discovery(options, registration.id);
   const before = await discovery.status();
-  if (before.isFull) throw clusterIsFull();
+  if (before.isFull) throw clusterFullError();
   await discovery.register(registration.cluster);
   return await discovery.waitForMembers();
 }
 
 /**
- * Finds the members of a token without registering: what a proxy does.
+ * Finds the members of a token without registering. Proxies use this.
  *
- * @returns as `joinThroughDiscovery`; the first members when there are more than wanted.
+ * @returns the initial cluster, without any members that registered after it was full.
  * @throws {KvdError} `E_DISCOVERY_DUPLICATE_NAME`, `E_DISCOVERY`
  */
 export async function readDiscovery(options: DiscoveryOptions): Promise<string> {
@@ -66,25 +66,27 @@ export async function readDiscovery(options: DiscoveryOptions): Promise<string> 
 
 interface Status {
   readonly size: number;
-  /** By the order of registration; at most `size`. */
+  /** The first `size` members at most, in registration order. */
   readonly nodes: readonly DiscoveryNode[];
-  /** There is no place left for this process. */
+  /** True if the cluster is complete without this process. */
   readonly isFull: boolean;
-  /** Of the list: what happens later has a greater index. */
+  /** The index at which the members were listed. Later changes have a higher index. */
   readonly etcdIndex: number;
 }
 
-/** One conversation with the service. */
+/** One run of the discovery protocol. */
 class Discovery implements AsyncDisposable {
   readonly #service: DiscoveryService;
-  readonly #options: DiscoveryOptions;
-  /** null: a proxy, which does not register. */
+  readonly #log: Logger;
+  readonly #pause: DiscoveryOptions["pause"];
+  /** null for a proxy, which does not register. */
   readonly #id: string | null;
   #failureCount = 0;
 
   constructor(options: DiscoveryOptions, id: string | null) {
     this.#service = new DiscoveryService(options.url, options.proxy, () => trustSystem(options.logger));
-    this.#options = options;
+    this.#log = options.logger.child({ pkg: "discovery" });
+    this.#pause = options.pause;
     this.#id = id;
   }
 
@@ -92,49 +94,52 @@ class Discovery implements AsyncDisposable {
     return this.#service.close();
   }
 
-  /** The wanted size and who is registered; asks until the service answers. */
+  /** Fetches the expected size and the registered members, retrying until the service responds. */
   async status(): Promise<Status> {
     for (;;) {
       const size = await this.#service.get(SIZE_KEY);
       if (size.kind === "unreachable") {
-        await this.#pauseAfter(size.reason, "cluster status check");
+        await this.#backOff(size.reason, "cluster status check");
         continue;
       }
       const wanted = sizeOf(size);
       const list = await this.#service.get("");
       if (list.kind === "unreachable") {
-        await this.#pauseAfter(list.reason, "cluster status check");
+        await this.#backOff(list.reason, "cluster status check");
         continue;
       }
-      if (list.kind !== "event") throw refusal(list);
-      this.#failureCount = 0; // else a balancer that cuts long waits off keeps the last member waiting for minutes
+      if (list.kind !== "event") throw responseError(list);
+      // Reset the backoff, or a load balancer that cuts long polls would delay this member for minutes.
+      this.#failureCount = 0;
       return this.#statusOf(wanted, list.node.nodes, list.etcdIndex);
     }
   }
 
-  /** Takes a place, once: whether a lost answer means a place is unknown, and asking again would find it taken. */
+  /**
+   * Registers this member. It does not retry: after a lost response, a retry could fail on the member's own
+   * registration.
+   */
   async register(cluster: string): Promise<void> {
-    const answer = await this.#service.create(`/${this.#id}`, cluster);
-    if (answer.kind === "error" && answer.errorCode === ERROR_NODE_EXISTS) {
-      throw new KvdError("E_DISCOVERY_DUPLICATE_ID", "discovery: found duplicate id");
+    const result = await this.#service.create(`/${this.#id}`, cluster);
+    if (result.kind === "error" && result.errorCode === ERROR_NODE_EXISTS) {
+      throw new KvdError("E_DISCOVERY_DUPLICATE_ID", "discovery: found duplicate id", {
+        fields: { code: "discovery-duplicate-id" },
+      });
     }
-    if (answer.kind === "unreachable") throw new KvdError("E_DISCOVERY", answer.reason);
-    if (answer.kind !== "event") throw refusal(answer);
-    // The service may be several servers: go on with one that knows us.
+    if (result.kind !== "event") throw responseError(result);
+    // The service may be a cluster. Wait until the responding server has applied the registration.
     const seen = await this.#service.wait(`/${this.#id}`, {
       recursive: false,
-      waitIndex: answer.node.createdIndex,
+      waitIndex: result.node.createdIndex,
     });
-    if (seen.kind === "unreachable") throw new KvdError("E_DISCOVERY", seen.reason);
-    if (seen.kind !== "event") throw refusal(seen);
+    if (seen.kind !== "event") throw responseError(seen);
   }
 
-  /** Waits until enough members are registered. */
   async waitForMembers(): Promise<string> {
     for (;;) {
       const status = await this.status();
       if (status.isFull) {
-        if (this.#id !== null) throw clusterIsFull();
+        if (this.#id !== null) throw clusterFullError();
         return clusterOf(status.nodes);
       }
       const nodes = await this.#waitFrom(status);
@@ -142,30 +147,33 @@ class Discovery implements AsyncDisposable {
     }
   }
 
-  /** null: the wait was cut off or an entry was removed, and what happened meanwhile must be looked up. */
+  /**
+   * Watches for the missing members. Returns null if the watch was interrupted or a member was deleted; the
+   * caller must then list the members again.
+   */
   async #waitFrom(status: Status): Promise<readonly DiscoveryNode[] | null> {
     const nodes = [...status.nodes];
     for (const node of nodes) this.#logFound(node);
     let waitIndex = status.etcdIndex + 1;
     while (nodes.length < status.size) {
-      this.#log(`found ${nodes.length} peer(s), waiting for ${status.size - nodes.length} more`);
-      const answer = await this.#service.wait("", { recursive: true, waitIndex });
-      if (answer.kind === "unreachable") {
-        await this.#pauseAfter(answer.reason, "waiting for other nodes");
+      this.#log.notice(`found ${nodes.length} peer(s), waiting for ${status.size - nodes.length} more`);
+      const result = await this.#service.wait("", { recursive: true, waitIndex });
+      if (result.kind === "unreachable") {
+        await this.#backOff(result.reason, "waiting for other nodes");
         return null;
       }
-      if (answer.kind === "error" && answer.errorCode === ERROR_HISTORY_CLEARED) return null;
-      if (answer.kind !== "event") throw refusal(answer);
-      waitIndex = answer.node.modifiedIndex + 1;
-      const { node } = answer;
-      // Also the token itself, which takes all entries with it.
+      if (result.kind === "error" && result.errorCode === ERROR_HISTORY_CLEARED) return null;
+      if (result.kind !== "event") throw responseError(result);
+      waitIndex = result.node.modifiedIndex + 1;
+      const { node } = result;
+      // The prefix also matches the token directory, whose deletion removes every member.
       const isKnown = nodes.some(({ key }) => `${key}/`.startsWith(`${node.key}/`));
       if (isKnown && node.value === "") return null;
       if (isKnown || node.value === "") continue;
       nodes.push(node);
       this.#logFound(node);
     }
-    this.#log(`found ${nodes.length} needed peer(s)`);
+    this.#log.notice(`found ${nodes.length} needed peer(s)`);
     return nodes;
   }
 
@@ -178,34 +186,29 @@ class Discovery implements AsyncDisposable {
     return { size, nodes: nodes.slice(0, size), isFull, etcdIndex };
   }
 
-  async #pauseAfter(reason: string, step: string): Promise<void> {
-    const log = this.#options.logger.child({ pkg: "discovery" });
-    this.#failureCount = Math.min(this.#failureCount + 1, DOUBLINGS_MAX);
+  async #backOff(reason: string, step: string): Promise<void> {
+    this.#failureCount = Math.min(this.#failureCount + 1, BACKOFF_EXPONENT_MAX);
     const seconds = 2 ** this.#failureCount;
-    log.error(`error #0: ${reason}`);
-    log.info(`${step}: error connecting to ${this.#service.origin}, retrying in ${seconds}s`);
-    await this.#options.pause(seconds * SECOND_MS);
+    this.#log.error(`error #0: ${reason}`, { code: "discovery-unreachable" });
+    this.#log.info(`${step}: error connecting to ${this.#service.origin}, retrying in ${seconds}s`);
+    await this.#pause(seconds * SECOND_MS);
   }
 
   #logFound(node: DiscoveryNode): void {
     const name = nameOf(node);
-    this.#log(`found ${name === this.#id ? "self" : "peer"} ${name} in the cluster`);
-  }
-
-  #log(message: string): void {
-    this.#options.logger.child({ pkg: "discovery" }).notice(message);
+    this.#log.notice(`found ${name === this.#id ? "self" : "peer"} ${name} in the cluster`);
   }
 }
 
-function sizeOf(answer: Exclude<DiscoveryAnswer, { kind: "unreachable" }>): number {
-  if (answer.kind === "garbage") throw new KvdError("E_DISCOVERY", "discovery: bad discovery endpoint");
-  if (answer.kind === "error") throw refusal(answer);
-  const size = /^\+?\d{1,9}$/.test(answer.node.value) ? Number(answer.node.value) : 0;
-  if (size < 1) throw new KvdError("E_DISCOVERY", "discovery: size key is bad");
+function sizeOf(result: Exclude<DiscoveryResult, { kind: "unreachable" }>): number {
+  if (result.kind === "garbage") throw discoveryError("discovery: bad discovery endpoint");
+  if (result.kind === "error") throw responseError(result);
+  const size = /^\+?\d{1,9}$/.test(result.node.value) ? Number(result.node.value) : 0;
+  if (size < 1) throw discoveryError("discovery: size key is bad");
   return size;
 }
 
-/** The values of all nodes in one string. */
+/** Joins the registrations into an initial cluster string and validates it. */
 function clusterOf(nodes: readonly DiscoveryNode[]): string {
   const cluster = nodes.map((node) => node.value).join(",");
   let nameCount: number;
@@ -213,24 +216,29 @@ function clusterOf(nodes: readonly DiscoveryNode[]): string {
     nameCount = parseInitialCluster(cluster).size;
   } catch (cause) {
     if (!(cause instanceof UrlError)) throw cause;
-    throw new KvdError("E_DISCOVERY", "discovery: invalid URL", { cause });
+    throw discoveryError("discovery: invalid URL", cause);
   }
   if (nameCount === nodes.length) return cluster;
-  throw new KvdError("E_DISCOVERY_DUPLICATE_NAME", "discovery: found duplicate name");
+  throw new KvdError("E_DISCOVERY_DUPLICATE_NAME", "discovery: found duplicate name", {
+    fields: { code: "discovery-duplicate-name" },
+  });
 }
 
-/** The last component of a key: for members their id. */
+/** Returns the last component of a key, which for a registration is the member ID. */
 function nameOf(node: DiscoveryNode): string {
   return node.key.slice(node.key.lastIndexOf("/") + 1);
 }
 
-function clusterIsFull(): KvdError {
-  return new KvdError("E_DISCOVERY_FULL", "discovery: cluster is full");
+function clusterFullError(): KvdError {
+  return new KvdError("E_DISCOVERY_FULL", "discovery: cluster is full", {
+    fields: { code: "discovery-cluster-full" },
+  });
 }
 
-/** The service's own words. */
-function refusal(answer: Extract<DiscoveryAnswer, { kind: "error" | "garbage" }>): KvdError {
-  if (answer.kind === "garbage") return new KvdError("E_DISCOVERY", "client: response is invalid json");
-  const { errorCode, message, cause, index } = answer;
-  return new KvdError("E_DISCOVERY", `${errorCode}: ${message} (${cause}) [${index}]`);
+/** Converts a failed request, keeping the service's text. */
+function responseError(result: Exclude<DiscoveryResult, { kind: "event" }>): KvdError {
+  if (result.kind === "unreachable") return discoveryError(result.reason);
+  if (result.kind === "garbage") return discoveryError("client: response is invalid json");
+  const { errorCode, message, cause, index } = result;
+  return discoveryError(`${errorCode}: ${message} (${cause}) [${index}]`);
 }

@@ -1,44 +1,45 @@
-// Where the first members of a cluster come from: the flag that lists them, the DNS, or a discovery
-// service. Only who has no data yet asks.
+// Resolves the initial cluster from --initial-cluster, DNS SRV records or a discovery service. Only a process
+// without data performs discovery.
 
 import { Resolver } from "node:dns/promises";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { memberId, parseInitialCluster } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
-import type { KvdConfig } from "./config.ts";
-import { hasLog } from "./data-dir.ts";
+import type { KvdConfig } from "../config/config.ts";
+import { hasWal } from "../member/data-dir.ts";
 import { joinThroughDiscovery, readDiscovery } from "./discovery.ts";
 import type { DiscoveryOptions } from "./discovery.ts";
-import { KvdError } from "./errors.ts";
-import type { Logger } from "./logger.ts";
+import { KvdError } from "../errors.ts";
+import type { Logger } from "../log/logger.ts";
 import { clusterFromSrv } from "./srv.ts";
 
-/** DNS servers get this long for an answer, and this many chances. */
+/** The timeout in milliseconds and the number of attempts for a DNS query. */
 const DNS_OPTIONS = { timeout: 2_000, tries: 2 } as const;
 
 /**
- * The configuration with the initial cluster that the DNS gives, if it is to be asked. A member that
- * has its log already does not depend on the DNS.
+ * Returns the configuration with the initial cluster from SRV records, if --discovery-srv is set. A member
+ * that already has a WAL does not query DNS.
  *
  * @throws {KvdError} `E_CLUSTER`
  */
 export async function withSrvCluster(config: KvdConfig, logger: Logger): Promise<ServerConfig> {
   const { server } = config;
-  if (config.discoverySrv === "" || (await hasLog(server))) return server;
+  if (config.discoverySrv === "" || (await hasWal(server))) return server;
   const initialCluster = await srvCluster(config, logger);
   if (parseInitialCluster(initialCluster).has(server.name)) return { ...server, initialCluster };
   throw new KvdError(
     "E_CLUSTER",
-    `error setting up initial cluster: cannot find local etcd member "${server.name}" in SRV records: none is for ${server.initialAdvertisePeerUrls.join(",")} (--initial-advertise-peer-urls)`,
+    `error setting up initial cluster: cannot find local etcd member "${server.name}" in SRV records`,
+    { fields: { code: "srv-member-missing", peerUrls: server.initialAdvertisePeerUrls.join(",") } },
   );
 }
 
 /**
- * The configuration with the initial cluster that a discovery service gives, if it is to be asked.
- * Registers this member there.
+ * Registers with the discovery service, if --discovery is set and there is no WAL, and returns the
+ * configuration with the discovered initial cluster.
  *
- * @throws {KvdError} as `joinThroughDiscovery`, and `E_CLUSTER`
+ * @throws {KvdError} `E_CLUSTER`, or an error of `joinThroughDiscovery`
  */
 export async function withDiscoveredCluster(
   server: ServerConfig,
@@ -47,17 +48,20 @@ export async function withDiscoveredCluster(
 ): Promise<ServerConfig> {
   const { discovery } = config;
   if (discovery.url === "") return server;
-  if (await hasLog(server)) {
+  if (await hasWal(server)) {
     const log = server.walDir ?? join(server.dataDir, "member", "wal");
     logger
       .child({ pkg: "etcdserver" })
       .warn(
         `discovery token ignored since a cluster has already been initialized. Valid log found at "${log}"`,
+        { code: "discovery-token-ignored" },
       );
     return server;
   }
   if (server.initialClusterState === "existing") {
-    throw new KvdError("E_CLUSTER", "discovery URL should not be set when joining existing initial cluster");
+    throw new KvdError("E_CLUSTER", "discovery URL should not be set when joining existing initial cluster", {
+      fields: { code: "discovery-with-existing-cluster" },
+    });
   }
   const id = memberId(server.initialAdvertisePeerUrls, discovery.url, null);
   const initialCluster = await joinThroughDiscovery(discoveryOptions(config, logger), {
@@ -68,7 +72,7 @@ export async function withDiscoveredCluster(
 }
 
 /**
- * The peer URLs of the cluster that a proxy belongs to.
+ * Returns the peer URLs of the cluster that a proxy forwards to.
  *
  * @throws {KvdError} `E_CLUSTER`, `E_DISCOVERY…`
  */
@@ -96,5 +100,5 @@ function srvCluster({ server, discoverySrv }: KvdConfig, logger: Logger): Promis
 }
 
 function discoveryOptions({ discovery }: KvdConfig, logger: Logger): DiscoveryOptions {
-  return { url: discovery.url, proxy: discovery.proxy || null, logger, pause: (delayMs) => pause(delayMs) };
+  return { url: discovery.url, proxy: discovery.proxy || null, logger, pause };
 }

@@ -1,4 +1,4 @@
-// A name server that tests run: it answers questions for addresses and SRV records from a table.
+// A DNS server for tests that serves A and SRV records from a table.
 
 import { createSocket } from "node:dgram";
 import type { Socket } from "node:dgram";
@@ -8,19 +8,19 @@ const TYPE_A = 1;
 const TYPE_SRV = 33;
 const NAME_ERROR = 3;
 
-/** What it knows: by name, addresses or `port target`. */
+/** Records by name. An SRV record is written as `port target`. */
 export type Zone = Readonly<
   Record<string, { readonly a?: readonly string[]; readonly srv?: readonly string[] }>
 >;
 
-/** Listens on a port of its own until it is disposed of. */
+/** Listens on an ephemeral UDP port until it is disposed of. */
 export class NameServer implements Disposable {
   zone: Zone = {};
   readonly #socket: Socket;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on("message", (query, from) => socket.send(answer(query, this.zone), from.port, from.address));
+    socket.on("message", (query, from) => socket.send(respond(query, this.zone), from.port, from.address));
   }
 
   static async start(): Promise<NameServer> {
@@ -41,8 +41,8 @@ export class NameServer implements Disposable {
   }
 }
 
-/** The answer to a query with one question (RFC 1035 §4.1). */
-function answer(query: Buffer, zone: Zone): Buffer {
+/** Builds the response to a query with one question (RFC 1035 §4.1). */
+function respond(query: Buffer, zone: Zone): Buffer {
   const labels: string[] = [];
   let at = 12;
   for (let length = query[at] ?? 0; length > 0; length = query[at] ?? 0) {
@@ -68,7 +68,7 @@ function answer(query: Buffer, zone: Zone): Buffer {
 
 function record(type: number, data: Buffer): Buffer {
   const fixed = Buffer.alloc(12);
-  fixed.writeUInt16BE(0xc00c, 0); // the name of the question
+  fixed.writeUInt16BE(0xc00c, 0); // pointer to the name in the question
   fixed.writeUInt16BE(type, 2);
   fixed.writeUInt16BE(1, 4);
   fixed.writeUInt32BE(60, 6);

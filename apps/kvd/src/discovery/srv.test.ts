@@ -2,7 +2,7 @@ import { Resolver } from "node:dns/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { NameServer } from "./name-server.test.support.ts";
 import type { Zone } from "./name-server.test.support.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 import { clusterFromSrv } from "./srv.ts";
 
 let server: NameServer;
@@ -34,12 +34,12 @@ const TWO_MEMBERS: Zone = {
   "s2.example.test": { a: ["127.0.0.2"] },
 };
 
-/** The names in the order of their numbers do not depend on the order in which the DNS answers. */
+/** Splits a cluster string into a set, so that assertions do not depend on the order of DNS records. */
 function asSet(cluster: string): ReadonlySet<string> {
   return new Set(cluster.split(","));
 }
 
-test("the own member goes by its name, the others by numbers; addresses are as the records name them", async () => {
+test("names the local member, numbers the others, and keeps the SRV targets as hosts", async () => {
   server.zone = TWO_MEMBERS;
 
   expect(asSet(await find("s1", "http://s1.example.test:22801"))).toStrictEqual(
@@ -48,14 +48,14 @@ test("the own member goes by its name, the others by numbers; addresses are as t
   expect(log).toContain("N got bootstrap from DNS for _etcd-server at http://s1.example.test:22801");
 });
 
-test("an advertised address counts as the name that resolves to it, on the same port only", async () => {
+test("matches an advertised IP address to the target that resolves to it, on the same port only", async () => {
   server.zone = TWO_MEMBERS;
 
   expect(await find("s2", "http://127.0.0.2:22811")).toContain("s2=http://s2.example.test:22811");
   expect(await find("s2", "http://127.0.0.2:1")).not.toContain("s2=");
 });
 
-test("a member whose name has several addresses is found at each of them, in whatever order they come", async () => {
+test("matches any address of a multi-address host, in any order", async () => {
   const own = { a: ["127.0.0.1", "127.0.1.1"] };
   server.zone = { ...TWO_MEMBERS, "s1.example.test": own, "other.example.test": { a: own.a.toReversed() } };
 
@@ -63,7 +63,7 @@ test("a member whose name has several addresses is found at each of them, in wha
   expect(await find("s1", "http://other.example.test:22801")).toContain("s1=http://s1.example.test:22801");
 });
 
-test("members that share an address are told apart by their names", async () => {
+test("distinguishes members that share an address by host name", async () => {
   server.zone = {
     "_etcd-server._tcp.example.test": { srv: ["2380 s1.example.test", "2380 s2.example.test"] },
     "s1.example.test": { a: ["127.0.0.9", "127.0.0.1"] },
@@ -75,7 +75,7 @@ test("members that share an address are told apart by their names", async () => 
   );
 });
 
-test.each(["0", "1"])("a member that is called %s has its name for itself", async (name) => {
+test.each(["0", "1"])("does not give another member the local name %s", async (name) => {
   server.zone = {
     ...TWO_MEMBERS,
     "_etcd-server._tcp.example.test": {
@@ -90,7 +90,7 @@ test.each(["0", "1"])("a member that is called %s has its name for itself", asyn
   ]);
 });
 
-test("records for https come first and make https URLs", async () => {
+test("lists _etcd-server-ssl records first, with https URLs", async () => {
   server.zone = { ...TWO_MEMBERS, "_etcd-server-ssl._tcp.example.test": { srv: ["443 s1.example.test"] } };
 
   expect((await find("s2", "http://s2.example.test:22811")).split(",")[0]).toBe(
@@ -98,14 +98,16 @@ test("records for https come first and make https URLs", async () => {
   );
 });
 
-test("a machine that has no address yet is a member of a new cluster; one that runs is joined without it", async () => {
+test("includes an unresolved host when bootstrapping, but not when joining", async () => {
   server.zone = { ...TWO_MEMBERS, "s2.example.test": {} };
   const own = "http://s1.example.test:22801";
 
   expect(asSet(await find("s1", own))).toStrictEqual(
     new Set(["s1=http://s1.example.test:22801", "0=http://s2.example.test:22811"]),
   );
-  expect(log).toContain("W couldn't resolve host s2.example.test:22811 during SRV discovery");
+  expect(log).toContain(
+    "W couldn't resolve host s2.example.test:22811 during SRV discovery [code=srv-host-unresolved]",
+  );
 
   const joining = { domain: "example.test", name: "s1", advertisePeerUrls: [own], isNew: false };
   expect(await clusterFromSrv(joining, resolver, recordingLogger(log))).toBe(
@@ -114,15 +116,15 @@ test("a machine that has no address yet is a member of a new cluster; one that r
 });
 
 describe("failures", () => {
-  test("an answer that Node.js does not read comes with what helps", async () => {
+  test("suggests --initial-cluster if Node.js cannot parse the response", async () => {
     server.zone = TWO_MEMBERS;
     resolver.resolveSrv = () =>
       Promise.reject(Object.assign(new Error("…"), { code: "EBADRESP", syscall: "querySrv" }));
 
-    await expect(find("s1", "http://s1.example.test:22801")).rejects.toThrow("names: use --initial-cluster");
+    await expect(find("s1", "http://s1.example.test:22801")).rejects.toThrow("names; use --initial-cluster");
   });
 
-  test("no records of either kind", async () => {
+  test("fails if neither service has records", async () => {
     server.zone = { "s1.example.test": { a: ["127.0.0.1"] } };
 
     await expect(find("s1", "http://s1.example.test:22801")).rejects.toMatchObject({
@@ -131,16 +133,18 @@ describe("failures", () => {
         "error setting up initial cluster: error querying DNS SRV records for _etcd-server lookup _etcd-server._tcp.example.test: no such host",
     });
     expect(log).toStrictEqual([
-      "W error querying DNS SRV records for _etcd-server-ssl lookup _etcd-server-ssl._tcp.example.test: no such host",
-      "W error querying DNS SRV records for _etcd-server lookup _etcd-server._tcp.example.test: no such host",
-      "E SRV discovery failed: too many errors querying DNS SRV records",
+      "W error querying DNS SRV records for _etcd-server-ssl lookup _etcd-server-ssl._tcp.example.test: no such host [code=srv-query-failed]",
+      "W error querying DNS SRV records for _etcd-server lookup _etcd-server._tcp.example.test: no such host [code=srv-query-failed]",
+      "E SRV discovery failed: too many errors querying DNS SRV records [code=srv-query-failed]",
     ]);
   });
 
-  test("an own address that cannot be resolved", async () => {
+  test("fails if an advertised host cannot be resolved", async () => {
     server.zone = TWO_MEMBERS;
 
     await expect(find("x", "http://x.invalid:1")).rejects.toMatchObject({ code: "E_CLUSTER" });
-    expect(log).toStrictEqual(["E couldn't resolve host x.invalid:1 during SRV discovery"]);
+    expect(log).toStrictEqual([
+      "E couldn't resolve host x.invalid:1 during SRV discovery [code=srv-host-unresolved]",
+    ]);
   });
 });

@@ -1,21 +1,23 @@
-// Finding the first members of a cluster in the DNS: SRV records name their peer addresses, and who
-// resolves to an address that this member advertises is this member.
+// Bootstraps a cluster from DNS SRV records, which list the peer addresses. The record that matches an
+// advertised peer URL is the local member.
 
 import { lookup } from "node:dns/promises";
 import type { Resolver } from "node:dns/promises";
 import { isIP } from "node:net";
-import { KvdError } from "./errors.ts";
-import type { Logger } from "./logger.ts";
+import { KvdError } from "../errors.ts";
+import type { Logger } from "../log/logger.ts";
+import { isSystemError } from "../log/system-error.ts";
 
-/** What is asked of the DNS. */
+/** The resolver methods that SRV discovery uses. */
 export type NameService = Pick<Resolver, "resolveSrv" | "resolve4" | "resolve6">;
 
-/** Who looks for a cluster. */
 export interface SrvOptions {
   readonly domain: string;
   readonly name: string;
   readonly advertisePeerUrls: readonly string[];
-  /** Whether the cluster begins with this list. One that runs is joined by a list of exactly its members. */
+  /**
+   * True when bootstrapping a new cluster. Joining a running cluster requires a list of exactly its members.
+   */
   readonly isNew: boolean;
 }
 
@@ -24,19 +26,18 @@ const SERVICES = [
   ["_etcd-server", "http"],
 ] as const;
 
-/** An SRV record. */
-interface Found {
+interface SrvTarget {
   readonly service: string;
   readonly scheme: string;
   readonly host: string;
   readonly port: number;
-  /** None: the DNS does not know the host yet, or does not answer. */
+  /** Empty if the host has no records yet or DNS did not respond. */
   readonly addresses: readonly string[];
 }
 
 /**
- * The initial cluster as the SRV records of a domain give it, `name=url,name=url`. Members other than
- * the own one are called by numbers.
+ * Builds the initial cluster, `name=url,name=url`, from a domain's SRV records. Other members get numbers as
+ * names.
  *
  * @throws {KvdError} `E_CLUSTER`
  */
@@ -46,87 +47,101 @@ export async function clusterFromSrv(
   logger: Logger,
 ): Promise<string> {
   const log = logger.child({ pkg: "discovery" });
-  const own = await ownPlaces(options.advertisePeerUrls, names, log);
-  const found: Found[] = [];
+  const own = await advertisedEndpoints(options.advertisePeerUrls, names, log);
+  const found: SrvTarget[] = [];
   const failures: Error[] = [];
   for (const [service, scheme] of SERVICES) {
     const query = `${service}._tcp.${options.domain}`;
     try {
-      // In this order, which is that of the list.
+      // Resolve sequentially, to keep the order of the records.
       for (const { name: target, port } of await names.resolveSrv(query)) {
         const host = target.replace(/\.$/, "");
-        const addresses = await addressesOf(target, names).catch(() => []); // said below
-        if (addresses.length === 0) log.warn(`couldn't resolve host ${host}:${port} during SRV discovery`);
-        // Machines that start together get their addresses one after the other: without the others the first one would be a
-        // cluster of its own, and they another one beside it.
+        const addresses = await addressesOf(target, names).catch(() => []); // logged below
+        if (addresses.length === 0)
+          log.warn(`couldn't resolve host ${host}:${port} during SRV discovery`, {
+            code: "srv-host-unresolved",
+          });
+        // Keep unresolved hosts when bootstrapping. Machines that start together get their addresses at
+        // different times, and the first one would otherwise form a separate cluster.
         const isListed = addresses.length > 0 || (options.isNew && host !== "");
         if (isListed) found.push({ service, scheme, host, port, addresses });
       }
     } catch (cause) {
-      if (!isDnsError(cause)) throw cause;
+      if (!isSystemError(cause)) throw cause;
       const reason = `error querying DNS SRV records for ${service} lookup ${query}: ${reasonOf(cause)}`;
       failures.push(new Error(reason, { cause }));
     }
   }
   const [, last] = failures;
   if (last === undefined) return listOf(found, { name: options.name, own, log });
-  for (const { message } of failures) log.warn(message);
-  log.error("SRV discovery failed: too many errors querying DNS SRV records");
-  throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${last.message}`, { cause: last });
+  for (const { message } of failures) log.warn(message, { code: "srv-query-failed" });
+  log.error("SRV discovery failed: too many errors querying DNS SRV records", { code: "srv-query-failed" });
+  throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${last.message}`, {
+    fields: { code: "srv-query-failed" },
+    cause: last,
+  });
 }
 
-/** `name=url` of each. The own member is the one of its name; else the one that shares an address with it. */
+/**
+ * Formats the records as `name=url`. The local member is matched by host name, or failing that by address.
+ */
 function listOf(
-  found: readonly Found[],
+  found: readonly SrvTarget[],
   { name, own, log }: { readonly name: string; readonly own: ReadonlySet<string>; readonly log: Logger },
 ): string {
-  // Members may share an address that moves between them, but no name.
-  const isNamed = ({ host, port }: Found): boolean => own.has(placeOf(host, port));
-  const isThere = ({ port, addresses }: Found): boolean =>
-    addresses.some((address) => own.has(placeOf(address, port)));
-  const isOwn = found.some(isNamed) ? isNamed : isThere;
+  // Prefer host names, because members may share a floating address.
+  const matchesName = ({ host, port }: SrvTarget): boolean => own.has(hostPort(host, port));
+  const matchesAddress = ({ port, addresses }: SrvTarget): boolean =>
+    addresses.some((address) => own.has(hostPort(address, port)));
+  const isOwn = found.some(matchesName) ? matchesName : matchesAddress;
   let nextNumber = 0;
-  const numberOfOther = (): string => {
+  const nextPeerName = (): string => {
     const number = String(nextNumber++);
-    return number === name ? numberOfOther() : number;
+    return number === name ? nextPeerName() : number;
   };
   return found
     .map((one) => {
       const url = `${one.scheme}://${one.host}:${one.port}`;
       log.notice(`got bootstrap from DNS for ${one.service} at ${url}`);
-      return `${isOwn(one) ? name : numberOfOther()}=${url}`;
+      return `${isOwn(one) ? name : nextPeerName()}=${url}`;
     })
     .join(",");
 }
 
-/** The advertised places: as they are named, and at each of their addresses. */
-async function ownPlaces(
+/** Returns `host:port` for each advertised URL, both by name and by every resolved address. */
+async function advertisedEndpoints(
   urls: readonly string[],
   names: NameService,
   log: Logger,
 ): Promise<ReadonlySet<string>> {
-  const places = new Set<string>();
+  const endpoints = new Set<string>();
   for (const url of urls) {
     const { hostname, host, port, protocol } = new URL(url);
     const name = hostname.replace(/^\[|\]$/g, "");
     const ownPort = Number(port) || (protocol === "https:" ? 443 : 80);
     try {
-      for (const one of [name, ...(await addressesOf(name, names))]) places.add(placeOf(one, ownPort));
+      for (const one of [name, ...(await addressesOf(name, names))]) endpoints.add(hostPort(one, ownPort));
     } catch (cause) {
-      if (!isDnsError(cause)) throw cause;
-      log.error(`couldn't resolve host ${host} during SRV discovery`);
+      if (!isSystemError(cause)) throw cause;
+      log.error(`couldn't resolve host ${host} during SRV discovery`, { code: "srv-host-unresolved" });
       const reason = `lookup ${hostname}: ${reasonOf(cause)}`;
-      throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${reason}`, { cause });
+      throw new KvdError("E_CLUSTER", `error setting up initial cluster: ${reason}`, {
+        fields: { code: "srv-host-unresolved" },
+        cause,
+      });
     }
   }
-  return places;
+  return endpoints;
 }
 
-function placeOf(host: string, port: number): string {
+function hostPort(host: string, port: number): string {
   return `${host.replace(/\.$/, "").toLowerCase()}:${port}`;
 }
 
-/** All addresses of a host, whose order is another one each time: by the DNS, else as the system knows it (its hosts file). */
+/**
+ * Returns all addresses of a host, in no fixed order. Queries DNS first, then the system resolver, which
+ * reads /etc/hosts.
+ */
 async function addressesOf(host: string, names: NameService): Promise<readonly string[]> {
   if (isIP(host) !== 0) return [host];
   for (const resolve of [() => names.resolve4(host), () => names.resolve6(host)]) {
@@ -134,19 +149,15 @@ async function addressesOf(host: string, names: NameService): Promise<readonly s
       const addresses = await resolve();
       if (addresses.length > 0) return addresses;
     } catch (error) {
-      if (!isDnsError(error)) throw error; // a name of the other family, or of the hosts file
+      if (!isSystemError(error)) throw error; // try the other address family, then /etc/hosts
     }
   }
   return (await lookup(host, { all: true })).map(({ address }) => address);
 }
 
-function isDnsError(error: unknown): error is Error & { readonly code: string } {
-  return error instanceof Error && "syscall" in error && "code" in error && typeof error.code === "string";
-}
-
 function reasonOf(error: { readonly code: string }): string {
-  if (error.code === "EBADNAME") return "this is no name of a domain";
+  if (error.code === "EBADNAME") return "invalid domain name";
   if (error.code === "EBADRESP")
-    return "EBADRESP: some releases of Node.js refuse SRV answers with compressed names: use --initial-cluster, or another Node.js";
+    return "EBADRESP: some Node.js versions reject SRV responses with compressed names; use --initial-cluster or another Node.js version";
   return error.code === "ENOTFOUND" || error.code === "ENODATA" ? "no such host" : error.code;
 }

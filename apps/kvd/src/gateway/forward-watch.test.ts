@@ -1,21 +1,21 @@
 import { getEventListeners } from "node:events";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { beforeEach, expect, test } from "vitest";
-import { passPollOn } from "./passed-polls.ts";
+import { forwardWatch } from "./forward-watch.ts";
 
-let moved: AbortController;
+let cutover: AbortController;
 let client: AbortController;
 let request: HttpRequest;
 beforeEach(() => {
-  moved = new AbortController();
+  cutover = new AbortController();
   client = new AbortController();
   request = { signal: client.signal } as HttpRequest;
 });
 
-const listenerCount = (): number => getEventListeners(moved.signal, "abort").length;
+const listenerCount = (): number => getEventListeners(cutover.signal, "abort").length;
 
-/** As etcd answers: the head at once, and the event when there is one. */
-const answer = (): HttpResponse => ({ status: 200, headers: [], body: event() });
+/** Responds like etcd: the headers immediately, and the event later. */
+const respond = (): HttpResponse => ({ status: 200, headers: [], body: event() });
 
 async function* event(): AsyncIterable<string> {
   yield "event";
@@ -23,41 +23,41 @@ async function* event(): AsyncIterable<string> {
 
 async function read({ body }: HttpResponse): Promise<string> {
   let text = "";
-  for await (const piece of body as AsyncIterable<string>) text += piece;
+  for await (const chunk of body as AsyncIterable<string>) text += chunk;
   return text;
 }
 
-test("nothing of a poll stays when it has its event, when etcd fails, or when the client has gone", async () => {
-  const response = await passPollOn(answer, request, moved.signal);
+test("removes its abort listener after the event, an etcd failure or a client disconnect", async () => {
+  const response = await forwardWatch(respond, request, cutover.signal);
   expect(listenerCount()).toBe(1);
   expect(await read(response)).toBe("event");
   expect(listenerCount()).toBe(0);
 
-  const failing = passPollOn(() => Promise.reject(new Error("gone")), request, moved.signal);
+  const failing = forwardWatch(() => Promise.reject(new Error("gone")), request, cutover.signal);
   await expect(failing).rejects.toThrow("gone");
   expect(listenerCount()).toBe(0);
 
-  await passPollOn(answer, request, moved.signal);
+  await forwardWatch(respond, request, cutover.signal);
   client.abort();
   expect(listenerCount()).toBe(0);
 });
 
 test.each([
-  ["the keys move", () => moved.abort()],
-  ["its client goes away", () => client.abort()],
-])("a poll is given up when %s", async (_when, happen) => {
+  ["the keys are migrated", () => cutover.abort()],
+  ["the client disconnects", () => client.abort()],
+])("aborts the watch when %s", async (_when, trigger) => {
   const signals: AbortSignal[] = [];
-  await passPollOn(
+  await forwardWatch(
     ({ signal }) => {
       signals.push(signal);
-      return answer();
+      return respond();
     },
     request,
-    moved.signal,
+    cutover.signal,
   );
   expect(signals[0]?.aborted).toBe(false);
 
-  happen();
+  trigger();
 
   expect(signals[0]?.aborted).toBe(true);
 });

@@ -1,32 +1,33 @@
-// Requests that wait for changes and are passed on to etcd. They are given up when the keys move, which may be in a year, and
-// until then nothing of those that have ended may stay.
+// Forwards watches to etcd's v2 API and cancels them at cutover. The cutover may be a year away, so a
+// finished watch must leave nothing attached to its signal.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { tellingItsEnd } from "./watched-body.ts";
+import { onResponseEnd } from "../http/on-response-end.ts";
 
-/** Passes `request` on as long as `moved` is not aborted. */
-export async function passPollOn(
-  passOn: HttpHandler,
+/** Forwards `request` and aborts it when `cutover` is aborted. */
+export async function forwardWatch(
+  forward: HttpHandler,
   request: HttpRequest,
-  moved: AbortSignal,
+  cutover: AbortSignal,
 ): Promise<HttpResponse> {
-  // Node 22 keeps what AbortSignal.any returns as long as one of its sources lives: `moved` must be none of them.
+  // Node.js 22 retains the result of AbortSignal.any while any source is alive, so `cutover` must not be a
+  // source.
   const end = new AbortController();
-  const giveUp = (): void => end.abort(moved.reason);
-  const forget = (): void => moved.removeEventListener("abort", giveUp);
-  if (moved.aborted) giveUp();
-  else moved.addEventListener("abort", giveUp);
-  request.signal.addEventListener("abort", forget, { once: true });
+  const abort = (): void => end.abort(cutover.reason);
+  const unsubscribe = (): void => cutover.removeEventListener("abort", abort);
+  if (cutover.aborted) abort();
+  else cutover.addEventListener("abort", abort);
+  request.signal.addEventListener("abort", unsubscribe, { once: true });
   try {
-    const response = await passOn(withSignal(request, AbortSignal.any([request.signal, end.signal])));
-    return tellingItsEnd(response, forget);
+    const response = await forward(withSignal(request, AbortSignal.any([request.signal, end.signal])));
+    return onResponseEnd(response, unsubscribe);
   } catch (error) {
-    forget();
+    unsubscribe();
     throw error;
   }
 }
 
-/** The same request, but given up at a signal. */
+/** Copies `request` with a different abort signal. */
 function withSignal(request: HttpRequest, signal: AbortSignal): HttpRequest {
   const { method, path, rawPath, query, headers, remote } = request;
   return {

@@ -1,20 +1,20 @@
-// Where a gateway has requests answered that are about keys, users and roles: from the v3 keys, or by etcd's own v2 API
-// as long as the keys are there. Hot path.
+// Routes a gateway's key and auth requests: to its own handler if the keys are in v3, or to etcd's v2 API
+// until they are migrated. Hot path.
 
 import type { Api, Gateway } from "@kv/gateway";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { passPollOn } from "./passed-polls.ts";
-import { UpstreamError } from "./proxy/upstream.ts";
-import type { Upstream } from "./proxy/upstream.ts";
+import { forwardWatch } from "./forward-watch.ts";
+import { UpstreamError } from "../proxy/upstream.ts";
+import type { Upstream } from "../proxy/upstream.ts";
 
-/** The two that answer. */
-export interface Answering {
-  readonly own: HttpHandler;
-  /** Passes a request on to etcd's client URLs. */
-  readonly passOn: HttpHandler;
+/** The handlers for the two sides of a cutover. */
+export interface Handlers {
+  readonly local: HttpHandler;
+  /** Forwards a request to etcd's client URLs. */
+  readonly forward: HttpHandler;
 }
 
-/** How long an endpoint that has failed is asked after the others. */
+/** How long a failed endpoint is tried last. */
 const FAILED_MS = 5_000;
 
 const KEYS_OR_USERS = /^\/v2\/(?:keys|auth)(?:\/|$)/;
@@ -22,60 +22,63 @@ const KEYS_OR_USERS = /^\/v2\/(?:keys|auth)(?:\/|$)/;
 const WAIT = /(?:^|&)wait=(?:true|1|t)/i;
 const QUORUM = /(?:^|&)quorum=(?:true|1|t)/i;
 
-/** Puts the gate of a gateway before both. */
+/** Returns a handler that routes each request according to the gateway's cutover gate. */
 export function throughGate(
   { gate, readiness }: Pick<Gateway, "gate" | "readiness">,
-  handlers: Answering,
+  handlers: Handlers,
 ): HttpHandler {
-  const { own, passOn } = handlers;
+  const { local, forward } = handlers;
 
-  const answerFrom = async (api: Api | null, request: HttpRequest): Promise<HttpResponse> => {
-    if (api === null) return refusal("keys are being moved, or this gateway has lost etcd");
+  const dispatch = async (api: Api | null, request: HttpRequest): Promise<HttpResponse> => {
+    if (api === null) return errorResponse("keys are being migrated, or the gateway cannot reach etcd");
     try {
-      return await (api === "v3" ? own : passOn)(request);
+      return await (api === "v3" ? local : forward)(request);
     } finally {
       gate.leave();
     }
   };
 
-  /** A client that has given up meanwhile may have written anew through another gateway, and that must not be undone. */
-  const answerHeld = (api: Api | null, request: HttpRequest): Promise<HttpResponse> | HttpResponse => {
-    if (!request.signal.aborted) return answerFrom(api, request);
+  /**
+   * Drops a held write if its client has disconnected. The client may have retried on another gateway, and
+   * the old write could overwrite the newer value.
+   */
+  const dispatchHeld = (api: Api | null, request: HttpRequest): Promise<HttpResponse> | HttpResponse => {
+    if (!request.signal.aborted) return dispatch(api, request);
     if (api !== null) gate.leave();
-    return refusal("the client has gone while keys were being moved");
+    return errorResponse("client disconnected during key migration");
   };
 
-  const answer: HttpHandler = (request) => {
-    if (mayChange(request)) {
+  const route: HttpHandler = (request) => {
+    if (needsGate(request)) {
       const api = gate.enter();
       return api instanceof Promise
-        ? api.then((later) => answerHeld(later, request))
-        : answerFrom(api, request);
+        ? api.then((later) => dispatchHeld(later, request))
+        : dispatch(api, request);
     }
-    // Who waits for a change has to ask again, elsewhere, when the keys have moved.
+    // A forwarded watch ends at cutover, so that the client reissues it against the migrated keys.
     if (gate.api === "v2")
-      return WAIT.test(request.query) ? passPollOn(passOn, request, gate.switched) : passOn(request);
-    const response = own(request);
-    return response instanceof Promise ? response : asLongAsHere(response);
+      return WAIT.test(request.query) ? forwardWatch(forward, request, gate.switched) : forward(request);
+    const response = local(request);
+    return response instanceof Promise ? response : guardFastPath(response);
   };
 
-  /** What answers later requests without asking here must not outlast a move. */
-  const asLongAsHere = (response: HttpResponse): HttpResponse => {
+  /** Disables the GET fast path, which bypasses this router, once the keys move back to v2. */
+  const guardFastPath = (response: HttpResponse): HttpResponse => {
     const { status, headers, body, again } = response;
     if (again === undefined) return response;
     return { status, headers, body, again: (rawPath) => (gate.api === "v3" ? again(rawPath) : null) };
   };
 
   return (request) => {
-    if (!KEYS_OR_USERS.test(request.path) || request.method === "OPTIONS") return own(request);
-    if (readiness.isReady) return answer(request);
+    if (!KEYS_OR_USERS.test(request.path) || request.method === "OPTIONS") return local(request);
+    if (readiness.isReady) return route(request);
     return readiness
       .wait("state", request.signal)
-      .then((reason) => (reason === null ? answer(request) : refusal(reason)));
+      .then((reason) => (reason === null ? route(request) : errorResponse(reason)));
   };
 }
 
-/** etcd's client URLs in their order; those that have failed lately come last. */
+/** etcd's client URLs in the configured order, with recently failed ones last. */
 export class EtcdEndpoints {
   readonly #urls: readonly string[];
   readonly #failedAtMs = new Map<string, number>();
@@ -96,35 +99,38 @@ export class EtcdEndpoints {
     this.#failedAtMs.set(url, performance.now());
   }
 
-  /** For one that has kept a client waiting until it left. */
+  /** Deprioritizes an endpoint that had not responded when the client disconnected. */
   putLast(url: string): void {
     this.markFailed(url);
   }
 }
 
 /**
- * Takes a member whose v2 API is off for one that gives no answer: its 404 would say that a key is gone. Those about keys
- * are JSON.
+ * Treats a member with the v2 API disabled as unreachable, because clients would read its 404 as "key not
+ * found". A real v2 404 has a JSON body.
  */
-export function onlyWithV2(upstream: Pick<Upstream, "send" | "hasSent">): Pick<Upstream, "send" | "hasSent"> {
+export function requireV2Api(
+  upstream: Pick<Upstream, "send" | "hasSent">,
+): Pick<Upstream, "send" | "hasSent"> {
   return {
     hasSent: (request) => upstream.hasSent(request),
     async send(endpoint, request, body) {
-      const answer = await upstream.send(endpoint, request, body);
-      if (!request.path.startsWith("/v2/keys") || !isForeign404(answer)) return answer;
-      const cure = "start it with --enable-v2, or move the keys with 'kvctl gateway to-v3 --data-dir'";
-      throw new UpstreamError(`its v2 API is off: ${cure}`, { mayHaveBeenSent: false, cause: null });
+      const response = await upstream.send(endpoint, request, body);
+      if (!request.path.startsWith("/v2/keys") || !isNonV2NotFound(response)) return response;
+      const fields = { code: "etcd-v2-api-disabled" };
+      throw new UpstreamError("v2 API is disabled", { mayHaveBeenSent: false, cause: null, fields });
     },
   };
 }
 
 /**
- * Gives what etcd answers the cluster id that the gateway's own answers have. Clients as python-etcd fail when it changes, once
- * each, also where the write was carried out: a lock that it made stays until its TTL is over.
+ * Replaces the cluster ID in etcd's responses with the gateway's. Clients such as python-etcd fail one
+ * request when the ID changes, even if the write succeeded, and a lock that it created then stays until its
+ * TTL expires.
  */
-export function withClusterId(passOn: HttpHandler, clusterId: string): HttpHandler {
+export function withClusterId(forward: HttpHandler, clusterId: string): HttpHandler {
   return async (request) => {
-    const response = await passOn(request);
+    const response = await forward(request);
     const headers = response.headers.map(([name, value]): readonly [string, string] =>
       /^x-etcd-cluster-id$/i.test(name) ? [name, clusterId] : [name, value],
     );
@@ -132,19 +138,23 @@ export function withClusterId(passOn: HttpHandler, clusterId: string): HttpHandl
   };
 }
 
-/** A short one: a longer body is still on its way, and somebody has to read it. */
-function isForeign404({ status, headers, body }: HttpResponse): boolean {
+/**
+ * Recognizes a 404 that is not from the v2 API. A streamed body never matches, because it must be consumed.
+ */
+function isNonV2NotFound({ status, headers, body }: HttpResponse): boolean {
   if (status !== 404 || !(body instanceof Uint8Array)) return false;
   return !headers.some(([name, value]) => /^content-type$/i.test(name) && /^application\/json/i.test(value));
 }
 
-/** A read with a quorum is one of them: it must not miss what was written last. */
-function mayChange({ method, query }: HttpRequest): boolean {
+/**
+ * Reports whether a request must pass the gate. This includes quorum reads, which must see the latest write.
+ */
+function needsGate({ method, query }: HttpRequest): boolean {
   if (method === "GET") return query !== "" && QUORUM.test(query);
   return method !== "HEAD";
 }
 
-function refusal(reason: string): HttpResponse {
+function errorResponse(reason: string): HttpResponse {
   const cause = reason.startsWith("etcdserver: ") ? reason : `etcdserver: ${reason}`;
   const error = { errorCode: 300, message: "Raft Internal Error", cause, index: 0 };
   return { status: 500, headers: [["Content-Type", "application/json"]], body: `${JSON.stringify(error)}\n` };

@@ -1,45 +1,38 @@
-// Starts a gateway: the client listeners, and etcd behind them. There is no data directory and no peer listener. Loaded
-// only when it is needed.
+// Starts a gateway, which serves clients from an etcd cluster and has no data directory or peer listener.
+// This module is loaded on demand.
 
 import { Gateway } from "@kv/gateway";
 import { systemHosts } from "@kv/rafthttp";
-import { clientHandler, KeyMetrics, systemClock, withBrowserChecks, withCors } from "@kv/server";
+import { clientHandler, KeyMetrics, systemClock } from "@kv/server";
 import type { StopReason } from "@kv/server";
-import { Certificates } from "./certificates.ts";
-import type { GatewayConfig, KvdConfig } from "./config.ts";
-import { openConnectionLimits } from "./file-descriptors.ts";
-import { GatewayMetricsPage } from "./gateway-metrics.ts";
-import { EtcdEndpoints, onlyWithV2, throughGate, withClusterId } from "./gateway-requests.ts";
-import { openDoors } from "./lent-rights.ts";
-import { Listeners } from "./listeners.ts";
-import type { RootLogger } from "./logger.ts";
-import { OwedAnswers } from "./owed-answers.ts";
-import { readPassword } from "./password-file.ts";
-import { processView } from "./process-view.ts";
-import { proxyHandler } from "./proxy/proxy-handler.ts";
-import { Upstream } from "./proxy/upstream.ts";
-import { withRequestLog } from "./request-log.ts";
-import type { Running } from "./start.ts";
-import { trustSystem } from "./system-authorities.ts";
-import { isJudgedBySystem, isSecure, namesAuthority } from "./tls.ts";
-import { HOW_TO_ASK } from "./users-advice.ts";
+import { Certificates } from "../tls/reloader.ts";
+import type { GatewayConfig, KvdConfig } from "../config/config.ts";
+import { openConnectionLimits } from "../process/fd-limit.ts";
+import { GatewayMetricsPage } from "../metrics/gateway.ts";
+import { EtcdEndpoints, requireV2Api, throughGate, withClusterId } from "./router.ts";
+import { unauthenticatedUrls } from "../diagnostics/auth-warnings.ts";
+import { DRAIN_MS, FLUSH_MS, serveClients } from "../http/serve-clients.ts";
+import type { RootLogger } from "../log/logger.ts";
+import { readPassword } from "../config/password-file.ts";
+import { adminHooks } from "../http/admin-hooks.ts";
+import { proxyHandler } from "../proxy/proxy-handler.ts";
+import { Upstream } from "../proxy/upstream.ts";
+import type { Running } from "../running.ts";
+import { maybeTrustSystem } from "../tls/system-ca.ts";
+import { isSecure } from "../tls/load.ts";
 
-/** Long polls wait as long as they like. */
+/** There is no read timeout, because a watch can wait indefinitely. */
 const UPSTREAM_TIMEOUTS = { dialMs: 1_000, writeMs: 5_000, readMs: 0 };
 
-/** Then it counts as started without etcd: whoever waits for it, as a machine that boots, may have to start that. */
+/**
+ * After this time the gateway reports ready without etcd, since the service manager may start etcd only then.
+ */
 const READY_MAX_MS = 5_000;
 
-/** Clients that send more often than this lose no request when a gateway of several stops. */
-const CLIENTS_LEAVE_MS = 1_000;
-
-/** For clients to read the last answers. */
-const ANSWERS_READ_MS = 2_000;
-
 /**
- * Starts a gateway and begins to listen. Requests wait until it has read etcd.
+ * Starts a gateway and its listeners. Requests wait until it has loaded the keys from etcd.
  *
- * @throws {KvdError | GatewayError} why it cannot; the process has to end then, which closes what was opened.
+ * @throws {KvdError | GatewayError} if it cannot start. The process must then exit to release its resources.
  */
 export async function startGateway(
   config: KvdConfig,
@@ -48,106 +41,84 @@ export async function startGateway(
 ): Promise<Running> {
   const log = logger.child({ pkg: "etcdmain" });
   const deps = { logger: log, clock: systemClock };
-  // It stays as it is: keys may have been written with it.
+  // Do not correct the prefix: keys may already have been written under it.
   if (prefix.endsWith("/"))
-    log.warn(
-      `--gateway-prefix ends with a slash: what clients call /a is ${prefix}/a in etcd, with two of them`,
-    );
+    log.warn("--gateway-prefix ends with a slash, so keys in etcd contain a double slash", {
+      code: "gateway-prefix-trailing-slash",
+      prefix,
+    });
   const readSecret = (): Promise<string | null> => readPassword(passwordFile, "gateway-password-file");
   const password = await readSecret();
-  if ((endpoints.some(isSecure) && !namesAuthority(tls)) || isJudgedBySystem(config.clientTls)) {
-    trustSystem(log);
-  }
-  const listening = await Certificates.open("client", config.clientTls, config.listenClientUrls, deps);
-  const etcd = await Certificates.open("gateway", tls, [], deps);
-  const clients = new Listeners("client requests", config.httpEngine, {
-    limit: openConnectionLimits(log).clients,
-    logger: log,
-  });
+  // If the file is being rewritten, fall back to the initial password, which may still be valid.
+  const rereadPassword = async (initial: string): Promise<string> =>
+    (await readSecret().catch(() => null)) ?? initial;
+  maybeTrustSystem(config.clientTls, endpoints.some(isSecure) ? tls : null, log);
+  const clientTls = await Certificates.open("client", config.clientTls, config.listenClientUrls, deps);
+  const etcdTls = await Certificates.open("gateway", tls, [], deps);
   const gateway = new Gateway({
     endpoints,
     prefix,
     isPrefixUnnamed,
-    tls: () => etcd.dial?.() ?? null,
+    tls: () => etcdTls.dial?.() ?? null,
     hosts: systemHosts,
-    user:
-      password === null
-        ? null
-        : {
-            name: user,
-            // While the file is being written, the former one may still be right.
-            password: () =>
-              readSecret().then(
-                (now) => now ?? password,
-                () => password,
-              ),
-          },
+    user: password === null ? null : { name: user, password: () => rereadPassword(password) },
     name: config.server.name,
     clientUrls: config.server.advertiseClientUrls,
-    isGated: true,
+    supportsCutover: true,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "gateway" }),
   });
   const metrics = new KeyMetrics();
-  const own = clientHandler(gateway, {
-    repeatsReads: true,
+  const local = clientHandler(gateway, {
+    getFastPath: true,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "etcdhttp" }),
-    process: processView(logger, new GatewayMetricsPage(gateway, metrics, [listening, etcd])),
+    process: adminHooks(logger, new GatewayMetricsPage(gateway, metrics, [clientTls, etcdTls])),
     metrics,
   });
-  const upstream = new Upstream(UPSTREAM_TIMEOUTS, etcd.dial);
-  const passOn = proxyHandler({
+  const upstream = new Upstream(UPSTREAM_TIMEOUTS, etcdTls.dial);
+  const forward = proxyHandler({
     endpoints: new EtcdEndpoints(endpoints),
-    upstream: onlyWithV2(upstream),
+    upstream: requireV2Api(upstream),
     isReadonly: false,
     logger: logger.child({ pkg: "gateway" }),
   });
-  const handler = throughGate(gateway, { own, passOn: withClusterId(passOn, gateway.clusterId) });
-  const owed = new OwedAnswers(systemClock);
-  const checks = { origins: config.cors, hosts: config.hostWhitelist };
-  try {
-    await clients.listen(
-      config.listenClientUrls,
-      withRequestLog(
-        withBrowserChecks(withCors(owed.counting(handler), config.cors), checks),
-        logger.child({ pkg: "etcdhttp" }),
-      ),
-      listening.listen,
-    );
-  } catch (error) {
-    clients.announceClose();
-    throw error;
-  }
-  listening.watch((changed) => clients.useCertificates(changed));
-  etcd.watch(() => undefined); // it only dials
+  const handler = throughGate(gateway, { local, forward: withClusterId(forward, gateway.clusterId) });
+  const clients = await serveClients(config, handler, {
+    certificates: clientTls,
+    limit: openConnectionLimits(log).clients,
+    logger: log,
+    requestLogger: logger.child({ pkg: "etcdhttp" }),
+    waitsForWrites: true,
+  });
+  etcdTls.watch();
   const stopped = Promise.withResolvers<StopReason>();
-  const served = Promise.withResolvers<void>();
-  setTimeout(served.resolve, READY_MAX_MS).unref();
+  const ready = Promise.withResolvers<void>();
+  setTimeout(ready.resolve, READY_MAX_MS).unref();
   gateway.started.then(() => {
     log.notice(`serving the v3 keys of etcd at ${endpoints.join(",")}`);
-    // While etcd's own v2 API answers, its users count.
+    // While requests go to etcd's v2 API, etcd's v2 auth applies.
     const isOpen = gateway.gate.api === "v3" && gateway.peek("/2/enabled") !== "true";
-    const doors = isOpen ? openDoors({ user, tls }, config) : [];
-    if (doors.length > 0)
-      log.warn(
-        `whoever reaches ${doors.join(" and ")} may do without a password what this gateway may do in etcd. To ask for one takes users of its own, while programs go on: \`kvctl user add root\`, ${HOW_TO_ASK}`,
-      );
-    served.resolve();
+    const openUrls = isOpen ? unauthenticatedUrls({ user, tls }, config) : [];
+    if (openUrls.length > 0)
+      log.warn("unauthenticated clients get the gateway's permissions in etcd", {
+        code: "gateway-credentials-exposed",
+        urls: openUrls.join(","),
+      });
+    ready.resolve();
   }, stopped.reject);
   return {
-    ready: served.promise,
+    ready: ready.promise,
     stopped: stopped.promise,
     state: () => ({ gateway: gateway.id, etcdIndex: gateway.etcdIndex, isHealthy: gateway.isHealthy() }),
     async close() {
-      listening.close();
-      etcd.close();
-      // Clients go elsewhere, if they can, and get their answers while everything still works.
-      await clients.drain(gateway.members().length > 1 ? CLIENTS_LEAVE_MS : 0);
-      await owed.given();
-      const left = clients.close(ANSWERS_READ_MS);
+      clientTls.close();
+      etcdTls.close();
+      // Drain first, so that clients can finish their requests and fail over while the gateway still works.
+      await clients.drain(gateway.members().length > 1 ? DRAIN_MS : 0);
+      const closed = clients.close(FLUSH_MS);
       await gateway.close();
-      await left;
+      await closed;
       await upstream.close();
     },
   };

@@ -1,13 +1,13 @@
-// This process as operators see it through the API: /metrics, /debug/vars, /config/local/log.
+// Supplies the process-level data for /metrics, /debug/vars and /config/local/log.
 
 import process from "node:process";
-import type { ProcessView } from "@kv/server";
-import { fileDescriptorLimit } from "./file-descriptors.ts";
-import { levelName, parseLevel } from "./logger.ts";
-import type { RootLogger } from "./logger.ts";
+import type { AdminHooks } from "@kv/server";
+import { fileDescriptorLimit } from "../process/fd-limit.ts";
+import { levelName, parseLevel } from "../log/logger.ts";
+import type { RootLogger } from "../log/logger.ts";
 
-/** Shows this process and the figures on its page. */
-export function processView(logger: RootLogger, page: { readonly text: () => Promise<string> }): ProcessView {
+/** Creates the hooks for this process. `page` renders the metrics. */
+export function adminHooks(logger: RootLogger, page: { readonly text: () => Promise<string> }): AdminHooks {
   return {
     metrics: () => page.text(),
     commandLine: [process.argv0, ...process.argv.slice(2)],

@@ -1,53 +1,53 @@
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate } from "node:timers/promises";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
-import { OwedAnswers } from "./owed-answers.ts";
+import { InflightWrites } from "./inflight-writes.ts";
 
 const never: HttpHandler = () => new Promise(() => {});
 const long: HttpHandler = () => ({ status: 200, headers: [], body: Readable.from(["a"]) });
 
-/** With a clock that stands still. */
+/** Creates a tracker whose timeout never fires. */
 function setUp() {
-  const owed = new OwedAnswers({ after: () => () => {} });
-  const ask = async (method: string, handler: HttpHandler) =>
-    owed.counting(handler)({ method } as HttpRequest);
-  const longBody = async () => (await ask("PUT", long)).body as AsyncIterableIterator<string>;
-  return { owed, ask, longBody };
+  const writes = new InflightWrites({ after: () => () => {} });
+  const send = async (method: string, handler: HttpHandler) =>
+    writes.track(handler)({ method } as HttpRequest);
+  const longBody = async () => (await send("PUT", long)).body as AsyncIterableIterator<string>;
+  return { writes, send, longBody };
 }
 
-function isOver(waiting: Promise<void>): Promise<boolean> {
-  return Promise.race([waiting.then(() => true), nextTurn().then(() => nextTurn(false))]);
+function isSettled(waiting: Promise<void>): Promise<boolean> {
+  return Promise.race([waiting.then(() => true), setImmediate().then(() => setImmediate(false))]);
 }
 
-test("reads, and writes that were answered or have failed, hold no stop up", async () => {
-  const { owed, ask } = setUp();
-  void ask("GET", never);
-  void ask("HEAD", never);
-  await ask("PUT", () => ({ status: 200, headers: [], body: "" }));
-  await expect(ask("PUT", () => Promise.reject(new Error("broken")))).rejects.toThrow("broken");
+test("does not wait for reads or for completed and failed writes", async () => {
+  const { writes, send } = setUp();
+  void send("GET", never);
+  void send("HEAD", never);
+  await send("PUT", () => ({ status: 200, headers: [], body: "" }));
+  await expect(send("PUT", () => Promise.reject(new Error("broken")))).rejects.toThrow("broken");
 
-  expect(await isOver(owed.given())).toBe(true);
+  expect(await isSettled(writes.drain())).toBe(true);
 });
 
-test("each long answer is owed until it is read or let go", async () => {
-  const { owed, longBody } = setUp();
+test("waits until each streamed response is consumed or abandoned", async () => {
+  const { writes, longBody } = setUp();
   const [read, dropped] = [await longBody(), await longBody()];
-  const given = owed.given();
+  const drained = writes.drain();
 
   expect(await text(read)).toBe("a");
   await read.return?.();
-  expect(await isOver(given)).toBe(false);
+  expect(await isSettled(drained)).toBe(false);
 
   await dropped.return?.();
-  expect(await isOver(given)).toBe(true);
+  expect(await isSettled(drained)).toBe(true);
 });
 
-test("who passes the last answer on is done before the stop goes on", async () => {
-  const { owed, longBody } = setUp();
+test("lets the consumer of the last response finish before drain resolves", async () => {
+  const { writes, longBody } = setUp();
   const body = await longBody();
-  const given = owed.given().then(() => "stopped");
+  const drained = writes.drain().then(() => "stopped");
 
-  expect(await Promise.race([given, text(body).then(() => "passed on")])).toBe("passed on");
+  expect(await Promise.race([drained, text(body).then(() => "passed on")])).toBe("passed on");
 });

@@ -1,52 +1,52 @@
-// A listener that closes aborts the signals of its requests and cuts long answers, and gateways and proxies give a request up at
-// that signal. A read can be repeated; the client of a write would not know what became of it.
+// Lets a proxy or gateway finish its writes before shutdown. Closing a listener aborts its requests and
+// truncates streamed responses. A client can repeat a read, but it would not know the outcome of a write.
 
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate } from "node:timers/promises";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { Clock } from "@kv/server";
-import { tellingItsEnd } from "./watched-body.ts";
+import { onResponseEnd } from "./on-response-end.ts";
 
-/** Enough for an election with the default timeouts. */
+/** Long enough for an election with the default timeouts. */
 const WAIT_MAX_MS = 2_000;
 
-/** The writes that are not answered yet. */
-export class OwedAnswers {
+/** Counts the writes whose responses are incomplete. */
+export class InflightWrites {
   readonly #clock: Pick<Clock, "after">;
   #count = 0;
-  #onNone: (() => void) | null = null;
+  #onIdle: (() => void) | null = null;
 
   constructor(clock: Pick<Clock, "after">) {
     this.#clock = clock;
   }
 
-  /** `handler`, with its writes counted. Hot path. */
-  counting(handler: HttpHandler): HttpHandler {
+  /** Wraps `handler` to count its writes. Hot path. */
+  track(handler: HttpHandler): HttpHandler {
     return (request) =>
       request.method === "GET" || request.method === "HEAD"
         ? handler(request)
-        : this.#answer(handler, request);
+        : this.#handleWrite(handler, request);
   }
 
-  /** Resolves when there is none, or after two seconds. */
-  async given(): Promise<void> {
+  /** Resolves when no write is in flight, or after two seconds. */
+  async drain(): Promise<void> {
     if (this.#count === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#onNone = resolve;
+    this.#onIdle = resolve;
     const cancel = this.#clock.after(WAIT_MAX_MS, resolve);
     await promise;
     cancel();
-    await nextTurn(); // the engine has yet to write the end of the last one
+    await setImmediate(); // let the engine write the end of the last response
   }
 
-  async #answer(handler: HttpHandler, request: HttpRequest): Promise<HttpResponse> {
-    let isOwed = true;
+  async #handleWrite(handler: HttpHandler, request: HttpRequest): Promise<HttpResponse> {
+    let isPending = true;
     const settle = (): void => {
-      if (isOwed && --this.#count === 0) this.#onNone?.();
-      isOwed = false;
+      if (isPending && --this.#count === 0) this.#onIdle?.();
+      isPending = false;
     };
     this.#count++;
     try {
-      return tellingItsEnd(await handler(request), settle);
+      return onResponseEnd(await handler(request), settle);
     } catch (error) {
       settle();
       throw error;

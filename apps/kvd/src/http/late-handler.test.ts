@@ -2,18 +2,18 @@ import { expect, test } from "vitest";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { lateHandler } from "./listeners.ts";
 
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a handler for these tests sees the path alone
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only the path is read
 const requestFor = (path: string): HttpRequest => ({ path }) as HttpRequest;
 
-const answer = (status: number): HttpResponse => ({ status, headers: [], body: null });
+const response = (status: number): HttpResponse => ({ status, headers: [], body: null });
 
-test("before a member serves, requests wait for it, but not those for which there is an answer already", async () => {
-  const late = lateHandler(new Map([["/health", answer(503)]]));
+test("holds requests until serve is called, except for paths with an early response", async () => {
+  const late = lateHandler(new Map([["/health", response(503)]]));
   const waiting = late.handle(requestFor("/v2/keys/a"));
 
-  expect(late.handle(requestFor("/health"))).toEqual(answer(503));
-  late.serve(() => answer(200));
+  expect(late.handle(requestFor("/health"))).toEqual(response(503));
+  late.serve(() => response(200));
 
-  expect(await waiting).toEqual(answer(200));
-  expect(await late.handle(requestFor("/health"))).toEqual(answer(200));
+  expect(await waiting).toEqual(response(200));
+  expect(await late.handle(requestFor("/health"))).toEqual(response(200));
 });

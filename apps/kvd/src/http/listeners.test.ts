@@ -1,14 +1,14 @@
 import { ConnectionLimit } from "@kv/server";
 import { expect, test } from "vitest";
 import { Listeners } from "./listeners.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 
 test.each([
-  // Taken for a name by all that look at it, and known to every system.
+  // kvd treats 127.1 as a host name, and every system resolves it.
   ["http://127.1:0", true],
   ["http://localhost:0", false],
   ["http://127.0.0.1:0", false],
-])("%s is a name by which others look for this machine and do not find it: %s", async (url, isTold) => {
+])("warns that %s is a name that resolves to loopback: %s", async (url, isLogged) => {
   const log: string[] = [];
   const listeners = new Listeners("peers", "kv", {
     limit: new ConnectionLimit(1),
@@ -18,16 +18,18 @@ test.each([
   await listeners.listen([url], () => ({ status: 200, headers: [], body: null }));
   await listeners.close();
 
-  const told = log.filter((line) => line.startsWith(`W ${url} is 127.0.0.1 on this machine`));
-  expect(told).toHaveLength(isTold ? 1 : 0);
-  // As that of a script whose variable was not set.
-  expect(log.join("\n")).toMatch(/^W http:\S+:0 names no port: it is [1-9]\d* until the next start$/m);
+  const warnings = log.filter((line) =>
+    line.includes(`code=listen-host-loopback url=${url} address=127.0.0.1`),
+  );
+  expect(warnings).toHaveLength(isLogged ? 1 : 0);
+  // Port 0 gets its own warning.
+  expect(log.join("\n")).toMatch(/^W .*code=listen-port-ephemeral url=http:\S+:0 port=[1-9]\d*\]$/m);
 });
 
 test.each([
   ["http://:0", true],
   ["http://127.0.0.1:0", false],
-])("%s names no host, as with an empty variable, and is open to everybody: %s", async (url, isTold) => {
+])("warns that %s has no host: %s", async (url, isLogged) => {
   const log: string[] = [];
   const deps = { limit: new ConnectionLimit(1), logger: recordingLogger(log) };
   const listeners = new Listeners("client requests", "kv", deps);
@@ -35,5 +37,7 @@ test.each([
   await listeners.listen([url], () => ({ status: 200, headers: [], body: null }));
   await listeners.close();
 
-  expect(log.filter((line) => line.startsWith(`W ${url} names no host:`))).toHaveLength(isTold ? 1 : 0);
+  expect(log.filter((line) => line.includes(`code=listen-host-empty url=${url}`))).toHaveLength(
+    isLogged ? 1 : 0,
+  );
 });

@@ -1,11 +1,14 @@
-// Finding out when a response is over.
+// Detects the end of a response.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 
-type Piece = Uint8Array | string;
+type Chunk = Uint8Array | string;
 
-/** The same response. `onEnd` is called, at least once, when nobody reads its body any more; at once if that is whole. */
-export function tellingItsEnd(response: HttpResponse, onEnd: () => void): HttpResponse {
+/**
+ * Wraps `response` to call `onEnd`, at least once, when its body is consumed or abandoned. If the body is not
+ * streamed, `onEnd` is called immediately.
+ */
+export function onResponseEnd(response: HttpResponse, onEnd: () => void): HttpResponse {
   const { status, headers, body } = response;
   if (typeof body === "object" && body !== null && Symbol.asyncIterator in body)
     return { status, headers, body: new WatchedBody(body, onEnd) };
@@ -13,13 +16,13 @@ export function tellingItsEnd(response: HttpResponse, onEnd: () => void): HttpRe
   return response;
 }
 
-/** A body that tells when nobody reads it any more. */
-class WatchedBody implements AsyncIterableIterator<Piece, undefined> {
-  readonly #pieces: AsyncIterator<Piece>;
+/** A streamed body that calls `onEnd` when iteration stops. */
+class WatchedBody implements AsyncIterableIterator<Chunk, undefined> {
+  readonly #chunks: AsyncIterator<Chunk>;
   readonly #onEnd: () => void;
 
-  constructor(pieces: AsyncIterable<Piece>, onEnd: () => void) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
+  constructor(chunks: AsyncIterable<Chunk>, onEnd: () => void) {
+    this.#chunks = chunks[Symbol.asyncIterator]();
     this.#onEnd = onEnd;
   }
 
@@ -27,9 +30,9 @@ class WatchedBody implements AsyncIterableIterator<Piece, undefined> {
     return this;
   }
 
-  async next(): Promise<IteratorResult<Piece, undefined>> {
+  async next(): Promise<IteratorResult<Chunk, undefined>> {
     try {
-      const result = await this.#pieces.next();
+      const result = await this.#chunks.next();
       if (result.done !== true) return result;
       this.#onEnd();
       return { done: true, value: undefined };
@@ -39,9 +42,9 @@ class WatchedBody implements AsyncIterableIterator<Piece, undefined> {
     }
   }
 
-  async return(): Promise<IteratorResult<Piece, undefined>> {
+  async return(): Promise<IteratorResult<Chunk, undefined>> {
     this.#onEnd();
-    await this.#pieces.return?.();
+    await this.#chunks.return?.();
     return { done: true, value: undefined };
   }
 }

@@ -1,10 +1,10 @@
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
-import { createLogger } from "./logger.ts";
+import { createLogger } from "../log/logger.ts";
 import { withRequestLog } from "./request-log.ts";
 
-const ANSWER: HttpResponse = { status: 200, headers: [], body: null };
-const handler: HttpHandler = () => ANSWER;
+const RESPONSE: HttpResponse = { status: 200, headers: [], body: null };
+const handler: HttpHandler = () => RESPONSE;
 const request = {
   method: "PUT",
   path: "/v2/keys/a",
@@ -12,7 +12,7 @@ const request = {
   remote: { address: "10.0.0.7" },
 } as unknown as HttpRequest;
 
-test("at level DEBUG each request has a line without its query, also when the level is set later", () => {
+test("logs requests without their query once the level is set to DEBUG", () => {
   const lines: string[] = [];
   const log = createLogger(
     { format: "etcd", level: "info", packageLevels: new Map() },
@@ -20,11 +20,11 @@ test("at level DEBUG each request has a line without its query, also when the le
   );
   const logged = withRequestLog(handler, log.child({ pkg: "etcdhttp" }));
 
-  expect(logged(request)).toBe(ANSWER);
+  expect(logged(request)).toBe(RESPONSE);
   expect(lines).toStrictEqual([]);
 
   log.setLevel("debug");
-  expect(logged(request)).toBe(ANSWER);
+  expect(logged(request)).toBe(RESPONSE);
   expect(lines.map((line) => line.slice(27))).toStrictEqual([
     "D | etcdhttp: request [method=PUT path=/v2/keys/a from=10.0.0.7]\n",
   ]);

@@ -1,10 +1,10 @@
-// At level DEBUG a line for each request, as etcd 2.3 has it: it tells which programs still ask, and who writes a key. The
-// query is left out, as values may stand there.
+// Logs each request at DEBUG level, as etcd 2.3 does, which shows who still uses the server and who writes a
+// key. The query is omitted because it may contain values.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { Logger } from "./logger.ts";
+import type { Logger } from "../log/logger.ts";
 
-/** `handler`, with each request in the log while that prints such lines. At other levels this costs one comparison. */
+/** Adds request logging to `handler`. Above DEBUG level it costs one comparison. */
 export function withRequestLog(
   handler: HttpHandler,
   logger: Pick<Logger, "debug" | "isPrinted">,

@@ -1,12 +1,17 @@
-// Why something failed, and what helps, as one line for an operator: the chain of causes from what was
-// being done down to what the operating system said, then the cure for that.
+// Formats an error as one line for the operator: the cause chain, from the failed operation down to the
+// system error, followed by a hint.
 
 import { statSync } from "node:fs";
+import type { Stats } from "node:fs";
 import { dirname } from "node:path";
 import process from "node:process";
+import type { ErrorFields } from "@kv/server";
 import { isSystemError, systemErrorReason, systemErrorText } from "./system-error.ts";
 
-/** An error and its causes, outermost first; of several at once the first. Ends where a chain bites its tail. */
+/**
+ * Returns an error and its causes, outermost first. Follows the first error of an AggregateError, and stops
+ * at a cycle.
+ */
 function chainOf(error: unknown): readonly unknown[] {
   const chain = new Set<unknown>();
   let link = error;
@@ -18,119 +23,127 @@ function chainOf(error: unknown): readonly unknown[] {
   return chain.size === 0 ? [error] : [...chain];
 }
 
-/** Why: `the log can no longer be written: write /data/x.wal: no space left on device (free some space…)`. */
+/** Formats an error: `open /data/x.wal: permission denied (this process runs as user 1000)`. */
 export function reasonOf(error: unknown): string {
   const chain = chainOf(error);
   const texts: string[] = [];
   for (const link of chain) {
-    const said = texts.join(": ");
-    const text = textBehind(said, link);
-    if (text !== "" && !said.includes(text)) texts.push(text);
+    const outerText = texts.join(": ");
+    const text = addedText(outerText, link);
+    if (text !== "" && !outerText.includes(text)) texts.push(text);
   }
   const reason = texts.join(": ") || "unknown error";
-  const cure = chain.map(cureOf).find((one) => one !== null) ?? null;
-  return cure === null ? reason : `${reason} (${cure})`;
+  const hint = chain.map(hintOf).find((one) => one !== null) ?? null;
+  return hint === null ? reason : `${reason} (${hint})`;
 }
 
-/** Whether somebody thought of this failure; anything else is a bug, and needs its stack. */
-export function isForeseen(error: unknown): boolean {
+/** Returns the message code and details of the outermost error in the cause chain that has them. */
+export function fieldsOf(error: unknown): ErrorFields | undefined {
+  return chainOf(error).find(hasFields)?.fields;
+}
+
+function hasFields(error: unknown): error is { readonly fields: ErrorFields } {
+  return (
+    error instanceof Error && "fields" in error && error.fields instanceof Object && "code" in error.fields
+  );
+}
+
+/**
+ * Whether the error is a system error or has a code. Any other error is a bug, and its stack should be
+ * logged.
+ */
+export function isExpectedError(error: unknown): boolean {
   return chainOf(error).some((link) => isSystemError(link) || hasOwnCode(link));
 }
 
-/** Codes of this project begin with `E_`. */
+/** Whether the error has one of this project's codes, which start with `E_`. */
 function hasOwnCode(error: unknown): boolean {
   return error instanceof Error && "code" in error && String(error.code).startsWith("E_");
 }
 
-/** What an error adds to what its outer ones have said. */
-function textBehind(said: string, error: unknown): string {
+/** Returns the text that an error adds to the text of its outer errors. */
+function addedText(outerText: string, error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   if (isSystemError(error)) {
     const reason = systemErrorReason(error);
-    if (said.includes(reason) || (error.path !== undefined && said.includes(error.path))) return reason;
+    if (outerText.includes(reason) || (error.path !== undefined && outerText.includes(error.path)))
+      return reason;
     return systemErrorText(error);
   }
   return error instanceof TypeError || error instanceof RangeError || error instanceof ReferenceError
-    ? `${error.name}: ${error.message}` // the text of a bug alone says little
+    ? `${error.name}: ${error.message}` // the message of a bug is unclear without its type
     : error.message;
 }
 
 const DISK_FULL =
-  "free some space, up to 130 MB and the size of a snapshot, or inodes where `df -i` shows none, and start again: what was acknowledged is safe";
-const DISK_FAILS = "the disk or its file system fails: dmesg tells more";
-const DISK_GONE = "the server of this file system does not know it any more: mount it again";
-const DAMAGED =
-  "`kvctl data inspect` with the data directory tells what is lost; for a lone member it names what loses least; while other members run, remove this member, empty its directory, and that of --wal-dir, and add it anew";
-/** Where a restored or received snapshot came before the log, and its disk is not mounted, the log looks damaged. */
-const NO_BEGINNING = `is the disk of --data-dir mounted? If it is not, mount it, and start again: nothing is lost. If it is, ${DAMAGED}`;
-const LOG_LOST =
-  "was --wal-dir forgotten, or is its disk not mounted? Only if the log is gone for good, and while other members run, remove this member, empty its directory, and add it anew";
-const OF_TWO_MOMENTS =
-  "log and snapshots are not of one moment. Is the disk of --wal-dir mounted? Of an etcd 3 that was killed: start that once more, and stop it. Else this is a copy that was made while the member ran: `kvctl backup` makes a copy of it that can be restored; but while other members run, remove this one, empty its directory, and that of --wal-dir, and add it anew";
+  "free 130 MB plus the size of a snapshot, check inodes with `df -i`, and restart; no acknowledged write is lost";
+const DISK_FAILURE = "disk or file system failure; check dmesg";
+const STALE_MOUNT = "stale file handle; remount the file system";
+const CORRUPT =
+  "run `kvctl data inspect` on the data directory; if the other members are healthy, replace this member";
+/**
+ * If a restored or received snapshot precedes the WAL and the snapshot disk is not mounted, the WAL looks
+ * corrupt.
+ */
+const WAL_START_MISSING = `check that --data-dir is mounted; if it is, ${CORRUPT}`;
+const WAL_LOST =
+  "check that --wal-dir is set and mounted; replace this member only if the WAL is permanently lost";
+const WAL_SNAPSHOT_MISMATCH =
+  "the WAL and snapshots do not match; check that --wal-dir is mounted. If etcd 3 was killed, start it again and stop it gracefully. If this is a copy of a running member, restore it with `kvctl backup` or replace the member";
 
-/** What helps, by the code of an error. */
-const CURES: Readonly<Record<string, string>> = {
+const HINTS: Readonly<Record<string, string>> = {
   ENOSPC: DISK_FULL,
   EDQUOT: DISK_FULL,
-  EIO: DISK_FAILS,
-  ESTALE: DISK_GONE,
-  EROFS: `mounted so; or kept so by the unit, where ReadWritePaths= opens it; or since ${DISK_FAILS}`,
-  EMFILE: "raise the limit of open files: LimitNOFILE= of the unit, ulimit -n in a shell",
-  ENFILE: "the whole machine has too many files open: raise fs.file-max",
-  ENOTDIR: "a file is in the place of a directory: name another one, or move the file away",
-  EADDRINUSE:
-    "another program listens there, which `ss -ltnp` names, or another URL of the same flag covers it, as [::] does 0.0.0.0",
-  EADDRNOTAVAIL: "no interface of this machine has this address: `ip address` lists them, 0.0.0.0 is all",
+  EIO: DISK_FAILURE,
+  ESTALE: STALE_MOUNT,
+  EROFS: "check the mount options, ReadWritePaths= in the systemd unit, and dmesg for disk errors",
+  EMFILE: "raise the open file limit with LimitNOFILE= in the systemd unit or with ulimit -n",
+  ENFILE: "the system-wide open file limit is reached; raise fs.file-max",
+  ENOTDIR: "part of the path is a file; move it or use another path",
+  EADDRINUSE: "find the other listener with `ss -ltnp`, or remove overlapping URLs such as [::] and 0.0.0.0",
+  EADDRNOTAVAIL: "no local interface has this address; check `ip address`, or listen on 0.0.0.0",
   EAFNOSUPPORT:
-    "RestrictAddressFamilies= of the unit has to name AF_UNIX, for the lock of the data directory, AF_INET and AF_INET6; or this machine has no IPv6",
-  ENOTFOUND: "neither DNS nor /etc/hosts knows this name",
-  EAI_AGAIN: "the name server does not answer, or does not know this name",
-  E_LOCKED: "another kvd or etcd runs on this directory: end it, or give this one a --data-dir of its own",
-  E_CRC: DAMAGED,
-  E_DAMAGED: DAMAGED,
-  E_TORN: DAMAGED,
-  E_GAP: NO_BEGINNING,
-  E_METADATA: DAMAGED,
-  E_COMMIT: DAMAGED,
-  E_NO_SEGMENT: NO_BEGINNING,
-  E_LOG_LOST: LOG_LOST,
-  E_NO_SNAPSHOT: OF_TWO_MOMENTS,
-  E_SNAPSHOT_MISMATCH: DAMAGED,
+    "RestrictAddressFamilies= in the systemd unit must allow AF_UNIX, AF_INET and AF_INET6, or IPv6 is unavailable",
+  ENOTFOUND: "the name is not in DNS or /etc/hosts",
+  EAI_AGAIN: "the DNS server did not respond or could not resolve the name",
+  E_LOCKED: "another kvd or etcd process uses this directory; stop it or use another --data-dir",
+  E_CRC: CORRUPT,
+  E_DAMAGED: CORRUPT,
+  E_TORN: CORRUPT,
+  E_GAP: WAL_START_MISSING,
+  E_METADATA: CORRUPT,
+  E_COMMIT: CORRUPT,
+  E_NO_SEGMENT: WAL_START_MISSING,
+  E_LOG_LOST: WAL_LOST,
+  E_NO_SNAPSHOT: WAL_SNAPSHOT_MISMATCH,
+  E_SNAPSHOT_MISMATCH: CORRUPT,
 };
 
-/** null: nothing to say beyond the reason. */
-function cureOf(error: unknown): string | null {
+/** Returns the hint for an error, or null if there is none. */
+function hintOf(error: unknown): string | null {
   if (!(error instanceof Error) || !("code" in error)) return null;
   const isForbidden = error.code === "EACCES" || error.code === "EPERM";
-  if (!isForbidden || !isSystemError(error)) return CURES[String(error.code)] ?? null;
+  if (!isForbidden || !isSystemError(error)) return HINTS[String(error.code)] ?? null;
   if (error.syscall === "listen" || error.syscall === "bind") {
-    return "ports below 1024 need root or CAP_NET_BIND_SERVICE: AmbientCapabilities= of the unit";
+    return "ports below 1024 need root or CAP_NET_BIND_SERVICE; see AmbientCapabilities= in systemd";
   }
   const user = process.geteuid?.();
-  const known = error.path === undefined ? null : nearestTo(error.path);
-  if (known?.isClosed === true)
-    return `${known.path} is closed to everybody, as units with ProtectHome= find /home and /root: open it with chmod, or keep certificates below /etc/kvd and data below /var/lib`;
-  const owner = known?.uid ?? null;
+  const known = error.path === undefined ? null : statNearest(error.path);
+  if (known?.status.isDirectory() === true && (known.status.mode & PERMISSIONS) === 0)
+    return `${known.path} has mode 000, as /home and /root do under ProtectHome=; chmod it, or use /etc/kvd for certificates and /var/lib for data`;
+  const owner = known?.status.uid ?? null;
   if (owner === null || owner === user) return `this process runs as user ${user}`;
-  return `it belongs to user ${owner} and this process runs as user ${user}: change the one or the other`;
+  return `owned by user ${owner}, but this process runs as user ${user}`;
 }
 
 const PERMISSIONS = 0o777;
 
-interface Known {
-  readonly path: string;
-  readonly uid: number;
-  /** A directory into which nobody may look. */
-  readonly isClosed: boolean;
-}
-
-/** A file, or the first directory above it that may be looked at; null: there is none. */
-function nearestTo(path: string): Known | null {
+/** Returns the status of the path or of its nearest accessible ancestor, or null if there is none. */
+function statNearest(path: string): { readonly path: string; readonly status: Stats } | null {
   try {
-    const status = statSync(path);
-    return { path, uid: status.uid, isClosed: status.isDirectory() && (status.mode & PERMISSIONS) === 0 };
+    return { path, status: statSync(path) };
   } catch {
     const parent = dirname(path);
-    return parent === path ? null : nearestTo(parent);
+    return parent === path ? null : statNearest(parent);
   }
 }

@@ -7,7 +7,7 @@ function logTo(lines: string[], options: Partial<LoggerOptions> = {}) {
   return createLogger({ format: "etcd", level: "info", packageLevels: new Map(), ...options }, out);
 }
 
-test("a line is local time with microseconds, a letter, the package and the text", () => {
+test("formats a line as local time in microseconds, level letter, package and message", () => {
   const lines: string[] = [];
 
   logTo(lines).child({ pkg: "etcdmain" }).notice("it is so");
@@ -16,7 +16,7 @@ test("a line is local time with microseconds, a letter, the package and the text
   expect(lines[0]).toMatch(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} N \| etcdmain: it is so\n$/);
 });
 
-test("a line that belongs to no part of the process is etcdmain's", () => {
+test("defaults the package to etcdmain", () => {
   const lines: string[] = [];
 
   logTo(lines).info("it is so");
@@ -24,7 +24,7 @@ test("a line that belongs to no part of the process is etcdmain's", () => {
   expect(lines[0]).toMatch(/ I \| etcdmain: it is so\n$/);
 });
 
-test("every level has its letter", () => {
+test("prints a letter for each level", () => {
   const lines: string[] = [];
   const log = logTo(lines, { level: "debug" }).child({ pkg: "p" });
 
@@ -38,7 +38,7 @@ test("every level has its letter", () => {
   expect(lines.map((line) => line.slice(27, 28))).toStrictEqual(["C", "E", "W", "N", "I", "D"]);
 });
 
-test("the time is that of the call", () => {
+test("stamps a line with the current time", () => {
   const lines: string[] = [];
 
   logTo(lines).child({ pkg: "p" }).info("text");
@@ -47,7 +47,7 @@ test("the time is that of the call", () => {
   expect(Math.abs(Date.now() - printed)).toBeLessThan(5_000);
 });
 
-test("fields follow the text", () => {
+test("appends fields after the message", () => {
   const lines: string[] = [];
 
   logTo(lines).child({ pkg: "p", member: "a1" }).info("slow disk", { tookMs: 12 });
@@ -55,7 +55,7 @@ test("fields follow the text", () => {
   expect(lines[0]).toMatch(/ I \| p: slow disk \[member=a1 tookMs=12\]\n$/);
 });
 
-test("levels below the one asked for are not printed, except for packages with a level of their own", () => {
+test("filters by level, with per-package overrides", () => {
   const lines: string[] = [];
   const log = logTo(lines, { packageLevels: new Map([["raft", "debug"]]) });
 
@@ -65,7 +65,7 @@ test("levels below the one asked for are not printed, except for packages with a
   expect(lines.map((line) => line.slice(29))).toStrictEqual(["| raft: shown\n"]);
 });
 
-test("a level set later holds for all parts, those with a level of their own included", () => {
+test("setLevel applies to all loggers and overrides per-package levels", () => {
   const lines: string[] = [];
   const log = logTo(lines, { packageLevels: new Map([["raft", "debug"]]) });
   const [raft, server] = [log.child({ pkg: "raft" }), log.child({ pkg: "etcdserver" })];
@@ -79,7 +79,7 @@ test("a level set later holds for all parts, those with a level of their own inc
   expect(lines.map((line) => line.slice(29))).toStrictEqual(["| etcdserver: shown\n"]);
 });
 
-test("what is quoted cannot write lines of its own, nor change a terminal", () => {
+test("escapes newlines and terminal control characters", () => {
   const lines: string[] = [];
 
   logTo(lines).child({ pkg: "p" }).warn("user a\n2026-01-01 E | p: forged", { name: "\u001b[2J\u009b" });
@@ -88,7 +88,7 @@ test("what is quoted cannot write lines of its own, nor change a terminal", () =
   expect(lines[0]).toMatch(/ p: user a\\n2026-01-01 E \| p: forged \[name=\\u001b\[2J\\u009b\]\n$/);
 });
 
-test.each(["etcd", "json"] as const)("a line of %s has a greatest length", (format) => {
+test.each(["etcd", "json"] as const)("truncates long messages and fields in the %s format", (format) => {
   const lines: string[] = [];
 
   logTo(lines, { format })
@@ -99,7 +99,7 @@ test.each(["etcd", "json"] as const)("a line of %s has a greatest length", (form
   expect(lines[0]).toContain("m… (991808 more characters)");
 });
 
-test("the time follows the machine's clock when somebody sets it", () => {
+test("follows the system clock when it is stepped", () => {
   const lines: string[] = [];
   const log = logTo(lines).child({ pkg: "p" });
   const clock = vi.spyOn(Date, "now");
@@ -116,7 +116,7 @@ test("the time follows the machine's clock when somebody sets it", () => {
   ]);
 });
 
-test("json has one object per line with level, package and text", () => {
+test("prints one object per line in the json format", () => {
   const lines: string[] = [];
 
   logTo(lines, { format: "json" }).child({ pkg: "p" }).warn("text", { n: 1 });
@@ -135,11 +135,11 @@ test.each([
     ],
   ],
   ["x=notice", [["x", "notice"]]],
-])("%j sets levels", (text, levels) => {
+])("parses the package levels %j", (text, levels) => {
   expect(parsePackageLevels(text)).toStrictEqual(new Map(levels as [string, string][]));
 });
 
-test("a bad list is explained in etcd's words", () => {
+test("reports invalid package levels in etcd's wording", () => {
   expect(parsePackageLevels("foo")).toBe("oddly structured `pkg=level` option: foo");
   expect(parsePackageLevels("raft=LOUD")).toBe("couldn't parse log level LOUD");
 });

@@ -1,85 +1,63 @@
-// The log of the process: pino behind the Logger of @kv/server. By default its lines look like etcd's
-// (`2026-01-31 11:12:02.484813 I | etcdmain: text`), because operators' scripts wait for some of them;
-// --log-format=json gives one object per line. Others can cause lines and choose words in them: a line has
-// a greatest length, and is one line.
+// The process logger, which implements the Logger of @kv/server with pino.
+//
+// The default format is etcd's (`2026-01-31 11:12:02.484813 I | etcdmain: text`), because operators' scripts
+// wait for some lines. --log-format=json prints one object per line. Remote input can end up in messages, so
+// long values are truncated and control characters are escaped.
 
 import type { LogFields, Logger as ServerLogger } from "@kv/server";
 import { pino, stdTimeFunctions } from "pino";
 import type { DestinationStream, Logger as Pino } from "pino";
 import { z } from "zod";
 
-/** The log of a part of the process, with a level above error for what ends it. */
+/** The server's Logger with an additional `critical` level for fatal errors. */
 export interface Logger extends ServerLogger {
   critical(message: string, fields?: LogFields): void;
-  /** Whether lines of this level are printed at present: for what runs often, and would collect fields for nothing. */
+  /** Whether the level is currently enabled. Hot paths check this before building fields. */
   isPrinted(level: LogLevel): boolean;
   child(fields: LogFields): Logger;
 }
 
-/** The log of the process as a whole. */
+/** The logger from which all others derive. */
 export interface RootLogger extends Logger {
-  /** From now on all parts print from this level on, also those with a level of their own. */
+  /** Sets the level of all loggers, overriding per-package levels. */
   setLevel(level: LogLevel): void;
 }
 
-/** What is printed and how. */
 export interface LoggerOptions {
   readonly format: "etcd" | "json";
-  /** The level of packages without one of their own. */
+  /** The level of packages that are not in `packageLevels`. */
   readonly level: LogLevel;
-  /** Levels of single packages, by the `pkg` of a child. */
+  /** Per-package levels, keyed by the `pkg` field of a child logger. */
   readonly packageLevels: ReadonlyMap<string, LogLevel>;
 }
 
 const LEVELS = { trace: 10, debug: 20, info: 30, notice: 35, warn: 40, error: 50, critical: 60 } as const;
 
-/** How much is printed, `trace` being the most. */
+/** A log level. `trace` is the most verbose. */
 export type LogLevel = keyof typeof LEVELS;
 
-const LETTERS: Readonly<Record<string, string>> = {
-  trace: "T",
-  debug: "D",
-  info: "I",
-  notice: "N",
-  warn: "W",
-  error: "E",
-  critical: "C",
-} satisfies Record<LogLevel, string>;
-
-/** Of a message, and of each field: enough for every reason, and for the longest list of members. */
+/** The limit for a message and for each field. It fits every error and the longest member list. */
 const TEXT_MAX_LENGTH = 8_192;
 
-const LEVEL_NAMES: ReadonlyMap<string, LogLevel> = new Map<string, LogLevel>([
-  ["CRITICAL", "critical"],
-  ["C", "critical"],
-  ["ERROR", "error"],
-  ["E", "error"],
-  ["0", "error"],
-  ["WARNING", "warn"],
-  ["W", "warn"],
-  ["1", "warn"],
-  ["NOTICE", "notice"],
-  ["N", "notice"],
-  ["2", "notice"],
-  ["INFO", "info"],
-  ["I", "info"],
-  ["3", "info"],
-  ["DEBUG", "debug"],
-  ["D", "debug"],
-  ["4", "debug"],
-  ["TRACE", "trace"],
-  ["T", "trace"],
-  ["5", "trace"],
-]);
+/** The words that etcd accepts for each level. */
+const LEVEL_WORDS: readonly (readonly [LogLevel, readonly string[]])[] = [
+  ["critical", ["CRITICAL", "C"]],
+  ["error", ["ERROR", "E", "0"]],
+  ["warn", ["WARNING", "W", "1"]],
+  ["notice", ["NOTICE", "N", "2"]],
+  ["info", ["INFO", "I", "3"]],
+  ["debug", ["DEBUG", "D", "4"]],
+  ["trace", ["TRACE", "T", "5"]],
+];
 
-/** Opens the log. `out` gets whole lines. */
+/** Creates the root logger. `out` receives complete lines. */
 export function createLogger(options: LoggerOptions, out: DestinationStream): RootLogger {
   const isJson = options.format === "json";
   const root = pino<keyof typeof LEVELS>(
     {
       customLevels: LEVELS,
       useOnlyCustomLevels: true,
-      level: "trace", // PinoLogger decides what is printed
+      level: "trace", // PinoLogger does the filtering
       base: null,
       formatters: { level: (label) => ({ level: label }) },
       timestamp: isJson ? stdTimeFunctions.isoTime : microsecondsSource(),
@@ -89,20 +67,20 @@ export function createLogger(options: LoggerOptions, out: DestinationStream): Ro
   return new PinoLogger(root, options.level, { ...options, all: null });
 }
 
-/** The level that `word` names: its name, its first letter or its number, in any case. null: none. */
+/** Parses a level from its name, initial or number, ignoring case. Returns null for an unknown level. */
 export function parseLevel(word: string): LogLevel | null {
-  return LEVEL_NAMES.get(word.toUpperCase()) ?? null;
+  return LEVEL_WORDS.find(([, words]) => words.includes(word.toUpperCase()))?.[0] ?? null;
 }
 
-/** A level as etcd spells it. */
+/** Returns etcd's name for a level. */
 export function levelName(level: LogLevel): string {
   return level === "warn" ? "WARNING" : level.toUpperCase();
 }
 
 /**
- * Reads `--log-package-levels`: `package=LEVEL,…`.
+ * Parses `--log-package-levels`, which has the form `package=LEVEL,…`.
  *
- * @returns the levels by package, `*` being all; or what is wrong with the text, as etcd says it.
+ * @returns the levels by package, where `*` matches all packages, or etcd's error message.
  */
 export function parsePackageLevels(text: string): ReadonlyMap<string, LogLevel> | string {
   const levels = new Map<string, LogLevel>();
@@ -118,11 +96,10 @@ export function parsePackageLevels(text: string): ReadonlyMap<string, LogLevel> 
   return levels;
 }
 
-/** What the loggers of a process share. */
 interface Levels {
   readonly level: LogLevel;
   readonly packageLevels: ReadonlyMap<string, LogLevel>;
-  /** The level of all parts, once it was set while the process runs. */
+  /** The level set at runtime, which overrides the other two fields. */
   all: LogLevel | null;
 }
 
@@ -130,35 +107,17 @@ class PinoLogger implements RootLogger {
   readonly #pino: Pino<keyof typeof LEVELS>;
   readonly #own: LogLevel;
   readonly #levels: Levels;
+  readonly debug = this.#printer("debug");
+  readonly info = this.#printer("info");
+  readonly notice = this.#printer("notice");
+  readonly warn = this.#printer("warn");
+  readonly error = this.#printer("error");
+  readonly critical = this.#printer("critical");
 
   constructor(inner: Pino<keyof typeof LEVELS>, own: LogLevel, levels: Levels) {
     this.#pino = inner;
     this.#own = own;
     this.#levels = levels;
-  }
-
-  debug(message: string, fields: LogFields = {}): void {
-    this.#print("debug", message, fields);
-  }
-
-  info(message: string, fields: LogFields = {}): void {
-    this.#print("info", message, fields);
-  }
-
-  notice(message: string, fields: LogFields = {}): void {
-    this.#print("notice", message, fields);
-  }
-
-  warn(message: string, fields: LogFields = {}): void {
-    this.#print("warn", message, fields);
-  }
-
-  error(message: string, fields: LogFields = {}): void {
-    this.#print("error", message, fields);
-  }
-
-  critical(message: string, fields: LogFields = {}): void {
-    this.#print("critical", message, fields);
   }
 
   isPrinted(level: LogLevel): boolean {
@@ -175,9 +134,10 @@ class PinoLogger implements RootLogger {
     this.#levels.all = level;
   }
 
-  #print(level: LogLevel, message: string, fields: LogFields): void {
-    if (!this.isPrinted(level)) return;
-    this.#pino[level](boundedFields(fields), bounded(message));
+  #printer(level: LogLevel): (message: string, fields?: LogFields) => void {
+    return (message, fields = {}) => {
+      if (this.isPrinted(level)) this.#pino[level](boundedFields(fields), bounded(message));
+    };
   }
 }
 
@@ -187,64 +147,59 @@ function bounded(text: string): string {
 }
 
 function boundedFields(fields: LogFields): LogFields {
-  const isLong = Object.values(fields).some(
-    (value) => typeof value === "string" && value.length > TEXT_MAX_LENGTH,
-  );
-  if (!isLong) return fields;
   return Object.fromEntries(
     Object.entries(fields).map(([name, value]) => [name, typeof value === "string" ? bounded(value) : value]),
   );
 }
 
-/** The two clocks are read one after the other, and the one counts only milliseconds. */
+/**
+ * The allowed difference between the two clocks. They are read at different instants, and Date.now has
+ * millisecond resolution.
+ */
 const CLOCK_TOLERANCE_MICROS = 3_000;
 
 /**
- * Time as pino takes it, a piece of the JSON line: the machine's clock, which knows milliseconds, with the
- * microseconds of a steady one. When somebody sets the machine's clock, the log follows.
+ * Returns a pino timestamp function with microsecond resolution. It adds an offset to the monotonic clock,
+ * and resets the offset when the system clock is stepped.
  */
 function microsecondsSource(): () => string {
   let offset = performance.timeOrigin * 1_000;
   return () => {
-    const steady = performance.now() * 1_000;
+    const monotonic = performance.now() * 1_000;
     const clock = Date.now() * 1_000;
-    if (Math.abs(steady + offset - clock) > CLOCK_TOLERANCE_MICROS) offset = clock - steady;
-    return `,"time":${Math.floor(steady + offset)}`;
+    if (Math.abs(monotonic + offset - clock) > CLOCK_TOLERANCE_MICROS) offset = clock - monotonic;
+    return `,"time":${Math.floor(monotonic + offset)}`;
   };
 }
 
-/** What no part of the process says, the process itself does. */
-const PROCESS = "etcdmain";
+/** The package of lines that have no `pkg` field. */
+const DEFAULT_PACKAGE = "etcdmain";
 
 const pinoLine = z.looseObject({
   time: z.number(),
   level: z.string(),
-  pkg: z.string().default(PROCESS),
+  pkg: z.string().default(DEFAULT_PACKAGE),
   msg: z.string(),
 });
 
-/** Turns pino's line into etcd's: local time with microseconds, level letter, package, text, then further fields. */
+/** Converts pino's JSON line to etcd's format: local time, level letter, package, message and fields. */
 function etcdLine(json: string): string {
   const { time, level, pkg, msg, ...fields } = pinoLine.parse(JSON.parse(json));
   const shown = Object.entries(fields).map(([name, value]) => `${name}=${String(value)}`);
   const rest = shown.length === 0 ? "" : ` [${shown.join(" ")}]`;
-  return `${localTime(time)} ${LETTERS[level] ?? "?"} | ${pkg}: ${inOneLine(msg + rest)}\n`;
+  return `${localTime(time)} ${level.charAt(0).toUpperCase()} | ${pkg}: ${escapeControls(msg + rest)}\n`;
 }
 
-/** Nobody who is quoted in the log can write lines of his own. */
-function inOneLine(text: string): string {
+/** Escapes control characters, so that quoted input cannot forge log lines. */
+function escapeControls(text: string): string {
   return text.replaceAll(/[\p{Cc}\u2028\u2029]/gu, (character) =>
     character === "\n" ? "\\n" : `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
 
+/** Formats Unix microseconds as `2026-01-31 11:12:02.484813` in the local time zone. */
 function localTime(microseconds: number): string {
   const time = new Date(Math.floor(microseconds / 1000));
-  const date = [time.getFullYear(), two(time.getMonth() + 1), two(time.getDate())].join("-");
-  const clock = [two(time.getHours()), two(time.getMinutes()), two(time.getSeconds())].join(":");
-  return `${date} ${clock}.${String(microseconds % 1_000_000).padStart(6, "0")}`;
-}
-
-function two(value: number): string {
-  return String(value).padStart(2, "0");
+  const shifted = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString();
+  return `${shifted.slice(0, 19).replace("T", " ")}.${String(microseconds % 1_000_000).padStart(6, "0")}`;
 }

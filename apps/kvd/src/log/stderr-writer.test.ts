@@ -3,8 +3,8 @@ import { closeSync, constants, mkdtempSync, openSync, readFileSync, readSync, rm
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { LogOutput } from "./log-output.ts";
-import type { LostLines } from "./log-output.ts";
+import { LogOutput } from "./stderr-writer.ts";
+import type { LostLines } from "./stderr-writer.ts";
 
 let dir: string;
 beforeEach(() => {
@@ -12,7 +12,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-/** A pipe with both ends open; `read` takes what is in it. */
+/** Opens both ends of a FIFO. `read` drains it. */
 function pipe() {
   const path = join(dir, "pipe");
   execFileSync("mkfifo", [path]);
@@ -27,7 +27,7 @@ function pipe() {
         if (size === 0) return text;
         text += buffer.toString("latin1", 0, size);
       } catch {
-        return text; // EAGAIN: nothing more for now
+        return text; // EAGAIN: the pipe is empty
       }
     }
   };
@@ -36,7 +36,7 @@ function pipe() {
 
 const line = (n: number): string => `${String(n).padStart(99, ".")}\n`;
 
-test("what a reader takes is written before the call returns", () => {
+test("writes synchronously if the reader keeps up", () => {
   using to = pipe();
 
   new LogOutput(to.writer).write("one\n");
@@ -44,11 +44,11 @@ test("what a reader takes is written before the call returns", () => {
   expect(to.read()).toBe("one\n");
 });
 
-test("a reader that hangs does not stop the writer, and gets everything when it reads again", async () => {
+test("does not block on a stalled reader, and delivers every line when it resumes", async () => {
   using to = pipe();
   const output = new LogOutput(to.writer);
 
-  const lines = Array.from({ length: 5_000 }, (_, n) => line(n)); // half a megabyte: more than a pipe holds
+  const lines = Array.from({ length: 5_000 }, (_, n) => line(n)); // 500 KB, more than the pipe buffer
   for (const one of lines) output.write(one);
 
   let text = "";
@@ -59,7 +59,7 @@ test("a reader that hangs does not stop the writer, and gets everything when it 
   expect(text).toBe(lines.join(""));
 });
 
-test("of more than the bound the latest lines are kept, whole, and the others counted", () => {
+test("keeps the newest lines intact when the queue overflows, and counts the dropped ones", () => {
   using to = pipe();
   const output = new LogOutput(to.writer);
   const lost: LostLines[] = [];
@@ -76,10 +76,10 @@ test("of more than the bound the latest lines are kept, whole, and the others co
   const lines = text.trimEnd().split("\n");
   expect(lines.every((one) => /^\.+\d+$/.test(one) && one.length === 99)).toBe(true);
   expect(lines.at(-1)).toMatch(/\.29999$/);
-  expect(lost).toStrictEqual([{ count: 30_000 - lines.length, reason: "nobody read them in time" }]);
+  expect(lost).toStrictEqual([{ count: 30_000 - lines.length, reason: "reader too slow" }]);
 });
 
-test("the end of the process does not wait for a reader that hangs", () => {
+test("flush times out on a stalled reader", () => {
   using to = pipe();
   const output = new LogOutput(to.writer);
   for (let n = 0; n < 5_000; n++) output.write(line(n));
@@ -89,13 +89,13 @@ test("the end of the process does not wait for a reader that hangs", () => {
   expect(to.read()).toContain(line(0));
 });
 
-test("a reader that has gone is no error; its successor learns what is missing", () => {
+test("survives a closed reader and reports the lost lines to the next one", () => {
   using to = pipe();
   const output = new LogOutput(to.writer);
   const lost: LostLines[] = [];
   output.onLost = (one) => {
     lost.push(one);
-    output.write("told\n");
+    output.write("reported\n");
   };
 
   to.closeReader();
@@ -105,12 +105,12 @@ test("a reader that has gone is no error; its successor learns what is missing",
   output.write("three\n");
 
   const buffer = Buffer.alloc(100);
-  expect(buffer.toString("latin1", 0, readSync(successor, buffer))).toBe("three\ntold\n");
+  expect(buffer.toString("latin1", 0, readSync(successor, buffer))).toBe("three\nreported\n");
   expect(lost).toStrictEqual([{ count: 2, reason: "broken pipe" }]);
   closeSync(successor);
 });
 
-test("a file gets its lines behind what others write there", () => {
+test("appends to a file after the lines of other writers", () => {
   const path = join(dir, "file");
   const descriptor = openSync(path, "a");
   const output = new LogOutput(descriptor);

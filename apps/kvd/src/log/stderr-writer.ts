@@ -1,29 +1,28 @@
-// Standard error as the log needs it: a reader that hangs never holds up the process. What it has not
-// taken waits in a bounded queue; of a full queue the older half goes, so that the latest lines survive.
+// A non-blocking writer for stderr, so that a stalled log reader never stalls the process. Unwritten lines
+// wait in a bounded queue. On overflow the older half is dropped, which keeps the newest lines.
 //
-//   write ──► queue ──► descriptor that never blocks
-//                └ full: try again soon; flush waits for it at the end of the process
+//   write ──► queue ──► non-blocking descriptor
+//                └ EAGAIN: retry on a timer; flush waits at exit
 //
-// Streams of Node.js and of logging libraries either block, or leave a thread behind in the write: the
-// end of the process would wait for that thread as long as the reader hangs.
+// Streams from Node.js and logging libraries either block or leave a thread stuck in write(2), which keeps
+// the process from exiting while the reader is stalled.
 
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
 import process from "node:process";
 import { isSystemError, systemErrorReason } from "./system-error.ts";
 
-/** Some thousand lines. */
+/** Holds several thousand lines. */
 const QUEUE_MAX_BYTES = 1_048_576;
 const RETRY_MS = 20;
-/** A reader that takes nothing for so long at the end of the process does not get the rest. */
-const PATIENCE_MS = 2_000;
+/** At exit, the remaining lines are dropped if the reader makes no progress for this long. */
+const FLUSH_TIMEOUT_MS = 2_000;
 
-/** How many lines nobody can read any more, and why. */
 export interface LostLines {
   readonly count: number;
   readonly reason: string;
 }
 
-/** A file, pipe, socket or terminal that lines are written to in order. */
+/** Writes lines in order to a file, pipe, socket or terminal. */
 export class LogOutput {
   readonly #descriptor: number;
   #queue: Buffer[] = [];
@@ -31,19 +30,19 @@ export class LogOutput {
   #lostCount = 0;
   #lostReason = "";
   #retry: NodeJS.Timeout | null = null;
-  /** The first of the queue is the rest of a line. */
+  /** True if the head of the queue is a partly written line. */
   #isInsideLine = false;
-  /** The rest of the last line was lost: the next one needs a line of its own. */
+  /** True if the end of the last line was lost, so that the next write must start with a newline. */
   #isLineOpen = false;
 
-  /** Told once lines can be written again after some were lost; to be set by who writes the lines. */
+  /** Called when writing resumes after lines were dropped. The logger sets it. */
   onLost: (lost: LostLines) => void = () => {};
 
   constructor(descriptor: number) {
-    this.#descriptor = withoutWaiting(descriptor);
+    this.#descriptor = nonBlocking(descriptor);
   }
 
-  /** Writes what the reader takes at once and keeps the rest. Never throws. */
+  /** Writes as much as the reader accepts immediately and queues the rest. Never throws. */
   write(text: string): void {
     const bytes = Buffer.from(text);
     this.#queue.push(bytes);
@@ -52,16 +51,18 @@ export class LogOutput {
     if (this.#queuedBytes > QUEUE_MAX_BYTES) this.#dropOlderHalf();
   }
 
-  /** Waits, blocking, until all is written or the reader takes nothing for a while. For the end of the process. */
-  flush(patienceMs: number = PATIENCE_MS): void {
+  /**
+   * Blocks until the queue is empty or the reader makes no progress for `timeoutMs`. Call it before exiting.
+   */
+  flush(timeoutMs: number = FLUSH_TIMEOUT_MS): void {
     const sleeper = new Int32Array(new SharedArrayBuffer(4));
     let left = this.#queuedBytes;
-    let giveUpAt = performance.now() + patienceMs;
+    let deadline = performance.now() + timeoutMs;
     this.#drain();
-    while (this.#queuedBytes > 0 && performance.now() < giveUpAt) {
+    while (this.#queuedBytes > 0 && performance.now() < deadline) {
       Atomics.wait(sleeper, 0, 0, RETRY_MS);
       this.#drain();
-      if (this.#queuedBytes !== left) giveUpAt = performance.now() + patienceMs;
+      if (this.#queuedBytes !== left) deadline = performance.now() + timeoutMs;
       left = this.#queuedBytes;
     }
   }
@@ -83,10 +84,10 @@ export class LogOutput {
       if (this.#isInsideLine) this.#queue[0] = first.subarray(size);
       else this.#queue.shift();
     }
-    if (hasWritten) this.#tellLost();
+    if (hasWritten) this.#reportLost();
   }
 
-  /** How much was written; `busy`: the reader takes nothing just then; `lost`: it can never be written. */
+  /** Returns the number of bytes written, `busy` if the write would block, or `lost` if it failed. */
   #tryWrite(bytes: Buffer): number | "busy" | "lost" {
     try {
       if (this.#isLineOpen) writeSync(this.#descriptor, "\n");
@@ -95,7 +96,7 @@ export class LogOutput {
     } catch (error) {
       if (!isSystemError(error)) throw error;
       if (error.code === "EAGAIN") return "busy";
-      // A full disk, a reader that has gone: no reason to stop serving.
+      // A full disk or a closed reader must not stop the server.
       if (this.#isInsideLine) this.#isLineOpen = true;
       this.#lose(1, systemErrorReason(error));
       return "lost";
@@ -103,10 +104,10 @@ export class LogOutput {
   }
 
   #dropOlderHalf(): void {
-    // The first may be half written: its rest must follow.
+    // Keep the first entry, which may be partly written.
     const dropped = this.#queue.splice(1, Math.ceil(this.#queue.length / 2));
     for (const { length } of dropped) this.#queuedBytes -= length;
-    this.#lose(dropped.length, "nobody read them in time");
+    this.#lose(dropped.length, "reader too slow");
   }
 
   #lose(count: number, reason: string): void {
@@ -114,7 +115,7 @@ export class LogOutput {
     this.#lostReason = reason;
   }
 
-  #tellLost(): void {
+  #reportLost(): void {
     if (this.#lostCount === 0) return;
     const lost = { count: this.#lostCount, reason: this.#lostReason };
     this.#lostCount = 0;
@@ -128,21 +129,22 @@ export class LogOutput {
 }
 
 /**
- * A descriptor for the same place whose writes fail with EAGAIN where they would wait.
+ * Returns a non-blocking descriptor for the same destination.
  *
- * The mode belongs to what was opened, which the shell and other programs may share, so it is opened once
- * more where the system can do that.
+ * O_NONBLOCK belongs to the open file description, which the shell and other programs may share. The
+ * destination is therefore reopened where the system allows it.
  */
-function withoutWaiting(descriptor: number): number {
-  if (fstatSync(descriptor).isFile()) return descriptor; // never waits for a reader, and has one position for all writers
+function nonBlocking(descriptor: number): number {
+  // Regular files never wait for a reader, and reopening one would lose the shared file offset.
+  if (fstatSync(descriptor).isFile()) return descriptor;
   try {
     return openSync(
       `/proc/self/fd/${descriptor}`,
       constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY,
     );
   } catch {
-    // A socket, as the journal gives one; a pipe of another user; a system without /proc. Node.js changes the
-    // mode of pipes and sockets when it first makes a stream of standard error.
+    // Reopening fails for sockets such as journald's, for another user's pipe, and without /proc. Node.js
+    // makes pipes and sockets non-blocking when process.stderr is first accessed.
     void process.stderr;
     return descriptor;
   }

@@ -1,26 +1,25 @@
-// Where the files of the console are: built with this program, beside it. In the executable that needs no Node this
-// module is replaced.
+// Loads the web console's files from the build output. The standalone executable replaces this module.
 
 import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ConsoleFiles } from "@kv/server";
 
-const PACKED = ".gz";
+const GZIP_SUFFIX = ".gz";
 
-/** Beside the built program; run from its sources, it takes what was built last. */
-const FOLDERS = ["console", "../dist/console"].map((folder) => join(import.meta.dirname, folder));
+/** The folder next to the bundle, then the last build's folder for runs from source. */
+const FOLDERS = ["console", "../../dist/console"].map((folder) => join(import.meta.dirname, folder));
 
-/** What reads them; null when there are none. */
+/** Returns a loader for the files, or null if the console was not built. */
 export function findConsoleFiles(): (() => Promise<ConsoleFiles>) | null {
-  const folder = FOLDERS.find((one) => existsSync(one));
+  const folder = FOLDERS.find((path) => existsSync(path));
   return folder === undefined ? null : () => readFiles(folder);
 }
 
 async function readFiles(folder: string): Promise<ConsoleFiles> {
-  const names = (await readdir(folder)).filter((name) => name.endsWith(PACKED));
+  const names = (await readdir(folder)).filter((name) => name.endsWith(GZIP_SUFFIX));
   const files = names.map(
-    async (name) => [name.slice(0, -PACKED.length), await readFile(join(folder, name))] as const,
+    async (name) => [name.slice(0, -GZIP_SUFFIX.length), await readFile(join(folder, name))] as const,
   );
   return {
     build: await readFile(join(folder, "build.txt"), "utf8"),

@@ -1,83 +1,104 @@
-// What kvd checks about the data directory around the opening of the listeners: whose it is, and
-// whether it can be written. What is inside is the business of @kv/server.
+// Checks whether the data directory belongs to a member or a proxy, and whether it is writable. @kv/server
+// checks its contents.
 
 import { readdir, rm, rmdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeFileSystem } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
-import { KvdError } from "./errors.ts";
-import { quote } from "./flag-set.ts";
-import type { Logger } from "./logger.ts";
-import { isSystemError, systemErrorText } from "./system-error.ts";
+import { KvdError } from "../errors.ts";
+import { quote } from "../config/flag-set.ts";
+import type { Logger } from "../log/logger.ts";
+import { isSystemError, systemErrorText } from "../log/system-error.ts";
+import type { SystemError } from "../log/system-error.ts";
 
 const PROBE_FILE = ".touch";
 
 /**
- * Finds out what the directory was used for, and logs what does not belong there: a backup, too, that `cp -r` has put into
- * the directory instead of in its place, or the directory of a service, whose member is one level below.
+ * Determines what the directory was used for, and warns about unrelated entries. A nested data directory gets
+ * its own warning: it may be a backup that `cp -r` put one level too deep, or --data-dir may name the parent.
  *
- * @throws {KvdError} `E_DATA_DIR` when it cannot be listed or is both kinds.
+ * @throws {KvdError} `E_DATA_DIR` if it cannot be listed or has both member and proxy data.
  */
 export async function inspectDataDir(dir: string, logger: Logger): Promise<"member" | "proxy" | "empty"> {
-  const names = await namesIn(dir);
+  const names = await listDataDir(dir);
   for (const name of names) {
     if (name === "member" || name === "proxy") continue;
     logger.warn(
       `found invalid file/dir ${name} under data dir ${dir} (Ignore this if you are upgrading etcd)`,
+      { code: "data-dir-unknown-entry" },
     );
     const inside = join(dir, name);
     if (!(await isDirectory(join(inside, "member")))) continue;
-    logger.warn(
-      `${inside} is a data directory by itself, and not used: if its keys are meant, start with --data-dir ${inside}`,
-    );
+    logger.warn("ignoring a data directory nested inside the data directory", {
+      code: "nested-data-dir",
+      path: inside,
+    });
   }
   const isMember = names.includes("member");
   if (!names.includes("proxy")) return isMember ? "member" : "empty";
   if (isMember) {
-    // Early versions of etcd 2.2 have left such directories.
-    throw new KvdError(
-      "E_DATA_DIR",
-      "invalid datadir. Both member and proxy directories exist. (The data is in `member`; `proxy` has only addresses: remove that one to go on as a member)",
-    );
+    // Early etcd 2.2 releases left such directories.
+    throw new KvdError("E_DATA_DIR", "invalid datadir. Both member and proxy directories exist.", {
+      fields: { code: "data-dir-member-and-proxy", dir },
+    });
   }
   return "proxy";
 }
 
-/**
- * Quotes, blanks and line ends as a file of variables has them, which only a shell or systemd takes away; and the dash of
- * the next flag, where the variable with the name is empty. `~/` and `$NAME` are what only a shell replaces: not bash in
- * `--data-dir=~/kv`, and neither systemd nor Docker in a file of variables. To both of them a comment behind a value is a part
- * of it.
- */
-const LEFTOVER = /^["'\s-]|^~(?:\/|$)|^\$|["'\s]$|\s#|#\s|\p{Cc}/u;
-
-/**
- * Refuses to begin with nothing in a new directory beside the one that is meant. One that is there is taken, whatever
- * its name.
- *
- * @throws {KvdError} `E_DATA_DIR`
- */
-export async function refuseLeftovers(dir: string): Promise<void> {
-  if (!LEFTOVER.test(dir) || (await nodeFileSystem.status(dir)) !== null) return;
-  throw new KvdError(
-    "E_DATA_DIR",
-    `there is no directory ${quote(dir)}: do its dashes, quotes, blanks, line ends, comment, ~ or $ belong to the name? If so, make it; else take them out of the flag or variable`,
-  );
-}
-
-/** Whether a member has run here: then its log says who belongs to the cluster, and no flag does. */
-export async function hasLog(config: Pick<ServerConfig, "dataDir" | "walDir">): Promise<boolean> {
-  // The second place is that of 2.0.0, which @kv/server moves.
-  const places =
-    config.walDir === null
-      ? [join(config.dataDir, "member", "wal"), join(config.dataDir, "wal")]
-      : [config.walDir];
-  const names = await Promise.all(places.map(namesIn));
+/** Whether a member has run from these directories before. The WAL then defines the membership. */
+export async function hasWal({
+  dataDir,
+  walDir,
+}: Pick<ServerConfig, "dataDir" | "walDir">): Promise<boolean> {
+  // The second path is etcd 2.0.0's layout, which @kv/server migrates.
+  const dirs = walDir === null ? [join(dataDir, "member", "wal"), join(dataDir, "wal")] : [walDir];
+  const names = await Promise.all(dirs.map(listDataDir));
   return names.flat().some((name) => name.endsWith(".wal"));
 }
 
 /**
- * Creates the directory if need be, and writes a file there to see whether it can. Resolves with whether it was created.
+ * Lists a directory. A missing directory counts as empty.
+ *
+ * @throws {KvdError} `E_DATA_DIR`
+ */
+async function listDataDir(dir: string): Promise<readonly string[]> {
+  try {
+    return await readdir(dir);
+  } catch (error) {
+    if (!isSystemError(error)) throw error;
+    if (error.code === "ENOENT") return [];
+    throw new KvdError("E_DATA_DIR", `error listing data dir: ${dir}`, {
+      fields: { code: "data-dir-unreadable" },
+      cause: error,
+    });
+  }
+}
+
+/**
+ * Matches paths that were probably not unquoted or expanded:
+ * - quotes, whitespace and line endings from an environment file, which only a shell or systemd strips;
+ * - a leading dash, which is the next flag if the variable with the path was empty;
+ * - `~/` and `$NAME`, which systemd and Docker do not expand in environment files, nor bash in
+ *   `--data-dir=~/kv`;
+ * - a trailing comment, which systemd and Docker treat as part of the value.
+ */
+const UNEXPANDED = /^["'\s-]|^~(?:\/|$)|^\$|["'\s]$|\s#|#\s|\p{Cc}/u;
+
+/**
+ * Rejects a path that would start an empty member next to the intended directory. An existing directory is
+ * accepted whatever its name.
+ *
+ * @throws {KvdError} `E_DATA_DIR`
+ */
+export async function rejectUnexpandedPath(dir: string): Promise<void> {
+  if (!UNEXPANDED.test(dir) || (await nodeFileSystem.status(dir)) !== null) return;
+  throw new KvdError("E_DATA_DIR", "directory does not exist, and its name looks like a quoting mistake", {
+    fields: { code: "data-dir-name-suspicious", dir: quote(dir) },
+  });
+}
+
+/**
+ * Creates the directory if necessary and writes a probe file. Returns whether it created the directory.
  *
  * @throws {KvdError} `E_DATA_DIR`
  */
@@ -90,36 +111,31 @@ export async function ensureWritable(dir: string): Promise<boolean> {
     await rm(probe);
   } catch (error) {
     if (!isSystemError(error)) throw error;
-    const reason = systemErrorText(error);
-    throw new KvdError("E_DATA_DIR", `cannot access data directory: ${reason}`, { cause: error });
+    throw inaccessibleDataDir(error);
   }
   return isNew;
 }
 
 /**
- * Takes a directory away that a refused start has created, if it is empty: scripts around the server look whether it is there, and
- * begin a cluster of its own, or none, with what they take for a member.
+ * Removes the empty directory that a failed start created. Wrapper scripts take its existence to mean that
+ * the member has run, and would then bootstrap a separate cluster or fail to join.
  */
-export async function takeBack(dir: string): Promise<void> {
+export async function removeIfEmpty(dir: string): Promise<void> {
   try {
     await rmdir(dir);
   } catch (error) {
-    if (!isSystemError(error)) throw error; // something is in it, or it is gone
+    if (!isSystemError(error)) throw error; // it is not empty, or already gone
   }
 }
 
-/** What may not be looked at counts as none. */
+/** An inaccessible path counts as not a directory. */
 async function isDirectory(path: string): Promise<boolean> {
   const status = await nodeFileSystem.status(path).catch(() => null);
   return status?.isDirectory === true;
 }
 
-async function namesIn(dir: string): Promise<readonly string[]> {
-  try {
-    return await readdir(dir);
-  } catch (error) {
-    if (!isSystemError(error)) throw error;
-    if (error.code === "ENOENT") return [];
-    throw new KvdError("E_DATA_DIR", `error listing data dir: ${dir}`, { cause: error });
-  }
+/** Wraps a system error from the data directory in etcd's message. */
+export function inaccessibleDataDir(cause: SystemError): KvdError {
+  const message = `cannot access data directory: ${systemErrorText(cause)}`;
+  return new KvdError("E_DATA_DIR", message, { fields: { code: "data-dir-inaccessible" }, cause });
 }

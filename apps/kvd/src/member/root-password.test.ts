@@ -3,10 +3,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryServer, createServer } from "@kv/server";
 import { expect, test } from "vitest";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../log/recording-logger.test.support.ts";
 import { recoverRoot } from "./root-password.ts";
 
-test("a member can stop before the password of root is set", async () => {
+test("lets the member stop before the root password is set", async () => {
   const dataDir = await mkdtemp(join(tmpdir(), "kvd-root-password-"));
   const logger = recordingLogger([]);
   const server = await createServer({ name: "a", dataDir }, { logger });
@@ -14,7 +14,7 @@ test("a member can stop before the password of root is set", async () => {
   const log = {
     ...logger,
     error(message: string) {
-      // Attempts without a pause would keep the event loop, and this test, for ever.
+      // Retries without a delay would block the event loop and hang this test.
       if (++failureCount > 100) throw new Error(message);
     },
   };
@@ -25,19 +25,12 @@ test("a member can stop before the password of root is set", async () => {
   await rm(dataDir, { recursive: true });
 });
 
-test("a password of root that nobody is asked for, because authentication is off, is told of", async () => {
+test("warns if auth is disabled", async () => {
   const lines: string[] = [];
   const logger = recordingLogger([]);
   await using server = createMemoryServer({ name: "a", advertiseClientUrls: ["http://a:1"] }, { logger });
 
   await recoverRoot(server, "correct-horse", recordingLogger(lines));
 
-  expect(lines).toEqual([
-    expect.stringMatching(/^N the password of root is that of --root-password-file/),
-    expect.stringMatching(/^W authentication is off: nobody is asked for that password/),
-  ]);
-  // An empty role for guests would refuse all programs at once.
-  expect(lines[1]).toMatch(
-    /`kvctl role remove guest` .*, `kvctl auth enable`, .* and at last `kvctl -u root role revoke guest /,
-  );
+  expect(coded(lines)).toEqual(["code=root-password-set", "code=root-password-auth-disabled"]);
 });

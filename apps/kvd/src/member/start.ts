@@ -1,80 +1,62 @@
-// Starts a member: listeners, data directory, server, in etcd's order, so that the same fault gives the
-// same first message.
+// Starts a member. The listeners, data directory and server are opened in etcd's order, so that the same
+// fault produces the same first error.
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import {
-  clientHandler,
-  createServer,
-  KeyMetrics,
-  systemClock,
-  withBrowserChecks,
-  withCors,
-} from "@kv/server";
+import { clientHandler, createServer, KeyMetrics, systemClock } from "@kv/server";
 import type { EtcdServer } from "@kv/server";
-import { isEveryAddress, isOwnMachine } from "./address.ts";
-import { Certificates } from "./certificates.ts";
-import { checkInitialCluster } from "./config.ts";
-import type { KvdConfig } from "./config.ts";
-import { consoleFor } from "./console.ts";
-import { ensureWritable, takeBack } from "./data-dir.ts";
-import { sharedDiskUsage } from "./disk-usage.ts";
-import { KvdError } from "./errors.ts";
-import { openConnectionLimits } from "./file-descriptors.ts";
-import { withDiscoveredCluster, withSrvCluster } from "./first-members.ts";
-import { lateHandler, Listeners } from "./listeners.ts";
-import type { Logger, RootLogger } from "./logger.ts";
-import { correctLoneUrls } from "./lone-urls.ts";
-import { readPassword } from "./password-file.ts";
-import { MetricsPage } from "./metrics.ts";
-import { processView } from "./process-view.ts";
-import { withRequestLog } from "./request-log.ts";
+import { isLocalAddress, isLoopback, isWildcardAddress } from "../config/listen-url.ts";
+import { Certificates } from "../tls/reloader.ts";
+import { checkInitialCluster } from "../config/config.ts";
+import type { KvdConfig } from "../config/config.ts";
+import { findConsoleFiles } from "./console-files.ts";
+import { ensureWritable, removeIfEmpty } from "./data-dir.ts";
+import { sharedDiskUsage } from "../metrics/disk-usage.ts";
+import { KvdError } from "../errors.ts";
+import { openConnectionLimits } from "../process/fd-limit.ts";
+import { withDiscoveredCluster, withSrvCluster } from "../discovery/initial-cluster.ts";
+import { lateHandler, Listeners } from "../http/listeners.ts";
+import type { Logger, RootLogger } from "../log/logger.ts";
+import { updateStalePeerUrls } from "./update-peer-urls.ts";
+import { readPassword } from "../config/password-file.ts";
+import { MetricsPage } from "../metrics/member.ts";
+import { adminHooks } from "../http/admin-hooks.ts";
+import { DRAIN_MS, FLUSH_MS, serveClients } from "../http/serve-clients.ts";
+import type { ClientListeners } from "../http/serve-clients.ts";
 import { recoverRoot } from "./root-password.ts";
-import { trustSystem } from "./system-authorities.ts";
-import { isJudgedBySystem, isSecure, namesAuthority } from "./tls.ts";
-import type { TlsFiles, TlsKind } from "./tls.ts";
-import { tellOfUsers } from "./users-of-then.ts";
-import { watch } from "./watchman.ts";
+import { maybeTrustSystem } from "../tls/system-ca.ts";
+import { isSecure } from "../tls/load.ts";
+import type { TlsFiles } from "../config/types.ts";
+import type { TlsKind } from "../tls/load.ts";
+import { logRestoredAuthState } from "../diagnostics/auth-warnings.ts";
+import { peerUrlChecks } from "../diagnostics/peer-url-checks.ts";
+import { processChecks } from "../diagnostics/process-checks.ts";
+import type { Running } from "../running.ts";
 
-/** Clients that send more often than this lose no request when a member of several stops. */
-const CLIENTS_LEAVE_MS = 1_000;
-
-/** More than a request takes in any case: the server decides how long to wait for answers. */
-const ANSWERED_WITHIN_MS = 60_000;
-
-/** For clients to read the last ones. */
-const ANSWERS_READ_MS = 2_000;
-
-/** Reading a large state takes seconds: whoever watches over the process must not take it for dead. */
-const WHILE_STARTING: ReadonlyMap<string, HttpResponse> = new Map([
-  [
-    "/health",
-    {
-      status: 503,
-      headers: [
-        ["Content-Type", "text/plain; charset=utf-8"],
-        ["X-Content-Type-Options", "nosniff"],
-      ],
-      body: '{"health": "false"}\n',
-    },
-  ],
-]);
-
-/** A member that serves. Owns the server and all sockets. */
-export interface RunningMember {
-  readonly server: EtcdServer;
-  /** Stops serving; resolves when the data directory is free again. May be called twice. */
-  close(): Promise<void>;
-}
+/** Longer than any request takes, so that the server decides how long shutdown waits for responses. */
+const CLOSE_GRACE_MS = 60_000;
+const POLL_INTERVAL_MS = 100;
 
 /**
- * Starts the member and begins to serve.
- *
- * @throws {KvdError | StartError} why it cannot; the process has to end then, which closes what was opened.
- *   After `E_DISCOVERY_FULL` all is closed already. A code that begins with `E_DISCOVERY` tells what became
- *   of the discovery token.
+ * /health responds during startup, so that a supervisor does not kill a member that is loading a large state.
  */
-export async function startMember(config: KvdConfig, logger: RootLogger): Promise<RunningMember> {
+const STARTING: HttpResponse = {
+  status: 503,
+  headers: [
+    ["Content-Type", "text/plain; charset=utf-8"],
+    ["X-Content-Type-Options", "nosniff"],
+  ],
+  body: '{"health": "false"}\n',
+};
+
+/**
+ * Starts a member and begins to serve.
+ *
+ * @throws {KvdError | StartError} if it cannot start. The process must then exit to release its resources,
+ *   except after `E_DISCOVERY_FULL`, when everything is closed. `E_DISCOVERY…` codes give the outcome of
+ *   discovery.
+ */
+export async function startMember(config: KvdConfig, logger: RootLogger): Promise<Running> {
   const log = logger.child({ pkg: "etcdmain" });
   checkInitialCluster(config.server.initialCluster);
   const rootPassword = await readPassword(config.rootPasswordFile, "root-password-file");
@@ -82,9 +64,10 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
 
   const limits = openConnectionLimits(log);
   const peers = new Listeners("peers", config.httpEngine, { limit: limits.peers, logger: log });
-  const clients = new Listeners("client requests", config.httpEngine, { limit: limits.clients, logger: log });
-  const [forPeers, forClients] = [lateHandler(), lateHandler(WHILE_STARTING)];
-  if (isSystemTrusted(config)) trustSystem(log);
+  let clients: ClientListeners | undefined;
+  const [forPeers, forClients] = [lateHandler(), lateHandler(new Map([["/health", STARTING]]))];
+  const hasPeerTls = config.peerTls.certFile !== "" || config.listenPeerUrls.some(isSecure);
+  maybeTrustSystem(config.clientTls, hasPeerTls ? config.peerTls : null, log);
   const certificates: Certificates[] = [];
   const open = async (kind: TlsKind, files: TlsFiles, urls: readonly string[]): Promise<Certificates> => {
     const opened = await Certificates.open(kind, files, urls, { logger: log, clock: systemClock });
@@ -97,118 +80,137 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
     await peers.listen(config.listenPeerUrls, forPeers.handle, peerTls.listen);
     peerTls.watch((tls) => peers.useCertificates(tls));
     const clientTls = await open("client", config.clientTls, config.listenClientUrls);
-    await clients.listen(config.listenClientUrls, forClients.handle, clientTls.listen);
-    clientTls.watch((tls) => {
-      clients.useCertificates(tls);
-      warnOfOtherNames(config, clientTls, log); // a renewal may have forgotten one
+    const listeners = await serveClients(config, forClients.handle, {
+      certificates: clientTls,
+      onReload: () => warnIfSanMissing(config, clientTls, log),
+      limit: limits.clients,
+      logger: log,
+      requestLogger: logger.child({ pkg: "etcdhttp" }),
+      waitsForWrites: false,
     });
+    clients = listeners;
     hasNewDirectory = await ensureWritable(config.server.dataDir);
 
     const server = await createServer(
       { ...(await withDiscoveredCluster(known, config, logger)), peerTls: peerTls.dial },
-      { logger, isWatched: true },
+      {
+        logger,
+        checks: [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))],
+      },
     );
     forPeers.serve(server.peerHandler);
-    const watched = { server, self: config.server, listenPeerUrls: config.listenPeerUrls };
     const deps = { logger: logger.child({ pkg: "etcdserver" }), clock: systemClock };
-    watch({ ...watched, isCertifiedFor: (url) => peerTls.isFor(url) }, deps);
-    correctLoneUrls(watched, deps);
+    updateStalePeerUrls({ server, self: config.server, listenPeerUrls: config.listenPeerUrls }, deps);
     const metrics = new KeyMetrics();
-    const console = consoleFor(config.ui);
+    const load = config.ui === "off" ? null : findConsoleFiles();
+    const sources = {
+      server,
+      certificates,
+      clients: limits.clients,
+      diskUsage: sharedDiskUsage(config.server),
+    };
     const handler = clientHandler(server, {
-      repeatsReads: true,
+      getFastPath: true,
       now: () => systemClock.unixNanos(),
       logger: logger.child({ pkg: "etcdhttp" }),
-      process: processView(
-        logger,
-        new MetricsPage(
-          { server, certificates, clients: limits.clients, diskUsage: sharedDiskUsage(config.server) },
-          metrics,
-        ),
-      ),
+      process: adminHooks(logger, new MetricsPage(sources, metrics)),
       metrics,
-      ...(console === null ? {} : { console }),
+      ...(load === null ? {} : { console: { isReadOnly: config.ui === "read-only", load } }),
     });
-    const checks = { origins: config.cors, hosts: config.hostWhitelist };
-    const checked = withBrowserChecks(withCors(handler, config.cors), checks);
-    forClients.serve(withRequestLog(checked, logger.child({ pkg: "etcdhttp" })));
-    warnOfUselessUrls(config, log);
-    warnOfDeafness(config, log);
-    warnOfOtherNames(config, clientTls, log);
+    forClients.serve(handler);
+    warnIfClientUrlsUnreachable(config, log);
+    warnIfLoopbackOnly(config, log);
+    warnIfSanMissing(config, clientTls, log);
     const [url] = config.server.advertiseClientUrls;
-    if (console !== null && url !== undefined) log.info(`the console is at ${url.replace(/\/$/, "")}/ui/`);
+    if (load !== null && url !== undefined) log.info(`web console is at ${url.replace(/\/$/, "")}/ui/`);
     if (rootPassword !== null) void recoverRoot(server, rootPassword, log);
-    if (config.server.forceNewCluster) void tellOfUsers(server, log);
+    if (config.server.forceNewCluster) void logRestoredAuthState(server, log);
     return {
-      server,
+      ready: untilServing(server),
+      stopped: server.stopped,
+      state() {
+        const { id, leader, raftTerm, raftIndex, etcdIndex } = server;
+        return { member: id, leader, raftTerm, raftIndex, etcdIndex };
+      },
       async close() {
-        // Clients go elsewhere while everything still works. Then their port closes, and the server hands leadership
-        // over and answers who waits for it: that takes the connections to other members, so these go last.
-        for (const one of certificates) one.close();
-        if (server.members().length > 1) await clients.drain(CLIENTS_LEAVE_MS);
-        const left = clients.close(ANSWERED_WITHIN_MS);
+        // Drain clients while the member still works, then close the client port. The server transfers
+        // leadership and finishes pending requests, which needs the peer connections, so they close last.
+        for (const set of certificates) set.close();
+        if (server.members().length > 1) await listeners.drain(DRAIN_MS);
+        const closed = listeners.close(CLOSE_GRACE_MS);
         await server.close();
-        await Promise.race([left, delay(ANSWERS_READ_MS, undefined, { ref: false })]);
+        await Promise.race([closed, delay(FLUSH_MS, undefined, { ref: false })]);
         await peers.close();
       },
     };
   } catch (error) {
-    for (const one of certificates) one.close();
-    clients.announceClose();
-    peers.announceClose();
-    if (hasNewDirectory) await takeBack(config.server.dataDir);
-    // A proxy takes the addresses over. Else the end of the process frees them, and nothing that clients
-    // do may come between the failure and the line that says why.
+    for (const set of certificates) set.close();
+    clients?.logStopping();
+    peers.logStopping();
+    if (hasNewDirectory) await removeIfEmpty(config.server.dataDir);
+    // Free the ports only for the proxy fallback. Otherwise the exit frees them, and clients must not be able
+    // to delay the error message.
     if (error instanceof KvdError && error.code === "E_DISCOVERY_FULL") {
-      await Promise.all([clients.close(), peers.close()]);
+      await Promise.all([clients?.close(), peers.close()]);
     }
     throw error;
   }
 }
 
-/** Whether members, or clients that have to show certificates, are judged without an authority of the flags. */
-function isSystemTrusted({ peerTls, clientTls, listenPeerUrls }: KvdConfig): boolean {
-  const areMembersSecure = peerTls.certFile !== "" || listenPeerUrls.some(isSecure);
-  return (areMembersSecure && !namesAuthority(peerTls)) || isJudgedBySystem(clientTls);
+/**
+ * Resolves when the member serves requests or is only waiting for its peers. A script that waits for
+ * readiness may have to start those peers next.
+ */
+async function untilServing(server: EtcdServer): Promise<void> {
+  const { signal } = new AbortController();
+  while ((await server.readiness.wait("log", signal)) !== null) {
+    if (!server.metrics().hasLeader && server.members().length > 1) return;
+    // The member is still applying a long log.
+    await delay(POLL_INTERVAL_MS);
+  }
 }
 
-/** Who forgets the one flag of a pair has a member that runs and that nobody reaches. */
-function warnOfDeafness({ listenPeerUrls, listenClientUrls, server }: KvdConfig, log: Logger): void {
+/** Warns if an advertise flag was set without its listen flag, which leaves the member unreachable. */
+function warnIfLoopbackOnly({ listenPeerUrls, listenClientUrls, server }: KvdConfig, log: Logger): void {
   const pairs = [
     ["--listen-peer-urls", listenPeerUrls, server.initialAdvertisePeerUrls],
     ["--listen-client-urls", listenClientUrls, server.advertiseClientUrls],
   ] as const;
   for (const [flag, listening, advertised] of pairs) {
-    const elsewhere = advertised.filter((url) => !isOwnMachine(url));
-    const isDeaf = listening.every((url) => isOwnMachine(url) && !isEveryAddress(url));
-    if (!isDeaf || elsewhere.length === 0) continue;
-    log.warn(
-      `${flag}: others look for this member at ${elsewhere.join(" and ")}, and it listens only on ${listening.join(" and ")}, for this machine alone. Unless a proxy here passes them on, they do not reach it`,
-    );
+    const external = advertised.filter((url) => !isLocalAddress(url));
+    if (!listening.every(isLoopback) || external.length === 0) continue;
+    log.warn("advertised URL is external, but the listener is loopback-only", {
+      code: "listener-loopback-only",
+      flag,
+      advertised: external.join(","),
+      listening: listening.join(","),
+    });
   }
 }
 
-/** kvctl, proxies and many clients go where members say that they are. */
-function warnOfUselessUrls({ server }: KvdConfig, log: Logger): void {
-  const isAlone = server.initialAdvertisePeerUrls.every(isOwnMachine);
-  const useless = server.advertiseClientUrls.filter(isAlone ? isEveryAddress : isOwnMachine);
-  if (useless.length === 0) return;
-  log.warn(
-    `--advertise-client-urls: on another machine ${useless.join(" and ")} leads to that machine itself, and kvctl and proxies there do not find this member`,
-  );
+/** Warns about unreachable advertised client URLs, which kvctl, proxies and many clients follow. */
+function warnIfClientUrlsUnreachable({ server }: KvdConfig, log: Logger): void {
+  const isLocalCluster = server.initialAdvertisePeerUrls.every(isLocalAddress);
+  const unreachable = server.advertiseClientUrls.filter(isLocalCluster ? isWildcardAddress : isLocalAddress);
+  if (unreachable.length === 0) return;
+  log.warn("advertised client URL is not reachable from other machines", {
+    code: "client-url-unreachable",
+    urls: unreachable.join(","),
+  });
 }
 
-/** Who goes where members say that they are does not connect where the certificate is for another name. */
-function warnOfOtherNames(
+/** Warns if the certificate is not valid for an advertised client URL. */
+function warnIfSanMissing(
   { listenClientUrls, server }: KvdConfig,
   clientTls: Pick<Certificates, "isFor">,
   log: Logger,
 ): void {
-  // Behind a proxy that speaks TLS for this member clients see the certificate of the proxy.
+  // Behind a TLS-terminating proxy, clients see the proxy's certificate.
   if (!listenClientUrls.some(isSecure)) return;
-  const unnamed = server.advertiseClientUrls.filter((url) => isSecure(url) && !clientTls.isFor(url));
-  if (unnamed.length === 0) return;
-  log.warn(
-    `clientTLS: clients look for this member at ${unnamed.join(" and ")}, and its certificate is not for there: they refuse new connections to it. Give it a certificate with that name or address (subjectAltName); a wildcard with one name behind it, like *.etcd, does not count`,
-  );
+  const uncovered = server.advertiseClientUrls.filter((url) => isSecure(url) && !clientTls.isFor(url));
+  if (uncovered.length === 0) return;
+  log.warn("client certificate has no SAN for an advertised URL; clients reject new connections", {
+    code: "client-cert-san-mismatch",
+    urls: uncovered.join(","),
+  });
 }

@@ -1,7 +1,7 @@
 import type { Member } from "@kv/server";
 import { expect, test } from "vitest";
-import { correctLoneUrls } from "./lone-urls.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { updateStalePeerUrls } from "./update-peer-urls.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 
 const HERE = "http://127.0.0.2:2380";
 const SECURE = "https://127.0.0.2:2380";
@@ -15,11 +15,11 @@ const member = (id: string, peerUrls: readonly string[]): Member => ({
   clientUrls: [],
 });
 
-/** What a member that is known at `known` changes that into, while it starts and later. */
+/** Returns the peer URL updates proposed by a member that is registered at `known`. */
 function updatesOf(known: string | null, listening: string, setting: string, others: readonly Member[] = []) {
   const state = { isReady: false, members: known === null ? [] : [member("1", [known]), ...others] };
   const updates: string[] = [];
-  const looks: (() => void)[] = [];
+  const polls: (() => void)[] = [];
   const server = {
     id: "1" as Member["id"],
     leader: "1" as Member["id"],
@@ -27,48 +27,48 @@ function updatesOf(known: string | null, listening: string, setting: string, oth
     readiness: state,
     updateMember: async (id: string, urls: readonly string[]) => void updates.push(`${id} ${urls.join(",")}`),
   };
-  const after = (_delayMs: number, look: () => void) => {
-    looks.push(look);
+  const after = (_delayMs: number, poll: () => void) => {
+    polls.push(poll);
     return () => undefined;
   };
-  correctLoneUrls(
+  updateStalePeerUrls(
     { server, listenPeerUrls: [listening], self: { initialAdvertisePeerUrls: [setting] } },
     { logger: recordingLogger([]), clock: { after } },
   );
-  looks.shift()?.();
+  polls.shift()?.();
   expect(updates).toStrictEqual([]);
   state.isReady = true;
-  for (const look of looks) look();
+  for (const poll of polls) poll();
   return updates;
 }
 
-test("a lone member is known where the next one finds it, after its address or scheme has changed", () => {
+test("updates a single member's peer URL after its address or scheme changes", () => {
   expect(updatesOf("http://192.0.2.1:2380", HERE, HERE)).toStrictEqual([`1 ${HERE}`]);
   expect(updatesOf("http://localhost:2380", HERE, HERE)).toStrictEqual([`1 ${HERE}`]);
   expect(updatesOf("http://127.0.0.1:2380", "http://0.0.0.0:2380", HERE)).toStrictEqual([`1 ${HERE}`]);
   expect(updatesOf(HERE, SECURE, SECURE)).toStrictEqual([`1 ${SECURE}`]);
 });
 
-test("a lone member in a container is known at the address of the machine around it", () => {
+test("registers the host's address for a single member in a container", () => {
   expect(updatesOf("http://localhost:2380", EVERYWHERE, OUTSIDE)).toStrictEqual([`1 ${OUTSIDE}`]);
   expect(updatesOf(EVERYWHERE, EVERYWHERE, OUTSIDE)).toStrictEqual([`1 ${OUTSIDE}`]);
 });
 
 test.each([
-  ["it is there", HERE, HERE, HERE],
-  ["it may be reached there by a name", "http://a:2380", HERE, HERE],
-  ["its settings name no address of this machine", "http://192.0.2.1:2380", "http://0.0.0.0:2380", OUTSIDE],
-  ["its settings name no address at all", "http://192.0.2.1:2380", HERE, "http://localhost:2380"],
-  ["its settings name all addresses", OUTSIDE, EVERYWHERE, EVERYWHERE],
-  ["it listens for its own machine alone", "http://localhost:2380", "http://127.0.0.1:2380", OUTSIDE],
-])("a lone member changes nothing where %s", (_where, known, listening, setting) => {
+  ["it listens there", HERE, HERE, HERE],
+  ["a host name may resolve to it", "http://a:2380", HERE, HERE],
+  ["the configured address is not local", "http://192.0.2.1:2380", "http://0.0.0.0:2380", OUTSIDE],
+  ["the configured URL is the default", "http://192.0.2.1:2380", HERE, "http://localhost:2380"],
+  ["the configured URL is a wildcard", OUTSIDE, EVERYWHERE, EVERYWHERE],
+  ["it listens only on loopback", "http://localhost:2380", "http://127.0.0.1:2380", OUTSIDE],
+])("keeps a single member's peer URL if %s", (_where, known, listening, setting) => {
   expect(updatesOf(known, listening, setting)).toStrictEqual([]);
 });
 
-test("a member with others changes nothing about itself", () => {
+test("does nothing in a multi-member cluster", () => {
   expect(updatesOf("http://192.0.2.1:2380", HERE, HERE, [member("2", [OUTSIDE])])).toStrictEqual([]);
 });
 
-test("nor does one that was removed", () => {
+test("does nothing if the member was removed", () => {
   expect(updatesOf(null, HERE, HERE)).toStrictEqual([]);
 });

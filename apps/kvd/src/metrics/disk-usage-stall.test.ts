@@ -1,4 +1,4 @@
-// Where --wal-dir gives the log a disk of its own, the one with the snapshots may hang alone.
+// Tests for a hung snapshot disk. With --wal-dir on another disk, the member keeps running.
 
 import type * as FsPromises from "node:fs/promises";
 import { expect, test, vi } from "vitest";
@@ -17,11 +17,11 @@ vi.mock("node:fs/promises", async (importOriginal) => {
   return { ...(await importOriginal<typeof FsPromises>()), readdir: hang, stat: hang, statfs: hang };
 });
 
-test("scrapes of a disk that hangs keep one thread, and leave the others to the log", async () => {
-  const look = sharedDiskUsage({ dataDir: "data", walDir: "log" });
+test("concurrent scrapes of a hung disk occupy only one libuv thread", async () => {
+  const measure = sharedDiskUsage({ dataDir: "data", walDir: "log" });
 
-  void look();
-  void look();
+  void measure();
+  void measure();
   await new Promise((resolve) => {
     setImmediate(resolve);
   });
@@ -29,7 +29,7 @@ test("scrapes of a disk that hangs keep one thread, and leave the others to the 
   expect(disk.waitingCount).toBe(1);
 });
 
-test("a scrape tells the rest while the disk hangs", async () => {
+test("reports unknown usage when the disk does not respond in time", async () => {
   const delayed: (() => void)[] = [];
   const after = (_delayMs: number, callback: () => void) => {
     delayed.push(callback);

@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { diskUsage } from "./disk-usage.ts";
 
-// Two file systems that every Linux has.
+// Uses two file systems that exist on every Linux machine.
 test.runIf(process.platform === "linux")(
-  "where log and snapshots have disks of their own, the room is that of the fuller one",
+  "reports the smaller free space if the WAL and snapshots are on different disks",
   async () => {
     const directories = await Promise.all(
       [tmpdir(), "/dev/shm"].map((on) => mkdtemp(join(on, "kvd-usage-"))),
@@ -19,7 +19,7 @@ test.runIf(process.platform === "linux")(
       }),
     );
     const [a = "", b = ""] = directories;
-    // Others write and remove files meanwhile.
+    // Allow for concurrent writes by other processes.
     const middle = ((free[0] ?? 0) + (free[1] ?? 0)) / 2 + 100e6;
 
     expect((await diskUsage({ dataDir: a, walDir: b })).freeBytes).toBeLessThanOrEqual(middle);
@@ -29,7 +29,7 @@ test.runIf(process.platform === "linux")(
   },
 );
 
-test("the database that an etcd 3 has left is no snapshot", async () => {
+test("does not count a leftover etcd 3 database as a snapshot", async () => {
   const dataDir = await mkdtemp(join(tmpdir(), "kvd-usage-"));
   const snapshots = join(dataDir, "member", "snap");
   await mkdir(snapshots, { recursive: true });

@@ -1,67 +1,72 @@
-// How much room the files of a member take, and how much is left for them: a full disk ends the member.
+// Measures the size of a member's files and the free space on their disks. A full disk stops the member.
 
 import { readdir, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { systemClock } from "@kv/server";
 import type { Clock, ServerConfig } from "@kv/server";
 
-/** Bytes; NaN where the system does not tell. */
+/** Sizes in bytes. A value is NaN if it cannot be determined. */
 export interface DiskUsage {
   readonly logBytes: number;
   readonly snapshotBytes: number;
-  /** For the log and for snapshots: of their two file systems that with less, because either ends the member. */
+  /**
+   * The smaller free space of the WAL and snapshot file systems, because filling either one stops the member.
+   */
   readonly freeBytes: number;
 }
 
-type Places = Pick<ServerConfig, "dataDir" | "walDir">;
+type Directories = Pick<ServerConfig, "dataDir" | "walDir">;
 
-/** Only a disk that hangs takes longer. Whoever scrapes waits ten seconds, and then takes the whole member for dead. */
-const PATIENCE_MS = 3_000;
+/**
+ * Only a hung disk takes longer. Prometheus times out after ten seconds and would then mark the member as
+ * down.
+ */
+const TIMEOUT_MS = 3_000;
 
 const UNKNOWN: DiskUsage = { logBytes: Number.NaN, snapshotBytes: Number.NaN, freeBytes: Number.NaN };
 
 /**
- * Looks when it is called, for a while. Who asks while a look is under way gets that one: a disk may hang, and scrapes go on
- * coming.
+ * Returns a function that measures disk usage with a timeout. Concurrent calls share one measurement, because
+ * scrapes keep arriving while a disk is hung.
  */
 export function sharedDiskUsage(
-  places: Places,
+  dirs: Directories,
   clock: Pick<Clock, "after"> = systemClock,
 ): () => Promise<DiskUsage> {
-  let underWay: Promise<DiskUsage> | null = null;
+  let inFlight: Promise<DiskUsage> | null = null;
   return () => {
-    underWay ??= diskUsage(places).finally(() => {
-      underWay = null;
+    inFlight ??= diskUsage(dirs).finally(() => {
+      inFlight = null;
     });
-    const { promise: late, resolve } = Promise.withResolvers<DiskUsage>();
-    const cancel = clock.after(PATIENCE_MS, () => resolve(UNKNOWN));
-    return Promise.race([underWay, late]).finally(cancel);
+    const { promise: timedOut, resolve } = Promise.withResolvers<DiskUsage>();
+    const cancel = clock.after(TIMEOUT_MS, () => resolve(UNKNOWN));
+    return Promise.race([inFlight, timedOut]).finally(cancel);
   };
 }
 
 /**
- * A look at the files as they are now.
+ * Measures the current disk usage.
  *
- * One file after the other: on a disk that hangs each look keeps one of libuv's four threads for as long, and syncs of a log
- * on another disk wait for the same threads.
+ * The calls are sequential. On a hung disk each one blocks one of libuv's four threads, which WAL fsyncs on
+ * another disk also need.
  */
-export async function diskUsage({ dataDir, walDir }: Places): Promise<DiskUsage> {
+export async function diskUsage({ dataDir, walDir }: Directories): Promise<DiskUsage> {
   const log = walDir ?? join(dataDir, "member", "wal");
   const snapshots = join(dataDir, "member", "snap");
   const logBytes = await sizeOf(log);
-  // Beside them lies the database of an etcd 3 whose directory was taken over. It may be large, and grows no more.
+  // Skip the database left by etcd 3 after a takeover. It may be large, but it no longer grows.
   const snapshotBytes = await sizeOf(snapshots, ".snap");
   const freeForLog = await freeIn(log);
   const freeForSnapshots = await freeIn(snapshots);
   return { logBytes, snapshotBytes, freeBytes: Math.min(freeForLog, freeForSnapshots) };
 }
 
-async function sizeOf(directory: string, ending: string = ""): Promise<number> {
+async function sizeOf(directory: string, suffix: string = ""): Promise<number> {
   const names = await readdir(directory).catch(() => null);
   if (names === null) return Number.NaN;
   let sizeBytes = 0;
-  for (const name of names.filter((one) => one.endsWith(ending))) {
-    // Old files may go while they are looked at.
+  for (const name of names.filter((one) => one.endsWith(suffix))) {
+    // The file may have been purged since the directory was listed.
     const status = await stat(join(directory, name)).catch(() => null);
     if (status?.isFile() === true) sizeBytes += status.size;
   }
@@ -71,7 +76,8 @@ async function sizeOf(directory: string, ending: string = ""): Promise<number> {
 async function freeIn(directory: string): Promise<number> {
   const status = await statfs(directory).catch(() => null);
   if (status === null) return Number.NaN;
-  // Shares of a host count in other blocks than they recommend for reading. Older releases of Node know only those.
+  // Block counts are in units of frsize, which differs from bsize on host shares. Older Node.js releases
+  // report only bsize.
   const { frsize }: { readonly frsize?: number } = status;
   return status.bavail * (frsize === undefined || frsize === 0 ? status.bsize : frsize);
 }

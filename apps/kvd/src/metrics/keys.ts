@@ -1,47 +1,29 @@
-// What is counted of key requests, by members and by gateways.
+// Metrics of key requests, shared by members and gateways.
 
 import type { KeyMetrics, ServerMetrics } from "@kv/server";
-import type { Registry } from "prom-client";
-import { addCounter, addHistogram } from "./prometheus.ts";
-import type { Series } from "./prometheus.ts";
+import type { MirrorRegistry, Series } from "./prometheus.ts";
 
-/** Key requests by method and status. */
-export function addKeyMetrics(registry: Registry, keys: KeyMetrics): void {
+/** Registers the counts and latency of key requests by method and status. */
+export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void {
   const used = () => Object.entries(keys.byMethod).filter(([, { received }]) => received > 0);
   const byMethod = <Value>(value: (counts: KeyMetrics["byMethod"]["GET"]) => Value): Series<Value>[] =>
     used().map(([method, counts]) => ({ labels: { method }, value: value(counts) }));
-  addCounter(
-    registry,
-    {
-      name: "etcd_http_received_total",
-      help: "Key requests that could be read and were allowed.",
-      labelNames: ["method"],
-    },
-    () => byMethod(({ received }) => received),
+  registry.counter("etcd_http_received_total", "Key requests that were parsed and authorized.", () =>
+    byMethod(({ received }) => received),
   );
-  addCounter(
-    registry,
-    {
-      name: "etcd_http_failed_total",
-      help: "Key requests that were refused, by HTTP status.",
-      labelNames: ["method", "code"],
-    },
-    () =>
-      used().flatMap(([method, { failed }]) =>
-        [...failed].map(([code, value]) => ({ labels: { code: String(code), method }, value })),
-      ),
+  registry.counter("etcd_http_failed_total", "Failed key requests, by HTTP status.", () =>
+    used().flatMap(([method, { failed }]) =>
+      [...failed].map(([code, value]) => ({ labels: { code: String(code), method }, value })),
+    ),
   );
-  // etcd 2.3's name, and that of etcd 3.
-  for (const name of ["etcd_http_successful_duration_second", "etcd_http_successful_duration_seconds"]) {
-    addHistogram(
-      registry,
-      { name, help: "Time to answer key requests, consensus included.", labelNames: ["method"] },
-      () => byMethod(({ durations }) => durations),
-    );
-  }
+  registry.histogram(
+    ["etcd_http_successful_duration_second", "etcd_http_successful_duration_seconds"],
+    "Latency of key requests, including consensus.",
+    () => byMethod(({ durations }) => durations),
+  );
 }
 
-/** Writes by their kind, the refused ones included. */
+/** Returns write counts by action, including failed writes. */
 export function writesOf(store: ServerMetrics["store"]): Readonly<Record<string, number>> {
   return {
     set: store.setsSuccess + store.setsFail,
@@ -53,8 +35,8 @@ export function writesOf(store: ServerMetrics["store"]): Readonly<Record<string,
   };
 }
 
-/** As in etcd a series appears with its first event. */
-export function byAction(counts: Readonly<Record<string, number>>): readonly Series<number>[] {
+/** Converts counts to series. As in etcd, a series appears only after its first event. */
+export function byAction(counts: Readonly<Record<string, number>>): Series<number>[] {
   return Object.entries(counts)
     .filter(([, value]) => value > 0)
     .map(([action, value]) => ({ labels: { action }, value }));

@@ -1,8 +1,8 @@
 import { KeyMetrics } from "@kv/server";
 import type { DurationHistogram, SentAppends, ServerMetrics } from "@kv/server";
 import { expect, test } from "vitest";
-import { MetricsPage } from "./metrics.ts";
-import type { Observed } from "./metrics-of-state.ts";
+import { MetricsPage } from "./member.ts";
+import type { Observed } from "./gauges.ts";
 
 const [A, B, C] = ["a", "b", "c"] as SentAppends["to"][] as [
   SentAppends["to"],
@@ -10,16 +10,21 @@ const [A, B, C] = ["a", "b", "c"] as SentAppends["to"][] as [
   SentAppends["to"],
 ];
 
-/** Three durations: two in the first bucket, one above all. */
+/** A histogram with two samples in the first bucket and one in +Inf. */
 function histogram(): DurationHistogram {
   const { durations } = new KeyMetrics().byMethod.GET;
   for (const seconds of [0.0001, 0.0002, 100]) durations.observe(seconds);
   return durations;
 }
 
-function figures(): ServerMetrics {
+function sampleMetrics(): ServerMetrics {
   return {
     diskWaitMs: 0,
+    memory: {
+      limit: { keysBytes: 800, historyBytes: 200, raftLogBytes: 1_000 },
+      used: { keysBytes: 80, historyBytes: 20, raftLogBytes: 100 },
+      rejectedWrites: 3,
+    },
     walFsync: histogram(),
     snapshotEncode: histogram(),
     snapshotSave: histogram(),
@@ -85,7 +90,7 @@ function figures(): ServerMetrics {
   };
 }
 
-function observed(metrics: () => ServerMetrics = figures): Observed {
+function observed(metrics: () => ServerMetrics = sampleMetrics): Observed {
   return {
     server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", metrics },
     diskUsage: async () => ({ logBytes: 30, snapshotBytes: 31, freeBytes: 32 }),
@@ -97,7 +102,7 @@ function observed(metrics: () => ServerMetrics = figures): Observed {
   };
 }
 
-test("the page shows etcd's names with what was counted", async () => {
+test("exports the counters under etcd 2.3's names", async () => {
   const keys = new KeyMetrics();
   keys.byMethod.PUT.received = 2;
   keys.byMethod.PUT.fail(404);
@@ -134,7 +139,7 @@ test("the page shows etcd's names with what was counted", async () => {
   expect(text).toMatch(/^process_resident_memory_bytes \d+$/m);
 });
 
-test("what etcd 3 has renamed has both names, and the state of the member is told", async () => {
+test("exports etcd 3's names for renamed metrics, and the member's state", async () => {
   const keys = new KeyMetrics();
   keys.byMethod.PUT.received = 1;
   keys.byMethod.PUT.durations.observe(0.01);
@@ -171,12 +176,15 @@ test("what etcd 3 has renamed has both names, and the state of the member is tol
     expect(text.split("\n")).toContain(line);
   }
   expect(text).toMatch(/^kv_build_info\{version="\d+\.\d+\.\d+",node="v\d+/m);
+  expect(text).toContain('kv_memory_budget_bytes{area="keys"} 800\n');
+  expect(text).toContain('kv_memory_used_bytes{area="raft_log"} 100\n');
+  expect(text).toContain("kv_memory_rejected_writes_total 3\n");
   expect(text).toMatch(/^kv_heap_limit_bytes \d+$/m);
   expect(text).toMatch(/^kv_heap_room_bytes \d+$/m);
   expect(text).not.toMatch(/kv_peer_(clock_difference_seconds|entries_behind)\{To="c"|kind="peer"/);
 });
 
-test("a series without an event is not shown", async () => {
+test("omits series that have no events", async () => {
   const text = await new MetricsPage(observed(), new KeyMetrics()).text();
 
   expect(text).not.toMatch(/^etcd_http_received_total/m);
@@ -184,10 +192,10 @@ test("a series without an event is not shown", async () => {
   expect(text).not.toContain('action="getRecursive"');
 });
 
-test("every scrape looks again", async () => {
+test("collects fresh values for every scrape", async () => {
   let appliedIndex = 1;
   const page = new MetricsPage(
-    observed(() => ({ ...figures(), appliedIndex })),
+    observed(() => ({ ...sampleMetrics(), appliedIndex })),
     new KeyMetrics(),
   );
   await page.text();

@@ -1,44 +1,50 @@
-// How many file descriptors this process may open, how many it has open, and how many of them may be
-// connections. Without one for the next snapshot a member has to stop, so clients do not get them all.
+// Derives connection limits from the file descriptor limit and monitors their use. A member stops if it
+// cannot open a snapshot file, so clients must not exhaust the descriptors.
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { getHeapStatistics } from "node:v8";
+import { systemClock, WarningLimiter } from "@kv/rafthttp";
 import { ConnectionLimit } from "@kv/server";
-import type { Logger } from "./logger.ts";
+import type { ErrorFields } from "@kv/server";
+import type { Logger } from "../log/logger.ts";
 
-/** Kept back for the log, snapshots and members, as etcd does; of a high limit a tenth. */
+/** Descriptors reserved for the WAL, snapshots and peers: 150 as in etcd, or a tenth of a high limit. */
 const RESERVED_MIN = 150;
 const RESERVED_SHARE = 0.1;
-/** Of a very low limit clients still get this much. */
+/** The share that clients get even if the limit is very low. */
 const CLIENTS_SHARE_MIN = 0.25;
 
-/** A client that waits for a change takes 8 KiB, a busy one more. */
+/** The heap budget per client. An idle watcher uses 8 KiB, and a busy client uses more. */
 const CLIENT_BYTES = 16_384;
 const HEAP_SHARE = 0.5;
 
-const LOOK_EVERY_MS = 5_000;
-const REPEAT_MS = 60_000;
-const MUCH = 0.8;
+const POLL_INTERVAL_MS = 5_000;
 
-/** The soft limit; 0 where the system does not tell, or when there is none. */
+const WARN_RATIO = 0.8;
+
+/** Returns the soft limit on open files, or 0 if it is unknown or unlimited. */
 export function fileDescriptorLimit(): number {
-  const limits = readIfThere("/proc/self/limits");
-  return Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? 0);
+  try {
+    return Number(/^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "latin1"))?.[1] ?? 0);
+  } catch {
+    return 0; // no /proc
+  }
 }
 
-/** null where the system does not tell. */
+/** Returns the number of open file descriptors, or null if it is unknown. */
 export function openFileDescriptors(): number | null {
   try {
-    // Linux counts them since 6.2; before, they have to be listed, and one of them is open for the list itself.
+    // Linux 6.2 and later report the count as the directory's size. Otherwise list it, which uses one
+    // descriptor itself.
     return statSync("/proc/self/fd").size || readdirSync("/proc/self/fd").length - 1;
   } catch {
-    return null; // not on this system
+    return null; // no /proc
   }
 }
 
 /**
- * How many connections there may be to the client ports and to the peer ports; `limit` as `fileDescriptorLimit`
- * gives it. A small heap is full before the descriptors are used up.
+ * Returns the maximum number of client and peer connections. `limit` is the result of `fileDescriptorLimit`.
+ * With a small heap, memory limits the clients before descriptors do.
  */
 export function connectionsWithin(
   limit: number,
@@ -52,8 +58,8 @@ export function connectionsWithin(
 }
 
 /**
- * The limits of this process, when each client takes `perClient` descriptors. From here on the log says when
- * descriptors or connections of clients run short.
+ * Creates the connection limits of this process, given `perClient` descriptors per client connection. Starts
+ * a monitor that warns when descriptors or client connections run low.
  */
 export function openConnectionLimits(
   logger: Logger,
@@ -72,52 +78,56 @@ export function openConnectionLimits(
   if (limit <= RESERVED_MIN) {
     logger.warn(
       `file descriptor limit[${limit}] of etcd process is too low, and should be set higher than ${RESERVED_MIN} to ensure internal usage`,
+      { code: "fd-limit-low" },
     );
   }
-  watch(limit, limits.clients, logger);
+  monitorUsage(limit, limits.clients, logger);
   return limits;
 }
 
-/** Looks every few seconds, and speaks once a minute. */
-function watch(limit: number, clients: ConnectionLimit, logger: Logger): void {
-  let toldAt = Number.NEGATIVE_INFINITY;
-  let toldRefused = 0;
+/** Polls the usage and logs each kind of warning at most once a minute. */
+function monitorUsage(limit: number, clients: ConnectionLimit, logger: Logger): void {
+  const limiter = new WarningLimiter(logger, systemClock);
+  let reportedCount = 0;
   setInterval(() => {
-    if (performance.now() - toldAt < REPEAT_MS) return;
-    const refused = clients.refusedCount - toldRefused;
-    const text = shortageOf({ limit, used: openFileDescriptors() ?? 0, clients, refused });
-    if (text === null) return;
-    logger.warn(text);
-    toldAt = performance.now();
-    toldRefused = clients.refusedCount;
-  }, LOOK_EVERY_MS).unref();
+    const rejected = clients.refusedCount - reportedCount;
+    const shortage = shortageOf({ limit, used: openFileDescriptors() ?? 0, clients, rejected });
+    if (shortage === null || !limiter.admit(shortage.fields.code)) return;
+    logger.warn(shortage.message, shortage.fields);
+    reportedCount += rejected;
+  }, POLL_INTERVAL_MS).unref();
 }
 
 interface Usage {
   readonly limit: number;
   readonly used: number;
   readonly clients: Pick<ConnectionLimit, "open" | "max">;
-  /** Connections since the last line. */
-  readonly refused: number;
+  /** Connections rejected since the last warning. */
+  readonly rejected: number;
 }
 
-/** What is short, or null. */
-export function shortageOf({ limit, used, clients, refused }: Usage): string | null {
-  const cure = "raise LimitNOFILE= of the unit, or ulimit -n; with little memory also --max-old-space-size";
-  if (refused > 0) {
-    return `refused ${refused} connections of clients: there may be ${clients.max} with a file descriptor limit of ${limit}; ${cure}`;
+/** Returns the warning for the most urgent shortage, or null if there is none. */
+export function shortageOf({
+  limit,
+  used,
+  clients,
+  rejected,
+}: Usage): { readonly message: string; readonly fields: ErrorFields } | null {
+  if (rejected > 0) {
+    return {
+      message: "rejected client connections at the connection limit",
+      fields: { code: "client-connections-rejected", count: rejected, max: clients.max, fdLimit: limit },
+    };
   }
-  if (used >= limit * MUCH) {
-    return `80% of the file descriptor limit is used [used = ${used}, limit = ${limit}]; ${cure}`;
+  if (used >= limit * WARN_RATIO) {
+    return {
+      message: `80% of the file descriptor limit is used [used = ${used}, limit = ${limit}]`,
+      fields: { code: "fd-usage-high" },
+    };
   }
-  if (clients.open < clients.max * MUCH) return null;
-  return `80% of the connections for clients are used [used = ${clients.open}, limit = ${clients.max}]; ${cure}`;
-}
-
-function readIfThere(path: string): string {
-  try {
-    return readFileSync(path, "latin1");
-  } catch {
-    return ""; // not on this system
-  }
+  if (clients.open < clients.max * WARN_RATIO) return null;
+  return {
+    message: "80% of the client connection limit is used",
+    fields: { code: "client-connections-high", open: clients.open, max: clients.max },
+  };
 }

@@ -1,15 +1,15 @@
-// A service manager that cannot be told of something is no reason to end.
+// Tests that a failure to notify systemd is logged and is never fatal.
 
 import { chmod, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { recordingLogger } from "./recording-logger.test.support.ts";
-import { ServiceManager } from "./service-manager.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { ServiceManager } from "./sd-notify.ts";
 
-/** A busy machine may start a program late. */
-const PATIENCE = { timeout: 15_000 };
+/** A busy machine may be slow to spawn a process. */
+const WAIT_OPTIONS = { timeout: 15_000 };
 
 const PATH = process.env["PATH"] ?? "";
 let programs = "";
@@ -24,7 +24,7 @@ afterEach(async () => {
   await rm(programs, { recursive: true });
 });
 
-/** One that is told over `systemd-notify`, with the lines of the log and what is to be done later. */
+/** Creates a ServiceManager that records its log lines and pending timers. */
 function managerWithClock() {
   const lines: string[] = [];
   const later: (() => void)[] = [];
@@ -39,46 +39,51 @@ function managerWithClock() {
   return { manager, lines, later };
 }
 
-test("a program for which Node.js throws, as without memory for another process, ends nobody", async () => {
-  await symlink("systemd-notify", join(programs, "systemd-notify")); // leads to itself
+test("logs an error if spawn throws, as it does when memory is exhausted", async () => {
+  await symlink("systemd-notify", join(programs, "systemd-notify")); // a symlink loop
   const { manager, lines, later } = managerWithClock();
 
   manager.ready();
   later.shift()?.();
   manager.stopping();
 
-  expect(lines).toStrictEqual([expect.stringMatching(/^E failed to notify systemd for readiness: /)]);
+  expect(lines).toStrictEqual([
+    expect.stringMatching(/^E failed to notify systemd for readiness: .*code=sd-notify-failed/),
+  ]);
 });
 
-test("readiness is told again when it was not heard the first time", async () => {
+test("repeats the readiness notification after a failure", async () => {
   const messages = join(programs, "messages");
   await writeFile(join(programs, "systemd-notify"), `#!/bin/sh\necho "$*" >>'${messages}'\nexit 1\n`);
   await chmod(join(programs, "systemd-notify"), 0o755);
   const { manager, lines, later } = managerWithClock();
 
   manager.ready();
-  await vi.waitFor(() => expect(lines).toHaveLength(1), PATIENCE);
+  await vi.waitFor(() => expect(lines).toHaveLength(1), WAIT_OPTIONS);
   later.shift()?.();
 
   const isTwice = async (): Promise<void> =>
     expect(await readFile(messages, "utf8")).toBe("--ready\n--ready\n");
-  await vi.waitFor(isTwice, PATIENCE);
+  await vi.waitFor(isTwice, WAIT_OPTIONS);
   expect(lines).toHaveLength(1);
 });
 
 test.each([
-  ["activating", [expect.stringMatching(/^W .* etcd\.service needs NotifyAccess=all/)]],
+  ["activating", [expect.stringMatching(/^W .*code=sd-notify-ignored unit=etcd\.service/)]],
   ["active", []],
-])("a unit that is %s although readiness was told three times more", async (state, told) => {
-  await symlink("/bin/true", join(programs, "systemd-notify"));
-  const looked = join(programs, "looked");
-  const script = `#!/bin/sh\necho ActiveState=${state}\n: >'${looked}'\n`;
-  await writeFile(join(programs, "systemctl"), script, { mode: 0o755 });
-  const { manager, lines, later } = managerWithClock();
+])(
+  "checks the unit after three repeated notifications, and warns only if it is not ready: %s",
+  async (state, expected) => {
+    await symlink("/bin/true", join(programs, "systemd-notify"));
+    const marker = join(programs, "looked");
+    const script = `#!/bin/sh\necho ActiveState=${state}\n: >'${marker}'\n`;
+    await writeFile(join(programs, "systemctl"), script, { mode: 0o755 });
+    const { manager, lines, later } = managerWithClock();
 
-  manager.ready();
-  while (later.length > 0) later.shift()?.();
+    manager.ready();
+    while (later.length > 0) later.shift()?.();
 
-  await vi.waitFor(() => readFile(looked), PATIENCE);
-  await vi.waitFor(() => expect(lines).toStrictEqual(told), PATIENCE);
-});
+    await vi.waitFor(() => readFile(marker), WAIT_OPTIONS);
+    await vi.waitFor(() => expect(lines).toStrictEqual(expected), WAIT_OPTIONS);
+  },
+);

@@ -1,29 +1,30 @@
-// What systemd, or whoever else gave a $NOTIFY_SOCKET, wants to know: that this process serves, and that it
-// stops. The socket takes datagrams, which Node.js cannot send to a path, so a small program of systemd's does
-// it. The message then comes from a child: the unit needs `NotifyAccess=all`.
+// Sends readiness and shutdown notifications to systemd, or to any service manager that sets $NOTIFY_SOCKET.
+// Node.js cannot send datagrams to a Unix socket, so this runs systemd-notify. The message then comes from a
+// child process, and the unit needs `NotifyAccess=all`.
 
 import { execFile, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Clock } from "@kv/server";
-import type { Logger } from "./logger.ts";
-import { reasonOf } from "./reasons.ts";
+import type { Logger } from "../log/logger.ts";
+import { reasonOf } from "../log/format-error.ts";
 
 const PROGRAM = "systemd-notify";
 
-/** A start may take long, as with a large log: each time it gets so much longer, before the last span is over. */
+/** Replaying a large WAL can take long, so the start timeout is extended before each extension expires. */
 const EXTEND_EVERY_MS = 30_000;
 const EXTENSION = "EXTEND_TIMEOUT_USEC=90000000";
 
 /**
- * Before systemd 246 its program does not wait until a message was read, and one whose sender has gone is dropped. A
- * member that is not taken for ready is ended when the time for its start is over, so it is said again.
+ * Delays between repeated readiness notifications. Before systemd 246, systemd-notify exits without waiting,
+ * and systemd drops a message whose sender has exited. systemd would then stop the member at the start
+ * timeout.
  */
-const READY_AGAIN_MS = [1_000, 5_000, 15_000];
+const READY_RETRY_DELAYS_MS = [1_000, 5_000, 15_000];
 
-/** Who has started this process and waits for news; without a $NOTIFY_SOCKET nobody does. */
+/** Notifies the service manager of state changes. Does nothing without $NOTIFY_SOCKET. */
 export class ServiceManager {
   #isListening: boolean;
-  #isFailureTold = false;
+  #isFailureLogged = false;
   readonly #logger: Logger;
   readonly #clock: Pick<Clock, "after">;
   readonly #unit: () => string | null;
@@ -43,7 +44,7 @@ export class ServiceManager {
     this.#unit = deps.unit ?? ownUnit;
   }
 
-  /** The start is under way, however long it takes. */
+  /** Extends the start timeout periodically until `ready` or `stopping` is called. */
   starting(): void {
     if (!this.#isListening) return;
     this.#cancelNext = this.#clock.after(EXTEND_EVERY_MS, () => {
@@ -52,36 +53,39 @@ export class ServiceManager {
     });
   }
 
-  /** This process serves. */
   ready(): void {
-    this.#tellReady(READY_AGAIN_MS);
+    this.#notifyReady(READY_RETRY_DELAYS_MS);
   }
 
-  #tellReady([delayMs, ...later]: readonly number[]): void {
+  #notifyReady([delayMs, ...later]: readonly number[]): void {
     this.#cancelNext();
     this.#send("--ready");
     if (!this.#isListening) return;
-    if (delayMs === undefined) this.#lookWhetherHeard();
-    else this.#cancelNext = this.#clock.after(delayMs, () => this.#tellReady(later));
+    if (delayMs === undefined) this.#warnIfStillActivating();
+    else this.#cancelNext = this.#clock.after(delayMs, () => this.#notifyReady(later));
   }
 
-  /** Units made for etcd, which sends its messages itself, do not let a child do it; and nobody says that it was in vain. */
-  #lookWhetherHeard(): void {
+  /**
+   * Warns if the unit is still activating. Units written for etcd reject notifications from child processes,
+   * and systemd-notify does not report that.
+   */
+  #warnIfStillActivating(): void {
     const unit = this.#unit();
     if (unit === null) return;
     try {
       execFile("systemctl", ["show", "--property=ActiveState", unit], (error, state) => {
         if (error !== null || !state.includes("=activating") || !this.#isListening) return;
         this.#logger.warn(
-          `systemd does not hear that this server is ready, and will end it when the time for its start is over: ${unit} needs NotifyAccess=all in [Service]`,
+          "systemd has not received the readiness notification; the unit needs NotifyAccess=all",
+          { code: "sd-notify-ignored", unit },
         );
       });
     } catch {
-      // Without memory for another process nobody can look, and nothing depends on it.
+      // Spawning fails if memory is exhausted. The check is only diagnostic, so skip it.
     }
   }
 
-  /** This process ends; the last message. */
+  /** Reports that the server is shutting down. No notification follows this one. */
   stopping(): void {
     this.#cancelNext();
     this.#send("STOPPING=1");
@@ -94,30 +98,31 @@ export class ServiceManager {
       const child = spawn(PROGRAM, [message], { stdio: "ignore" });
       child.once("error", (error) => this.#failed(reasonOf(error)));
       child.once("exit", (code) => {
-        if (code !== 0) this.#failed(`${PROGRAM} ended with status ${code}`);
+        if (code !== 0) this.#failed(`${PROGRAM} exited with status ${code}`);
       });
       child.unref();
     } catch (error) {
-      // Of some failures Node.js tells in this way, such as too little memory for a second process as large as this one.
+      // Node.js throws some spawn errors synchronously, such as too little memory to fork this process.
       this.#failed(reasonOf(error));
     }
   }
 
-  /** Told once. The next message may get through: memory is free again, or systemd has time. */
+  /** Logs only the first failure. Later notifications are still sent, because the cause may be temporary. */
   #failed(reason: string): void {
-    if (!this.#isListening || this.#isFailureTold) return;
-    this.#isFailureTold = true;
-    this.#logger.error(
-      `failed to notify systemd for readiness: ${reason}; a unit of Type=notify needs the program ${PROGRAM}, else use Type=exec`,
-    );
+    if (!this.#isListening || this.#isFailureLogged) return;
+    this.#isFailureLogged = true;
+    this.#logger.error(`failed to notify systemd for readiness: ${reason}`, {
+      code: "sd-notify-failed",
+      program: PROGRAM,
+    });
   }
 }
 
-/** The unit to which this process belongs; null: none, or it cannot be told. */
+/** Returns the systemd unit of this process, or null if there is none or it is unknown. */
 function ownUnit(): string | null {
   try {
     return /\/([^/\n]+\.service)$/m.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1] ?? null;
   } catch {
-    return null; // a system without /proc
+    return null; // no /proc
   }
 }

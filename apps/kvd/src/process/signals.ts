@@ -1,31 +1,32 @@
-// Signals, as etcd treats them: a clean stop ends with the same signal, so that a parent sees what
-// happened; SIGQUIT shows what the process is doing.
+// Handles signals as etcd does. After a graceful shutdown the process re-raises the signal, so that its
+// parent sees the cause. SIGQUIT dumps the process state.
 
 import process from "node:process";
-import type { LogOutput } from "./log-output.ts";
-import type { Logger } from "./logger.ts";
+import type { LogOutput } from "../log/stderr-writer.ts";
+import type { Logger } from "../log/logger.ts";
+import { isHangupIgnored } from "./nohup.ts";
 
 const GO_NAMES = { SIGTERM: "terminated", SIGINT: "interrupt" } as const;
 const STOP_SIGNALS = ["SIGTERM", "SIGINT"] as const;
 const QUIT_STATUS = 2;
 
-/** PID 1 is not killed by its own signals: it exits. */
+/** PID 1 cannot be killed by a signal that it raises, so it exits instead. */
 const INIT_PID = 1;
 
 /**
- * The kernel keeps signals from process 1 that it does not ask for: without this a container that still starts, which
- * takes as long as others let it wait, can only be killed.
+ * Lets SIGTERM and SIGINT stop PID 1 during startup. The kernel drops signals for which PID 1 has no handler,
+ * so a container that waits for its peers could otherwise be stopped only with SIGKILL.
  */
-export function endWhileStarting(): void {
+export function exitOnSignalsDuringStartup(): void {
   if (process.pid !== INIT_PID) return;
-  for (const signal of STOP_SIGNALS) process.on(signal, () => endBy(signal));
+  for (const signal of STOP_SIGNALS) process.on(signal, () => reraise(signal));
 }
 
 /**
- * From here on SIGTERM and SIGINT stop the process cleanly. Before, they simply kill it, and so does a second
- * one while it stops: nothing that was acknowledged is lost by that.
+ * Makes SIGTERM and SIGINT shut down gracefully. Before this call, or during the shutdown, they kill the
+ * process, which loses no acknowledged write.
  *
- * @param stop resolves when everything is closed; it does not reject.
+ * @param stop Closes the server. Must not reject.
  */
 export function stopOnSignals(stop: () => Promise<void>, logger: Logger): void {
   let isStopping = false;
@@ -33,29 +34,28 @@ export function stopOnSignals(stop: () => Promise<void>, logger: Logger): void {
     process.removeAllListeners(signal);
     process.on(signal, () => {
       if (isStopping) {
-        endBy(signal);
+        reraise(signal);
         return;
       }
       isStopping = true;
       logger.child({ pkg: "osutil" }).notice(`received ${GO_NAMES[signal]} signal, shutting down...`);
-      void stop().then(() => endBy(signal)); // stop handles its own failures
+      void stop().then(() => reraise(signal)); // stop handles its own errors
     });
   }
 }
 
-/** SIGUSR1 and SIGUSR2 have no effect. Without this Node would open its debugger, or die. */
-export function ignoreUserSignals(): void {
+/**
+ * Ignores SIGUSR1 and SIGUSR2, and SIGHUP under nohup. By default Node.js starts its debugger on the first and
+ * exits on the others.
+ */
+export function ignoreSignals(): void {
   process.on("SIGUSR1", () => undefined);
   process.on("SIGUSR2", () => undefined);
+  if (isHangupIgnored()) process.on("SIGHUP", () => undefined);
 }
 
-/** SIGHUP has no effect from here on. */
-export function ignoreHangup(): void {
-  process.on("SIGHUP", () => undefined);
-}
-
-/** SIGQUIT prints `state` into the log and ends the process. */
-export function showStateOnQuit(
+/** Makes SIGQUIT write `state` to the log output and exit. */
+export function dumpStateOnQuit(
   state: () => Readonly<Record<string, unknown>>,
   output: Pick<LogOutput, "write" | "flush">,
 ): void {
@@ -66,7 +66,7 @@ export function showStateOnQuit(
   });
 }
 
-function endBy(signal: "SIGTERM" | "SIGINT"): void {
+function reraise(signal: "SIGTERM" | "SIGINT"): void {
   if (process.pid === INIT_PID) process.exit(0);
   process.removeAllListeners(signal);
   process.kill(process.pid, signal);

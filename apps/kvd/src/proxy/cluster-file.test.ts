@@ -10,7 +10,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(dir, { recursive: true, force: true }));
 
-test("what is written is etcd's text, for the owner only, and nothing is left beside it", async () => {
+test("writes etcd's format with owner-only permissions and leaves no temporary file", async () => {
   const file = new ClusterFile(join(dir, "data"));
   expect(await file.read()).toBeNull();
 
@@ -26,9 +26,12 @@ test("what is written is etcd's text, for the owner only, and nothing is left be
   expect(await file.read()).toStrictEqual(["http://127.0.0.1:22711", "http://127.0.0.1:22721"]);
 });
 
-test.each(["", "{", '{"PeerURLs":"x"}', "[]"])("%j is refused, not taken for a first start", async (text) => {
-  await mkdir(join(dir, "proxy"));
-  await writeFile(join(dir, "proxy", "cluster"), text);
+test.each(["", "{", '{"PeerURLs":"x"}', "[]"])(
+  "rejects %j instead of treating it as a first start",
+  async (text) => {
+    await mkdir(join(dir, "proxy"));
+    await writeFile(join(dir, "proxy", "cluster"), text);
 
-  await expect(new ClusterFile(dir).read()).rejects.toMatchObject({ code: "E_CLUSTER_FILE" });
-});
+    await expect(new ClusterFile(dir).read()).rejects.toMatchObject({ code: "E_CLUSTER_FILE" });
+  },
+);

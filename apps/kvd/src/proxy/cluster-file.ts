@@ -1,18 +1,19 @@
-// What a proxy remembers: the peer URLs of the cluster, in `<data dir>/proxy/cluster`. From the first
-// time on they come from there and not from flags.
+// Stores the cluster's peer URLs in `<data dir>/proxy/cluster`. Once the file exists, it overrides the flags.
 
 import { mkdir, open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { KvdError } from "../errors.ts";
-import { isSystemError, systemErrorText } from "../system-error.ts";
+import { isSystemError } from "../log/system-error.ts";
+import { inaccessibleDataDir } from "../member/data-dir.ts";
+import { parseJson } from "../parse-json.ts";
 
 const DIRECTORY_MODE = 0o700;
 const FILE_MODE = 0o600;
 
 const content = z.object({ PeerURLs: z.array(z.string()).min(1) });
 
-/** The file of one data directory. One write at a time. */
+/** The cluster file of a data directory. Writes must not overlap. */
 export class ClusterFile {
   readonly path: string;
   readonly #directory: string;
@@ -23,9 +24,10 @@ export class ClusterFile {
   }
 
   /**
-   * The peer URLs, or null when nothing was ever written. Makes the directory.
+   * Returns the saved peer URLs, or null if there is no file. Creates the directory.
    *
-   * @throws {KvdError} `E_DATA_DIR` when the directory cannot be made, `E_CLUSTER_FILE` when the file names nobody.
+   * @throws {KvdError} `E_DATA_DIR` if the directory is inaccessible, `E_CLUSTER_FILE` if the file lists no
+   *   URLs.
    */
   async read(): Promise<readonly string[] | null> {
     let text: string;
@@ -35,15 +37,16 @@ export class ClusterFile {
     } catch (error) {
       if (!isSystemError(error)) throw error;
       if (error.code === "ENOENT") return null;
-      const reason = systemErrorText(error);
-      throw new KvdError("E_DATA_DIR", `cannot access data directory: ${reason}`, { cause: error });
+      throw inaccessibleDataDir(error);
     }
     const parsed = content.safeParse(parseJson(text));
     if (parsed.success) return parsed.data.PeerURLs;
-    throw new KvdError("E_CLUSTER_FILE", `${this.path} is not a list of peer URLs`);
+    throw new KvdError("E_CLUSTER_FILE", "cluster file is not a list of peer URLs", {
+      fields: { code: "proxy-cluster-file-invalid", path: this.path },
+    });
   }
 
-  /** Replaces the file: a crash leaves the old content or the new one. */
+  /** Replaces the file atomically. */
   async write(peerUrls: readonly string[]): Promise<void> {
     const backup = `${this.path}.bak`;
     const file = await open(backup, "w", FILE_MODE);
@@ -54,13 +57,5 @@ export class ClusterFile {
       await file.close();
     }
     await rename(backup, this.path);
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null; // the schema refuses it, and the message names the file
   }
 }

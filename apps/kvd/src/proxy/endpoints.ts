@@ -1,25 +1,24 @@
-// The members that a proxy forwards to: their client URLs, asked of the cluster now and then, in an
-// order drawn anew each time. One that failed is left alone for a while.
+// Tracks the client URLs that a proxy forwards to. They are refreshed from the cluster periodically and
+// shuffled each time. A failed endpoint is skipped for a while.
 
 import type { Clock } from "@kv/server";
-import type { Logger } from "../logger.ts";
-import { clusterOf, knowsOthers, urlsOf } from "./whose-cluster.ts";
-import type { ClusterAnswer, ClusterUrls } from "./whose-cluster.ts";
+import { reasonOf } from "../log/format-error.ts";
+import type { Logger } from "../log/logger.ts";
+import { selectCluster, listsOtherPeers, urlsOf } from "./select-cluster.ts";
+import type { MembersResponse, ClusterUrls } from "./select-cluster.ts";
 
-/** How often to ask and how long to leave a failed member alone. Milliseconds. */
+/** The initial peer URLs, the refresh interval and how long to skip a failed endpoint. */
 export interface EndpointOptions {
   readonly peerUrls: readonly string[];
   readonly refreshIntervalMs: number;
   readonly failureWaitMs: number;
 }
 
-/** What the endpoints need of the world around them. */
 export interface EndpointDeps {
-  /** Asks the member at a peer URL; rejects when it gives no good answer, or with the signal's reason. */
-  readonly ask: (peerUrl: string, signal: AbortSignal) => Promise<ClusterAnswer>;
-  /** The peer URLs that whoever started the proxy names now: for when those that it knows are silent. */
-  readonly named: () => Promise<readonly string[]>;
-  /** Keeps the peer URLs for the next start. */
+  /** Fetches the member list from a peer URL. Rejects on failure, or with the signal's reason. */
+  readonly query: (peerUrl: string, signal: AbortSignal) => Promise<MembersResponse>;
+  /** Resolves the peer URLs from the flags, as a fallback if no known peer responds. */
+  readonly configured: () => Promise<readonly string[]>;
   readonly save: (peerUrls: readonly string[]) => Promise<void>;
   readonly clock: Pick<Clock, "now" | "after">;
   /** Uniform in [0, 1). */
@@ -29,30 +28,30 @@ export interface EndpointDeps {
 
 interface Endpoint {
   readonly url: string;
-  /** On the clock; 0: it has not failed. */
+  /** The clock time until which the endpoint is skipped; 0 if it has not failed. */
   failedUntilMs: number;
 }
 
-/** From this interval on, and while no member answers, the cluster is asked every second. */
+/** If the refresh interval is at least this long, the proxy retries every second while no member responds. */
 const LONG_INTERVAL_MS = 30_000;
 const EAGER_INTERVAL_MS = 1_000;
-/** A smaller interval would only keep both sides busy. */
+/** A shorter interval would only waste CPU on both sides. */
 const INTERVAL_MIN_MS = 100;
 
-/** The endpoints of one proxy. At most one question to each member is under way. */
+/** The endpoints of a proxy. At most one query per member is in flight. */
 export class ProxyEndpoints {
   readonly #options: EndpointOptions;
   readonly #deps: EndpointDeps;
   readonly #closed = new AbortController();
   #peerUrls: readonly string[];
-  /** Asked of the DNS now and then. */
-  #named: readonly string[] = [];
-  #namedAtMs = Number.NEGATIVE_INFINITY;
+  /** Cached, because resolving them may query DNS. */
+  #configured: readonly string[] = [];
+  #configuredAtMs = Number.NEGATIVE_INFINITY;
   #endpoints: readonly Endpoint[] = [];
   #cluster: ClusterUrls | null = null;
   #hasFoundAny = false;
   readonly #firstFound = Promise.withResolvers<void>();
-  #isLost = false;
+  #isUnreachable = false;
   #running: Promise<void> = Promise.resolve();
   #cancelTimer: () => void = () => undefined;
 
@@ -62,35 +61,35 @@ export class ProxyEndpoints {
     this.#peerUrls = options.peerUrls;
   }
 
-  /** Those that may be asked now, in the order in which to do so. */
+  /** The endpoints to try, in order. */
   get available(): readonly string[] {
     const now = this.#deps.clock.now();
     return this.#endpoints.filter(({ failedUntilMs }) => failedUntilMs <= now).map(({ url }) => url);
   }
 
-  /** Asks the cluster for the first time and from then on at intervals; resolves with the first endpoints, or without any. */
+  /** Starts the periodic refresh. Resolves when endpoints are found or the first refresh ends without any. */
   async start(): Promise<void> {
     this.#running = this.#refresh();
     await Promise.race([this.#running, this.#firstFound.promise]);
   }
 
-  /** Leaves an endpoint alone for a while. */
+  /** Skips an endpoint for `failureWaitMs`. */
   markFailed(url: string): void {
     const endpoint = this.#endpoints.find((candidate) => candidate.url === url);
     if (endpoint === undefined) return;
     endpoint.failedUntilMs = this.#deps.clock.now() + this.#options.failureWaitMs;
-    this.#deps.logger.warn(`marked endpoint ${url} unavailable`);
+    this.#deps.logger.warn(`marked endpoint ${url} unavailable`, { code: "proxy-endpoint-unavailable" });
   }
 
   /**
-   * Asks an endpoint after all others, until the next refresh. For one that has kept a client waiting until it left: it
-   * may be frozen or switched off, or the client was in a hurry.
+   * Tries an endpoint last until the next refresh. Use this if a client disconnected before the endpoint
+   * responded: the member may be hung or down, or the client's timeout may just be short.
    */
   putLast(url: string): void {
     this.#endpoints = this.#endpoints.toSorted((a, b) => Number(a.url === url) - Number(b.url === url));
   }
 
-  /** Stops asking. May be called twice. */
+  /** Stops refreshing. Idempotent. */
   async close(): Promise<void> {
     this.#closed.abort();
     this.#cancelTimer();
@@ -100,10 +99,10 @@ export class ProxyEndpoints {
   async #refresh(): Promise<void> {
     const cluster = await this.#find();
     if (this.#closed.signal.aborted) return;
-    // Members that cannot be asked between members may serve clients all the same.
+    // Keep the endpoints if no peer responds: members with unreachable peer ports may still serve clients.
     if (cluster !== null) {
       this.#use(cluster);
-      await this.#remember(cluster.peerUrls);
+      await this.#savePeerUrls(cluster.peerUrls);
     }
     if (this.#closed.signal.aborted) return;
     this.#cancelTimer = this.#deps.clock.after(this.#intervalMs(), () => {
@@ -111,50 +110,52 @@ export class ProxyEndpoints {
     });
   }
 
-  /** null when nobody answers. */
+  /** Returns null if no peer responds. */
   async #find(): Promise<ClusterUrls | null> {
     const failures: string[] = [];
-    // The cluster may have been built anew elsewhere.
+    // Fall back to the flags, in case the cluster was rebuilt at other addresses.
     const cluster =
-      (await this.#askAll(this.#peerUrls, failures)) ??
-      (await this.#askAll(await this.#namedOthers(), failures));
+      (await this.#queryAll(this.#peerUrls, failures)) ??
+      (await this.#queryAll(await this.#configuredFallbacks(), failures));
     if (cluster !== null) {
-      this.#isLost = false;
+      this.#isUnreachable = false;
       return cluster;
     }
     if (this.#closed.signal.aborted) return null;
-    // Once per outage: it is asked again every second.
-    if (!this.#isLost) {
-      for (const failure of failures) this.#deps.logger.warn(failure);
-      this.#deps.logger.warn("could not retrieve cluster information from the given urls");
+    // Log once per outage, because the refresh repeats every second.
+    if (!this.#isUnreachable) {
+      for (const failure of failures) this.#deps.logger.warn(failure, { code: "proxy-peer-failed" });
+      this.#deps.logger.warn("could not retrieve cluster information from the given urls", {
+        code: "proxy-peers-unreachable",
+      });
     }
-    this.#isLost = true;
+    this.#isUnreachable = true;
     return null;
   }
 
-  async #askAll(urls: readonly string[], failures: string[]): Promise<ClusterUrls | null> {
-    const ask = async (url: string): Promise<ClusterAnswer[]> => {
-      let answer: ClusterAnswer;
+  async #queryAll(urls: readonly string[], failures: string[]): Promise<ClusterUrls | null> {
+    const query = async (url: string): Promise<MembersResponse[]> => {
+      let response: MembersResponse;
       try {
-        answer = await this.#deps.ask(url, this.#closed.signal);
+        response = await this.#deps.query(url, this.#closed.signal);
       } catch (error) {
-        const reason = error instanceof Error ? error.message : String(error);
-        failures.push(`could not get cluster response from ${url}: ${reason}`);
+        failures.push(`could not get cluster response from ${url}: ${reasonOf(error)}`);
         return [];
       }
-      if (this.#endpoints.length === 0 && knowsOthers(answer, urls)) await this.#beginWith(answer);
-      return [answer];
+      if (this.#endpoints.length === 0 && listsOtherPeers(response, urls))
+        await this.#useFirstResponse(response);
+      return [response];
     };
-    const answers = await Promise.all(urls.map(ask));
-    return clusterOf(answers.flat(), urls, this.#cluster?.clusterId);
+    const responses = await Promise.all(urls.map(query));
+    return selectCluster(responses.flat(), urls, this.#cluster?.clusterId);
   }
 
-  /** Clients that have nobody yet do not wait for the answer of a member that is switched off. */
-  async #beginWith(answer: ClusterAnswer): Promise<void> {
-    const cluster = urlsOf(answer, []);
+  /** Uses the first response immediately, so that clients do not wait for the query to a dead member. */
+  async #useFirstResponse(response: MembersResponse): Promise<void> {
+    const cluster = urlsOf(response, []);
     this.#use(cluster);
     if (this.#endpoints.length === 0) return;
-    await this.#remember(cluster.peerUrls);
+    await this.#savePeerUrls(cluster.peerUrls);
     this.#firstFound.resolve();
   }
 
@@ -166,27 +167,27 @@ export class ProxyEndpoints {
     this.#logFound();
   }
 
-  async #namedOthers(): Promise<readonly string[]> {
+  async #configuredFallbacks(): Promise<readonly string[]> {
     if (this.#closed.signal.aborted) return [];
     const now = this.#deps.clock.now();
-    if (now - this.#namedAtMs >= LONG_INTERVAL_MS) {
-      this.#namedAtMs = now;
-      this.#named = await this.#deps.named();
+    if (now - this.#configuredAtMs >= LONG_INTERVAL_MS) {
+      this.#configuredAtMs = now;
+      this.#configured = await this.#deps.configured();
     }
-    return this.#named.filter((url) => !this.#peerUrls.includes(url));
+    return this.#configured.filter((url) => !this.#peerUrls.includes(url));
   }
 
-  async #remember(peerUrls: readonly string[]): Promise<void> {
+  async #savePeerUrls(peerUrls: readonly string[]): Promise<void> {
     if (peerUrls.length === 0) return;
     const [from, to] = [this.#peerUrls.join(" "), peerUrls.join(" ")];
     this.#peerUrls = peerUrls;
     try {
       await this.#deps.save(peerUrls);
     } catch (error) {
-      // The proxy goes on with what it knows; only its next start is the worse for it.
-      this.#deps.logger.warn(
-        `error on writing urls ${error instanceof Error ? error.message : String(error)}`,
-      );
+      // The proxy can continue; only its next start is affected.
+      this.#deps.logger.warn(`error on writing urls ${reasonOf(error)}`, {
+        code: "proxy-cluster-file-write-failed",
+      });
       return;
     }
     if (from !== to) this.#deps.logger.notice(`updated peer urls in cluster file from [${from}] to [${to}]`);
@@ -195,21 +196,24 @@ export class ProxyEndpoints {
   #usable(urls: readonly string[]): readonly string[] {
     return urls.filter((url) => {
       const isUrl = /^https?:\/\//i.test(url) && URL.canParse(url);
-      if (!isUrl) this.#deps.logger.warn(`upstream URL invalid: ${url}`);
-      return isUrl && !url.endsWith(":0"); // that of a member in somebody's program which serves no clients
+      if (!isUrl) this.#deps.logger.warn(`upstream URL invalid: ${url}`, { code: "proxy-endpoint-invalid" });
+      return isUrl && !url.endsWith(":0"); // port 0 marks an embedded member that serves no clients
     });
   }
 
-  #logChanges({ clusterId, strangers }: ClusterUrls): void {
+  #logChanges({ clusterId, foreignPeerUrls }: ClusterUrls): void {
     const { logger } = this.#deps;
-    const former = this.#cluster;
-    if (former !== null && former.clusterId !== clusterId) {
-      logger.warn(`this proxy serves cluster ${clusterId} from now on, instead of ${former.clusterId}`);
+    const previous = this.#cluster;
+    if (previous !== null && previous.clusterId !== clusterId) {
+      logger.warn("proxy switched to another cluster", {
+        code: "proxy-cluster-changed",
+        clusterId,
+        previous: previous.clusterId,
+      });
     }
-    for (const url of strangers.filter((stranger) => former?.strangers.includes(stranger) !== true)) {
-      logger.warn(
-        `the member at ${url} belongs to another cluster than the others, and gets no requests while they answer: if it has lost its data, stop it and replace it; if it was restored, stop the others`,
-      );
+    for (const url of foreignPeerUrls) {
+      if (previous?.foreignPeerUrls.includes(url) === true) continue;
+      logger.warn("ignoring a member that belongs to another cluster", { code: "proxy-foreign-member", url });
     }
   }
 
@@ -222,17 +226,17 @@ export class ProxyEndpoints {
 
   #intervalMs(): number {
     const { refreshIntervalMs } = this.#options;
-    const isSearching = this.#isLost || this.#endpoints.length === 0;
+    const isSearching = this.#isUnreachable || this.#endpoints.length === 0;
     if (refreshIntervalMs >= LONG_INTERVAL_MS && isSearching) return EAGER_INTERVAL_MS;
     return Math.max(refreshIntervalMs, INTERVAL_MIN_MS);
   }
 }
 
 function shuffled(items: readonly string[], random: () => number): string[] {
-  const drawn = [...items];
-  for (let i = drawn.length - 1; i > 0; i--) {
+  const result = [...items];
+  for (let i = result.length - 1; i > 0; i--) {
     const j = Math.floor(random() * (i + 1));
-    [drawn[i], drawn[j]] = [drawn[j]!, drawn[i]!]; // 0 <= j <= i < length
+    [result[i], result[j]] = [result[j]!, result[i]!]; // 0 <= j <= i < length
   }
-  return drawn;
+  return result;
 }

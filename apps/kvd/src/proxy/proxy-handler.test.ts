@@ -5,11 +5,11 @@ import type { Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { nodeEngine } from "@kv/server";
 import type { Listener } from "@kv/server";
-import { recordingLogger } from "../recording-logger.test.support.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 import { proxyHandler } from "./proxy-handler.ts";
 import { Upstream } from "./upstream.ts";
 
-/** Members that play a role, a proxy before them, and what happened. */
+/** The fake members behind the proxy under test. */
 let members: { readonly url: string; readonly server: Server }[];
 let available: string[];
 let failed: string[];
@@ -85,7 +85,7 @@ async function deadMember(): Promise<string> {
   return url;
 }
 
-/** All bytes of one exchange, on a connection of its own. */
+/** Sends a raw request on a new connection and returns the raw response. */
 async function exchange(head: string, body = ""): Promise<string> {
   const socket = connect(Number(new URL(proxy.url).port), "127.0.0.1");
   socket.write(`${head}\r\nConnection: close\r\n\r\n${body}`);
@@ -100,8 +100,8 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
   return text;
 }
 
-describe("what is passed on", () => {
-  test("a request arrives as it was sent, but for headers of the connection, X-Forwarded-For and Via", async () => {
+describe("forwarding", () => {
+  test("forwards a request unchanged except for hop-by-hop headers, X-Forwarded-For and Via", async () => {
     let seen: { line: string; headers: readonly string[]; body: string } | null = null;
     await member(async (request, response) => {
       seen = {
@@ -146,29 +146,26 @@ describe("what is passed on", () => {
   test.each([
     ["POST", undefined],
     ["PUT", "http://app.example"],
-  ])(
-    "where a page comes from is judged here for a form: a member sees of a %s %j",
-    async (method, origin) => {
-      await member(async (request, response) => void response.end(`origin: ${request.headers.origin}`));
+  ])("strips Origin only from form posts: %s forwards %j", async (method, origin) => {
+    await member(async (request, response) => void response.end(`origin: ${request.headers.origin}`));
 
-      const head = `${method} /v2/keys/q HTTP/1.1\r\nHost: h\r\nOrigin: http://app.example\r\nContent-Length: 7`;
+    const head = `${method} /v2/keys/q HTTP/1.1\r\nHost: h\r\nOrigin: http://app.example\r\nContent-Length: 7`;
 
-      expect(await exchange(head, "value=x")).toContain(`origin: ${origin}`);
-    },
-  );
+    expect(await exchange(head, "value=x")).toContain(`origin: ${origin}`);
+  });
 
-  test("a body in chunks is passed on whole", async () => {
+  test("forwards a chunked body", async () => {
     await member(async (request, response) => void response.end(await bodyOf(request)));
 
-    const answer = await exchange(
+    const reply = await exchange(
       "POST /v2/keys/q HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked",
       "3\r\nval\r\n4\r\nue=x\r\n0\r\n\r\n",
     );
 
-    expect(answer).toMatch(/value=x$/);
+    expect(reply).toMatch(/value=x$/);
   });
 
-  test("an answer comes back with its status, headers in their case, and length", async () => {
+  test("preserves the response's status, header case and length", async () => {
     await member((_request, response) => {
       response.setHeader("Date", "Mon, 01 Jan 2001 00:00:00 GMT");
       response.writeHead(412, {
@@ -179,19 +176,19 @@ describe("what is passed on", () => {
       response.end("{}");
     });
 
-    const answer = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
+    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
 
-    expect(answer).toMatch(/^HTTP\/1\.1 412 /);
-    expect(answer).toContain("\r\nX-Etcd-Index: 9\r\nContent-Type: application/json\r\n");
-    expect(answer).toMatch(/\r\nContent-Length: 2\r\n/);
-    expect(answer.match(/\r\nDate: /g)).toHaveLength(1);
-    expect(answer).toMatch(/\r\n\r\n\{\}$/);
+    expect(reply).toMatch(/^HTTP\/1\.1 412 /);
+    expect(reply).toContain("\r\nX-Etcd-Index: 9\r\nContent-Type: application/json\r\n");
+    expect(reply).toMatch(/\r\nContent-Length: 2\r\n/);
+    expect(reply.match(/\r\nDate: /g)).toHaveLength(1);
+    expect(reply).toMatch(/\r\n\r\n\{\}$/);
   });
 
-  test("a member's own failure is its answer, and nobody else is asked", async () => {
+  test("returns a member's error response without failing over", async () => {
     await member((_request, response) => void response.writeHead(500).end("broken"));
     await member(() => {
-      throw new Error("must not be asked");
+      throw new Error("unexpected request");
     });
 
     expect(await exchange("GET /health HTTP/1.1\r\nHost: h")).toMatch(
@@ -200,16 +197,16 @@ describe("what is passed on", () => {
     expect(failed).toStrictEqual([]);
   });
 
-  test("the answer to a HEAD has the length of the body that it has not", async () => {
+  test("preserves the Content-Length of a HEAD response", async () => {
     await member((_request, response) => void response.writeHead(200, { "Content-Length": 77 }).end());
 
-    const answer = await exchange("HEAD /v2/keys/a HTTP/1.1\r\nHost: h");
+    const reply = await exchange("HEAD /v2/keys/a HTTP/1.1\r\nHost: h");
 
-    expect(answer).toContain("Content-Length: 77\r\n");
-    expect(answer).toMatch(/\r\n\r\n$/);
+    expect(reply).toContain("Content-Length: 77\r\n");
+    expect(reply).toMatch(/\r\n\r\n$/);
   });
 
-  test("204 has no body", async () => {
+  test("sends no body with a 204", async () => {
     await member((_request, response) => void response.writeHead(204).end());
 
     expect(await exchange("DELETE /v2/members/1 HTTP/1.1\r\nHost: h")).toMatch(
@@ -218,27 +215,27 @@ describe("what is passed on", () => {
   });
 });
 
-describe("long polls", () => {
-  test("head and pieces come through as they are made", async () => {
+describe("watches", () => {
+  test("streams headers and chunks as they arrive", async () => {
     const next = [Promise.withResolvers<string>(), Promise.withResolvers<string>()];
     await member(async (_request, response) => {
       response.writeHead(200, { "X-Etcd-Index": "5" }).flushHeaders();
-      for (const piece of next) response.write(await piece.promise);
+      for (const chunk of next) response.write(await chunk.promise);
       response.end();
     });
 
     const response = await fetch(`${proxy.url}/v2/keys/a?wait=true&stream=true`);
     const reader = response.body?.getReader();
     expect(response.headers.get("x-etcd-index")).toBe("5");
-    for (const [i, piece] of next.entries()) {
-      piece.resolve(`event ${i}`);
+    for (const [i, chunk] of next.entries()) {
+      chunk.resolve(`event ${i}`);
       expect(Buffer.from((await reader?.read())?.value ?? []).toString()).toBe(`event ${i}`);
     }
     expect((await reader?.read())?.done).toBe(true);
   });
 
   test.each(["before the head", "after the head"])(
-    "a client that leaves %s ends the member's request",
+    "cancels the member's request if the client disconnects %s",
     async (when) => {
       const arrived = Promise.withResolvers<void>();
       const left = Promise.withResolvers<void>();
@@ -249,10 +246,10 @@ describe("long polls", () => {
       });
       const client = new AbortController();
 
-      const answer = fetch(`${proxy.url}/v2/keys/a?wait=true`, { signal: client.signal });
-      const settled = answer.catch(() => null);
+      const reply = fetch(`${proxy.url}/v2/keys/a?wait=true`, { signal: client.signal });
+      const settled = reply.catch(() => null);
       await arrived.promise;
-      if (when === "after the head") await answer;
+      if (when === "after the head") await reply;
       client.abort();
 
       await settled;
@@ -261,15 +258,15 @@ describe("long polls", () => {
     },
   );
 
-  test("a large answer waits for a slow reader", async () => {
+  test("applies backpressure for a slow reader", async () => {
     let writtenBytes = 0;
     const size = 64 * 1_048_576;
     await member((_request, response) => {
-      const piece = Buffer.alloc(65_536);
+      const chunk = Buffer.alloc(65_536);
       const fill = (): void => {
         while (writtenBytes < size) {
-          writtenBytes += piece.length;
-          if (!response.write(piece)) return void response.once("drain", fill);
+          writtenBytes += chunk.length;
+          if (!response.write(chunk)) return void response.once("drain", fill);
         }
         response.end();
       };
@@ -279,19 +276,19 @@ describe("long polls", () => {
     socket.write("GET /v2/keys/ HTTP/1.1\r\nHost: h\r\n\r\n");
     await new Promise((resolve) => socket.once("readable", resolve));
 
-    // Nobody reads: the member stops long before its end. Two equal looks in a row mean it has.
+    // Without a reader, the member stalls long before the end. Two equal samples show that it has.
     let before = -1;
     while (before !== writtenBytes) {
       before = writtenBytes;
-      for (let turn = 0; turn < 2_000; turn++) await new Promise((resolve) => setImmediate(resolve));
+      for (let i = 0; i < 2_000; i++) await new Promise((resolve) => setImmediate(resolve));
     }
     expect(writtenBytes).toBeLessThan(size / 2);
     socket.destroy();
   });
 });
 
-describe("members that fail", () => {
-  test.each(["GET", "PUT"])("a %s goes to the next when nobody listens", async (method) => {
+describe("failover", () => {
+  test.each(["GET", "PUT"])("fails over a %s if the connection is refused", async (method) => {
     const dead = await deadMember();
     await member(
       async (request, response) => void response.end(`${request.method} ${await bodyOf(request)}`),
@@ -303,14 +300,14 @@ describe("members that fail", () => {
     expect(failed).toStrictEqual([dead]);
   });
 
-  test("a GET whose connection breaks goes to the next", async () => {
+  test("fails over a GET if the connection is reset", async () => {
     await member((request) => void request.socket.destroy());
     await member((_request, response) => void response.end("second"));
 
     expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/second$/);
   });
 
-  test.each(["PUT", "POST", "DELETE"])("a %s whose connection breaks is not sent again", async (method) => {
+  test.each(["PUT", "POST", "DELETE"])("does not resend a %s if the connection is reset", async (method) => {
     let count = 0;
     const drop: RequestListener = (request) => {
       count++;
@@ -319,16 +316,16 @@ describe("members that fail", () => {
     const first = await member(drop);
     await member(drop);
 
-    const answer = await exchange(`${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 7`, "value=1");
+    const reply = await exchange(`${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 7`, "value=1");
 
-    expect(answer).toMatch(/^HTTP\/1\.1 502 /);
-    expect(answer).toContain('{"message":"proxy: unable to get response from 1 endpoint(s)"}');
+    expect(reply).toMatch(/^HTTP\/1\.1 502 /);
+    expect(reply).toContain('{"message":"proxy: unable to get response from 1 endpoint(s)"}');
     expect(count).toBe(1);
     expect(failed).toStrictEqual([first]);
   });
 
   test.each(["GET", "PUT"])(
-    "a %s does not run in circles when a member advertises the proxy's address",
+    "does not loop a %s if a member advertises the proxy's address",
     async (method) => {
       available.push(proxy.url);
       await member((request, response) => void response.end(`${request.method} arrived`));
@@ -336,7 +333,7 @@ describe("members that fail", () => {
       const head = `${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 7`;
       expect(await exchange(head, "value=1")).toMatch(new RegExp(`${method} arrived$`));
       expect(failed).toStrictEqual([proxy.url]);
-      expect(log.join("\n")).toContain(`E ${proxy.url} is no member but this proxy`);
+      expect(log.join("\n")).toContain(`code=proxy-loop endpoint=${proxy.url}`);
 
       available.pop();
       failed.pop();
@@ -344,53 +341,53 @@ describe("members that fail", () => {
     },
   );
 
-  test("when all fail the answer is 502, and then 503", async () => {
+  test("returns 502 if all members fail, and 503 afterwards", async () => {
     await deadMember();
     await deadMember();
 
     expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toContain(
       '{"message":"proxy: unable to get response from 2 endpoint(s)"}',
     );
-    const answer = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
-    expect(answer).toMatch(/^HTTP\/1\.1 503 /);
-    expect(answer).toContain('{"message":"proxy: zero endpoints currently available"}');
+    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
+    expect(reply).toMatch(/^HTTP\/1\.1 503 /);
+    expect(reply).toContain('{"message":"proxy: zero endpoints currently available"}');
   });
 
-  test("a member that keeps a client waiting until it leaves is asked last from then on", async () => {
-    const asked = Promise.withResolvers<void>();
-    const silent = await member(() => asked.resolve());
+  test("deprioritizes a member that had not responded when the client disconnected", async () => {
+    const received = Promise.withResolvers<void>();
+    const silent = await member(() => received.resolve());
     const socket = connect(Number(new URL(proxy.url).port), "127.0.0.1");
     socket.write("GET /v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n");
-    await asked.promise;
+    await received.promise;
 
     socket.destroy();
 
     await vi.waitFor(() => expect(last).toStrictEqual([silent]));
-    expect(failed).toStrictEqual([]); // it may be the only one, and the client in a hurry
+    expect(failed).toStrictEqual([]); // it may be the only member, and the client's timeout short
   });
 
-  test("an https member that is switched off is dialled for each request, not for one after the other", async () => {
+  test("dials an unresponsive https member concurrently for each request", async () => {
     await restartProxy({ isReadonly: false, readMs: 0, writeMs: 0, dialMs: 0 });
     const dials: Socket[] = [];
-    const allCame = Promise.withResolvers<void>();
+    const allDialed = Promise.withResolvers<void>();
     const silent = createTcpServer((socket) => {
       dials.push(socket.on("error", () => undefined));
-      if (dials.length === 3) allCame.resolve();
+      if (dials.length === 3) allDialed.resolve();
     });
     await new Promise<void>((resolve) => void silent.listen(0, "127.0.0.1", resolve));
     const address = silent.address();
     if (address === null || typeof address === "string") throw new Error("no port was given");
     available.push(`https://127.0.0.1:${address.port}`);
 
-    const answers = Array.from({ length: 3 }, () => exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h"));
-    await allCame.promise; // no dial ends by itself here
+    const replies = Array.from({ length: 3 }, () => exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h"));
+    await allDialed.promise; // the dial timeout is disabled
 
     for (const socket of dials) socket.destroy();
-    for (const answer of await Promise.all(answers)) expect(answer).toMatch(/^HTTP\/1\.1 502 /);
+    for (const reply of await Promise.all(replies)) expect(reply).toMatch(/^HTTP\/1\.1 502 /);
     silent.close();
   });
 
-  test("a member that does not answer in the read timeout counts as failed", async () => {
+  test("marks a member failed after the read timeout", async () => {
     await restartProxy({ isReadonly: false, readMs: 50, writeMs: 0 });
     const silent = await member(() => undefined);
 
@@ -398,25 +395,25 @@ describe("members that fail", () => {
     expect(failed).toStrictEqual([silent]);
   });
 
-  test("a member that does not take a request in the write timeout counts as failed", async () => {
+  test("marks a member failed after the write timeout", async () => {
     await restartProxy({ isReadonly: false, readMs: 0, writeMs: 100 });
-    // The head is read, the body never: 32 MiB do not fit into the buffers in between.
-    const stuck = await member((request) => void request.pause());
+    // The member never reads the body, and 32 MiB exceeds the socket buffers.
+    const stalled = await member((request) => void request.pause());
     const body = "x".repeat(32 * 1_048_576);
 
-    const answer = await exchange(
+    const reply = await exchange(
       `PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}`,
       body,
     );
 
-    expect(answer).toMatch(/^HTTP\/1\.1 502 /);
-    expect(failed).toStrictEqual([stuck]);
+    expect(reply).toMatch(/^HTTP\/1\.1 502 /);
+    expect(failed).toStrictEqual([stalled]);
     expect(log.join()).toContain("request could not be written within 100 ms");
   });
 });
 
-describe("the proxy's own answers", () => {
-  test("its page lists the endpoints that are available", async () => {
+describe("local responses", () => {
+  test("lists the available endpoints", async () => {
     const a = await deadMember();
     const b = await deadMember();
     failed.push(a);
@@ -429,14 +426,14 @@ describe("the proxy's own answers", () => {
     );
   });
 
-  test("/metrics of a member is not passed off as its own", async () => {
+  test("does not forward /metrics", async () => {
     await member((_request, response) => void response.end("etcd_server_…"));
 
     expect(await exchange("GET /metrics HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 404 /);
   });
 
   test.each(["HEAD", "PUT", "POST", "DELETE", "OPTIONS"])(
-    "read-only: %s is 501 without a body",
+    "returns an empty 501 for %s in read-only mode",
     async (method) => {
       await restartProxy({ isReadonly: true, readMs: 0, writeMs: 0 });
       await member((_request, response) => void response.end("x"));

@@ -1,38 +1,36 @@
-// What a proxy answers: a page of its own, refusals, and for all the rest what a member answers.
+// Handles a proxy's requests. It serves its own config endpoint and forwards the rest, with failover.
 
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../log/logger.ts";
 import type { ProxyEndpoints } from "./endpoints.ts";
 import { UpstreamError } from "./upstream.ts";
 import type { Upstream } from "./upstream.ts";
 
-/** What a proxy's handler is made of. */
 export interface ProxyHandlerDeps {
   readonly endpoints: Pick<ProxyEndpoints, "available" | "markFailed" | "putLast">;
   readonly upstream: Pick<Upstream, "send" | "hasSent">;
-  /** Refuses everything but GET. */
+  /** Rejects all methods except GET. */
   readonly isReadonly: boolean;
   readonly logger: Logger;
 }
 
-/** A body is kept until a member has it: it may have to be sent to the next one. */
+/** Request bodies are buffered, because they may have to be resent to another member. */
 const BODY_LIMIT_BYTES = 67_108_864;
-/** "Loop Detected": no member answers with it. */
+/** 508 Loop Detected, which members never return. */
 const LOOP_STATUS = 508;
 const CONFIG_PATH = "/v2/config/local/proxy";
 const TEXT_TYPE = ["Content-Type", "text/plain; charset=utf-8"] as const;
 const JSON_TYPE = ["Content-Type", "application/json"] as const;
 const NO_SNIFF = ["X-Content-Type-Options", "nosniff"] as const;
 
-/** Makes the handler of a proxy. */
 export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
   return (request) => {
-    // A member that advertises localhost means itself; here that is the proxy.
-    if (deps.upstream.hasSent(request)) return failure(LOOP_STATUS, "this request has been here before");
+    // If a member advertises localhost, the proxy ends up sending requests to itself.
+    if (deps.upstream.hasSent(request)) return failure(LOOP_STATUS, "request loop detected");
     if (deps.isReadonly && request.method !== "GET") return { status: 501, headers: [], body: null };
-    if (request.path === CONFIG_PATH) return answerConfig(request, deps.endpoints.available);
-    // A member's figures would be taken for the proxy's.
+    if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
+    // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
     return forward(request, deps);
   };
@@ -52,20 +50,20 @@ async function forward(request: HttpRequest, deps: ProxyHandlerDeps): Promise<Ht
   for (const endpoint of candidates) {
     triedCount++;
     try {
-      // One after the other: the next is asked only when this one failed.
-      const answer = await deps.upstream.send(endpoint, request, body);
-      if (answer.status !== LOOP_STATUS) return answer;
-      deps.logger.error(
-        `${endpoint} is no member but this proxy: start the member that advertises it with --advertise-client-urls that others can reach`,
-      );
+      const response = await deps.upstream.send(endpoint, request, body);
+      if (response.status !== LOOP_STATUS) return response;
+      deps.logger.error("a member's advertised client URL points to this proxy", {
+        code: "proxy-loop",
+        endpoint,
+      });
       deps.endpoints.markFailed(endpoint);
     } catch (error) {
-      // The client has left before there was an answer, of which even a long poll gets the head at once.
+      // The client disconnected before the response headers, which even a watch receives immediately.
       if (request.signal.aborted) deps.endpoints.putLast(endpoint);
       if (!(error instanceof UpstreamError)) throw error;
-      deps.logger.warn(`failed to direct request to ${endpoint}: ${error.message}`);
+      deps.logger.warn(`failed to direct request to ${endpoint}: ${error.message}`, error.fields);
       deps.endpoints.markFailed(endpoint);
-      // What may have been written must not be written again: who asked has to decide.
+      // Never resend a write that may have been applied; the client must decide.
       if (error.mayHaveBeenSent && !isSafe(request.method)) break;
     }
   }
@@ -76,7 +74,7 @@ function isSafe(method: string): boolean {
   return method === "GET" || method === "HEAD";
 }
 
-function answerConfig(request: HttpRequest, endpoints: readonly string[]): HttpResponse {
+function configResponse(request: HttpRequest, endpoints: readonly string[]): HttpResponse {
   if (request.method !== "GET") {
     return { status: 405, headers: [["Allow", "GET"], TEXT_TYPE, NO_SNIFF], body: "Method Not Allowed\n" };
   }

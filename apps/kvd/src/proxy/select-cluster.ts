@@ -1,9 +1,9 @@
-// Which cluster a proxy serves when the members that it knows do not agree. A machine that has lost its disk may come back
-// as an empty cluster of its own, at the same addresses: what is written there the others never see.
+// Chooses which cluster a proxy serves if its peers disagree. A machine that lost its disk may come back at
+// the same address as a new, empty cluster, and the real members would never see writes sent there.
 
-/** What is found at a peer URL. */
-export interface ClusterAnswer {
-  /** The peer URL that was asked. */
+/** A peer's view of its cluster. */
+export interface MembersResponse {
+  /** The peer URL that was queried. */
   readonly from: string;
   readonly clusterId: string;
   readonly members: readonly {
@@ -12,53 +12,56 @@ export interface ClusterAnswer {
   }[];
 }
 
-/** Where a cluster is. */
 export interface ClusterUrls {
   readonly clusterId: string;
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
-  /** Those of `peerUrls` at which another cluster answers; the client URLs of these members are left out. */
-  readonly strangers: readonly string[];
+  /** The `peerUrls` at which another cluster responds. These members' client URLs are omitted. */
+  readonly foreignPeerUrls: readonly string[];
 }
 
 /**
- * The cluster for which most of the `asked` peer URLs have answered; else the one that is `served`, or one that knows several
- * of them: its other members may only be restarting. When there is none the former one is gone, as after a restore, and the
- * first answer counts. null without any.
+ * Chooses a cluster, or returns null if there are no responses. In order of preference:
+ * 1. the cluster reported by a majority of the `queried` URLs;
+ * 2. the one currently `served`, whose other members may only be restarting;
+ * 3. one that includes several of the `queried` URLs;
+ * 4. the first response, because the previous cluster is gone, as after a restore.
  */
-export function clusterOf(
-  answers: readonly ClusterAnswer[],
-  asked: readonly string[],
+export function selectCluster(
+  responses: readonly MembersResponse[],
+  queried: readonly string[],
   served: string | undefined,
 ): ClusterUrls | null {
-  const hasMajority = ({ clusterId }: ClusterAnswer): boolean =>
-    answers.filter((answer) => answer.clusterId === clusterId).length > asked.length / 2;
+  const hasMajority = ({ clusterId }: MembersResponse): boolean =>
+    responses.filter((response) => response.clusterId === clusterId).length > queried.length / 2;
   const best =
-    answers.find(hasMajority) ??
-    answers.find(({ clusterId }) => clusterId === served) ??
-    answers.find((answer) => knowsOthers(answer, asked)) ??
-    answers[0];
-  const chosen = answers.find(({ clusterId }) => clusterId === best?.clusterId);
+    responses.find(hasMajority) ??
+    responses.find(({ clusterId }) => clusterId === served) ??
+    responses.find((response) => listsOtherPeers(response, queried)) ??
+    responses[0];
+  const chosen = responses.find(({ clusterId }) => clusterId === best?.clusterId);
   if (chosen === undefined) return null;
-  const foreign = answers.filter(({ clusterId }) => clusterId !== chosen.clusterId).map(({ from }) => from);
+  const foreign = responses.filter(({ clusterId }) => clusterId !== chosen.clusterId).map(({ from }) => from);
   return urlsOf(chosen, foreign);
 }
 
-/** Where the members of one answer are, without those that have one of the `foreign` peer URLs. */
-export function urlsOf({ clusterId, members }: ClusterAnswer, foreign: readonly string[]): ClusterUrls {
+/** Collects the members' URLs, omitting the client URLs of members with a `foreign` peer URL. */
+export function urlsOf({ clusterId, members }: MembersResponse, foreign: readonly string[]): ClusterUrls {
   const peerUrls = members.flatMap((member) => member.peerUrls).toSorted();
   const own = members.filter((member) => !member.peerUrls.some((url) => foreign.includes(url)));
   return {
     clusterId,
     peerUrls,
     clientUrls: own.flatMap((member) => member.clientUrls).toSorted(),
-    strangers: peerUrls.filter((url) => foreign.includes(url)),
+    foreignPeerUrls: peerUrls.filter((url) => foreign.includes(url)),
   };
 }
 
-/** Whether an answer counts another of the `asked` peer URLs as a member: a machine that is on its own does not. */
-export function knowsOthers({ from, members }: ClusterAnswer, asked: readonly string[]): boolean {
+/**
+ * Reports whether a response lists another `queried` URL as a member, which a single-member cluster does not.
+ */
+export function listsOtherPeers({ from, members }: MembersResponse, queried: readonly string[]): boolean {
   return members.some(
-    ({ peerUrls }) => !peerUrls.includes(from) && peerUrls.some((url) => asked.includes(url)),
+    ({ peerUrls }) => !peerUrls.includes(from) && peerUrls.some((url) => queried.includes(url)),
   );
 }

@@ -8,11 +8,11 @@ import { Upstream } from "./upstream.ts";
 function requestOf(method: string): HttpRequest {
   const { signal } = new AbortController();
   const remote = { address: "127.0.0.1" };
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- what is sent of it
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- partial fake
   return { method, rawPath: "/", query: "", headers: [], remote, signal } as unknown as HttpRequest;
 }
 
-test("a write that came to etcd's port for gRPC alone has changed nothing, and may go to the next one", async () => {
+test("reports a write to a gRPC-only port as not sent", async () => {
   const settings = Buffer.from("000006040000000000000500004000", "hex");
   const server = createServer((socket) => void socket.end(settings)).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -22,13 +22,13 @@ test("a write that came to etcd's port for gRPC alone has changed nothing, and m
 
   const sent = upstream.send(`http://127.0.0.1:${port}`, requestOf("PUT"), Buffer.from("value=1"));
 
-  await expect(sent).rejects.toMatchObject({ mayHaveBeenSent: false });
+  await expect(sent).rejects.toMatchObject({ mayHaveBeenSent: false, fields: { code: "etcd-grpc-only" } });
   await upstream.close();
   server.close();
 });
 
-test("a busy member may take longer for the TLS handshake than for the connection", async () => {
-  // Its system has taken the connection at once. That it then speaks no TLS saves a certificate.
+test("allows a TLS handshake to take longer than the dial timeout", async () => {
+  // The kernel accepts the connection immediately. A plaintext reply avoids the need for a certificate.
   const server = createServer((socket) => void setTimeout(() => socket.end("at last\r\n"), 2_000));
   server.listen(0, "127.0.0.1");
   await once(server, "listening");

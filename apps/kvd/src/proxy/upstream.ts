@@ -1,5 +1,4 @@
-// One request of a client passed on to one member, and the member's answer passed back: headers except
-// those of the connection, the body as it comes.
+// Forwards one request to one member and streams the response back, without hop-by-hop headers.
 
 import { randomUUID } from "node:crypto";
 import { Readable } from "node:stream";
@@ -7,27 +6,21 @@ import { connectionError } from "@kv/client";
 import { peerConnector, systemClock } from "@kv/rafthttp";
 import type { PeerTlsSource } from "@kv/rafthttp";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import type { ErrorFields } from "@kv/server";
 import { Agent, errors } from "undici";
+import type { UpstreamTimeouts } from "../config/types.ts";
 
-/** Milliseconds; 0: no limit. */
-export interface UpstreamTimeouts {
-  /** For a connection, without the TLS handshake on it. */
-  readonly dialMs: number;
-  /** For sending a request. */
-  readonly writeMs: number;
-  /** For the head of an answer, and between pieces of its body. Must be 0 where long polls are to work. */
-  readonly readMs: number;
-}
-
-/** A member that gave no answer. */
+/** A member did not return a usable response. */
 export class UpstreamError extends Error {
   override readonly name = "UpstreamError";
-  /** Something of the request may have arrived. */
+  /** Whether the member may have received part of the request. */
   readonly mayHaveBeenSent: boolean;
+  readonly fields: ErrorFields;
 
-  constructor(message: string, options: { mayHaveBeenSent: boolean; cause: unknown }) {
+  constructor(message: string, options: { mayHaveBeenSent: boolean; cause: unknown; fields?: ErrorFields }) {
     super(message, { cause: options.cause });
     this.mayHaveBeenSent = options.mayHaveBeenSent;
+    this.fields = options.fields ?? { code: "proxy-request-failed" };
   }
 }
 
@@ -41,30 +34,33 @@ const HOP_BY_HOP = new Set([
   "transfer-encoding",
   "upgrade",
 ]);
-/** Made anew for the member, or answered already. */
-const REQUEST_OWN = new Set(["content-length", "expect", "x-forwarded-for"]);
-/** Made by the engine that answers the client. */
-const RESPONSE_OWN = new Set(["content-length", "date"]);
+/** Request headers that the proxy regenerates or has already handled. */
+const REPLACED_REQUEST_HEADERS = new Set(["content-length", "expect", "x-forwarded-for"]);
+/** Response headers that the HTTP engine sets. */
+const REPLACED_RESPONSE_HEADERS = new Set(["content-length", "date"]);
 
-/** A body is handed over as fast as the member takes it. */
-const PIECE_SIZE_BYTES = 65_536;
-/** Shorter answers of a known length are passed back with it; etcd sends longer ones in chunks. */
+/** Request bodies are written in chunks of this size, with backpressure. */
+const CHUNK_SIZE_BYTES = 65_536;
+/** Responses up to this size keep their Content-Length. etcd sends longer ones chunked. */
 const LENGTH_MAX_BYTES = 2_048;
-/** As in etcd. The member's system takes a connection by itself, but the handshake needs its process, which may be busy. */
+/**
+ * As in etcd. The kernel accepts a connection by itself, but the handshake needs the member, which may be
+ * busy.
+ */
 const HANDSHAKE_TIMEOUT_MS = 10_000;
-/** Below the 5 s after which other programs may close idle connections. */
+/** Less than the 5 s after which some servers close idle connections. */
 const KEEP_ALIVE_MS = 3_000;
-/** The type, flags and stream of that frame; its length comes before. */
+/** The type, flags and stream ID of an HTTP/2 SETTINGS frame, which follow its 3-byte length. */
 const HTTP2_SETTINGS = "\u0004\0\0\0\0\0";
 
-/** The connections to the members. Any number of requests at once, each on a connection of its own. */
+/** The connection pool to the members. Each concurrent request uses its own connection. */
 export class Upstream {
   readonly #agent: Agent;
   readonly #writeMs: number;
-  /** By which requests are known again that come back. */
+  /** Identifies this proxy's requests, for loop detection. */
   readonly #via = `1.1 kvd-${randomUUID()}`;
 
-  /** `tls` is shown to members and verifies them. */
+  /** `tls` has the client certificate and the CAs for connections to members. */
   constructor(timeouts: UpstreamTimeouts, tls: PeerTlsSource | null) {
     this.#writeMs = timeouts.writeMs;
     const connect = peerConnector({
@@ -73,13 +69,13 @@ export class Upstream {
       tls,
     });
     this.#agent = new Agent({
-      // Else undici dials an https member once at a time until one dial has told whether it speaks HTTP/2: where the machine
-      // is switched off, the tenth client would wait for ten of them.
+      // Otherwise undici serializes https dials until it learns whether the server speaks HTTP/2. If the
+      // machine is down, the tenth client would wait for ten dial timeouts.
       allowH2: false,
       pipelining: 1,
       keepAliveTimeout: KEEP_ALIVE_MS,
       keepAliveMaxTimeout: KEEP_ALIVE_MS,
-      // By itself undici looks for the request's Host in the certificate: that is the name of this proxy, not the member's.
+      // By default undici verifies the certificate against the Host header, which names the proxy.
       connect: (target, callback) => connect({ ...target, servername: "" }, callback),
       headersTimeout: timeouts.readMs,
       bodyTimeout: timeouts.readMs,
@@ -87,50 +83,59 @@ export class Upstream {
   }
 
   /**
-   * Sends a request with its whole `body` to `endpoint`, a URL without path.
+   * Sends a request with its buffered `body` to `endpoint`, a URL without a path.
    *
-   * @throws {UpstreamError} when no answer comes, and `request.signal.reason` when the client leaves.
+   * @throws {UpstreamError} if there is no response, or `request.signal.reason` if the client disconnects.
    */
   async send(endpoint: string, request: HttpRequest, body: Uint8Array): Promise<HttpResponse> {
-    const stuck = new AbortController();
-    const writing = new WriteTimer(this.#writeMs, stuck);
+    const stalled = new AbortController();
+    let cancelTimer: (() => void) | undefined;
+    const stopTimer = (): void => cancelTimer?.();
+    const startTimer = (): void => {
+      if (this.#writeMs === 0) return;
+      cancelTimer = systemClock.after(this.#writeMs, () =>
+        stalled.abort(new Error(`request could not be written within ${this.#writeMs} ms`)),
+      );
+    };
     try {
       const response = await this.#agent.request({
         origin: endpoint,
         path: request.query === "" ? request.rawPath : `${request.rawPath}?${request.query}`,
         method: request.method,
         headers: [...headersFor(request, body.length), "Via", this.#via],
-        body: body.length === 0 ? null : watched(body, writing),
-        signal: AbortSignal.any([request.signal, stuck.signal]),
+        body: body.length === 0 ? null : timedBody(body, startTimer).once("end", stopTimer),
+        signal: AbortSignal.any([request.signal, stalled.signal]),
         responseHeaders: "raw",
       });
-      return await answerOf(request.method, response.statusCode, pairsOf(response.headers), response.body);
+      return await toResponse(request.method, response.statusCode, pairsOf(response.headers), response.body);
     } catch (cause) {
       request.signal.throwIfAborted();
-      if (speaksHttp2Alone(cause)) {
-        const message = "it takes gRPC alone: name etcd's --listen-client-http-urls as well";
-        throw new UpstreamError(message, { mayHaveBeenSent: false, cause });
+      if (isHttp2Only(cause)) {
+        const fields = { code: "etcd-grpc-only" };
+        throw new UpstreamError("endpoint serves only gRPC", { mayHaveBeenSent: false, cause, fields });
       }
       const { message, outcomeUnknown } = connectionError(cause);
-      throw new UpstreamError(message, { mayHaveBeenSent: outcomeUnknown || stuck.signal.aborted, cause });
+      throw new UpstreamError(message, { mayHaveBeenSent: outcomeUnknown || stalled.signal.aborted, cause });
     } finally {
-      writing.stop();
+      stopTimer();
     }
   }
 
-  /** Whether a request was sent from here: what was taken for a member is this proxy, or leads to it. */
+  /** Reports whether this proxy sent `request`, which means that an endpoint leads back to it. */
   hasSent(request: Pick<HttpRequest, "headers">): boolean {
     return request.headers.some(([name, value]) => name.toLowerCase() === "via" && value === this.#via);
   }
 
-  /** Ends all connections, also those with requests on them. */
+  /** Closes all connections, including those with requests in flight. */
   close(): Promise<void> {
     return this.#agent.destroy();
   }
 }
 
-/** Such a server begins with its settings, whatever it is sent, and has not understood the request. */
-function speaksHttp2Alone(cause: unknown): boolean {
+/**
+ * Recognizes an HTTP/2-only server. It always opens with a SETTINGS frame and has not processed the request.
+ */
+function isHttp2Only(cause: unknown): boolean {
   return (
     cause instanceof errors.HTTPParserError &&
     "data" in cause &&
@@ -138,39 +143,18 @@ function speaksHttp2Alone(cause: unknown): boolean {
   );
 }
 
-/** Runs while a body is being written. */
-class WriteTimer {
-  readonly #limitMs: number;
-  readonly #stuck: AbortController;
-  #cancel: (() => void) | null = null;
-
-  constructor(limitMs: number, stuck: AbortController) {
-    this.#limitMs = limitMs;
-    this.#stuck = stuck;
-  }
-
-  start(): void {
-    if (this.#limitMs === 0) return;
-    this.#cancel = systemClock.after(this.#limitMs, () =>
-      this.#stuck.abort(new Error(`request could not be written within ${this.#limitMs} ms`)),
-    );
-  }
-
-  stop(): void {
-    this.#cancel?.();
-  }
-}
-
-/** The sender starts reading when it has a connection, and reads the end when the socket has taken what came before. */
-function watched(body: Uint8Array, writing: WriteTimer): Readable {
+/**
+ * Streams `body` and calls `startTimer` on the first read. undici starts reading once it is connected, and
+ * reads the end after the socket has accepted the rest.
+ */
+function timedBody(body: Uint8Array, startTimer: () => void): Readable {
   let offset = 0;
-  const stream = new Readable({
+  return new Readable({
     read() {
-      if (offset === 0) writing.start();
-      this.push(offset < body.length ? body.subarray(offset, (offset += PIECE_SIZE_BYTES)) : null);
+      if (offset === 0) startTimer();
+      this.push(offset < body.length ? body.subarray(offset, (offset += CHUNK_SIZE_BYTES)) : null);
     },
   });
-  return stream.once("end", () => writing.stop());
 }
 
 function headersFor(request: HttpRequest, length: number): string[] {
@@ -179,11 +163,12 @@ function headersFor(request: HttpRequest, length: number): string[] {
   for (const [name, value] of request.headers) {
     const lower = name.toLowerCase();
     if (lower === "x-forwarded-for") forwarded.push(value);
-    // The proxy has judged where a form comes from; a member knows neither its name nor its --cors.
-    const isJudged = lower === "origin" && request.method === "POST";
-    if (!HOP_BY_HOP.has(lower) && !REQUEST_OWN.has(lower) && !isJudged) headers.push(name, value);
+    // The proxy has already checked a form's origin. A member knows neither the proxy's name nor its --cors.
+    const isChecked = lower === "origin" && request.method === "POST";
+    if (!HOP_BY_HOP.has(lower) && !REPLACED_REQUEST_HEADERS.has(lower) && !isChecked)
+      headers.push(name, value);
   }
-  // An IPv4 client of a listener for both families.
+  // Unwrap the IPv4-mapped address that a dual-stack listener reports.
   forwarded.push(request.remote.address.replace(/^::ffff:/i, ""));
   headers.push("X-Forwarded-For", forwarded.join(", "));
   if (length > 0) headers.push("Content-Length", String(length));
@@ -192,10 +177,15 @@ function headersFor(request: HttpRequest, length: number): string[] {
 
 type Body = AsyncIterable<Uint8Array> & { dump(): Promise<void>; bytes(): Promise<Uint8Array> };
 
-async function answerOf(method: string, status: number, all: HttpHeaders, body: Body): Promise<HttpResponse> {
+async function toResponse(
+  method: string,
+  status: number,
+  all: HttpHeaders,
+  body: Body,
+): Promise<HttpResponse> {
   const headers = all.filter(([name]) => {
     const lower = name.toLowerCase();
-    return !HOP_BY_HOP.has(lower) && !RESPONSE_OWN.has(lower);
+    return !HOP_BY_HOP.has(lower) && !REPLACED_RESPONSE_HEADERS.has(lower);
   });
   const announced = all.find(([name]) => name.toLowerCase() === "content-length")?.[1];
   const length = announced === undefined ? Infinity : Number(announced);
@@ -204,13 +194,13 @@ async function answerOf(method: string, status: number, all: HttpHeaders, body: 
     return { status, headers, body: null };
   }
   if (!(length <= LENGTH_MAX_BYTES)) return { status, headers, body };
-  // The answer to a HEAD announces the length of a body that does not come; the engine does the same.
+  // For HEAD, pass a dummy body: the engine reports its length without sending it.
   return { status, headers, body: method === "HEAD" ? new Uint8Array(length) : await body.bytes() };
 }
 
-/** undici's raw headers: names and values by turns. */
+/** Pairs up undici's raw headers, which alternate between names and values. */
 function pairsOf(raw: unknown): HttpHeaders {
-  if (!Array.isArray(raw)) throw new TypeError("raw headers were asked for");
+  if (!Array.isArray(raw)) throw new TypeError("expected raw headers");
   const pairs: [string, string][] = [];
   for (let i = 0; i + 1 < raw.length; i += 2) pairs.push([String(raw[i]), String(raw[i + 1])]);
   return pairs;

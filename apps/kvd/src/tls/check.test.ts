@@ -1,25 +1,63 @@
 import { X509Certificate } from "node:crypto";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Certificates, expiryText, namesakeAmong } from "./certificates.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { checkCaNames, checkListener, checkValidity } from "./check.ts";
 
-const certificate = { validFrom: "Jan  1 00:00:00 2026 GMT", validTo: "Dec 31 00:00:00 2026 GMT" };
+const NO_FILES = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile: "", caFile: "" };
+const MTLS = { ...NO_FILES, certFile: "a.crt", keyFile: "a.key", clientCertAuth: true };
+
+const findingsOf = (...args: Parameters<typeof checkListener>) =>
+  [...checkListener(...args)].map(([, fields]) => fields);
+
+test.each(["client", "peer"] as const)(
+  "reports that an http %s listener cannot require certificates",
+  (kind) => {
+    const url = "http://10.0.0.1:2379";
+
+    expect(findingsOf(kind, { ...NO_FILES, clientCertAuth: true }, url)).toEqual([
+      { code: "tls-auth-bypassed", url },
+    ]);
+    expect(findingsOf(kind, NO_FILES, url)).toEqual([]);
+  },
+);
 
 test.each([
-  ["2025-12-31", "is not valid before Jan  1 00:00:00 2026 GMT: is the clock of this machine right?"],
-  ["2026-06-01", null],
-  ["2026-12-01", null],
-  ["2026-12-02", "expires in 29 days, on Dec 31 00:00:00 2026 GMT"],
-  ["2026-12-30T12:00", "expires in 0 days, on Dec 31 00:00:00 2026 GMT"],
-  ["2027-01-01", "has expired on Dec 31 00:00:00 2026 GMT: clients and members refuse it"],
-])("on %s: %s", (day, text) => {
-  expect(expiryText(certificate, Date.parse(`${day}Z`))).toBe(text);
+  ["client", "--trusted-ca-file"],
+  ["peer", "--peer-trusted-ca-file"],
+] as const)("reports a %s listener that accepts certificates from public CAs", (kind, missingFlag) => {
+  const url = "https://10.0.0.1:2379";
+
+  expect(findingsOf(kind, MTLS, url)).toEqual([{ code: "tls-system-ca-trusted", url, missingFlag }]);
+  expect(findingsOf(kind, { ...MTLS, trustedCaFile: "ca.crt" }, url)).toEqual([]);
 });
 
-/** `openssl req -x509 -subj /CN=etcd-ca`, twice, and a certificate of the first, without key identifiers as OpenSSL 1.1 makes them. */
+test.each([
+  ["https://10.0.0.1:2379", false],
+  ["http://127.0.0.1:2379", false],
+  ["http://0.0.0.0:2381", true],
+  ["http://10.0.0.1:4001", true],
+])("reports an mTLS bypass only for external http listeners: %s", (url, isReported) => {
+  expect(findingsOf("client", MTLS, url).some(({ code }) => code === "tls-auth-bypassed")).toBe(isReported);
+});
+
+const validFrom = "Jan  1 00:00:00 2026 GMT";
+const validTo = "Dec 31 00:00:00 2026 GMT";
+const subject = "CN=a";
+
+test.each([
+  ["2025-12-31", { code: "tls-cert-not-yet-valid", subject, validFrom }],
+  ["2026-06-01", undefined],
+  ["2026-12-01", undefined],
+  ["2026-12-02", { code: "tls-cert-expiring", subject, days: 29, validTo }],
+  ["2026-12-30T12:00", { code: "tls-cert-expiring", subject, days: 0, validTo }],
+  ["2027-01-01", { code: "tls-cert-expired", subject, validTo }],
+])("checks the validity period on %s", (day, fields) => {
+  expect(checkValidity({ subject, validFrom, validTo }, Date.parse(`${day}Z`), {})?.[1]).toEqual(fields);
+});
+
+/**
+ * Two CAs from `openssl req -x509 -subj /CN=etcd-ca`, and a leaf of the first without key identifiers, as
+ * OpenSSL 1.1 issues them.
+ */
 const [FIRST, SECOND, MEMBER] = [
   `-----BEGIN CERTIFICATE-----
 MIIBOTCB4aADAgECAhRVFcgPSmY9IRkYQna3Zfsg0kW59zAKBggqhkjOPQQDAjAS
@@ -50,53 +88,9 @@ QZMx13vLoemBV9r1xEnMAvLFqm98+8ofSg==
 -----END CERTIFICATE-----`,
 ].map((pem) => new X509Certificate(pem)) as [X509Certificate, X509Certificate, X509Certificate];
 
-test("of two authorities with one name the second is told of, as it is not believed", () => {
-  expect(namesakeAmong([FIRST, SECOND], MEMBER)).toBe(SECOND);
-  expect(namesakeAmong([FIRST, FIRST], MEMBER)).toBeNull();
-});
+test("reports two CAs with the same subject only if their keys differ", () => {
+  const fields = { code: "tls-ca-subject-duplicate", subject: "CN=etcd-ca" };
 
-const DAY_MS = 86_400_000;
-
-/** A clock that calls back when it is told to. */
-function handTurnedClock() {
-  let scheduled = Promise.withResolvers<() => void>();
-  const clock = {
-    day: 20_000,
-    unixMs: () => clock.day * DAY_MS,
-    after: (_delayMs: number, callback: () => void) => {
-      scheduled.resolve(callback);
-      return () => undefined;
-    },
-  };
-  /** Resolves when what was due is done and has asked for its next turn. */
-  const turn = async (): Promise<void> => {
-    const callback = await scheduled.promise;
-    scheduled = Promise.withResolvers();
-    callback();
-    await scheduled.promise;
-  };
-  return { clock, turn };
-}
-
-test("changed files that cannot be used are told of again each day, until somebody mends them", async () => {
-  const directory = await mkdtemp(join(tmpdir(), "kvd-certificates-"));
-  const trustedCaFile = join(directory, "ca.crt");
-  await writeFile(trustedCaFile, "");
-  const files = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile, caFile: "" };
-  const lines: string[] = [];
-  const { clock, turn } = handTurnedClock();
-  const certificates = await Certificates.open("peer", files, [], { logger: recordingLogger(lines), clock });
-  certificates.watch(() => undefined);
-
-  await rm(directory, { recursive: true }); // or readable by root alone
-  for (const day of [1, 1, 1, 1, 2, 2, 2]) {
-    clock.day = 20_000 + day;
-    await turn(); // one look after the other
-  }
-  certificates.close();
-
-  expect(lines).toEqual([
-    expect.stringMatching(/^W peerTLS: there is no certificate in /),
-    ...Array.from({ length: 2 }, () => expect.stringMatching(/^W peerTLS: .*cannot be used/)),
-  ]);
+  expect(checkCaNames([FIRST, SECOND], MEMBER)?.[1]).toEqual(fields);
+  expect(checkCaNames([FIRST, FIRST], MEMBER)).toBeNull();
 });

@@ -1,46 +1,46 @@
-// Certificates may be on a share, and its server may fall silent while the member runs.
+// Tests polling certificates on a network share that hangs.
 
 import type * as FsPromises from "node:fs/promises";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { Certificates } from "./certificates.ts";
-import { recordingLogger } from "./recording-logger.test.support.ts";
+import { Certificates } from "./reloader.ts";
+import { recordingLogger } from "../log/recording-logger.test.support.ts";
 
-const share = vi.hoisted(() => ({ isSilent: false, waitingCount: 0 }));
+const share = vi.hoisted(() => ({ isHung: false, waitingCount: 0 }));
 
 vi.mock("node:fs/promises", async (importOriginal) => {
   const real = await importOriginal<typeof FsPromises>();
   const stat = (path: string, options: { readonly bigint: true }): Promise<unknown> => {
-    if (!share.isSilent) return real.stat(path, options);
+    if (!share.isHung) return real.stat(path, options);
     share.waitingCount++;
     return Promise.withResolvers<unknown>().promise;
   };
   return { ...real, stat };
 });
 
-test("looks at files that do not answer keep one thread for all kinds, and leave the others to the log", async () => {
+test("blocks only one libuv thread if stat hangs, leaving the rest for the WAL", async () => {
   const directory = await mkdtemp(join(tmpdir(), "kvd-share-"));
   const [trustedCaFile, caFile] = [join(directory, "trusted.crt"), join(directory, "ca.crt")];
   await writeFile(trustedCaFile, "");
   await writeFile(caFile, "");
   const files = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile, caFile };
-  const looks: (() => void)[] = [];
+  const polls: (() => void)[] = [];
   const clock = {
     unixMs: () => 0,
     after: (_delayMs: number, callback: () => void) => {
-      looks.push(callback);
+      polls.push(callback);
       return () => undefined;
     },
   };
   const deps = { logger: recordingLogger([]), clock };
   const peer = await Certificates.open("peer", files, [], deps);
   const client = await Certificates.open("client", files, [], deps);
-  for (const certificates of [peer, client]) certificates.watch(() => undefined);
+  for (const certificates of [peer, client]) certificates.watch();
 
-  share.isSilent = true;
-  for (const look of looks) look();
+  share.isHung = true;
+  for (const poll of polls) poll();
   await new Promise((resolve) => {
     setImmediate(resolve);
   });

@@ -1,30 +1,35 @@
-// Whom to trust where no flag names an authority. Node.js knows those that came with it; etcd asks the machine, which may
-// have one of the company's own.
+// Adds the system trust store to Node.js's bundled CAs. etcd uses the system store if no flag names a CA, and
+// it may contain a company's own CA.
 
 import process from "node:process";
-import tls from "node:tls"; // as a whole: an older Node.js has not all of its functions
-import type { Logger } from "./logger.ts";
+import tls from "node:tls"; // named imports would fail on older Node.js versions
+import type { TlsFiles } from "../config/types.ts";
+import { reasonOf } from "../log/format-error.ts";
+import type { Logger } from "../log/logger.ts";
+import { hasCaFile, usesSystemCa } from "./load.ts";
 
 let isDone = false;
 
-/**
- * From here on this process trusts the machine's authorities as well. Reading them takes a tenth of a second: only for who
- * needs them. Node.js before 22.19 cannot do that while it runs.
- */
+/** Calls {@link trustSystem} if either set of files lacks a CA that it needs. `outbound` is null without TLS. */
+export function maybeTrustSystem(client: TlsFiles, outbound: TlsFiles | null, logger: Logger): void {
+  if (usesSystemCa(client) || (outbound !== null && !hasCaFile(outbound))) trustSystem(logger);
+}
+
+/** Makes the process trust the system CAs. This takes about 100 ms and needs Node.js 22.19 or later. */
 export function trustSystem(logger: Logger): void {
   if (isDone) return;
   isDone = true;
   if (typeof tls.setDefaultCACertificates !== "function") {
-    logger.info(
-      `Node.js ${process.version} may not know the authorities that this machine trusts: if certificates are refused, name theirs with a flag, or set NODE_OPTIONS=--use-openssl-ca`,
-    );
+    logger.info("this Node.js version may not use the system trust store", {
+      code: "system-ca-unsupported",
+      version: process.version,
+    });
     return;
   }
   try {
     const all = new Set([...tls.getCACertificates("default"), ...tls.getCACertificates("system")]);
     tls.setDefaultCACertificates([...all]);
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    logger.warn(`the authorities that this machine trusts cannot be used: ${reason}`);
+    logger.warn("cannot load the system trust store", { code: "system-ca-failed", reason: reasonOf(error) });
   }
 }

@@ -1,26 +1,22 @@
-// Members come, go and move while clients write. With KV_CHURN=full the cluster has five members and every
-// one of them is replaced (`pnpm --filter kvd run test:churn`); otherwise three, and one is.
+// Replaces every member of a five-member cluster, and changes peer URLs, under a write load.
 
-import process from "node:process";
 import { expect, test } from "vitest";
-import { freePorts, nextHost } from "./harness/addresses.ts";
-import { join, leave, treeAt } from "./harness/cluster.ts";
-import { put } from "./harness/keys.ts";
-import { memberIds, updatePeerUrl } from "./harness/members.ts";
-import { initialCluster, newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { WriteLoad } from "./harness/write-load.ts";
+import { freePorts, nextHost } from "../harness/addresses.ts";
+import { join, leave, treeAt } from "../harness/cluster.ts";
+import { put } from "../harness/keys.ts";
+import { memberIds, updatePeerUrl } from "../harness/members.ts";
+import { initialCluster, newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { WriteLoad } from "../harness/write-load.ts";
 
-const IS_FULL = process.env["KV_CHURN"] === "full";
-const SIZE = IS_FULL ? 5 : 3;
-const REPLACED_COUNT = IS_FULL ? SIZE : 1;
+const SIZE = 5;
 const TIMEOUT_MS = 180_000;
 const WRITERS = 4;
 const WRITES_BETWEEN = 40;
-const ENDED_WELL = { code: 0, signal: null };
+const CLEAN_EXIT = { code: 0, signal: null };
 
 test(
-  `a cluster grows from one member to ${SIZE} and shrinks to one under load, and no write is lost`,
+  `loses no write while growing from 1 to ${SIZE} members and shrinking back under load`,
   { timeout: TIMEOUT_MS },
   async () => {
     await using stack = new AsyncDisposableStack();
@@ -38,16 +34,16 @@ test(
     await move(first, last);
     await load.more(WRITES_BETWEEN);
 
-    // The one that everybody else was told of goes first, and it is not there to hear of it.
+    // Remove the founding member first, while it is down and cannot learn of its removal.
     await first.crash();
     await load.more(WRITES_BETWEEN);
     await leave(others[0] ?? first, first);
-    expect(await first.spawn().exit()).toStrictEqual(ENDED_WELL);
+    expect(await first.spawn().exit()).toStrictEqual(CLEAN_EXIT);
     await load.more(WRITES_BETWEEN);
     for (const member of others.slice(0, -1)) {
       await leave(last, member);
-      expect(await member.process.exit()).toStrictEqual(ENDED_WELL);
-      expect(await member.spawn().exit()).toStrictEqual(ENDED_WELL);
+      expect(await member.process.exit()).toStrictEqual(CLEAN_EXIT);
+      expect(await member.spawn().exit()).toStrictEqual(CLEAN_EXIT);
       await load.more(WRITES_BETWEEN);
     }
     await load.stop();
@@ -58,11 +54,11 @@ test(
 );
 
 test(
-  `of ${SIZE} members ${REPLACED_COUNT} are killed, removed and replaced in turn, and all hold the same in the end`,
+  `members agree after ${SIZE} of ${SIZE} are killed, removed and replaced one by one`,
   { timeout: TIMEOUT_MS },
   async () => {
     await using stack = new AsyncDisposableStack();
-    const all = await newMembers(stack, SIZE + REPLACED_COUNT);
+    const all = await newMembers(stack, SIZE + SIZE);
     const running = all.slice(0, SIZE);
     await Promise.all(running.map((member) => member.start(initialCluster(running))));
     const load = new WriteLoad(
@@ -73,11 +69,11 @@ test(
 
     for (const replacement of all.slice(SIZE)) {
       const [victim, ...rest] = running.splice(0);
-      const [asked] = rest;
-      if (victim === undefined || asked === undefined) throw new Error("no members");
+      const [via] = rest;
+      if (victim === undefined || via === undefined) throw new Error("no members");
       await victim.crash();
       await load.more(WRITES_BETWEEN);
-      await leave(asked, victim);
+      await leave(via, victim);
       await join(rest, replacement);
       running.push(...rest, replacement);
       await load.more(WRITES_BETWEEN);
@@ -114,13 +110,13 @@ async function startWithLoad(first: Member, all: readonly Member[]): Promise<Wri
   return load;
 }
 
-/** Gives a member another peer address: the cluster is told first, then it is restarted there. */
-async function move(asked: Member, member: Member): Promise<void> {
+/** Changes a member's peer URL through the members API, then restarts it on that URL. */
+async function move(via: Member, member: Member): Promise<void> {
   const host = nextHost();
   const [port] = await freePorts(host, 1);
   const peerUrl = `http://${host}:${port}`;
-  const id = (await memberIds(asked.clientUrl)).get(member.name) ?? "";
-  await updatePeerUrl(asked.clientUrl, id, peerUrl);
+  const id = (await memberIds(via.clientUrl)).get(member.name) ?? "";
+  await updatePeerUrl(via.clientUrl, id, peerUrl);
   await member.process.kill("SIGTERM");
   await member.start(["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl]);
 }

@@ -1,29 +1,32 @@
-// Getting data back: backups, a majority that is lost for good, and directories that go between kvd and
-// etcd. docs/guide/recovery.md describes the procedures that are carried out here.
+// Tests the procedures in docs/operate/: backup and restore, permanent quorum loss, and moving a
+// data directory between kvd and etcd.
 
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { get, getJson, keys, put } from "./harness/keys.ts";
-import { addMember, memberIds } from "./harness/members.ts";
-import { initialCluster, Member, newMember, startSingle } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import type { Node } from "./harness/keys.ts";
-import { until } from "./harness/until.ts";
-import { WriteLoad } from "./harness/write-load.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { get, getJson, keys, put } from "../harness/keys.ts";
+import { addMember, memberIds } from "../harness/members.ts";
+import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import type { Node } from "../harness/keys.ts";
+import { until } from "../harness/until.ts";
+import { WriteLoad } from "../harness/write-load.ts";
 
-const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
+const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 const FORCE = "--force-new-cluster";
 
-/** Keys and values with their indexes below `path`. */
+/** Returns the nodes under `path`, using a quorum read. */
 async function tree(baseUrl: string, path: string): Promise<readonly Node[]> {
   const { body } = await keys("GET", baseUrl, `${path}?recursive=true&sorted=true&quorum=true`);
   return body.node?.nodes ?? [];
 }
 
-/** What was acknowledged before the copy was begun is in the restored member, and it becomes a cluster again. */
+/**
+ * Checks that a restored member has every write acknowledged before the backup, and can grow into a cluster
+ * again.
+ */
 async function expectRestored(
   restored: Member,
   acknowledged: ReadonlyMap<string, Node>,
@@ -58,9 +61,9 @@ async function expectRestored(
   await expectVotersAreMembers(alive);
 }
 
-/** Whom the leader counts is who belongs to the cluster as each of the members knows it. */
+/** Checks that the leader's raft voters match each member's member list. */
 async function expectVotersAreMembers(alive: readonly Member[]): Promise<void> {
-  const voters = await until("a leader that tells its voters", async () => {
+  const voters = await until("the leader's voter list", async () => {
     for (const { clientUrl } of alive) {
       const vars = await getJson<{ "raft.status": { progress: object } }>(`${clientUrl}/debug/vars`);
       const ids = Object.keys(vars["raft.status"].progress);
@@ -72,22 +75,22 @@ async function expectVotersAreMembers(alive: readonly Member[]): Promise<void> {
     expect([...(await memberIds(clientUrl)).values()].toSorted()).toEqual(voters.toSorted());
 }
 
-test("a backup of a member under load is restored with all that was acknowledged before it", async () => {
+test("a backup taken under load contains every write acknowledged before it", async () => {
   await using server = await startSingle(["--snapshot-count", "100"]);
   await using restored = await newMember("restored");
   const load = new WriteLoad([server.clientUrl], 4);
   await load.more(250);
   const acknowledged = new Map(load.acknowledged);
 
-  const words = ["backup", "--data-dir", server.dataDir, "--backup-dir", restored.dataDir];
-  expect(await outputOf(process.execPath, [KVCTL, ...words])).toBe("");
+  const args = ["backup", "--data-dir", server.dataDir, "--backup-dir", restored.dataDir];
+  expect(await outputOf(process.execPath, [KVCTL, ...args])).toBe("");
   await load.stop();
   await server.crash();
 
   await expectRestored(restored, acknowledged);
 });
 
-test.runIf(isInstalled("etcdctl", ["version"]))("etcdctl makes a backup of kvd's directory", async () => {
+test.runIf(isInstalled("etcdctl", ["version"]))("etcdctl can back up a kvd data directory", async () => {
   await using server = await startSingle(["--snapshot-count", "100"]);
   await using restored = await newMember("restored");
   const load = new WriteLoad([server.clientUrl], 4);
@@ -95,14 +98,14 @@ test.runIf(isInstalled("etcdctl", ["version"]))("etcdctl makes a backup of kvd's
   await load.stop();
   await server.process.kill("SIGTERM");
 
-  const words = ["backup", "--data-dir", server.dataDir, "--backup-dir", restored.dataDir];
-  await outputOf("etcdctl", words, { ETCDCTL_API: "2" });
+  const args = ["backup", "--data-dir", server.dataDir, "--backup-dir", restored.dataDir];
+  await outputOf("etcdctl", args, { ETCDCTL_API: "2" });
 
-  // The etcdctl of 3.4 always adds an empty v3 database to the copy.
+  // etcdctl 3.4 always adds an empty v3 database to the backup.
   await expectRestored(restored, load.acknowledged, ["--take-over-v3-data"]);
 });
 
-test("the last member of a lost majority goes on alone and is joined by new ones", async () => {
+test("--force-new-cluster recovers from quorum loss, and new members can join", async () => {
   await using cluster = await startCluster(3);
   const leader = await cluster.leader();
   const written = await put(leader.clientUrl, "/before", "the loss");
@@ -115,7 +118,7 @@ test("the last member of a lost majority goes on alone and is joined by new ones
 
   await survivor.start([FORCE]);
 
-  expect(survivor.process.log).toContain(`members that are added look for it at ${survivor.peerUrl}: `);
+  expect(survivor.process.log).toMatch(new RegExp(`code=forced-new-cluster .*peerUrls=${survivor.peerUrl} `));
   expect(await get(survivor.clientUrl, "/before")).toStrictEqual(written);
   expect([...(await memberIds(survivor.clientUrl)).keys()]).toEqual([survivor.name]);
   await survivor.process.kill("SIGTERM");
@@ -127,7 +130,7 @@ test("the last member of a lost majority goes on alone and is joined by new ones
   expect(await until("the write", () => get(survivor.clientUrl, "/after"))).toStrictEqual(after);
 });
 
-test("a backup in the place of one member is told of, while the others go on", async () => {
+test("logs an error if one member is restored from a backup while the old cluster still runs", async () => {
   await using cluster = await startCluster(3);
   const leader = await cluster.leader();
   const [member] = cluster.others(leader);
@@ -141,15 +144,15 @@ test("a backup in the place of one member is told of, while the others go on", a
 
   await member.start([FORCE]);
 
-  await member.process.logged(/ E \| etcdserver: the former cluster goes on at /);
+  await member.process.logged(/ E \| etcdserver: .*code=old-cluster-still-running /);
 });
 
-test("a majority that was only cut off from a forced member ends when it reaches that one, and can go on without it", async () => {
+test("a majority that was partitioned from a forced member exits on contact, and recovers without it", async () => {
   await using cluster = await startCluster(3);
   const [one, two, three] = cluster.members;
   if (one === undefined || two === undefined || three === undefined) throw new Error("no members");
   const others = [two, three];
-  // As on two sides of a broken network: none of one side runs while the other does.
+  // Simulate a partition by never running both sides at the same time.
   await Promise.all(cluster.members.map((member) => member.process.kill("SIGTERM")));
   await one.start([FORCE]);
   await one.process.kill("SIGTERM");
@@ -160,9 +163,10 @@ test("a majority that was only cut off from a forced member ends when it reaches
 
   for (const member of others) {
     expect(await member.process.exit()).toStrictEqual({ code: 0, signal: null });
-    // In this order: who reads only the end must not delete what the majority has agreed on.
+    // The warning must come last, so that an operator who reads only the last line does not delete committed
+    // data.
     expect(member.process.log).toMatch(
-      /the data-dir used by this member must be removed\.\n.* N \| etcdserver: but if nobody has removed this member, /,
+      /the data-dir used by this member must be removed\.\n.* N \| etcdserver: .*code=removed-by-peers/,
     );
   }
   await one.process.kill("SIGTERM");
@@ -170,7 +174,7 @@ test("a majority that was only cut off from a forced member ends when it reaches
   expect(await until("the write", () => get(three.clientUrl, "/meanwhile"))).toStrictEqual(written);
 });
 
-test("a flag that is left from a restore does not end the cluster at the next restart", async () => {
+test("a leftover --force-new-cluster is rejected while the cluster has a leader", async () => {
   await using cluster = await startCluster(3);
   const [one, ...others] = cluster.members;
   const [second] = others;
@@ -178,17 +182,17 @@ test("a flag that is left from a restore does not end the cluster at the next re
   await one.process.kill("SIGTERM");
   const written = await until("a write without it", () => put(second.clientUrl, "/meanwhile", "1"));
 
-  const refused = one.spawn([FORCE]);
+  const rejected = one.spawn([FORCE]);
 
-  expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-  expect(refused.log).toMatch(/ C \| etcdmain: --force-new-cluster would end a cluster that runs: member /);
+  expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+  expect(rejected.log).toMatch(/ C \| etcdmain: .*code=old-cluster-has-leader /);
   expect(await get(second.clientUrl, "/meanwhile")).toStrictEqual(written);
   await one.start();
   expect(await until("the write", () => get(one.clientUrl, "/meanwhile"))).toStrictEqual(written);
   expect((await memberIds(second.clientUrl)).size).toBe(3);
 });
 
-test("a flag that was there at the last start does not end a cluster that was switched off as a whole", async () => {
+test("a leftover --force-new-cluster is ignored after the whole cluster was shut down", async () => {
   await using one = await startSingle([FORCE]);
   await using two = await newMember("two");
   await addMember(one.clientUrl, two.peerUrl);
@@ -196,13 +200,13 @@ test("a flag that was there at the last start does not end a cluster that was sw
   const written = await put(two.clientUrl, "/before", "1");
   await Promise.all([one.crash(), two.crash()]);
 
-  await one.spawn([FORCE]).logged(/--force-new-cluster does nothing: /);
+  await one.spawn([FORCE]).logged(/code=force-new-cluster-ignored /);
   await two.start();
 
   expect(await until("the write", () => get(one.clientUrl, "/before"))).toStrictEqual(written);
   expect((await memberIds(one.clientUrl)).size).toBe(2);
 
-  // Whoever means it starts once without the flag.
+  // To force a new cluster again, start once without the flag.
   await Promise.all([one.crash(), two.crash()]);
   await one.spawn().logged(/restarting member /);
   await one.crash();
@@ -212,7 +216,7 @@ test("a flag that was there at the last start does not end a cluster that was sw
 });
 
 test.runIf(isInstalled("etcd", ["--version"]))(
-  "etcd 3.4 starts on a directory of kvd that has no snapshots, and kvd takes it back on request",
+  "etcd 3.4 opens a kvd directory without snapshots, and kvd reopens it with --take-over-v3-data",
   async () => {
     await using server = await startSingle();
     const written = await put(server.clientUrl, "/from-kvd", "1");
@@ -230,9 +234,11 @@ test.runIf(isInstalled("etcd", ["--version"]))(
     const byEtcd = await put(etcd.clientUrl, "/from-etcd", "2");
     await etcd.process.kill("SIGTERM");
 
-    const refused = server.spawn();
-    expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-    expect(refused.log).toContain(" C | etcdmain: experimental-v3demo cannot be disabled once it is enabled");
+    const rejected = server.spawn();
+    expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+    expect(rejected.log).toContain(
+      " C | etcdmain: experimental-v3demo cannot be disabled once it is enabled",
+    );
     await server.start(["--take-over-v3-data"]);
     expect(await get(server.clientUrl, "/from-kvd")).toStrictEqual(written);
     expect(await get(server.clientUrl, "/from-etcd")).toStrictEqual(byEtcd);
@@ -243,17 +249,17 @@ test.runIf(isInstalled("etcd", ["--version"]))(
   },
 );
 
-test("a member that has come back as a cluster of its own is not called healthy", async () => {
+test("a member that restarted as a separate cluster is not reported as healthy", async () => {
   await using cluster = await startCluster(3);
-  const [lost, asked] = cluster.members as [Member, Member];
+  const [lost, via] = cluster.members as [Member, Member];
   await lost.crash();
   await rm(lost.dataDir, { recursive: true });
   await lost.start(initialCluster([lost]));
-  await until("a leader", () => put(asked.clientUrl, "/a", "1"));
+  await until("a leader", () => put(via.clientUrl, "/a", "1"));
   const kvctl = [
     KVCTL,
     "--endpoints",
-    `${lost.clientUrl},${asked.clientUrl}`,
+    `${lost.clientUrl},${via.clientUrl}`,
     "--timeout",
     "20s",
     "--total-timeout",
@@ -263,10 +269,10 @@ test("a member that has come back as a cluster of its own is not called healthy"
   const lines = await outputOf(process.execPath, [...kvctl, "cluster-health"]);
   const table = await outputOf(process.execPath, [...kvctl, "-o", "table", "cluster-health"]);
 
-  expect(lines).toContain(`is unhealthy: another cluster answers at ${lost.clientUrl};`);
+  expect(lines).toContain(`is unhealthy: ${lost.clientUrl} belongs to a different cluster;`);
   expect(lines.match(/got healthy result/g)).toHaveLength(2);
   expect(table.split("\n").find((row) => row.includes(lost.clientUrl))).toMatch(/other cluster +no /);
-  const page = await getJson<{ members: unknown[] }>(`${asked.clientUrl}/ui/api/cluster`);
+  const page = await getJson<{ members: unknown[] }>(`${via.clientUrl}/ui/api/cluster`);
   expect(page.members).toContainEqual(
     expect.objectContaining({ clientUrls: [lost.clientUrl], isReachable: false }),
   );

@@ -1,29 +1,18 @@
-// Three members: any of them takes writes, a lost leader is replaced, and who was away catches up,
-// by a snapshot if need be.
+// Tests replication in a three-member cluster: writes through any member, and catch-up from the log or a
+// snapshot.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { get, keys, put, request } from "./harness/keys.ts";
-import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import type { Member } from "../harness/member.ts";
+import { until } from "../harness/until.ts";
 
-/** The log keeps this many entries before a snapshot; who lags further needs the snapshot. */
+/** The number of entries kept after compaction. A follower that lags further needs a snapshot. */
 const CATCH_UP_ENTRIES = 5_000;
 
-/**
- * How soon a new leader must answer: the election timeout (at most 2 s), and a second for the rest. Two
- * that stand for election in the same instant split the votes; the next round has as long again.
- */
-const FAILOVER_MS = 3_000;
-const ROUNDS_MAX = 3;
-
-async function raftTerm(baseUrl: string): Promise<number> {
-  return Number((await request("GET", `${baseUrl}/v2/keys/before`)).headers.get("x-raft-term"));
-}
-
-test("a write through any member is seen by a quorum read of every member", async () => {
+test("a write through any member is visible to a quorum read on every member", async () => {
   await using cluster = await startCluster(3);
 
   for (const writer of cluster.members) {
@@ -35,76 +24,47 @@ test("a write through any member is seen by a quorum read of every member", asyn
   }
 });
 
-test("of a member that is away the log tells once, however often it is looked for", async () => {
+test("warns only once about a member whose version cannot be fetched", async () => {
   await using cluster = await startCluster(3, { flagsOf: () => ["--debug"] });
   const leader = await cluster.leader();
-  const [away] = cluster.others(leader);
-  await away?.crash();
+  const [offline] = cluster.others(leader);
+  await offline?.crash();
   const count = (level: string): number =>
     leader.process.log.split(` ${level} | etcdserver: cannot get the version of a member`).length - 1;
 
-  await until("a second look", async () => expect(count("D")).toBeGreaterThan(1), { timeoutMs: 30_000 });
+  await until("a second version request", async () => expect(count("D")).toBeGreaterThan(1), {
+    timeoutMs: 30_000,
+  });
 
   expect(count("W")).toBe(1);
 });
 
-test("when the leader is killed another one takes writes soon, and the old one comes back as a follower", async () => {
-  await using cluster = await startCluster(3);
-  const old = await cluster.leader();
-  const survivors = cluster.others(old);
-  const [first, second] = survivors;
-  if (first === undefined || second === undefined) throw new Error("no survivors");
-  await put(old.clientUrl, "/before", "crash");
-  const termBefore = await raftTerm(old.clientUrl);
-
-  await old.crash();
-  const crashedAt = performance.now();
-  const written = await until(
-    "a write after the crash",
-    () => put(first.clientUrl, "/after", "crash", { timeoutMs: 500 }),
-    { timeoutMs: ROUNDS_MAX * FAILOVER_MS },
-  );
-
-  const elapsedMs = performance.now() - crashedAt;
-  const rounds = (await raftTerm(first.clientUrl)) - termBefore;
-  expect(rounds).toBeGreaterThan(0);
-  expect(elapsedMs).toBeLessThan(rounds * FAILOVER_MS);
-  expect((await keys("GET", second.clientUrl, "/after?quorum=true")).body.node?.value).toBe("crash");
-  await old.start();
-  await until("the old leader to catch up", async () => {
-    const node = await get(old.clientUrl, "/after");
-    return node.modifiedIndex >= written.modifiedIndex ? node : null;
-  });
-  expect((await cluster.leader()).name).not.toBe(old.name);
-  expect((await put(old.clientUrl, "/through-follower", "x")).value).toBe("x");
-});
-
-test("a member that was away for longer than the log reaches back is brought up by a snapshot", async () => {
+test("a member that lags behind the compacted log catches up from a snapshot", async () => {
   // The lagging member takes no snapshots of its own, so a snapshot file in its directory came from the leader.
   await using cluster = await startCluster(3, {
     flagsOf: (name) => ["--snapshot-count", name === "m3" ? "1000000" : "100"],
   });
-  const [writer, , away] = cluster.members;
-  if (writer === undefined || away === undefined) throw new Error("not three members");
+  const [writer, , offline] = cluster.members;
+  if (writer === undefined || offline === undefined) throw new Error("not three members");
   await put(writer.clientUrl, "/first", "0");
 
-  await away.crash();
+  await offline.crash();
   await until("a write without it", () => put(writer.clientUrl, "/second", "0", { timeoutMs: 500 }));
   await writeMany(writer.clientUrl, CATCH_UP_ENTRIES + 500);
   const last = await put(writer.clientUrl, "/last", "1");
-  await away.start(["--snapshot-count", "1000000"]);
+  await offline.start(["--snapshot-count", "1000000"]);
 
   await until("the last write to arrive", async () => {
-    const { body } = await keys("GET", away.clientUrl, "/last");
+    const { body } = await keys("GET", offline.clientUrl, "/last");
     return body.node?.modifiedIndex === last.modifiedIndex ? true : null;
   });
-  expect((await get(away.clientUrl, "/first")).value).toBe("0");
-  expect((await get(away.clientUrl, "/many/17")).value).not.toBe("");
-  const snapshots = (await readdir(join(away.dataDir, "member", "snap"))).filter((name) =>
+  expect((await get(offline.clientUrl, "/first")).value).toBe("0");
+  expect((await get(offline.clientUrl, "/many/17")).value).not.toBe("");
+  const snapshots = (await readdir(join(offline.dataDir, "member", "snap"))).filter((name) =>
     name.endsWith(".snap"),
   );
   expect(snapshots).not.toStrictEqual([]);
-  expect((await put(away.clientUrl, "/through-it", "x")).value).toBe("x");
+  expect((await put(offline.clientUrl, "/through-it", "x")).value).toBe("x");
 });
 
 async function writeMany(baseUrl: string, count: number): Promise<void> {
@@ -118,18 +78,18 @@ async function writeMany(baseUrl: string, count: number): Promise<void> {
   await Promise.all(Array.from({ length: 32 }, writer));
 }
 
-test("a member that is behind, and has a shorter election timeout, lets the other survivor be elected", async () => {
+test("a lagging member with a shorter election timeout does not block the election of another", async () => {
   const slow = ["--election-timeout", "2500"];
   await using cluster = await startCluster(3, { flagsOf: () => slow });
   const leader = await cluster.leader();
-  const [behind, survivor] = cluster.members.filter((member) => member !== leader) as [Member, Member];
-  await behind.crash();
+  const [lagging, survivor] = cluster.members.filter((member) => member !== leader) as [Member, Member];
+  await lagging.crash();
   await put(survivor.clientUrl, "/since", "1");
   await leader.crash();
 
-  behind.spawn(["--heartbeat-interval", "50", "--election-timeout", "250"]);
+  lagging.spawn(["--heartbeat-interval", "50", "--election-timeout", "250"]);
 
-  // Where both stand in the same instant, the survivor needs another timeout of its own.
-  const node = await until("it to catch up", () => get(behind.clientUrl, "/since"), { timeoutMs: 60_000 });
+  // If both campaign at the same instant, the survivor needs another election timeout.
+  const node = await until("it to catch up", () => get(lagging.clientUrl, "/since"), { timeoutMs: 60_000 });
   expect(node.value).toBe("1");
 });

@@ -1,21 +1,21 @@
-// A state that is larger than the log reaches back, on its way to a member that needs it: whoever is killed in the
-// middle of that, the cluster comes together again.
+// Tests large states: a snapshot transfer during which either side is killed, and a member that is nearly out
+// of memory.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { TestCluster } from "./harness/cluster.ts";
-import { keys, put } from "./harness/keys.ts";
-import { initialCluster, Member, newMember, startSingle } from "./harness/member.ts";
-import { Relay } from "./harness/relay.ts";
-import { until } from "./harness/until.ts";
+import { TestCluster } from "../harness/cluster.ts";
+import { keys, put } from "../harness/keys.ts";
+import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
+import { Relay } from "../harness/relay.ts";
+import { until } from "../harness/until.ts";
 
 const VALUE_BYTES = 500_000;
 const KEY_COUNT = 16;
-const SOON = ["--snapshot-count", "10"];
+const FREQUENT_SNAPSHOTS = ["--snapshot-count", "10"];
 
 test.each(["the sender", "the receiver"])(
-  "a member that needs the state gets it although %s is killed meanwhile",
+  "a lagging member receives the snapshot even if %s is killed during the transfer",
   { timeout: 120_000 },
   async (victim) => {
     const direct = await newMember("m3");
@@ -26,7 +26,7 @@ test.each(["the sender", "the receiver"])(
     const others = cluster.others(late);
     const shared = initialCluster(cluster.members);
     await Promise.all([
-      ...others.map((one) => one.start([...shared, ...SOON])),
+      ...others.map((one) => one.start([...shared, ...FREQUENT_SNAPSHOTS])),
       late.start([...shared, ...lateFlags]),
     ]);
     await late.crash();
@@ -35,9 +35,9 @@ test.each(["the sender", "the receiver"])(
       return leader === late ? null : leader;
     });
     for (let i = 0; i < KEY_COUNT; i++) await put(writer.clientUrl, `/large/${i}`, valueAt(i));
-    // After a restart a member has no more of its log than what follows its last snapshot.
+    // A restart drops the log entries before the last snapshot, which forces a snapshot transfer.
     for (const one of others) await one.crash();
-    await Promise.all(others.map((one) => one.start(SOON)));
+    await Promise.all(others.map((one) => one.start(FREQUENT_SNAPSHOTS)));
     const sender = await cluster.leader(others);
 
     const half = relay.carried((KEY_COUNT / 2) * VALUE_BYTES);
@@ -61,7 +61,7 @@ test.each(["the sender", "the receiver"])(
 );
 
 test(
-  "a member whose memory is nearly full refuses values and lives on, and takes them when it has more",
+  "a member that is low on memory rejects writes, keeps running, and accepts them with a larger heap",
   { timeout: 120_000 },
   async () => {
     await using server = await startSingle();
@@ -71,15 +71,15 @@ test(
     await put(server.clientUrl, "/alive", "1");
     const value = "x".repeat(250_000);
     let count = 0;
-    let refusal = "";
-    while (refusal === "" && count < 1_000) {
+    let rejection = "";
+    while (rejection === "" && count < 1_000) {
       const { status, body } = await keys("PUT", server.clientUrl, `/full/${count++}`, { form: { value } });
-      if (status >= 400) refusal = JSON.stringify(body);
+      if (status >= 400) rejection = JSON.stringify(body);
     }
 
     const heartbeat = { ttl: "600", refresh: "true", prevExist: "true" };
     expect((await keys("PUT", server.clientUrl, "/alive", { form: heartbeat })).status).toBe(200);
-    expect(refusal).toContain("memory of this member is nearly full");
+    expect(rejection).toContain("memory is nearly full");
     expect((await keys("GET", server.clientUrl, "/full/0")).body.node?.value).toBe(value);
     expect((await keys("DELETE", server.clientUrl, "/full/1")).status).toBe(200);
     await server.crash();
@@ -89,7 +89,7 @@ test(
   },
 );
 
-/** A value that no other write has. */
+/** Returns a large value that is unique to the write. */
 function valueAt(write: number): string {
   return `${write} `.padEnd(VALUE_BYTES, "v");
 }

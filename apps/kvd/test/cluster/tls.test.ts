@@ -1,4 +1,4 @@
-// https towards clients and between members, with certificates that openssl makes for this run.
+// Tests client and peer TLS with certificates that openssl generates for each run.
 
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -15,39 +15,39 @@ import { connect } from "node:tls";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { Client } from "@kv/client";
-import { freePorts, nextHost } from "./harness/addresses.ts";
+import { freePorts, nextHost } from "../harness/addresses.ts";
 import {
-  makeAuthority,
+  makeCa,
   makeCertificate,
   makeIntermediate,
   makeSelfSigned,
-  renewAuthority,
-} from "./harness/certificates.ts";
-import type { CertificateFiles } from "./harness/certificates.ts";
-import { initialCluster, Member, newMember, startSingle } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { serverCommand, ServerProcess } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+  renewCa,
+} from "../harness/certificates.ts";
+import type { CertificateFiles } from "../harness/certificates.ts";
+import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { serverCommand, ServerProcess } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
-const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
+const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 const hasOpenssl = isInstalled("openssl", ["version"]);
 
 let dir: string;
-let authority: CertificateFiles;
-let stranger: CertificateFiles;
+let ca: CertificateFiles;
+let otherCa: CertificateFiles;
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "kvd-tls-"));
   if (!hasOpenssl) return;
-  authority = makeAuthority(dir, "authority");
-  stranger = makeAuthority(dir, "stranger");
+  ca = makeCa(dir, "ca");
+  otherCa = makeCa(dir, "other-ca");
 });
 afterAll(() => rm(dir, { recursive: true, force: true }));
 
-/** A member all of whose URLs are https, with a certificate of its own for both sides. */
+/** Creates a member with https URLs and one certificate for both client and peer traffic. */
 async function secureMember(name: string): Promise<{ member: Member; files: CertificateFiles }> {
   const host = nextHost();
   const [client, peer] = await freePorts(host, 2);
-  const files = makeCertificate(dir, name, { authority, host });
+  const files = makeCertificate(dir, name, { ca, host });
   const member = new Member({
     name,
     dir: await mkdtemp(join(tmpdir(), "kvd-test-")),
@@ -57,7 +57,7 @@ async function secureMember(name: string): Promise<{ member: Member; files: Cert
   return { member, files };
 }
 
-function peerFlags(files: CertificateFiles, trusted = authority.cert): readonly string[] {
+function peerFlags(files: CertificateFiles, trusted = ca.cert): readonly string[] {
   return [
     "--peer-cert-file",
     files.cert,
@@ -73,90 +73,103 @@ function clientFlags(files: CertificateFiles): readonly string[] {
   return ["--cert-file", files.cert, "--key-file", files.key];
 }
 
-/** As `cat` joins files that have no line end at their end. */
-function joined(...all: readonly CertificateFiles[]): string {
+/** Concatenates certificates as `cat` does when the files have no trailing newline. */
+function concatCerts(...all: readonly CertificateFiles[]): string {
   return all.map(({ cert }) => readFileSync(cert, "utf8").trimEnd()).join("");
 }
 
-/** The variables of a machine on which an authority is installed. */
-function machineThatTrusts({ cert }: CertificateFiles): Readonly<Record<string, string>> {
-  // An older Node.js needs what the manual says.
+/** Returns the environment of a machine whose system trust store contains the CA. */
+function systemTrustEnv({ cert }: CertificateFiles): Readonly<Record<string, string>> {
+  // Older Node.js versions need --use-openssl-ca, as the manual says.
   const script = "typeof require('node:tls').setDefaultCACertificates";
   const isOlder = String(spawnSync(serverCommand()[0], ["-p", script]).stdout).startsWith("undefined");
   const older = isOlder ? { NODE_OPTIONS: "--use-openssl-ca" } : {};
-  // Node.js has a variable of its own, which may be set where tests run.
+  // Clear NODE_EXTRA_CA_CERTS, which may be set where the tests run.
   return { SSL_CERT_FILE: cert, SSL_CERT_DIR: "", NODE_EXTRA_CA_CERTS: "", ...older };
 }
 
-/** The body of an answer to a client that trusts the authority and shows `own`, if anything. */
-async function ask(
+/** Sends a request that trusts the test CA and presents `own`, if given. Returns the response body. */
+async function fetchText(
   method: string,
   url: string,
   own: CertificateFiles | null = null,
   tls: RequestOptions = {},
 ): Promise<string> {
   const pair = own === null ? {} : { cert: readFileSync(own.cert), key: readFileSync(own.key) };
-  const options = { method, agent: false, ca: readFileSync(authority.cert), ...pair, ...tls };
-  const answer = Promise.withResolvers<string>();
-  request(url, options, (response) => void text(response).then(answer.resolve, answer.reject))
-    .on("error", answer.reject)
+  const options = { method, agent: false, ca: readFileSync(ca.cert), ...pair, ...tls };
+  const result = Promise.withResolvers<string>();
+  request(url, options, (response) => void text(response).then(result.resolve, result.reject))
+    .on("error", result.reject)
     .end();
-  return answer.promise;
+  return result.promise;
 }
 
-describe.runIf(hasOpenssl)("members and clients over https", () => {
-  test("kvd, kvctl and the client take certificates that were joined without a line end between them", async () => {
+describe.runIf(hasOpenssl)("client and peer TLS", () => {
+  test("kvd, kvctl and the client accept certificates concatenated without a newline", async () => {
     const { member, files } = await secureMember("joined");
     await using server = member;
-    const ca = joined(stranger, authority);
-    await writeFile(files.cert, joined(files, authority));
+    const bundle = concatCerts(otherCa, ca);
+    await writeFile(files.cert, concatCerts(files, ca));
     await server.start([...initialCluster([server]), ...peerFlags(files), ...clientFlags(files)]);
-    await writeFile(join(dir, "joined-ca.crt"), ca);
-    const words = ["--endpoints", server.clientUrl, "--ca-file", join(dir, "joined-ca.crt")];
-    await using client = new Client({ endpoints: [server.clientUrl], tls: { ca } });
+    await writeFile(join(dir, "joined-ca.crt"), bundle);
+    const args = ["--endpoints", server.clientUrl, "--ca-file", join(dir, "joined-ca.crt")];
+    await using client = new Client({ endpoints: [server.clientUrl], tls: { ca: bundle } });
 
-    expect(await outputOf(process.execPath, [KVCTL, ...words, "set", "/a", "1"])).toBe("1\n");
+    expect(await outputOf(process.execPath, [KVCTL, ...args, "set", "/a", "1"])).toBe("1\n");
     expect((await client.keys.find("/a"))?.node.value).toBe("1");
   });
 
-  test("kvctl says what to do with a key that has a password", async () => {
+  test("kvctl exits with 4 and names its certificate if the server rejects it", async () => {
+    const { member, files } = await secureMember("rejecting");
+    await using server = member;
+    const mtls = [...clientFlags(files), "--client-cert-auth", "--trusted-ca-file", ca.cert];
+    await server.start([...initialCluster([server]), ...peerFlags(files), ...mtls]);
+    const untrusted = makeCertificate(dir, "untrusted", { ca: otherCa, host: nextHost() });
+    const args = ["--endpoints", server.clientUrl, "--timeout", "1m", "--ca-file", ca.cert];
+
+    const run = outputOf(process.execPath, [KVCTL, ...args, ...clientFlags(untrusted), "ls"]);
+
+    await expect(run).rejects.toMatchObject({ code: 4, stderr: expect.stringContaining("--cert-file") });
+  });
+
+  test("kvctl explains how to decrypt a passphrase-protected key", async () => {
     const locked = { type: "pkcs8", format: "pem", cipher: "aes-256-cbc", passphrase: "secret" } as const;
-    await writeFile(join(dir, "locked.key"), createPrivateKey(readFileSync(authority.key)).export(locked));
-    const files = ["--cert-file", authority.cert, "--key-file", join(dir, "locked.key")];
+    await writeFile(join(dir, "locked.key"), createPrivateKey(readFileSync(ca.key)).export(locked));
+    const files = ["--cert-file", ca.cert, "--key-file", join(dir, "locked.key")];
 
     const run = outputOf(process.execPath, [KVCTL, "--endpoints", `https://${nextHost()}:1`, ...files, "ls"]);
 
-    await expect(run).rejects.toThrow("the key has a password; `openssl pkey");
+    await expect(run).rejects.toThrow("decrypt it with `openssl pkey");
   });
 
-  test("a discovery service that sends from http on to https is judged by the authorities of the machine", async () => {
+  test("verifies a discovery redirect from http to https with the system trust store", async () => {
     const { member, files } = await secureMember("discovery");
     await using service = member;
     await service.start([...initialCluster([service]), ...peerFlags(files), ...clientFlags(files)]);
-    await ask("PUT", `${service.clientUrl}/v2/keys/token/_config/size?value=1`);
+    await fetchText("PUT", `${service.clientUrl}/v2/keys/token/_config/size?value=1`);
     await using plain = createServer(({ url }, response) =>
       response.writeHead(307, { location: service.clientUrl + url, connection: "close" }).end(),
     );
     await once(plain.listen(0, "127.0.0.1"), "listening");
     const { port } = plain.address() as AddressInfo;
     await using found = await newMember("found");
-    found.env = machineThatTrusts(authority);
+    found.env = systemTrustEnv(ca);
 
     await found.start(["--discovery", `http://127.0.0.1:${port}/v2/keys/token`]);
 
-    expect(await ask("GET", `${service.clientUrl}/v2/keys/token`)).toContain(`found=${found.peerUrl}`);
+    expect(await fetchText("GET", `${service.clientUrl}/v2/keys/token`)).toContain(`found=${found.peerUrl}`);
   });
 
-  test("members whose authority no flag names, but whose machine trusts it, form a cluster, and kvctl believes them", async () => {
+  test("members and kvctl use the system trust store if no CA flag is set", async () => {
     const all = await Promise.all(["known-1", "known-2"].map(secureMember));
     await using stack = new AsyncDisposableStack();
     for (const { member } of all) stack.use(member);
     const shared = initialCluster(all.map(({ member }) => member));
-    const machine = machineThatTrusts(authority);
+    const trustEnv = systemTrustEnv(ca);
 
     await Promise.all(
       all.map(({ member, files }) => {
-        member.env = machine;
+        member.env = trustEnv;
         const peers = [
           "--peer-cert-file",
           files.cert,
@@ -169,46 +182,47 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     );
 
     for (const { member, files } of all) {
-      const words = ["--endpoints", member.clientUrl, "--cert-file", files.cert, "--key-file", files.key];
-      expect(await outputOf(process.execPath, [KVCTL, ...words, "set", "/a", "1"], machine)).toBe("1\n");
+      const args = ["--endpoints", member.clientUrl, "--cert-file", files.cert, "--key-file", files.key];
+      expect(await outputOf(process.execPath, [KVCTL, ...args, "set", "/a", "1"], trustEnv)).toBe("1\n");
     }
-    // A port with http for the own machine, whose member advertises https. With the same port kvctl believes that.
+    // Simulate a local http listener of a member that advertises https. kvctl uses that URL because the port
+    // is the same.
     const clientURLs = [all[0]?.member.clientUrl ?? ""];
     const members = { members: [{ id: "1", name: "known-1", peerURLs: [], clientURLs }] };
     const plain = createServer((_, response) => response.end(JSON.stringify(members)));
     const [host, port] = [nextHost(), Number(new URL(clientURLs[0] ?? "").port)];
     await once(plain.listen(port, host), "listening");
     stack.defer(() => void plain.close());
-    const words = ["--endpoints", `http://${host}:${port}`, "get", "/a"];
-    expect(await outputOf(process.execPath, [KVCTL, ...words], machine)).toBe("1\n");
+    const args = ["--endpoints", `http://${host}:${port}`, "get", "/a"];
+    expect(await outputOf(process.execPath, [KVCTL, ...args], trustEnv)).toBe("1\n");
   });
 
   test.each(["proxy", "gateway"])(
-    "a %s that demands certificates takes those of an authority that the machine trusts",
+    "a %s with --client-cert-auth accepts certificates from the system trust store",
     async (kind) => {
       const host = nextHost();
       const [port, dead] = await freePorts(host, 2);
-      const files = makeCertificate(dir, kind, { authority, host });
-      const foreign = makeCertificate(dir, `${kind}-foreign`, { authority: stranger, host });
+      const files = makeCertificate(dir, kind, { ca, host });
+      const foreign = makeCertificate(dir, `${kind}-foreign`, { ca: otherCa, host });
       const url = `https://${host}:${port}`;
-      await using behind = await startSingle();
+      await using backend = await startSingle();
       const role =
         kind === "proxy"
-          ? ["--proxy=on", `--data-dir=${join(dir, kind)}`, `--initial-cluster=single=${behind.peerUrl}`]
-          : ["--gateway", `http://${host}:${dead}`]; // it answers for itself without etcd
+          ? ["--proxy=on", `--data-dir=${join(dir, kind)}`, `--initial-cluster=single=${backend.peerUrl}`]
+          : ["--gateway", `http://${host}:${dead}`]; // serves /health without etcd
       const own = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, "--client-cert-auth"];
       await using server = new ServerProcess([...role, ...own, ...clientFlags(files)], {
-        env: machineThatTrusts(authority),
+        env: systemTrustEnv(ca),
       });
       await server.logged(/listening for client requests on/);
 
-      expect(await ask("GET", `${url}/health`, files)).toContain("health");
-      await expect(ask("GET", `${url}/health`, foreign)).rejects.toThrow();
-      await expect(ask("GET", `${url}/health`)).rejects.toThrow();
+      expect(await fetchText("GET", `${url}/health`, files)).toContain("health");
+      await expect(fetchText("GET", `${url}/health`, foreign)).rejects.toThrow();
+      await expect(fetchText("GET", `${url}/health`)).rejects.toThrow();
     },
   );
 
-  test("three members with certificates form a cluster and replicate", async () => {
+  test("three members with mTLS form a cluster and replicate", async () => {
     const all = await Promise.all(["m1", "m2", "m3"].map(secureMember));
     await using stack = new AsyncDisposableStack();
     for (const { member } of all) stack.use(member);
@@ -218,118 +232,118 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
       all.map(({ member, files }) => member.start([...shared, ...peerFlags(files), ...clientFlags(files)])),
     );
     const urls = all.map(({ member }) => `${member.clientUrl}/v2/keys/a`);
-    await ask("PUT", `${urls[0]}?value=1`);
+    await fetchText("PUT", `${urls[0]}?value=1`);
 
     for (const url of urls) {
       await until(`the key at ${url}`, async () => {
-        const answer = JSON.parse(await ask("GET", url)) as { node?: { value: string } };
-        return answer.node?.value === "1" ? true : null;
+        const result = JSON.parse(await fetchText("GET", url)) as { node?: { value: string } };
+        return result.node?.value === "1" ? true : null;
       });
     }
     expect(all[0]?.member.process.log).toMatch(
-      / I \| etcdmain: peerTLS: cert = \S+m1\.crt, key = \S+m1\.key, ca = , trusted-ca = \S+authority\.crt, client-cert-auth = true\n/,
+      / I \| etcdmain: peerTLS: cert = \S+m1\.crt, key = \S+m1\.key, ca = , trusted-ca = \S+ca\.crt, client-cert-auth = true\n/,
     );
     expect(all[0]?.member.process.log).toMatch(
       / I \| etcdmain: clientTLS: cert = \S+m1\.crt, key = \S+m1\.key, ca = , trusted-ca = , client-cert-auth = false\n/,
     );
-    // The version is only raised above the first guess when the members could ask each other.
+    // The cluster version rises above the minimum only if the members can query each other.
     const version = await until("the cluster version", async () => {
-      const { etcdcluster } = JSON.parse(await ask("GET", `${all[0]?.member.clientUrl}/version`)) as {
+      const { etcdcluster } = JSON.parse(await fetchText("GET", `${all[0]?.member.clientUrl}/version`)) as {
         etcdcluster: string;
       };
       return etcdcluster === "2.3.0" ? etcdcluster : null;
     });
     expect(version).toBe("2.3.0");
 
-    // Nothing breaks at once when a renewal forgets where the member is.
-    for (const { member } of all) expect(member.process.log).not.toMatch(/does not name|is not for there/);
-    makeCertificate(dir, "m1", { authority, host: "192.0.2.1" });
-    await all[0]?.member.process.logged(/look for this one at \S+, which its certificate does not name/);
-    await all[0]?.member.process.logged(
-      /clients look for this member at \S+, and its certificate is not for there/,
-    );
+    // A renewal that drops the member's SAN breaks nothing immediately, so kvd must warn.
+    for (const { member } of all)
+      expect(member.process.log).not.toMatch(/code=(peer|client)-cert-san-mismatch/);
+    makeCertificate(dir, "m1", { ca, host: "192.0.2.1" });
+    await all[0]?.member.process.logged(/code=peer-cert-san-mismatch/);
+    await all[0]?.member.process.logged(/code=client-cert-san-mismatch/);
   });
 
   test.each([
     [
       "--client-cert-auth and --trusted-ca-file",
-      (ca: string) => ["--client-cert-auth", "--trusted-ca-file", ca],
+      (file: string) => ["--client-cert-auth", "--trusted-ca-file", file],
     ],
-    ["--ca-file", (ca: string) => ["--ca-file", ca]],
-  ])("with %s only clients with a certificate are served", async (_, flagsFor) => {
-    const { member: made, files } = await secureMember("demanding");
-    await using member = made;
+    ["--ca-file", (file: string) => ["--ca-file", file]],
+  ])("%s requires a trusted client certificate", async (_, flagsFor) => {
+    const { member: created, files } = await secureMember("mtls");
+    await using member = created;
     await member.start([
       ...initialCluster([member]),
       ...peerFlags(files),
       ...clientFlags(files),
-      ...flagsFor(authority.cert),
+      ...flagsFor(ca.cert),
     ]);
     const host = new URL(member.clientUrl).hostname;
-    const own = makeCertificate(dir, "client", { authority, host });
-    const foreign = makeCertificate(dir, "foreign", { authority: stranger, host });
+    const own = makeCertificate(dir, "client", { ca, host });
+    const foreign = makeCertificate(dir, "foreign", { ca: otherCa, host });
     const url = `${member.clientUrl}/version`;
 
-    expect(await ask("GET", url, own)).toContain("etcdserver");
-    await expect(ask("GET", url)).rejects.toThrow();
-    await expect(ask("GET", url, foreign)).rejects.toThrow();
+    expect(await fetchText("GET", url, own)).toContain("etcdserver");
+    await expect(fetchText("GET", url)).rejects.toThrow();
+    await expect(fetchText("GET", url, foreign)).rejects.toThrow();
   });
 
-  test("a certificate that is signed with SHA-1 is refused with its reason, and gets in by the setting that the manual names", async () => {
-    const { member: made, files } = await secureMember("strict");
-    await using member = made;
+  test("rejects a SHA-1 certificate with a reason, and accepts it with SECLEVEL=0", async () => {
+    const { member: created, files } = await secureMember("strict");
+    await using member = created;
     const host = new URL(member.clientUrl).hostname;
-    const old = makeCertificate(dir, "old-client", { authority, host, isOld: true });
-    const demand = ["--client-cert-auth", "--trusted-ca-file", authority.cert];
-    const flags = [...initialCluster([member]), ...peerFlags(files), ...clientFlags(files), ...demand];
+    const old = makeCertificate(dir, "old-client", { ca, host, useSha1: true });
+    const mtls = ["--client-cert-auth", "--trusted-ca-file", ca.cert];
+    const flags = [...initialCluster([member]), ...peerFlags(files), ...clientFlags(files), ...mtls];
     const url = `${member.clientUrl}/version`;
-    // By itself this client would not even load it.
+    // The test client needs this to load the certificate.
     const lenient = { ciphers: "DEFAULT@SECLEVEL=0" };
 
     await member.start(flags);
-    await expect(ask("GET", url, old, lenient)).rejects.toThrow();
-    await member.process.logged(
-      /refused a client's certificate.*UNSPECIFIED: most often it is signed with SHA-1/,
-    );
+    await expect(fetchText("GET", url, old, lenient)).rejects.toThrow();
+    await member.process.logged(/client-cert-rejected.*UNSPECIFIED: most often it is signed with SHA-1/);
     await member.crash();
     member.env = { NODE_OPTIONS: "--tls-cipher-list=DEFAULT@SECLEVEL=0" };
     await member.start(flags);
 
-    expect(await ask("GET", url, old, lenient)).toContain("etcdserver");
+    expect(await fetchText("GET", url, old, lenient)).toContain("etcdserver");
   });
 
   const BOTH = "extendedKeyUsage=serverAuth,clientAuth";
-  const CALLED =
-    /peerTLS: \S+ is refused by members that are called with it: .* needs clientAuth .*digitalSignature/;
+  const BAD_CLIENT_USAGE = /code=tls-key-usage-missing kind=peer usage=clientAuth/;
   test.each([
-    ["is for servers only", { extensions: ["extendedKeyUsage=serverAuth"] }, CALLED],
+    ["is for servers only", { extensions: ["extendedKeyUsage=serverAuth"] }, BAD_CLIENT_USAGE],
     [
-      "is for anything, which OpenSSL does not know",
+      "relies on anyExtendedKeyUsage",
       { extensions: ["extendedKeyUsage=serverAuth,anyExtendedKeyUsage"] },
-      CALLED,
+      BAD_CLIENT_USAGE,
     ],
-    ["may not sign", { extensions: [BOTH, "keyUsage=keyEncipherment,dataEncipherment"] }, CALLED],
-    ["is for servers in Netscape's words", { extensions: [BOTH, "nsCertType=server"] }, CALLED],
+    [
+      "lacks digitalSignature",
+      { extensions: [BOTH, "keyUsage=keyEncipherment,dataEncipherment"] },
+      BAD_CLIENT_USAGE,
+    ],
+    ["has nsCertType=server", { extensions: [BOTH, "nsCertType=server"] }, BAD_CLIENT_USAGE],
     [
       "is for clients only",
       { extensions: ["extendedKeyUsage=clientAuth"] },
-      /who connects here: .* needs serverAuth/,
+      /code=tls-key-usage-missing .*usage=serverAuth/,
     ],
-    ["has a key for coins", { curve: "secp256k1" }, /on the curve secp256k1, which most programs refuse/],
+    ["has a secp256k1 key", { curve: "secp256k1" }, /code=tls-curve-unsupported .*curve=secp256k1/],
     [
-      "has the name of its authority",
-      { subject: "authority", extensions: ["authorityKeyIdentifier=none", "subjectKeyIdentifier=none"] },
-      /as self-signed, because it has the subject of its authority/,
+      "has the same subject as its CA",
+      { subject: "ca", extensions: ["authorityKeyIdentifier=none", "subjectKeyIdentifier=none"] },
+      /code=tls-cert-subject-is-issuer/,
     ],
     [
-      "has an extension that nobody knows",
+      "has an unknown critical extension",
       { extensions: ["1.2.3.4=critical,DER:0500"] },
-      /`openssl verify -purpose sslserver/,
+      /code=tls-verify-failed .*usage=serverAuth/,
     ],
-  ])("a certificate that %s is told of at the start", async (_name, kind, warning) => {
+  ])("warns at startup about a certificate that %s", async (_name, kind, warning) => {
     const { member, files } = await secureMember("odd");
     await using _ = member;
-    makeCertificate(dir, "odd", { authority, host: new URL(member.peerUrl).hostname, ...kind });
+    makeCertificate(dir, "odd", { ca, host: new URL(member.peerUrl).hostname, ...kind });
 
     await member.start([
       ...initialCluster([member]),
@@ -343,30 +357,30 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     expect(member.process.log).toMatch(warning);
   });
 
-  test.each(["a flag", "the machine"])(
-    "a member starts whose authority has an unusual curve, and is named by %s",
-    async (who) => {
+  test.each(["a flag", "the system"])(
+    "starts with a CA on an unusual curve that is configured by %s",
+    async (source) => {
       const { member } = await secureMember("below-odd");
       await using _ = member;
-      const odd = makeAuthority(dir, "odd-authority", "brainpoolP256r1");
+      const odd = makeCa(dir, "odd-ca", "brainpoolP256r1");
       const files = makeCertificate(dir, "below-odd", {
-        authority: odd,
+        ca: odd,
         host: new URL(member.peerUrl).hostname,
       });
       const own = ["--cert-file", files.cert, "--key-file", files.key];
-      const forPeers =
-        who === "a flag" ? peerFlags(files, odd.cert) : own.map((word) => word.replace(/^--/, "--peer-"));
+      const peerArgs =
+        source === "a flag" ? peerFlags(files, odd.cert) : own.map((word) => word.replace(/^--/, "--peer-"));
       member.env = { NODE_EXTRA_CA_CERTS: odd.cert };
 
-      await member.start([...initialCluster([member]), ...own, ...forPeers]);
+      await member.start([...initialCluster([member]), ...own, ...peerArgs]);
 
-      expect(member.process.log.includes("has an authority whose key is on the curve brainpoolP256r1")).toBe(
-        who === "a flag",
-      );
+      expect(
+        /code=tls-curve-unsupported .*subject=CN=odd-ca curve=brainpoolP256r1/.test(member.process.log),
+      ).toBe(source === "a flag");
     },
   );
 
-  test("nothing is held against a certificate until it is replaced by one that will be refused", async () => {
+  test("warns when a valid certificate is replaced by one that peers will reject", async () => {
     const { member, files } = await secureMember("renewed");
     await using _ = member;
     await member.start([
@@ -377,83 +391,84 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
       "--key-file",
       files.key,
     ]);
-    expect(member.process.log).not.toContain("is refused by");
+    expect(member.process.log).not.toMatch(
+      /code=tls-(key-usage-missing|verify-failed|cert-subject-is-issuer)/,
+    );
 
     const host = new URL(member.peerUrl).hostname;
-    makeCertificate(dir, "renewed", { authority, host, extensions: [BOTH, "keyUsage=keyEncipherment"] });
+    makeCertificate(dir, "renewed", { ca, host, extensions: [BOTH, "keyUsage=keyEncipherment"] });
 
-    await member.process.logged(CALLED);
+    await member.process.logged(BAD_CLIENT_USAGE);
   });
 
-  test("without a demand for certificates none is asked for, and old versions of TLS are refused", async () => {
-    const { member: made, files } = await secureMember("open");
-    await using member = made;
+  test("does not require a client certificate without --client-cert-auth, and rejects TLS below 1.2", async () => {
+    const { member: created, files } = await secureMember("open");
+    await using member = created;
     await member.start([
       ...initialCluster([member]),
       ...peerFlags(files),
       ...clientFlags(files),
       "--trusted-ca-file",
-      authority.cert,
+      ca.cert,
     ]);
     const url = `${member.clientUrl}/version`;
 
-    expect(await ask("GET", url)).toContain("etcdserver");
-    // Who comes from etcd 3.4, where the authority is enough, hears that the door is open.
+    expect(await fetchText("GET", url)).toContain("etcdserver");
+    // In etcd 3.4 the CA flag alone enables mTLS, so kvd warns that this listener is open.
     expect(member.process.log).toContain(
-      ` W | etcdmain: clientTLS: whoever reaches ${member.clientUrl} gets in without a certificate: to demand one takes --client-cert-auth, unlike in etcd 3.4\n`,
+      `[code=tls-client-cert-not-required url=${member.clientUrl} missingFlag=--client-cert-auth]`,
     );
-    expect(member.process.log).not.toContain("peerTLS: whoever reaches");
+    expect(member.process.log).not.toContain(`url=${member.peerUrl}`);
     await expect(
-      ask("GET", url, null, { maxVersion: "TLSv1.1", minVersion: "TLSv1", ciphers: "ALL:@SECLEVEL=0" }),
+      fetchText("GET", url, null, { maxVersion: "TLSv1.1", minVersion: "TLSv1", ciphers: "ALL:@SECLEVEL=0" }),
     ).rejects.toThrow(/protocol version|alert/);
   });
 
-  test("an authority that ends before the certificates that it has signed is told of", async () => {
-    const { member: made } = await secureMember("outliving");
-    await using member = made;
+  test("warns about a CA that expires before the certificate it signed", async () => {
+    const { member: created } = await secureMember("outliving");
+    await using member = created;
     const host = new URL(member.clientUrl).hostname;
-    const files = makeCertificate(dir, "outliving", { authority, host, days: 365 });
+    const files = makeCertificate(dir, "outliving", { ca, host, days: 365 });
 
     await member.start([...initialCluster([member]), ...peerFlags(files), ...clientFlags(files)]);
 
-    const log =
-      / W \| etcdmain: peerTLS: \S+outliving\.crt was signed by CN=authority, which expires in 1 days, on /;
+    const log = /code=tls-cert-expiring kind=peer role=issuer .*subject=CN=ca days=1 .*outliving\.crt/;
     expect(member.process.log).toMatch(log);
-    const end = Date.parse(new X509Certificate(readFileSync(authority.cert)).validTo) / 1_000;
-    const page = await ask("GET", `${member.clientUrl}/metrics`);
+    const end = Date.parse(new X509Certificate(readFileSync(ca.cert)).validTo) / 1_000;
+    const page = await fetchText("GET", `${member.clientUrl}/metrics`);
     expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
   });
 
-  test("the end of the last authority whose clients get in is told of", async () => {
-    const { member: made } = await secureMember("lasting");
-    await using member = made;
+  test("warns when the last trusted client CA is about to expire", async () => {
+    const { member: created } = await secureMember("lasting");
+    await using member = created;
     const host = new URL(member.clientUrl).hostname;
-    const lasting = { cert: renewAuthority(dir, "lasting-authority", authority, 365), key: authority.key };
-    const files = makeCertificate(dir, "lasting", { authority: lasting, host, days: 100 });
-    const demand = ["--client-cert-auth", "--trusted-ca-file", stranger.cert];
+    const longLived = { cert: renewCa(dir, "lasting-ca", ca, 365), key: ca.key };
+    const files = makeCertificate(dir, "lasting", { ca: longLived, host, days: 100 });
+    const mtls = ["--client-cert-auth", "--trusted-ca-file", otherCa.cert];
 
     await member.start([
       ...initialCluster([member]),
-      ...peerFlags(files, lasting.cert),
+      ...peerFlags(files, longLived.cert),
       ...clientFlags(files),
-      ...demand,
+      ...mtls,
     ]);
 
     expect(member.process.log).toMatch(
-      / W \| etcdmain: clientTLS: CN=stranger is the last authority whose certificates get in here, and expires in 1 days, on /,
+      /code=tls-cert-expiring kind=client role=client-ca subject=CN=other-ca days=1 /,
     );
-    expect(member.process.log).not.toContain("peerTLS: CN=");
+    expect(member.process.log).not.toContain("kind=peer role=client-ca");
   });
 
-  test("an authority that another one has signed is enough for who dials, and who listens tells what is missing", async () => {
-    const { member: made } = await secureMember("issued");
-    await using member = made;
+  test("an intermediate CA suffices for dialing, and a listener warns that its root is missing", async () => {
+    const { member: created } = await secureMember("issued");
+    await using member = created;
     const host = new URL(member.clientUrl).hostname;
-    const issuing = makeIntermediate(dir, "issuing", authority);
-    const files = makeCertificate(dir, "issued", { authority: issuing, host });
+    const issuing = makeIntermediate(dir, "issuing", ca);
+    const files = makeCertificate(dir, "issued", { ca: issuing, host });
     const pairs = [...clientFlags(files), "--peer-cert-file", files.cert, "--peer-key-file", files.key];
-    const demand = ["--client-cert-auth", "--trusted-ca-file", issuing.cert];
-    await member.start([...initialCluster([member]), ...pairs, ...demand]);
+    const mtls = ["--client-cert-auth", "--trusted-ca-file", issuing.cert];
+    await member.start([...initialCluster([member]), ...pairs, ...mtls]);
     const [port] = await freePorts(host, 1);
     const url = `http://${host}:${port}`;
 
@@ -471,27 +486,27 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     };
 
     expect(endpoints).toEqual([member.clientUrl]);
-    expect(proxy.log).not.toContain("do not get in here");
+    expect(proxy.log).not.toContain("code=tls-root-ca-missing");
     expect(member.process.log).toContain(
-      " W | etcdmain: clientTLS: certificates of CN=issuing do not get in here: put that of CN=authority, which has signed it, into the file of trusted authorities as well\n",
+      "code=tls-root-ca-missing kind=client subject=CN=issuing issuer=CN=ca ",
     );
   });
 
-  test("a certificate that has signed itself gets in where it is trusted, and lacks no authority", async () => {
-    const { member: made, files } = await secureMember("trusting");
-    await using member = made;
+  test("accepts a trusted self-signed certificate without warning about a missing CA", async () => {
+    const { member: created, files } = await secureMember("trusting");
+    await using member = created;
     const own = makeSelfSigned(dir, "self-signed");
-    const demand = ["--client-cert-auth", "--trusted-ca-file", own.cert];
+    const mtls = ["--client-cert-auth", "--trusted-ca-file", own.cert];
 
-    await member.start([...initialCluster([member]), ...peerFlags(files), ...clientFlags(files), ...demand]);
+    await member.start([...initialCluster([member]), ...peerFlags(files), ...clientFlags(files), ...mtls]);
 
-    expect(await ask("GET", `${member.clientUrl}/version`, own)).toContain("etcdserver");
-    expect(member.process.log).not.toContain("do not get in here");
+    expect(await fetchText("GET", `${member.clientUrl}/version`, own)).toContain("etcdserver");
+    expect(member.process.log).not.toContain("code=tls-root-ca-missing");
   });
 
-  test("kvctl and the client believe a server by the authority that has signed for it, without the one above", async () => {
-    const issuing = makeIntermediate(dir, "issuing-servers", authority);
-    const files = makeCertificate(dir, "server", { authority: issuing, host: "127.0.0.1" });
+  test("kvctl and the client verify a server with an intermediate CA alone", async () => {
+    const issuing = makeIntermediate(dir, "issuing-servers", ca);
+    const files = makeCertificate(dir, "server", { ca: issuing, host: "127.0.0.1" });
     const pair = { cert: readFileSync(files.cert), key: readFileSync(files.key) };
     const node = '{"key":"/a","value":"1","modifiedIndex":1,"createdIndex":1}';
     const server = createSecureServer(pair, (_, response) => response.end(`{"action":"get","node":${node}}`));
@@ -501,143 +516,146 @@ describe.runIf(hasOpenssl)("members and clients over https", () => {
     await using client = new Client({ endpoints: [url], tls: { ca: readFileSync(issuing.cert) } });
 
     expect((await client.keys.get("/a")).node.value).toBe("1");
-    const words = ["--no-sync", "--endpoints", url, "--ca-file", issuing.cert, "get", "/a"];
-    expect(await outputOf(process.execPath, [KVCTL, ...words])).toBe("1\n");
+    const args = ["--no-sync", "--endpoints", url, "--ca-file", issuing.cert, "get", "/a"];
+    expect(await outputOf(process.execPath, [KVCTL, ...args])).toBe("1\n");
   });
 
-  test("an authority that was renewed with its key does not end with its former certificate", async () => {
-    const { member: made } = await secureMember("renewed");
-    await using member = made;
+  test("ignores the expiry of an old CA certificate after a renewal with the same key", async () => {
+    const { member: created } = await secureMember("renewed");
+    await using member = created;
     const host = new URL(member.clientUrl).hostname;
-    const files = makeCertificate(dir, "renewed", { authority, host, days: 100 });
+    const files = makeCertificate(dir, "renewed", { ca, host, days: 100 });
     const both = join(dir, "both.crt");
-    const renewed = renewAuthority(dir, "authority", authority, 365);
-    await writeFile(both, (await readFile(authority.cert, "utf8")) + (await readFile(renewed, "utf8")));
+    const renewed = renewCa(dir, "ca", ca, 365);
+    await writeFile(both, (await readFile(ca.cert, "utf8")) + (await readFile(renewed, "utf8")));
 
     await member.start([...initialCluster([member]), ...peerFlags(files, both), ...clientFlags(files)]);
 
     const end = Date.parse(new X509Certificate(readFileSync(files.cert)).validTo) / 1_000;
-    const page = await ask("GET", `${member.clientUrl}/metrics`);
+    const page = await fetchText("GET", `${member.clientUrl}/metrics`);
     expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
-    expect(member.process.log).not.toContain("was signed by");
+    expect(member.process.log).not.toContain("role=issuer");
   });
 
-  test.each(["shown", "trusted"])("but it does where the renewed one is only %s", async (where) => {
-    const { member: made } = await secureMember("of-half");
-    await using member = made;
-    const host = new URL(member.clientUrl).hostname;
-    const root = { ...authority, cert: renewAuthority(dir, "authority", authority, 365) };
-    const former = makeIntermediate(dir, "half", root);
-    const renewed = { ...former, cert: renewAuthority(dir, "half", former, 200, root) };
-    const files = makeCertificate(dir, "of-half", { authority: renewed, host, days: 100 });
-    const trusted = join(dir, "half-trusted.crt");
-    await writeFile(files.cert, joined(files, where === "shown" ? renewed : former));
-    await writeFile(trusted, where === "shown" ? joined(former, root) : joined(former, renewed, root));
+  test.each(["presented", "trusted"])(
+    "reports the expiry of an old CA certificate if the renewed one is only %s",
+    async (where) => {
+      const { member: created } = await secureMember("of-half");
+      await using member = created;
+      const host = new URL(member.clientUrl).hostname;
+      const root = { ...ca, cert: renewCa(dir, "ca", ca, 365) };
+      const previous = makeIntermediate(dir, "half", root);
+      const renewed = { ...previous, cert: renewCa(dir, "half", previous, 200, root) };
+      const files = makeCertificate(dir, "of-half", { ca: renewed, host, days: 100 });
+      const trusted = join(dir, "half-trusted.crt");
+      await writeFile(files.cert, concatCerts(files, where === "presented" ? renewed : previous));
+      await writeFile(
+        trusted,
+        where === "presented" ? concatCerts(previous, root) : concatCerts(previous, renewed, root),
+      );
 
-    await member.start([...initialCluster([member]), ...peerFlags(files, trusted), ...clientFlags(files)]);
+      await member.start([...initialCluster([member]), ...peerFlags(files, trusted), ...clientFlags(files)]);
 
-    const end = Date.parse(new X509Certificate(readFileSync(former.cert)).validTo) / 1_000;
-    const page = await ask("GET", `${member.clientUrl}/metrics`);
-    expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
-    expect(member.process.log).toMatch(
-      /peerTLS: .* was signed by CN=half, .*counts only when it is in each file/,
-    );
-  });
+      const end = Date.parse(new X509Certificate(readFileSync(previous.cert)).validTo) / 1_000;
+      const page = await fetchText("GET", `${member.clientUrl}/metrics`);
+      expect(page).toContain(`\nkv_certificate_expiry_timestamp_seconds{kind="peer"} ${end}\n`);
+      expect(member.process.log).toMatch(
+        /code=tls-cert-expiring kind=peer role=issuer isPartlyRenewed=true subject=CN=half /,
+      );
+    },
+  );
 
-  test("a new certificate that lacks the authority between it and the root is told of", async () => {
-    const { member: made, files } = await secureMember("chainless");
-    await using member = made;
+  test("warns if a reloaded certificate lacks its intermediate CA", async () => {
+    const { member: created, files } = await secureMember("chainless");
+    await using member = created;
     await member.start([...initialCluster([member]), ...peerFlags(files), ...clientFlags(files)]);
     const host = new URL(member.clientUrl).hostname;
 
-    makeCertificate(dir, "chainless", { authority: makeIntermediate(dir, "between", authority), host });
+    makeCertificate(dir, "chainless", { ca: makeIntermediate(dir, "between", ca), host });
 
-    await member.process.logged(/no authority that is trusted here vouches for/);
-    expect(member.process.log).toMatch(
-      /peerTLS: no authority that is trusted here vouches for \S*chainless.crt/,
-    );
+    await member.process.logged(/code=tls-cert-untrusted kind=peer certFile=\S*chainless\.crt/);
   });
 });
 
-describe.runIf(hasOpenssl)("certificates are read again when their files change", () => {
-  test.each(["kv", "node"])("new clients see the new one, old ones go on (engine %s)", async (engine) => {
-    const { member: made, files: first } = await secureMember(`rotating-${engine}`);
-    await using member = made;
-    const host = new URL(member.clientUrl).hostname;
-    const [second, third] = ["second", "third"].map((name) =>
-      makeCertificate(dir, name, { authority, host }),
-    );
-    if (second === undefined || third === undefined) throw new Error("unreachable");
-    // As certificate managers do it: the files are behind a link that is replaced by another one.
-    const store = join(member.dir, "store");
-    const files = { cert: join(store, "current", "tls.crt"), key: join(store, "current", "tls.key") };
-    await publish(store, "v1", first);
-    await member.start([
-      ...initialCluster([member]),
-      ...peerFlags(first),
-      ...clientFlags(files),
-      `--http-engine=${engine}`,
-    ]);
-    const key = `${member.clientUrl}/v2/keys/a`;
-    const poll = ask("GET", `${key}?wait=true`);
-    expect(await serialAt(member.clientUrl)).toBe(serialOf(first));
+describe.runIf(hasOpenssl)("certificate reloading", () => {
+  test.each(["kv", "node"])(
+    "serves the new certificate and keeps existing connections (engine %s)",
+    async (engine) => {
+      const { member: created, files: first } = await secureMember(`rotating-${engine}`);
+      await using member = created;
+      const host = new URL(member.clientUrl).hostname;
+      const [second, third] = ["second", "third"].map((name) => makeCertificate(dir, name, { ca, host }));
+      if (second === undefined || third === undefined) throw new Error("unreachable");
+      // Swap a symlink to the files, as certificate managers do.
+      const store = join(member.dir, "store");
+      const files = { cert: join(store, "current", "tls.crt"), key: join(store, "current", "tls.key") };
+      await publish(store, "v1", first);
+      await member.start([
+        ...initialCluster([member]),
+        ...peerFlags(first),
+        ...clientFlags(files),
+        `--http-engine=${engine}`,
+      ]);
+      const key = `${member.clientUrl}/v2/keys/a`;
+      const poll = fetchText("GET", `${key}?wait=true`);
+      expect(await serialAt(member.clientUrl)).toBe(serialOf(first));
 
-    await publish(store, "v2", second);
-    await until("the second certificate", async () => isShown(member.clientUrl, second));
+      await publish(store, "v2", second);
+      await until("the second certificate", async () => isServed(member.clientUrl, second));
 
-    await writeFile(files.cert, "-----BEGIN CERT"); // half written
-    await member.process.logged(/ W \| etcdmain: clientTLS: changed files cannot be used/);
-    expect(await serialAt(member.clientUrl)).toBe(serialOf(second));
+      await writeFile(files.cert, "-----BEGIN CERT"); // a partial write
+      await member.process.logged(/ W \| .*code=tls-reload-failed kind=client cause=tls-pem-missing/);
+      expect(await serialAt(member.clientUrl)).toBe(serialOf(second));
 
-    await copyFile(third.key, files.key); // a key of another certificate, until that one follows
-    await member.process.logged(/cannot be used(?:.|\n)*cannot be used/);
-    expect(await serialAt(member.clientUrl)).toBe(serialOf(second));
-    await copyFile(third.cert, files.cert);
-    await until("the third certificate", async () => isShown(member.clientUrl, third));
+      await copyFile(third.key, files.key); // does not match until the certificate is copied too
+      await member.process.logged(/code=tls-reload-failed(?:.|\n)*code=tls-reload-failed/);
+      expect(await serialAt(member.clientUrl)).toBe(serialOf(second));
+      await copyFile(third.cert, files.cert);
+      await until("the third certificate", async () => isServed(member.clientUrl, third));
 
-    await ask("PUT", `${key}?value=1`);
-    expect(await poll).toContain('"value":"1"'); // it has waited through all of this on its first connection
-    expect(member.process.log.match(/cannot be used/g)).toHaveLength(2); // once for each broken state
-    expect(member.process.log).toContain(`certificate ${serialOf(third)}, valid until `);
-  });
+      await fetchText("PUT", `${key}?value=1`);
+      expect(await poll).toContain('"value":"1"'); // the watch kept its original connection
+      expect(member.process.log.match(/code=tls-reload-failed/g)).toHaveLength(2); // once per invalid state
+      expect(member.process.log).toContain(
+        `code=tls-reloaded kind=client serial=${serialOf(third)} validTo=`,
+      );
+    },
+  );
 
-  test("three members change to another authority, one step at a time, and go on", async () => {
+  test("three members rotate their CA step by step and stay available", async () => {
     const all = await Promise.all(["c1", "c2", "c3"].map(secureMember));
     await using stack = new AsyncDisposableStack();
     for (const { member } of all) stack.use(member);
     const [one, two, three] = all;
     if (one === undefined || two === undefined || three === undefined) throw new Error("unreachable");
     const trusted = join(dir, "trusted.crt");
-    await copyFile(authority.cert, trusted);
+    await copyFile(ca.cert, trusted);
     const shared = initialCluster(all.map(({ member }) => member));
     await Promise.all(
       all.map(({ member, files }) =>
         member.start([...shared, ...peerFlags(files, trusted), ...clientFlags(files)]),
       ),
     );
-    const former = { cert: join(dir, "former.crt"), key: join(dir, "former.key") };
-    await copyFile(one.files.cert, former.cert);
-    await copyFile(one.files.key, former.key);
-    const successor = makeAuthority(dir, "successor");
+    const previous = { cert: join(dir, "previous.crt"), key: join(dir, "previous.key") };
+    await copyFile(one.files.cert, previous.cert);
+    await copyFile(one.files.key, previous.key);
+    const successor = makeCa(dir, "successor");
     const changes = (count: number): Promise<unknown> =>
       Promise.all(
         all.map(({ member }) =>
           until(`change ${count} of ${member.name}`, () =>
-            (member.process.log.match(/ peerTLS: new connections use the changed files/g) ?? []).length >=
-            count
-              ? true
-              : null,
+            (member.process.log.match(/code=tls-reloaded kind=peer/g) ?? []).length >= count ? true : null,
           ),
         ),
       );
 
-    // 1. both authorities are trusted; 2. members get certificates of the new one; 3. only that one is trusted.
-    const both = (await readFile(authority.cert, "utf8")) + (await readFile(successor.cert, "utf8"));
+    // Trust both CAs, then reissue the certificates, then trust only the new CA.
+    const both = (await readFile(ca.cert, "utf8")) + (await readFile(successor.cert, "utf8"));
     await writeFile(trusted, both);
     await changes(1);
     for (const { member, files } of all) {
       const host = new URL(member.peerUrl).hostname;
-      const next = makeCertificate(dir, `${member.name}-next`, { authority: successor, host });
+      const next = makeCertificate(dir, `${member.name}-next`, { ca: successor, host });
       await copyFile(next.key, files.key);
       await copyFile(next.cert, files.cert);
     }
@@ -645,24 +663,27 @@ describe.runIf(hasOpenssl)("certificates are read again when their files change"
     await copyFile(successor.cert, trusted);
     await changes(3);
 
-    // The third reads everything at its start: it trusts only what the others have learned to show, and they must accept it.
+    // The restarted member loads only the new files, so it can rejoin only if the others have reloaded
+    // theirs.
     await three.member.crash();
     await three.member.start([...peerFlags(three.files, trusted), ...clientFlags(three.files)]);
     await two.member.crash();
     const url = `${one.member.clientUrl}/v2/keys/after`;
     await until("a write by the first and the third", async () =>
-      (await ask("PUT", `${url}?value=1`, null, { ca: readFileSync(successor.cert) })).includes('"value":"1"')
+      (await fetchText("PUT", `${url}?value=1`, null, { ca: readFileSync(successor.cert) })).includes(
+        '"value":"1"',
+      )
         ? true
         : null,
     );
     const version = `${one.member.peerUrl}/version`;
     const trusting = { ca: readFileSync(successor.cert) };
-    expect(await ask("GET", version, three.files, trusting)).toContain("etcdserver");
-    await expect(ask("GET", version, former, trusting)).rejects.toThrow();
+    expect(await fetchText("GET", version, three.files, trusting)).toContain("etcdserver");
+    await expect(fetchText("GET", version, previous, trusting)).rejects.toThrow();
   });
 });
 
-/** Puts a pair where `current` leads to, in one step. */
+/** Atomically points the `current` symlink at a copy of a key pair. */
 async function publish(store: string, version: string, pair: CertificateFiles): Promise<void> {
   await mkdir(join(store, version), { recursive: true });
   await copyFile(pair.cert, join(store, version, "tls.crt"));
@@ -675,11 +696,11 @@ function serialOf(files: CertificateFiles): string {
   return new X509Certificate(readFileSync(files.cert)).serialNumber;
 }
 
-/** The serial number of the certificate that a new connection is shown. */
+/** Returns the serial number of the certificate that the server presents to a new connection. */
 async function serialAt(url: string): Promise<string> {
   const { hostname, port } = new URL(url);
   const { promise, resolve, reject } = Promise.withResolvers<string>();
-  const socket = connect({ host: hostname, port: Number(port), ca: readFileSync(authority.cert) }, () =>
+  const socket = connect({ host: hostname, port: Number(port), ca: readFileSync(ca.cert) }, () =>
     resolve(socket.getPeerCertificate().serialNumber),
   ).on("error", reject);
   try {
@@ -689,75 +710,79 @@ async function serialAt(url: string): Promise<string> {
   }
 }
 
-async function isShown(url: string, files: CertificateFiles): Promise<true | null> {
+async function isServed(url: string, files: CertificateFiles): Promise<true | null> {
   return (await serialAt(url)) === serialOf(files) ? true : null;
 }
 
-describe.runIf(hasOpenssl)("certificates that cannot be used: a line at level C, status 1", () => {
+describe.runIf(hasOpenssl)("unusable certificates log a critical error and exit with status 1", () => {
   const secure = ["--listen-client-urls=https://127.0.0.1:0", "--advertise-client-urls=https://127.0.0.1:0"];
   const plainPeer = ["--listen-peer-urls=http://127.0.0.1:0"];
   const cases: readonly (readonly [name: string, flags: () => readonly string[], reason: () => string])[] = [
     [
       "client URL without certificate",
       () => [],
-      () => "cannot listen on TLS for given listener: KeyFile and CertFile are not presented",
+      () =>
+        "cannot listen on TLS for given listener: KeyFile and CertFile are not presented [code=tls-cert-required]",
     ],
     [
       "peer URL without certificate",
       () => ["--listen-peer-urls=https://127.0.0.1:0"],
-      () => "cannot listen on TLS for https://127.0.0.1:0: KeyFile and CertFile are not presented",
+      () =>
+        "cannot listen on TLS for https://127.0.0.1:0: KeyFile and CertFile are not presented [code=tls-cert-required]",
     ],
     [
       "certificate without key",
-      () => ["--cert-file", authority.cert],
-      () => `KeyFile and CertFile must both be present[key: , cert: ${authority.cert}]`,
+      () => ["--cert-file", ca.cert],
+      () =>
+        `KeyFile and CertFile must both be present[key: , cert: ${ca.cert}] [code=tls-key-pair-incomplete]`,
     ],
     [
       "missing file",
-      () => ["--cert-file", join(dir, "nope.crt"), "--key-file", authority.key],
-      () => `open ${join(dir, "nope.crt")}: no such file or directory`,
+      () => ["--cert-file", join(dir, "nope.crt"), "--key-file", ca.key],
+      () => `open ${join(dir, "nope.crt")}: no such file or directory [code=tls-file-unreadable]`,
     ],
     [
       "no PEM",
-      () => ["--cert-file", join(dir, "junk"), "--key-file", authority.key],
-      () => `tls: failed to find any PEM data in certificate input (${join(dir, "junk")})`,
+      () => ["--cert-file", join(dir, "junk"), "--key-file", ca.key],
+      () =>
+        `tls: failed to find any PEM data in certificate input [code=tls-pem-missing file=${join(dir, "junk")}]`,
     ],
     [
       "no PEM as a key",
-      () => ["--cert-file", authority.cert, "--key-file", join(dir, "junk")],
-      () => `tls: failed to find any PEM data in key input (${join(dir, "junk")})`,
+      () => ["--cert-file", ca.cert, "--key-file", join(dir, "junk")],
+      () => `tls: failed to find any PEM data in key input [code=tls-pem-missing file=${join(dir, "junk")}]`,
     ],
     [
       "key of another certificate",
-      () => ["--cert-file", authority.cert, "--key-file", stranger.key],
-      () => `tls: private key does not match public key (${stranger.key}, ${authority.cert})`,
+      () => ["--cert-file", ca.cert, "--key-file", otherCa.key],
+      () =>
+        `tls: private key does not match public key [code=tls-key-mismatch certFile=${ca.cert} keyFile=${otherCa.key}]`,
     ],
     [
-      "key that cannot be read",
-      () => ["--cert-file", authority.cert, "--key-file", join(dir, "bad.key")],
-      () => `tls: failed to parse private key (${join(dir, "bad.key")})`,
+      "malformed key",
+      () => ["--cert-file", ca.cert, "--key-file", join(dir, "bad.key")],
+      () => `tls: failed to parse private key [code=tls-key-malformed file=${join(dir, "bad.key")}]`,
     ],
     [
       "key with a password",
-      () => ["--cert-file", authority.cert, "--key-file", join(dir, "locked.key")],
+      () => ["--cert-file", ca.cert, "--key-file", join(dir, "locked.key")],
+      () => `tls: failed to parse private key [code=tls-key-encrypted file=${join(dir, "locked.key")}]`,
+    ],
+    [
+      "certificate after its CA",
+      () => ["--cert-file", join(dir, "misordered.crt"), "--key-file", otherCa.key],
       () =>
-        `tls: failed to parse private key: it has a password, which nobody could be asked for; \`openssl pkey -in OLD -out NEW\` writes it without (${join(dir, "locked.key")})`,
+        `tls: private key does not match public key [code=tls-cert-not-first certFile=${join(dir, "misordered.crt")} keyFile=${otherCa.key}]`,
     ],
     [
-      "certificate behind its authority",
-      () => ["--cert-file", join(dir, "behind.crt"), "--key-file", stranger.key],
-      () =>
-        `tls: private key does not match public key: its certificate must be the first one in the file (${stranger.key}, ${join(dir, "behind.crt")})`,
+      "truncated CA",
+      () => [...clientFlags(ca), "--trusted-ca-file", join(dir, "cut.crt")],
+      () => `x509: malformed certificate [code=tls-cert-malformed file=${join(dir, "cut.crt")}]`,
     ],
     [
-      "authority that is cut off",
-      () => [...clientFlags(authority), "--trusted-ca-file", join(dir, "cut.crt")],
-      () => `x509: malformed certificate (${join(dir, "cut.crt")})`,
-    ],
-    [
-      "missing authority",
-      () => [...clientFlags(authority), "--trusted-ca-file", join(dir, "nope.crt")],
-      () => `open ${join(dir, "nope.crt")}: no such file or directory`,
+      "missing CA",
+      () => [...clientFlags(ca), "--trusted-ca-file", join(dir, "nope.crt")],
+      () => `open ${join(dir, "nope.crt")}: no such file or directory [code=tls-file-unreadable]`,
     ],
   ];
 
@@ -766,8 +791,8 @@ describe.runIf(hasOpenssl)("certificates that cannot be used: a line at level C,
     await writeFile(join(dir, "cut.crt"), "-----BEGIN CERTIFICATE-----\nAAAA\n");
     await writeFile(join(dir, "bad.key"), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
     await writeFile(join(dir, "locked.key"), "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n");
-    const chain = await Promise.all([authority, stranger].map(({ cert }) => readFile(cert, "utf8")));
-    await writeFile(join(dir, "behind.crt"), chain.join(""));
+    const chain = await Promise.all([ca, otherCa].map(({ cert }) => readFile(cert, "utf8")));
+    await writeFile(join(dir, "misordered.crt"), chain.join(""));
     await using server = new ServerProcess([...plainPeer, ...secure, ...flags()], { cwd: dir });
 
     const { code } = await server.exit();

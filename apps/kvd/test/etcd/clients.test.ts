@@ -1,17 +1,17 @@
-// Clients that were written for etcd, unchanged, against kvd: Debian's etcdctl and python3-etcd.
+// Runs unmodified etcd clients against kvd: Debian's etcdctl and python3-etcd.
 
 import { describe, expect, test } from "vitest";
-import { get } from "./harness/keys.ts";
-import { startSingle } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
+import { get } from "../harness/keys.ts";
+import { startSingle } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
 
 const PYTHON = "/usr/bin/python3";
 const V2 = { ETCDCTL_API: "2" };
 
 describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
-  test("set, get, ls, mkdir, update, rm and member list do what they say", async () => {
+  test("runs set, get, ls, mkdir, update, rm and member list", async () => {
     await using server = await startSingle();
-    const ctl = (...words: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...words], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
 
     expect(await ctl("set", "/app/color", "blue")).toBe("blue\n");
     expect(await ctl("get", "/app/color")).toBe("blue\n");
@@ -28,11 +28,11 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
     expect(await ctl("cluster-health")).toContain("cluster is healthy");
   });
 
-  test("users, roles and auth enable do what they say", async () => {
+  test("manages users and roles, and enables authentication", async () => {
     await using server = await startSingle();
-    const ctl = (...words: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...words], V2);
-    const asRoot = (...words: string[]) => ctl("-u", "root:rootpw", ...words);
-    const asAlice = (...words: string[]) => ctl("-u", "alice:alicepw", ...words);
+    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
+    const asRoot = (...args: string[]) => ctl("-u", "root:rootpw", ...args);
+    const asAlice = (...args: string[]) => ctl("-u", "alice:alicepw", ...args);
 
     expect(await ctl("user", "add", "root:rootpw")).toBe("User root created\n");
     expect(await ctl("user", "add", "alice:alicepw")).toBe("User alice created\n");
@@ -46,10 +46,10 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
 
     expect(await asRoot("set", "/pub/a", "1")).toBe("1\n");
     expect(await asAlice("get", "/pub/a")).toBe("1\n");
-    const refused = { code: 4, stderr: /110: The request requires user authentication/ };
-    await expect(asAlice("set", "/pub/a", "2")).rejects.toMatchObject(refused);
-    await expect(ctl("get", "/pub/a")).rejects.toMatchObject(refused);
-    await expect(ctl("-u", "root:wrong", "get", "/pub/a")).rejects.toMatchObject(refused);
+    const rejected = { code: 4, stderr: /110: The request requires user authentication/ };
+    await expect(asAlice("set", "/pub/a", "2")).rejects.toMatchObject(rejected);
+    await expect(ctl("get", "/pub/a")).rejects.toMatchObject(rejected);
+    await expect(ctl("-u", "root:wrong", "get", "/pub/a")).rejects.toMatchObject(rejected);
     await expect(asAlice("user", "list")).rejects.toMatchObject({ stderr: /Insufficient credentials/ });
     expect(await asRoot("user", "list")).toBe("alice\nroot\n");
     expect(await asRoot("user", "get", "alice")).toMatch(/^User: alice\nRoles: +reader\n$/);
@@ -58,8 +58,9 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
     expect(await ctl("get", "/pub/a")).toBe("1\n");
   });
 
-  // In this order, with what etcdctl says to etcd 3.4.23; a string is its standard output, a pattern its failure.
-  const REST: readonly [command: string, says: string | RegExp][] = [
+  // Commands in order, with etcdctl's output against etcd 3.4.23. A string is the expected stdout, and a
+  // pattern matches the stderr of a failure.
+  const REST: readonly [command: string, expected: string | RegExp][] = [
     ["mk /k 1", "1\n"],
     ["mk /k 2", /^Error: {2}105: Key already exists \(\/k\) \[\d+\]\n$/],
     ["mk --in-order /q a", "a\n"],
@@ -84,14 +85,14 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
     ["role list", "root\n"],
   ];
 
-  test("the other commands do what they say", async () => {
+  test("prints the same output as with etcd for the remaining commands", async () => {
     await using server = await startSingle();
-    const ctl = (...words: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...words], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
 
-    for (const [command, says] of REST) {
-      const said = ctl(...command.split(" "));
-      if (typeof says === "string") expect(await said, command).toBe(says);
-      else await expect(said, command).rejects.toMatchObject({ code: 4, stderr: says });
+    for (const [command, expected] of REST) {
+      const output = ctl(...command.split(" "));
+      if (typeof expected === "string") expect(await output, command).toBe(expected);
+      else await expect(output, command).rejects.toMatchObject({ code: 4, stderr: expected });
     }
     const { node } = JSON.parse(await ctl("-o", "json", "mk", "/n", "v")) as {
       node: { createdIndex: number };
@@ -102,19 +103,19 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
     );
   });
 
-  test("a member is added and listed", async () => {
+  test("adds and lists a member", async () => {
     await using server = await startSingle();
-    const ctl = (...words: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...words], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
 
     const added = await ctl("member", "add", "new", "http://127.0.0.1:1");
     const id = /^Added member named new with ID ([\da-f]+) to cluster\n/.exec(added)?.[1] ?? "";
     expect(added).toMatch(/\nETCD_NAME="new"\n.*\nETCD_INITIAL_CLUSTER_STATE="existing"\n$/);
-    // In the order of the ids, which are made of ports and times.
+    // Compare as a set, because the members are sorted by ID, and IDs derive from ports and times.
     const cluster = /\nETCD_INITIAL_CLUSTER="(.*)"\n/.exec(added)?.[1]?.split(",") ?? [];
     expect(new Set(cluster)).toEqual(new Set(["new=http://127.0.0.1:1", `single=${server.peerUrl}`]));
-    // Not by etcdctl: it asks for the leader too, and of two members one that runs alone may have none any more.
-    const answer = await fetch(`${server.clientUrl}/v2/members`);
-    expect(await answer.json()).toMatchObject({
+    // Use the API directly: etcdctl also queries the leader, and the cluster may have lost quorum.
+    const response = await fetch(`${server.clientUrl}/v2/members`);
+    expect(await response.json()).toMatchObject({
       members: expect.arrayContaining([{ id, name: "", peerURLs: ["http://127.0.0.1:1"], clientURLs: [] }]),
     });
   });

@@ -1,31 +1,30 @@
-// kvd in one cluster with live members of Debian's etcd 3.4, for v2 data: the way from there to kv and
-// back.
+// Runs kvd in a mixed cluster with etcd 3.4 members, to test rolling migration of v2 data and its rollback.
 
 import process from "node:process";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { TestCluster } from "./harness/cluster.ts";
-import { get, getJson, keys, put } from "./harness/keys.ts";
-import { addMember, memberIds, removeMember } from "./harness/members.ts";
-import { initialCluster, Member, newMember } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { serverCommand } from "./harness/server-process.ts";
-import type { Command } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+import { TestCluster } from "../harness/cluster.ts";
+import { get, getJson, keys, put } from "../harness/keys.ts";
+import { addMember, memberIds, removeMember } from "../harness/members.ts";
+import { initialCluster, Member, newMember } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { serverCommand } from "../harness/server-process.ts";
+import type { Command } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
-const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
+const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 const hasEtcd = isInstalled("etcd", ["--version"]);
-/** A minute of elections of both kinds: `pnpm --filter kvd run test:etcd3`, and the gate. */
-const isFull = process.env["KV_ETCD3"] === "full";
 const ETCD: Command = ["etcd", "--enable-v2=true", "--strict-reconfig-check=false"];
-/** Both keep 5,000 entries behind a snapshot: after this many an empty member needs the snapshot. */
+/**
+ * Both programs keep 5,000 entries after compaction, so this many writes force a snapshot for a new member.
+ */
 const COMPACTING_WRITES = 5_300;
-/** Thousands of synced writes through two programs, on a machine that may be busy. */
+/** Allows for thousands of fsynced writes on a busy machine. */
 const TIMEOUT_MS = 180_000;
-const SOON_COMPACTED = ["--snapshot-count=100"];
-/** After half of it a member whose log stands still is not healthy. */
+const FREQUENT_SNAPSHOTS = ["--snapshot-count=100"];
+/** Twice the time after which a member with a stalled log reports itself unhealthy. */
 const LONG_SILENCE_MS = 3_000;
 
 let stack: AsyncDisposableStack;
@@ -42,43 +41,43 @@ async function newKvd(name: string): Promise<Member> {
   return stack.use(await newMember(name, serverCommand()));
 }
 
-/** Adds `member` by the members API of the first of `others`, and starts it. */
+/** Adds `member` through the first of `others`, and starts it. */
 async function joinCluster(
   member: Member,
   others: readonly Member[],
   extraFlags: readonly string[] = [],
 ): Promise<void> {
-  const [asked] = others;
-  if (asked === undefined) throw new Error("nobody to join");
+  const [via] = others;
+  if (via === undefined) throw new Error("no running member");
   await until("the addition", async () => {
-    await addMember(asked.clientUrl, member.peerUrl);
+    await addMember(via.clientUrl, member.peerUrl);
     return true;
   });
   const flags = [...initialCluster([...others, member]), "--initial-cluster-state=existing", ...extraFlags];
   await member.start(member.name.startsWith("k") ? [...flags, "--etcd3-peers"] : flags);
 }
 
-async function removeByName(asked: Member, removed: Member): Promise<void> {
-  const ids = await memberIds(asked.clientUrl);
-  await removeMember(asked.clientUrl, ids.get(removed.name) ?? "");
+async function removeByName(via: Member, removed: Member): Promise<void> {
+  const ids = await memberIds(via.clientUrl);
+  await removeMember(via.clientUrl, ids.get(removed.name) ?? "");
   expect(await removed.process.exit()).toStrictEqual({ code: 0, signal: null });
 }
 
-/** Writes through every one, and waits until all hold the same tree at the same index. */
+/** Writes through every member, then waits until all have the same keys and index. */
 async function expectOneTree(members: readonly Member[]): Promise<void> {
   for (const { name, clientUrl } of members) {
     await until(`a write through ${name}`, () => put(clientUrl, `/by/${name}`, `${performance.now()}`));
   }
   await until("equal trees", async () => {
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       members.map(({ clientUrl }) => keys("GET", clientUrl, "/?recursive=true&sorted=true")),
     );
-    const [first, ...others] = answers.map(({ body, etcdIndex }) => JSON.stringify([body, etcdIndex]));
+    const [first, ...others] = responses.map(({ body, etcdIndex }) => JSON.stringify([body, etcdIndex]));
     return others.every((other) => other === first) ? true : null;
   });
 }
 
-/** Snapshots that a member holds; one that takes none itself has received them. */
+/** Counts a member's snapshot files. A member that takes no snapshots must have received them. */
 async function snapshotsOf(member: Member): Promise<number> {
   const names = await readdir(join(member.dataDir, "member", "snap"));
   return names.filter((name) => name.endsWith(".snap")).length;
@@ -88,7 +87,7 @@ async function clusterVersion(member: Member): Promise<string> {
   return (await getJson<{ etcdcluster: string }>(`${member.clientUrl}/version`)).etcdcluster;
 }
 
-/** Many keys, by many requests at a time. */
+/** Writes enough entries to trigger log compaction. */
 async function fill(baseUrl: string): Promise<void> {
   const WRITERS = 32;
   const each = COMPACTING_WRITES / WRITERS;
@@ -99,8 +98,8 @@ async function fill(baseUrl: string): Promise<void> {
   );
 }
 
-describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEOUT_MS }, () => {
-  test("kvd joins a compacted log by a snapshot, follows, leads, and is replaced back", async () => {
+describe.runIf(hasEtcd)("in a cluster with etcd 3.4", { timeout: TIMEOUT_MS }, () => {
+  test("kvd joins from a snapshot, follows, leads, and is rolled back to etcd", async () => {
     const [m1, m2, m3, k1] = [
       await newEtcd("m1"),
       await newEtcd("m2"),
@@ -108,7 +107,7 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
       await newKvd("k1"),
     ];
     await Promise.all(
-      [m1, m2].map((member) => member.start([...initialCluster([m1, m2]), ...SOON_COMPACTED])),
+      [m1, m2].map((member) => member.start([...initialCluster([m1, m2]), ...FREQUENT_SNAPSHOTS])),
     );
     await fill(m1.clientUrl);
 
@@ -118,13 +117,13 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     await expectOneTree(all.members);
     expect((await all.leader()).name).toMatch(/^m/);
 
-    // A leader of 3.4 that is stopped hands over to who is there, and that is kvd alone.
+    // On shutdown, an etcd 3.4 leader transfers leadership to a connected member, and kvd is the only one.
     await m1.crash();
     await until("a leader", async () => ((await all.leader([m2, k1])) === m1 ? null : true));
     if ((await all.leader([k1])) === m2) {
       await m2.process.kill("SIGTERM");
       await until("kvd to lead", async () => ((await all.leader([k1])) === k1 ? true : null));
-      // Alone it may step down again before the others are there: who leads then is open.
+      // Without a quorum kvd may step down before the others return, so any member may become leader.
       await m1.start();
       await m2.start();
       await expectOneTree(all.members);
@@ -140,7 +139,7 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     expect((await keys("GET", m3.clientUrl, "/by/k1")).status).toBe(200);
   });
 
-  test("kvd is well while etcd leads and nobody writes", async () => {
+  test("kvd stays healthy under an idle etcd leader", async () => {
     const [m1, k1] = [await newEtcd("m1"), await newKvd("k1")];
     await m1.start(initialCluster([m1]));
     await joinCluster(k1, [m1]);
@@ -152,12 +151,12 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     expect(await getJson<unknown>(`${k1.clientUrl}/health`)).toStrictEqual({ health: "true" });
   });
 
-  test("a member that etcd has added as a learner and promoted is one of the same to kvd, joining or taking over", async () => {
+  test("kvd treats a promoted etcd learner as a voter, both when joining and when taking over", async () => {
     const [m1, m2, k1] = [await newEtcd("m1"), await newEtcd("m2"), await newKvd("k1")];
-    // One takes snapshots behind the promotion, the other has it in its log.
-    await m1.start([...initialCluster([m1]), ...SOON_COMPACTED]);
-    const ctl = (...words: string[]): Promise<string> =>
-      outputOf("etcdctl", ["--endpoints", m1.clientUrl, "member", ...words], { ETCDCTL_API: "3" });
+    // m1 has the promotion in a snapshot, and m2 has it in its WAL.
+    await m1.start([...initialCluster([m1]), ...FREQUENT_SNAPSHOTS]);
+    const ctl = (...args: string[]): Promise<string> =>
+      outputOf("etcdctl", ["--endpoints", m1.clientUrl, "member", ...args], { ETCDCTL_API: "3" });
     const added = await ctl("add", "m2", "--learner", `--peer-urls=${m2.peerUrl}`);
     m2.spawn([...initialCluster([m1, m2]), "--initial-cluster-state=existing"]);
     await until("the promotion", () => ctl("promote", /^Member +(\w+) added/.exec(added)?.[1] ?? ""));
@@ -175,22 +174,22 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     await expectOneTree(taken);
   });
 
-  test("a cluster of etcd becomes one of kvd, member by member", async () => {
+  test("migrates an etcd cluster to kvd member by member", async () => {
     const [m1, k1, k2, k3] = [
       await newEtcd("m1"),
       await newKvd("k1"),
       await newKvd("k2"),
       await newKvd("k3"),
     ];
-    await m1.start([...initialCluster([m1]), ...SOON_COMPACTED]);
+    await m1.start([...initialCluster([m1]), ...FREQUENT_SNAPSHOTS]);
     await put(m1.clientUrl, "/first", "1");
 
-    await joinCluster(k1, [m1], SOON_COMPACTED);
-    await joinCluster(k2, [m1, k1], SOON_COMPACTED);
+    await joinCluster(k1, [m1], FREQUENT_SNAPSHOTS);
+    await joinCluster(k2, [m1, k1], FREQUENT_SNAPSHOTS);
     await expectOneTree([m1, k1, k2]);
     await fill(k1.clientUrl);
     await removeByName(k1, m1);
-    await joinCluster(k3, [k1, k2]); // a snapshot of kvd for kvd
+    await joinCluster(k3, [k1, k2]); // k3 receives a snapshot from kvd
 
     await expectOneTree([k1, k2, k3]);
     expect((await keys("GET", k3.clientUrl, "/by/m1")).status).toBe(200);
@@ -205,9 +204,9 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     await until("a version of kv's own", async () => ((await clusterVersion(k3)) === "2.3.0" ? true : null));
   });
 
-  test("a member of etcd that needs a snapshot of kvd gets none, and kvd says why", async () => {
+  test("logs that it cannot send a snapshot to an etcd member", async () => {
     const [k1, k2, m1] = [await newKvd("k1"), await newKvd("k2"), await newEtcd("m1")];
-    const flags = ["--etcd3-peers", ...SOON_COMPACTED];
+    const flags = ["--etcd3-peers", ...FREQUENT_SNAPSHOTS];
     await Promise.all([k1, k2].map((member) => member.start([...initialCluster([k1, k2]), ...flags])));
     await fill(k1.clientUrl);
     const leader = await new TestCluster([k1, k2]).leader();
@@ -215,11 +214,11 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
     await addMember(k1.clientUrl, m1.peerUrl);
     m1.spawn([...initialCluster([k1, k2, m1]), "--initial-cluster-state=existing"]);
 
-    await leader.process.logged(/a member of etcd 3 needs a snapshot and gets none/);
-    expect((await put(k1.clientUrl, "/goes-on", "x")).value).toBe("x");
+    await leader.process.logged(/code=etcd3-snapshot-unsupported/);
+    expect((await put(k1.clientUrl, "/after", "x")).value).toBe("x");
   });
 
-  test("without the flag kvd joins no cluster of etcd 3", async () => {
+  test("kvd does not join an etcd 3 cluster without --etcd3-peers", async () => {
     const [m1, k1] = [await newEtcd("m1"), await newKvd("k1")];
     await m1.start(initialCluster([m1]));
     await addMember(m1.clientUrl, k1.peerUrl);
@@ -231,12 +230,12 @@ describe.runIf(hasEtcd && isFull)("beside members of etcd 3.4", { timeout: TIMEO
   });
 });
 
-describe.runIf(hasEtcd)("a learner that was taken over", () => {
-  test("is told of, is not left alone, and leads when it is forced to be", async () => {
+describe.runIf(hasEtcd)("a learner taken over from etcd", () => {
+  test("is reported, cannot become the only member, and leads after --force-new-cluster", async () => {
     const [voter, learner] = [await newEtcd("voter"), await newEtcd("learner")];
     await voter.start(initialCluster([voter]));
-    const words = ["--endpoints", voter.clientUrl, "member", "add", "learner", "--learner"];
-    await outputOf("etcdctl", [...words, "--peer-urls", learner.peerUrl], { ETCDCTL_API: "3" });
+    const args = ["--endpoints", voter.clientUrl, "member", "add", "learner", "--learner"];
+    await outputOf("etcdctl", [...args, "--peer-urls", learner.peerUrl], { ETCDCTL_API: "3" });
     await learner.start([...initialCluster([voter, learner]), "--initial-cluster-state=existing"]);
     await put(voter.clientUrl, "/a", "1");
     await until("the key at the learner", () => get(learner.clientUrl, "/a"));
@@ -248,8 +247,8 @@ describe.runIf(hasEtcd)("a learner that was taken over", () => {
 
     await Promise.all([first, second].map((member) => member.start(["--take-over-v3-data"])));
 
-    await first.process.logged(/learner \(\w+\) is a learner of etcd 3/);
-    // That takes the note in the store away, and gives it no vote.
+    await first.process.logged(/code=learner-present learners="?learner \(\w+\)/);
+    // The update clears the learner attribute in the store, but does not make the member a voter.
     const updated = await fetch(`${second.clientUrl}/v2/members/${ids.get("learner")}`, {
       method: "PUT",
       headers: { "content-type": "application/json" },
@@ -268,7 +267,7 @@ describe.runIf(hasEtcd)("a learner that was taken over", () => {
   });
 });
 
-test("under a leader of kvd a log that stands still is not healthy, whatever the flag says", async () => {
+test("a stalled log is unhealthy under a kvd leader, even with --etcd3-peers", async () => {
   const [k1, k2] = [await newKvd("k1"), await newKvd("k2")];
   await k1.start([...initialCluster([k1]), "--etcd3-peers"]);
   await joinCluster(k2, [k1], ["--heartbeat-interval=100", "--election-timeout=50000"]);

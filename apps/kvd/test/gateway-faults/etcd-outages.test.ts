@@ -1,22 +1,19 @@
-// A gateway whose etcd is away, silent, full, or has forgotten what the gateway had not seen yet: clients get a clear
-// answer, and nothing is wrong afterwards.
+// Tests a gateway whose etcd is down, unresponsive, out of space or compacted. Clients must get a clear
+// error, and the gateway must recover.
 
 import { cp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import process from "node:process";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "./harness/event-stream.ts";
-import { startEtcd, TestGateway } from "./harness/gateway.ts";
-import { get, keys, put, request } from "./harness/keys.ts";
-import { initialCluster, IS_PUBLISHED } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { Relay } from "./harness/relay.ts";
-import { until } from "./harness/until.ts";
+import { EventStream } from "../harness/event-stream.ts";
+import { startEtcd, TestGateway } from "../harness/gateway.ts";
+import { get, keys, put, request } from "../harness/keys.ts";
+import { initialCluster, IS_PUBLISHED } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { Relay } from "../harness/relay.ts";
+import { until } from "../harness/until.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
-/** A minute of waiting: `pnpm --filter kvd run test:gateway`. */
-const isFull = process.env["KV_GATEWAY"] === "full";
 
 let stack: AsyncDisposableStack;
 beforeEach(() => {
@@ -38,15 +35,15 @@ function v3(etcd: Member, ...words: readonly string[]): Promise<string> {
   return outputOf("etcdctl", ["--endpoints", etcd.clientUrl, ...words], { ETCDCTL_API: "3" });
 }
 
-describe.runIf(hasEtcd && isFull)("a gateway", () => {
-  test("reads everything anew when etcd has compacted what it had not seen", async () => {
+describe.runIf(hasEtcd)("gateway during an etcd outage", () => {
+  test("reloads after etcd compacts revisions that the gateway has not seen", async () => {
     const etcd = await newEtcd();
     const relay = stack.use(await Relay.to(etcd.clientUrl));
     const gateway = await newGateway(relay.url);
     await put(gateway.clientUrl, "/old", "1");
     await put(gateway.clientUrl, "/gone", "1");
     const stream = stack.use(await EventStream.open(gateway.clientUrl, "/"));
-    // What it has seen it can do without.
+    // Compacting revisions that the gateway has already seen is harmless.
     await v3(etcd, "compact", String((await put(gateway.clientUrl, "/seen", "1")).modifiedIndex));
     await put(gateway.clientUrl, "/seen", "2");
     await until("both events", () => (stream.events.length === 2 ? true : null));
@@ -56,17 +53,17 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     await v3(etcd, "put", "/old", "2");
     const revision = /"revision":(\d+)/.exec(await v3(etcd, "put", "/new", "1", "-w", "json"))?.[1] ?? "";
     await v3(etcd, "compact", revision);
-    relay.mend();
+    relay.heal();
 
     expect((await until("the new key", () => get(gateway.clientUrl, "/new"))).value).toBe("1");
     expect((await get(gateway.clientUrl, "/old")).value).toBe("2");
     expect((await keys("GET", gateway.clientUrl, "/gone")).status).toBe(404);
-    // It has missed events that nobody knows any more, and must not think otherwise.
+    // The missed events are lost, so the watch must end.
     await stream.ended;
     expect((await put(gateway.clientUrl, "/old", "3")).value).toBe("3");
   });
 
-  test("misses no removal where etcd has compacted up to that very revision", async () => {
+  test("does not miss a delete at exactly the compacted revision", async () => {
     const etcd = await newEtcd();
     const relay = stack.use(await Relay.to(etcd.clientUrl));
     const gateway = await newGateway(relay.url);
@@ -76,13 +73,13 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     const revision = /"revision":(\d+)/.exec(await v3(etcd, "del", "/gone", "-w", "json"))?.[1] ?? "";
     await v3(etcd, "compact", "--physical", revision);
     await v3(etcd, "put", "/new", "1");
-    relay.mend();
+    relay.heal();
 
     await until("the new key", () => get(gateway.clientUrl, "/new"));
     expect((await keys("GET", gateway.clientUrl, "/gone")).status).toBe(404);
   });
 
-  test("reads everything anew when etcd has been set back to a backup", async () => {
+  test("reloads after etcd is restored from a backup", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd.clientUrl);
     await put(gateway.clientUrl, "/a", "old");
@@ -90,7 +87,8 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     await etcd.process.kill("SIGTERM");
     await cp(etcd.dataDir, backup, { recursive: true });
     await etcd.start(initialCluster([etcd]));
-    // So long that it is kept as it was printed, by its revision: the first write to the backup gets the same one.
+    // Values this large are cached in serialized form by revision, and the first write after the restore
+    // reuses the revision.
     const [lost, newer] = ["lost", "newer"].map((word) => `"${word}"`.repeat(30_000));
     await until("a write", () => put(gateway.clientUrl, "/a", lost ?? ""));
     for (let count = 0; count < 20; count++) await put(gateway.clientUrl, "/later", String(count));
@@ -101,7 +99,7 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     await cp(backup, etcd.dataDir, { recursive: true });
     await etcd.start(initialCluster([etcd]));
 
-    await gateway.process.logged(/etcd has gone back to an earlier state/);
+    await gateway.process.logged(/code=etcd-restored/);
     await until("the old value", async () => {
       const { value } = await get(gateway.clientUrl, "/a");
       return value === "old" ? true : null;
@@ -112,16 +110,16 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     expect((await get(gateway.clientUrl, "/a")).value === newer).toBe(true);
   });
 
-  test("answers reads and refuses writes while etcd is silent", async () => {
+  test("serves reads and rejects writes while etcd is unresponsive", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd.clientUrl);
     await put(gateway.clientUrl, "/a", "1");
     etcd.process.signal("SIGSTOP");
 
-    const refused = await keys("PUT", gateway.clientUrl, "/a", { form: { value: "2" }, timeoutMs: 20_000 });
-    expect(refused).toMatchObject({ status: 500, body: { errorCode: 300 } });
+    const rejected = await keys("PUT", gateway.clientUrl, "/a", { form: { value: "2" }, timeoutMs: 20_000 });
+    expect(rejected).toMatchObject({ status: 500, body: { errorCode: 300 } });
     expect((await get(gateway.clientUrl, "/a")).value).toBe("1");
-    await until("being unwell", async () =>
+    await until("an unhealthy gateway", async () =>
       (await request("GET", `${gateway.clientUrl}/health`)).status === 503 ? true : null,
     );
 
@@ -132,18 +130,18 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     );
   });
 
-  test("says that etcd is full, and still deletes keys", async () => {
+  test("reports an exceeded quota and still allows reads and deletes", async () => {
     const etcd = await newEtcd(["--quota-backend-bytes=400000"]);
     const gateway = await newGateway(etcd.clientUrl);
     const value = "x".repeat(50_000);
     const { body } = await until("a full etcd", async () => {
-      const answer = await keys("PUT", gateway.clientUrl, "/large", { form: { value } });
-      return answer.status === 500 ? answer : null;
+      const response = await keys("PUT", gateway.clientUrl, "/large", { form: { value } });
+      return response.status === 500 ? response : null;
     });
 
     expect(body.cause).toBe("etcdserver: mvcc: database space exceeded");
     expect((await get(gateway.clientUrl, "/large")).value).toBe(value);
-    // Also one that starts now: the machine may have been restarted because nothing worked.
+    // A gateway that starts during the outage must work too, because operators may reboot the machine.
     await gateway.process.kill("SIGTERM");
     await gateway.start();
     expect((await get(gateway.clientUrl, "/large")).value).toBe(value);
@@ -151,7 +149,7 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     expect((await keys("DELETE", gateway.clientUrl, "/large")).body).toMatchObject({ action: "delete" });
   });
 
-  test("refuses a value that is too large for etcd, and nothing else", async () => {
+  test("rejects a value over etcd's request limit and keeps working", async () => {
     const gateway = await newGateway((await newEtcd()).clientUrl);
     const megabyte = "x".repeat(1024 * 1024);
     await put(gateway.clientUrl, "/large", megabyte);
@@ -169,7 +167,7 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     await put(gateway.clientUrl, "/large", "small");
   });
 
-  test("says what its user may not do in etcd, and goes on when it may", async () => {
+  test("reports missing etcd permissions and recovers once they are granted", async () => {
     const etcd = await newEtcd();
     const file = join(etcd.dir, "password");
     await writeFile(file, "secret");
@@ -183,9 +181,9 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     ];
     for (const command of commands) await v3(etcd, ...command.split(" "));
     const flags = ["--gateway-user=gw", `--gateway-password-file=${file}`];
-    const refused = stack.use(await TestGateway.at([etcd.clientUrl], flags)).spawn();
-    expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-    expect(refused.log).toContain("etcd refuses this gateway: etcdserver: permission denied");
+    const rejected = stack.use(await TestGateway.at([etcd.clientUrl], flags)).spawn();
+    expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+    expect(rejected.log).toContain("etcd rejected the gateway: etcdserver: permission denied");
 
     const grant = (kind: string): Promise<string> =>
       v3(etcd, "--user=root:root", "role", "grant-permission", "gateway", kind, ".kvd/", "0");
@@ -199,14 +197,14 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     expect({ status, ...body }).toMatchObject({
       status: 500,
       errorCode: 300,
-      cause: "etcdserver: permission denied: the gateway's user may not do this in etcd",
+      cause: "etcdserver: permission denied: the gateway's etcd user lacks the permission",
     });
     expect((await get(gateway.clientUrl, "/a")).value).toBe("1");
     await grant("readwrite");
     expect((await put(gateway.clientUrl, "/a", "3")).value).toBe("3");
   });
 
-  test("tells who runs it when etcd gets users, of which it is none", async () => {
+  test("logs a warning if etcd enables authentication and the gateway has no user", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd.clientUrl);
     await put(gateway.clientUrl, "/a", "1");
@@ -216,13 +214,13 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     const { body } = await keys("PUT", gateway.clientUrl, "/a", { form: { value: "2" } });
 
     expect(body).toMatchObject({ errorCode: 300, cause: expect.stringContaining("--gateway-user") });
-    expect(gateway.process.log).toMatch(/etcd refuses what clients ask this gateway for.*--gateway-user/);
+    expect(gateway.process.log).toMatch(/code=etcd-access-denied.*--gateway-user/);
     const another = stack.use(await TestGateway.at([etcd.clientUrl])).spawn();
     expect(await another.exit()).toStrictEqual({ code: 1, signal: null });
     expect(another.log).toContain("--gateway-user");
   });
 
-  test("gets another token when etcd was restarted and its clients only read", async () => {
+  test("renews its token after an etcd restart even if clients only read", async () => {
     const etcd = await newEtcd();
     const file = join(etcd.dir, "password");
     await writeFile(file, "secret");
@@ -241,15 +239,15 @@ describe.runIf(hasEtcd && isFull)("a gateway", () => {
     });
   });
 
-  test("waits for an etcd that is not there yet, and says so", async () => {
+  test("logs a warning and waits if etcd is unreachable at startup", async () => {
     const etcd = await newEtcd();
     const relay = stack.use(await Relay.to(etcd.clientUrl));
     relay.cut();
     const gateway = stack.use(await TestGateway.at([relay.url]));
     const waiting = gateway.spawn();
-    await waiting.logged(/no endpoint of etcd can be used/);
+    await waiting.logged(/code=etcd-unreachable/);
     const early = put(gateway.clientUrl, "/a", "1");
-    relay.mend();
+    relay.heal();
 
     expect((await early).value).toBe("1");
     await waiting.logged(/serving the v3 keys of etcd/);

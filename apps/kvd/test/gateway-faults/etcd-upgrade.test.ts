@@ -1,24 +1,25 @@
-// An etcd 3.4 that was upgraded to 3.5, which reads the log anew and refuses the updates of directories in it: indexes are others
-// from there on, and so is what comes of writes with `prevIndex`. KV_NEWER_ETCD names the program of 3.5.
+// Tests data directories that were upgraded from etcd 3.4 to 3.5. etcd 3.5 replays the WAL and rejects the
+// directory updates in it, which shifts all later indexes and changes the outcome of writes with `prevIndex`.
+// KV_NEWER_ETCD is the path of the 3.5 binary.
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
-import { get, keys, put } from "./harness/keys.ts";
-import { Member } from "./harness/member.ts";
-import { allOf, etcdWithV2, hasEtcd, kvctl, used, v3 } from "./harness/moves.ts";
-import { serverCommand } from "./harness/server-process.ts";
-import type { Command } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import { Member } from "../harness/member.ts";
+import { kvctlWithStderr, etcdWithV2, hasEtcd, kvctl, autoDispose, v3 } from "../harness/migration.ts";
+import { serverCommand } from "../harness/server-process.ts";
+import type { Command } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
 const [ETCD_35 = ""] = (process.env["KV_NEWER_ETCD"] ?? "").split(":");
 
-/** The same member, run by another program. */
+/** Restarts a member with a different binary. */
 async function replaced(old: Member, command: Command): Promise<Member> {
   await old.process.kill("SIGTERM");
   const { name, dir, clientUrl, peerUrl } = old;
-  const member = used(new Member({ name, dir, clientUrl, peerUrl, command }));
+  const member = autoDispose(new Member({ name, dir, clientUrl, peerUrl, command }));
   await member.start();
   return member;
 }
@@ -42,9 +43,9 @@ async function renewDirectory({ clientUrl }: Member): Promise<void> {
   for (let i = 0; i < 9; i++) await keys("PUT", clientUrl, "/services?dir=true&prevExist=true&ttl=3600");
 }
 
-describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", () => {
+describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from etcd 3.4 to 3.5", () => {
   test.for([0, 20])(
-    "what etcd serves is exported, moved and taken over (%i writes before)",
+    "export, migration and takeover see the keys that etcd serves (%i earlier writes)",
     async (count) => {
       const old = await etcdWithV2(["--snapshot-count", "18"]);
       for (let i = 0; i < count; i++) await put(old.clientUrl, "/before", `${i}`);
@@ -54,8 +55,8 @@ describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", 
       await swap(etcd, "/count", "1");
       const served = await get(etcd.clientUrl, "/count");
 
-      expect(await allOf(etcd.clientUrl, "export", "--data-dir", etcd.dataDir, "/count")).toMatch(
-        /^Warning: {2}at its upgrade etcd 3\.5 has left out .*\n\{"key":"","value":"1"\}\n$/,
+      expect(await kvctlWithStderr(etcd.clientUrl, "export", "--data-dir", etcd.dataDir, "/count")).toMatch(
+        /^Warning: {2}the upgrade to etcd 3\.5 skipped .*\n\{"key":"","value":"1"\}\n$/,
       );
       await kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir);
       expect(await v3(etcd, "get", "--print-value-only", "/count")).toBe("1\n");
@@ -64,15 +65,13 @@ describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", 
       for (const start of ["first", "second"]) {
         member = await replaced(member, [...serverCommand(), "--take-over-v3-data"]);
         expect(await get(member.clientUrl, "/count"), `${start} start`).toStrictEqual(served);
-        expect(member.process.log.includes("give kvctl data inspect the directories of all")).toBe(
-          start === "first",
-        );
+        expect(member.process.log.includes("code=etcd35-dropped-updates")).toBe(start === "first");
         await put(member.clientUrl, "/other", start);
       }
     },
   );
 
-  test("nothing is lost by an import into a directory that was there", async () => {
+  test("an import into an existing directory causes no lost writes", async () => {
     const old = await etcdWithV2();
     await put(old.clientUrl, "/config/port", "1");
     const file = join(old.dir, "keys");
@@ -86,7 +85,7 @@ describe.skipIf(!hasEtcd || ETCD_35 === "")("after an upgrade from 3.4 to 3.5", 
     expect((await get(etcd.clientUrl, "/count")).value).toBe("1");
   });
 
-  test("the old values of v2 are not taken for new ones", async () => {
+  test("clear-v2 does not mistake stale v2 values for new writes", async () => {
     const old = await etcdWithV2();
     await put(old.clientUrl, "/a", "old");
     await renewDirectory(old);

@@ -1,20 +1,18 @@
-// Gateways while members of the etcd behind them are killed or upgraded: what was acknowledged is there, and a watch
-// that was open all the time has told each of it exactly once.
+// Tests gateways while etcd members are killed or upgraded. Every acknowledged write must survive, and a
+// watch that stays open must deliver it exactly once.
 
 import process from "node:process";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "./harness/event-stream.ts";
-import { startEtcd, TestGateway } from "./harness/gateway.ts";
-import { getJson } from "./harness/keys.ts";
-import { IS_PUBLISHED, Member } from "./harness/member.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
-import { WriteLoad } from "./harness/write-load.ts";
+import { EventStream } from "../harness/event-stream.ts";
+import { startEtcd, TestGateway } from "../harness/gateway.ts";
+import { getJson } from "../harness/keys.ts";
+import { IS_PUBLISHED, Member } from "../harness/member.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
+import { WriteLoad } from "../harness/write-load.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
-/** A minute of processes that come and go: `pnpm --filter kvd run test:gateway`. */
-const isFull = process.env["KV_GATEWAY"] === "full";
-/** Programs of newer versions of etcd to upgrade to, one after the other, separated by colons. */
+/** Colon-separated paths of newer etcd binaries, in upgrade order. */
 const NEWER_ETCD = (process.env["KV_NEWER_ETCD"] ?? "").split(":").filter((program) => program !== "");
 const KILLS = 4;
 const TIMEOUT_MS = 180_000;
@@ -37,12 +35,15 @@ async function start(): Promise<{
   return { etcd, gateways };
 }
 
-/** What all members can do. */
+/** Returns the cluster version, which is the lowest version among the members. */
 async function clusterVersion([member]: readonly Member[]): Promise<string> {
   return (await getJson<{ etcdcluster: string }>(`${member?.clientUrl}/version`)).etcdcluster;
 }
 
-/** Writes through all gateways while `disturb` runs; then compares what was acknowledged with what is there and was told. */
+/**
+ * Writes through all gateways while `disturb` runs, then compares the acknowledged writes with the stored
+ * keys and the watch events.
+ */
 async function expectNothingLost(
   gateways: readonly TestGateway[],
   disturb: (load: WriteLoad) => Promise<void>,
@@ -61,15 +62,15 @@ async function expectNothingLost(
   await until("the last event", () =>
     stream.events.some(({ node }) => node.modifiedIndex >= last) ? true : null,
   );
-  const told = new Map<string, number>();
-  for (const { node } of stream.events) told.set(node.key, (told.get(node.key) ?? 0) + 1);
-  const wrong = [...load.acknowledged.keys()].filter((key) => told.get(key) !== 1);
+  const eventCounts = new Map<string, number>();
+  for (const { node } of stream.events) eventCounts.set(node.key, (eventCounts.get(node.key) ?? 0) + 1);
+  const wrong = [...load.acknowledged.keys()].filter((key) => eventCounts.get(key) !== 1);
   expect(wrong).toStrictEqual([]);
-  expect([...told.values()].filter((count) => count !== 1)).toStrictEqual([]);
+  expect([...eventCounts.values()].filter((count) => count !== 1)).toStrictEqual([]);
 }
 
-describe.runIf(hasEtcd && isFull)("gateways", () => {
-  test("lose and repeat nothing while members of etcd are killed", { timeout: TIMEOUT_MS }, async () => {
+describe.runIf(hasEtcd)("gateway failover", () => {
+  test("loses and duplicates no writes while etcd members are killed", { timeout: TIMEOUT_MS }, async () => {
     const { etcd, gateways } = await start();
 
     await expectNothingLost(gateways, async (load) => {
@@ -83,7 +84,7 @@ describe.runIf(hasEtcd && isFull)("gateways", () => {
   });
 
   test.runIf(NEWER_ETCD.length > 0)(
-    "lose and repeat nothing while etcd is upgraded member by member",
+    "loses and duplicates no writes during a rolling upgrade of etcd",
     { timeout: TIMEOUT_MS },
     async () => {
       const { etcd, gateways } = await start();
@@ -100,7 +101,7 @@ describe.runIf(hasEtcd && isFull)("gateways", () => {
             await running[i].start();
             await load.more(30);
           }
-          // Members of a version after the next one would not start before.
+          // etcd cannot skip a minor version, so wait for the cluster version to advance.
           await until("the new version", async () =>
             (await clusterVersion(running)) === before ? null : true,
           );
@@ -109,7 +110,7 @@ describe.runIf(hasEtcd && isFull)("gateways", () => {
     },
   );
 
-  test("go on when all of etcd was away", { timeout: TIMEOUT_MS }, async () => {
+  test("recovers after all etcd members crash", { timeout: TIMEOUT_MS }, async () => {
     const { etcd, gateways } = await start();
 
     await expectNothingLost(gateways, async () => {

@@ -1,31 +1,29 @@
-// Clients of two gateways read with a quorum, write and swap the same few keys while members of etcd are killed. What
-// they were told must be explained by one order of their operations.
+// Checks linearizability. Clients of two gateways run quorum reads, writes and compare-and-swaps on a few
+// keys while etcd members are killed.
 
-import process from "node:process";
 import { checkLinearizable } from "@kv/raft/sim";
 import type { RegisterOperation } from "@kv/raft/sim";
 import { expect, test } from "vitest";
-import { startEtcd, TestGateway } from "./harness/gateway.ts";
-import { keys } from "./harness/keys.ts";
-import { IS_PUBLISHED } from "./harness/member.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { Relay } from "./harness/relay.ts";
+import { startEtcd, TestGateway } from "../harness/gateway.ts";
+import { keys } from "../harness/keys.ts";
+import { IS_PUBLISHED } from "../harness/member.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { Relay } from "../harness/relay.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
-const isFull = process.env["KV_GATEWAY"] === "full";
 const CLIENTS = 6;
 const REGISTERS = 3;
 const OPERATIONS_PER_KILL = 150;
 const DELAY_MS = 30;
 
-/** What clients did, in the order of calls and returns. */
+/** Records client operations with logical call and return times. */
 class History {
   readonly operations: RegisterOperation[] = [];
   #clock = 0;
 
-  async carryOut(client: number, baseUrl: string, value: number): Promise<void> {
+  async execute(client: number, baseUrl: string, value: number): Promise<void> {
     const key = Math.floor(Math.random() * REGISTERS);
-    const [f, arg] = chosen(value);
+    const [f, arg] = randomOperation(value);
     const call = this.#clock++;
     const out = await outcomeOf(baseUrl, `/register/${key}`, f, arg).catch(() => "unknown" as const);
     const end = out === "unknown" ? null : this.#clock++;
@@ -35,8 +33,8 @@ class History {
 
 type Choice = readonly [f: RegisterOperation["f"], arg: RegisterOperation["arg"]];
 
-/** Each value is written once; a swap expects one that was written shortly before. */
-function chosen(value: number): Choice {
+/** Picks a random operation. Each value is written once, and a swap expects a recently written value. */
+function randomOperation(value: number): Choice {
   const choices: readonly Choice[] = [
     ["read", null],
     ["write", value],
@@ -63,18 +61,21 @@ async function outcomeOf(
   return status === 412 || status === 404 ? false : "unknown";
 }
 
-test.runIf(hasEtcd && isFull)(
-  "registers behind two gateways are linearizable while members of etcd are killed",
+test.runIf(hasEtcd)(
+  "registers stay linearizable across two gateways while etcd members are killed",
   { timeout: 120_000 },
   async () => {
     await using stack = new AsyncDisposableStack();
     const etcd = await startEtcd(3);
     for (const member of etcd) stack.use(member);
     const endpoints = etcd.map(({ clientUrl }) => clientUrl);
-    // One of them is always behind: its answers must not show that.
-    const slowly = await Promise.all(endpoints.map((url) => Relay.to(url, { delayMs: DELAY_MS })));
-    for (const relay of slowly) stack.use(relay);
-    const gateways = [await TestGateway.at(endpoints), await TestGateway.at(slowly.map(({ url }) => url))];
+    // One gateway always lags, which must not be visible in its responses.
+    const slowRelays = await Promise.all(endpoints.map((url) => Relay.to(url, { delayMs: DELAY_MS })));
+    for (const relay of slowRelays) stack.use(relay);
+    const gateways = [
+      await TestGateway.at(endpoints),
+      await TestGateway.at(slowRelays.map(({ url }) => url)),
+    ];
     for (const gateway of gateways) await stack.use(gateway).start();
 
     const history = new History();
@@ -84,7 +85,7 @@ test.runIf(hasEtcd && isFull)(
       const end = next + OPERATIONS_PER_KILL;
       const clients = Array.from({ length: CLIENTS }, async (_, client) => {
         const { clientUrl } = gateways[client % gateways.length] ?? { clientUrl: "" };
-        while (next < end) await history.carryOut(client, clientUrl, next++);
+        while (next < end) await history.execute(client, clientUrl, next++);
       });
       await Promise.all(clients);
       await member.spawn().logged(IS_PUBLISHED);

@@ -1,18 +1,14 @@
-// Several gateways on a cluster of three: each sees what went through the others, nothing is lost between them, and keys
-// expire on time whatever their clocks say.
+// Tests several gateways on one cluster: write visibility, lost updates, and key expiry under clock skew.
 
-import process from "node:process";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "./harness/event-stream.ts";
-import { startEtcd } from "./harness/gateway.ts";
-import { gatewayInside } from "./harness/gateway-inside.ts";
-import { get, keys, put } from "./harness/keys.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+import { EventStream } from "../harness/event-stream.ts";
+import { startEtcd } from "../harness/gateway.ts";
+import { startInProcessGateway } from "../harness/in-process-gateway.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
-/** `pnpm --filter kvd run test:gateway` */
-const isFull = process.env["KV_GATEWAY"] === "full";
 
 const HOUR_SECONDS = 3_600;
 
@@ -22,22 +18,22 @@ beforeEach(() => {
 });
 afterEach(() => stack.disposeAsync());
 
-/** URLs of one gateway for each of the clocks, each of them connected with another member. */
+/** Starts one gateway per clock offset, each preferring a different etcd member, and returns their URLs. */
 async function gatewaysOn(etcdSize: number, aheadSeconds: readonly number[]): Promise<readonly string[]> {
   const etcd = await startEtcd(etcdSize);
   for (const member of etcd) stack.use(member);
   const endpoints = etcd.map(({ clientUrl }) => clientUrl);
   const gateways = await Promise.all(
     aheadSeconds.map((ahead, i) =>
-      gatewayInside([...endpoints.slice(i), ...endpoints.slice(0, i)], { aheadSeconds: ahead }),
+      startInProcessGateway([...endpoints.slice(i), ...endpoints.slice(0, i)], { aheadSeconds: ahead }),
     ),
   );
   for (const { stop } of gateways) stack.defer(stop);
   return gateways.map(({ baseUrl }) => baseUrl);
 }
 
-describe.runIf(hasEtcd && isFull)("three gateways", () => {
-  test("see each other's writes, and lose no compare-and-swap and no POST", async () => {
+describe.runIf(hasEtcd)("three gateways", () => {
+  test("see each other's writes and lose no compare-and-swap or POST", async () => {
     const urls = await gatewaysOn(3, [0, 0, 0]);
     const [first = ""] = urls;
     const written = await put(first, "/counter", "0");
@@ -59,8 +55,10 @@ describe.runIf(hasEtcd && isFull)("three gateways", () => {
     );
 
     const total = 2 * urls.length * perClient;
-    const answers = await Promise.all(urls.map((url) => keys("GET", url, "/queue?quorum=true&sorted=true")));
-    const queues = answers.map(({ body }) => body.node?.nodes ?? []);
+    const responses = await Promise.all(
+      urls.map((url) => keys("GET", url, "/queue?quorum=true&sorted=true")),
+    );
+    const queues = responses.map(({ body }) => body.node?.nodes ?? []);
     expect(queues[1]).toStrictEqual(queues[0]);
     expect(queues[2]).toStrictEqual(queues[0]);
     expect(queues[0]).toHaveLength(total);
@@ -70,7 +68,7 @@ describe.runIf(hasEtcd && isFull)("three gateways", () => {
       expect((await keys("GET", url, "/counter?quorum=true")).body.node?.value).toBe(String(total));
   });
 
-  test("whose clocks are hours apart let keys and directories expire neither early nor late", async () => {
+  test("expire keys and directories on time despite hours of clock skew", async () => {
     const urls = await gatewaysOn(1, [0, HOUR_SECONDS, -HOUR_SECONDS]);
     const [first = ""] = urls;
     const stream = stack.use(await EventStream.open(first, "/"));

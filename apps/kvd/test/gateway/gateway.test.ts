@@ -1,29 +1,27 @@
-// `kvd --gateway` in front of Debian's etcd 3: the recorded conversations with etcd 2.3.8, and what several gateways
-// and v3 software see of each other.
+// Tests `kvd --gateway` against a real etcd 3: conformance with recordings of etcd 2.3.8, and interoperation
+// between gateways and v3 clients.
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { replay } from "../../../conformance/replay.mjs";
-import { startEtcd, TestGateway } from "./harness/gateway.ts";
-import { gatewayInside } from "./harness/gateway-inside.ts";
-import { get, getJson, keys, put, request } from "./harness/keys.ts";
-import { makeAuthority, makeCertificate } from "./harness/certificates.ts";
-import { initialCluster, IS_PUBLISHED, newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+import { replay } from "../../../../conformance/replay.mjs";
+import { startEtcd, TestGateway } from "../harness/gateway.ts";
+import { startInProcessGateway } from "../harness/in-process-gateway.ts";
+import { get, getJson, keys, put, request } from "../harness/keys.ts";
+import { makeCa, makeCertificate } from "../harness/certificates.ts";
+import { initialCluster, IS_PUBLISHED, newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
-const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
-const CASES = join(import.meta.dirname, "..", "..", "..", "conformance", "cases");
+const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
+const CASES = join(import.meta.dirname, "../../../../conformance/cases");
 const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
-/** Gone in etcd 3.6. */
+/** etcd 3.6 has no v2 API. */
 const hasV2 = hasEtcd && isInstalled("etcd", ["--enable-v2=true", "--version"]);
-/** Slow cases, and those that need a server of their own. */
-const isFull = process.env["KV_GATEWAY"] === "full";
 
-/** Recorded cases by what they are about. Each group has an etcd of its own: the slow ones wait most of the time. */
+/** Recorded cases by topic. Each group gets its own etcd so that the slow groups can wait concurrently. */
 const GROUPS = [
   ["refresh", "ttl"],
   ["watch", "watch-history", "watch-stream"],
@@ -51,9 +49,12 @@ const GROUPS = [
   ],
 ] as const;
 
-/** Recorded cases that a gateway does not pass, with the reason. They must fail: what was closed has to leave the list. */
+/**
+ * Recorded cases that a gateway fails, with the reason. They must fail, so that a fixed case is removed from
+ * the list.
+ */
 const GAPS: Readonly<Record<string, string>> = {
-  "value-just-below-form-limit": "etcd 3 takes requests of 1.5 MiB, the case sends 10",
+  "value-just-below-form-limit": "etcd 3 limits requests to 1.5 MiB, and the case sends 10 MiB",
 };
 
 let stack: AsyncDisposableStack;
@@ -73,7 +74,9 @@ async function newGateway(etcd: readonly Member[], extraFlags: readonly string[]
   return stack.use(await TestGateway.at(endpoints, extraFlags)).start();
 }
 
-/** Adds a v3 user, `name:password`, with no more rights than a gateway needs, and turns users on. */
+/**
+ * Adds the v3 user `name:password` with the minimum permissions for a gateway, and enables authentication.
+ */
 async function addUser(
   etcd: readonly Pick<Member, "clientUrl">[],
   user: string,
@@ -92,13 +95,13 @@ async function addUser(
   for (const command of commands) await v3(etcd, ...tls, ...command.split(" "));
 }
 
-/** etcdctl with the v3 API. */
+/** Runs etcdctl with the v3 API. */
 function v3([member]: readonly Pick<Member, "clientUrl">[], ...words: readonly string[]): Promise<string> {
   return outputOf("etcdctl", ["--endpoints", member?.clientUrl ?? "", ...words], { ETCDCTL_API: "3" });
 }
 
-describe.skipIf(!hasEtcd)("a gateway", () => {
-  test("gives the recorded answers of etcd 2.3.8", { timeout: 240_000 }, async () => {
+describe.skipIf(!hasEtcd)("gateway", () => {
+  test("matches the recorded responses of etcd 2.3.8", { timeout: 240_000 }, async () => {
     const replays = await Promise.all(
       GROUPS.map(async (themes) => {
         const gateway = await newGateway(await newEtcd());
@@ -106,7 +109,6 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
           baseUrl: gateway.clientUrl,
           files: themes.map((theme) => join(CASES, `${theme}.jsonl`)),
           skipQuirks: true,
-          skipSlow: !isFull,
         });
       }),
     );
@@ -122,14 +124,14 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect(passed).toBeGreaterThan(300);
   });
 
-  test.runIf(isFull)("keeps users and roles as recorded", { timeout: 240_000 }, async () => {
+  test("matches the recorded responses for users and roles", { timeout: 240_000 }, async () => {
     const endpoints = (await newEtcd()).map(({ clientUrl }) => clientUrl);
     let caseCount = 0;
     const { results, passed } = await replay({
       files: [join(CASES, "auth.jsonl")],
       skipQuirks: true,
-      // Each case begins where nothing is yet. Processes of their own would take minutes.
-      freshServer: () => gatewayInside(endpoints, { prefix: `/case-${caseCount++}` }),
+      // Each case needs an empty key space. Starting a process per case would take minutes.
+      freshServer: () => startInProcessGateway(endpoints, { prefix: `/case-${caseCount++}` }),
     });
 
     const failures = results.filter(({ errors }) => errors.length > 0);
@@ -137,7 +139,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect(passed).toBeGreaterThan(50);
   });
 
-  test("shares its keys with v3 software, and with other gateways", async () => {
+  test("shares keys with v3 clients and other gateways", async () => {
     const etcd = await newEtcd();
     const [one, other] = [await newGateway(etcd), await newGateway(etcd)];
     const written = await put(one.clientUrl, "/app/port", "8080");
@@ -157,7 +159,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     });
   });
 
-  test("a directory that only v3 software has filled ends with the last key in it", async () => {
+  test("removes an implicit directory with its last key", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd);
     await v3(etcd, "put", "/v3/only/key", "x");
@@ -172,7 +174,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect((await keys("GET", later.clientUrl, "/v3")).status).toBe(404);
   });
 
-  test("a directory goes on when v3 software has had a key of its name, and removes it", async () => {
+  test("keeps a directory when a v3 client deletes a key of the same name", async () => {
     const etcd = await newEtcd();
     const gateway = await newGateway(etcd);
     await v3(etcd, "put", "/web/1", "a");
@@ -188,7 +190,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect((await get(gateway.clientUrl, "/web/2")).value).toBe("b");
   });
 
-  test("what one gateway has given a time to live ends when that gateway is gone", async () => {
+  test("expires keys after the gateway that set their TTL has died", async () => {
     const etcd = await newEtcd();
     const [one, other] = [await newGateway(etcd), await newGateway(etcd)];
     await keys("PUT", one.clientUrl, "/short/file", { form: { value: "x", ttl: "1" } });
@@ -210,7 +212,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect(await v3(etcd, "get", "--prefix", "--keys-only", "/")).toBe("");
   });
 
-  test("names the gateways as members, and leaves changes of members to etcd", async () => {
+  test("lists gateways as members and rejects membership changes", async () => {
     const etcd = await newEtcd();
     const [one, other] = [await newGateway(etcd, ["--name=one"]), await newGateway(etcd, ["--name=other"])];
     const urls = [one.clientUrl, other.clientUrl].toSorted().join(", ");
@@ -225,7 +227,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     const removal = await request("DELETE", `${one.clientUrl}/v2/members/${members[0]?.id}`);
     expect([removal.status, await removal.text()]).toStrictEqual([
       403,
-      '{"message":"this is a gateway: members are changed in etcd, with its v3 API"}',
+      '{"message":"this is a gateway: change members through the v3 API of etcd"}',
     ]);
 
     expect(await other.process.kill("SIGTERM")).toStrictEqual({ code: null, signal: "SIGTERM" });
@@ -235,7 +237,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     });
   });
 
-  test("that tell their clients the same URL, as each its own machine, are still named when one of them stops", async () => {
+  test("keeps listing a shared client URL after one of its gateways stops", async () => {
     const etcd = await newEtcd();
     const flags = ["--advertise-client-urls=http://localhost:2381"];
     const [one, other] = [await newGateway(etcd, flags), await newGateway(etcd, flags)];
@@ -244,13 +246,13 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect(await machines()).toBe("http://localhost:2381");
 
     await other.process.kill("SIGTERM");
-    // It has seen that the other one is gone.
+    // After this write the gateway has seen the other one deregister.
     await put(one.clientUrl, "/a", "1");
 
     expect(await machines()).toBe("http://localhost:2381");
   });
 
-  test("is a v3 user with a password, that goes on when its token has ended", async () => {
+  test("authenticates with a password and renews an invalidated token", async () => {
     const etcd = await newEtcd();
     const [member] = etcd;
     await addUser(etcd, "gw:secret");
@@ -259,7 +261,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     const gateway = await newGateway(etcd, ["--gateway-user=gw", `--gateway-password-file=${file}`]);
     const first = await put(gateway.clientUrl, "/a", "1");
 
-    // Its tokens are in memory.
+    // etcd keeps tokens in memory, so a restart invalidates them.
     await member?.crash();
     await member?.spawn().logged(IS_PUBLISHED);
     const second = await until("a write with a new token", () => put(gateway.clientUrl, "/a", "2"));
@@ -267,7 +269,7 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
     expect((await keys("GET", gateway.clientUrl, "/a?quorum=true")).body.node?.value).toBe("2");
 
     await writeFile(file, "wrong");
-    const refused = stack
+    const rejected = stack
       .use(
         await TestGateway.at(
           [member?.clientUrl ?? ""],
@@ -275,65 +277,65 @@ describe.skipIf(!hasEtcd)("a gateway", () => {
         ),
       )
       .spawn();
-    expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-    expect(refused.log).toContain("etcd refuses this gateway: etcdserver: authentication failed");
-    expect(refused.log).not.toContain("wrong");
+    expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+    expect(rejected.log).toContain("etcd rejected the gateway: etcdserver: authentication failed");
+    expect(rejected.log).not.toContain("wrong");
   });
 
-  test("is the v3 user that its certificate names", async () => {
+  test("authenticates with the CN of its client certificate", async () => {
     const member = stack.use(await newMember("tls", hasV2 ? ["etcd", "--enable-v2=true"] : ["etcd"]));
     const { hostname: host } = new URL(member.clientUrl);
-    const authority = makeAuthority(member.dir, "authority");
-    const own = makeCertificate(member.dir, "server", { authority, host });
-    const client = makeCertificate(member.dir, "gw", { authority, host });
+    const ca = makeCa(member.dir, "ca");
+    const own = makeCertificate(member.dir, "server", { ca, host });
+    const client = makeCertificate(member.dir, "gw", { ca, host });
     const url = member.clientUrl.replace("http:", "https:");
-    const tls = ["--cert-file", own.cert, "--key-file", own.key, "--trusted-ca-file", authority.cert];
+    const tls = ["--cert-file", own.cert, "--key-file", own.key, "--trusted-ca-file", ca.cert];
     const listen = ["--listen-client-urls", url, "--advertise-client-urls", url, "--client-cert-auth=true"];
     await member.spawn([...initialCluster([member]), ...tls, ...listen]).logged(IS_PUBLISHED);
-    const shown = ["--cacert", authority.cert, "--cert", client.cert, "--key", client.key];
+    const shown = ["--cacert", ca.cert, "--cert", client.cert, "--key", client.key];
     await addUser([{ clientUrl: url }], "gw:unused", shown);
 
-    const trusted = [`--gateway-trusted-ca-file=${authority.cert}`];
+    const trusted = [`--gateway-trusted-ca-file=${ca.cert}`];
     const certificate = [`--gateway-cert-file=${client.cert}`, `--gateway-key-file=${client.key}`];
     const gateway = stack.use(await TestGateway.at([url], [...trusted, ...certificate]));
     await gateway.start();
     await put(gateway.clientUrl, "/a", "1");
     expect((await get(gateway.clientUrl, "/a")).value).toBe("1");
-    // The alert for members, too, looks at this.
+    // The certificate expiry alert uses this metric for gateways too.
     expect(await (await fetch(`${gateway.clientUrl}/metrics`)).text()).toMatch(
       /^kv_certificate_expiry_timestamp_seconds\{kind="gateway"\} [1-9]/m,
     );
 
-    // Refused when the connection stands already: it must end all the same.
+    // In TLS 1.3 the certificate is rejected after the handshake completes. The attempt must still fail.
     const unknown = stack.use(await TestGateway.at([url], trusted)).spawn();
-    await unknown.logged(/no endpoint of etcd can be used.* alert /);
+    await unknown.logged(/code=etcd-unreachable.* alert /);
 
     if (!hasV2) return;
-    // It shows the same certificate where it only passes requests on.
-    const files = ["--ca-file", authority.cert, "--cert-file", client.cert, "--key-file", client.key];
+    // The gateway presents the same certificate when it proxies to the v2 API.
+    const files = ["--ca-file", ca.cert, "--cert-file", client.cert, "--key-file", client.key];
     await outputOf(process.execPath, [KVCTL, "--endpoints", url, ...files, "gateway", "to-v2"]);
     expect((await keys("GET", gateway.clientUrl, "/a")).status).toBe(404);
     expect((await put(gateway.clientUrl, "/b", "2")).value).toBe("2");
   });
 
-  test("does not show a Kubernetes cluster unless it is given a prefix", async () => {
+  test("requires a prefix if etcd holds a Kubernetes cluster", async () => {
     const etcd = await newEtcd();
     await v3(etcd, "put", "/registry/secrets/default/key", "secret");
     const endpoints = etcd.map(({ clientUrl }) => clientUrl);
-    const refused = stack.use(await TestGateway.at(endpoints)).spawn();
+    const rejected = stack.use(await TestGateway.at(endpoints)).spawn();
 
-    expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-    expect(refused.log).toContain("holds the keys of a Kubernetes cluster");
+    expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+    expect(rejected.log).toContain("holds the keys of a Kubernetes cluster");
 
     const gateway = await newGateway(etcd, ["--gateway-prefix=/v2"]);
     await put(gateway.clientUrl, "/a", "1");
     expect(await v3(etcd, "get", "/v2/a")).toBe("/v2/a\n1\n");
     expect((await keys("GET", gateway.clientUrl, "/registry")).status).toBe(404);
     const other = await newGateway(etcd, ["--gateway-prefix=/v2/"]);
-    expect(other.process.log).toContain("what clients call /a is /v2//a in etcd");
+    expect(other.process.log).toContain("[code=gateway-prefix-trailing-slash prefix=/v2/]");
   });
 
-  test("starts again when its own clients keep a directory of the name that Kubernetes uses", async () => {
+  test("restarts without a prefix if v2 clients created /registry", async () => {
     const etcd = await newEtcd();
     const first = await newGateway(etcd);
     await put(first.clientUrl, "/registry/web", "10.0.0.1");

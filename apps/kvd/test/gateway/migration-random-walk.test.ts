@@ -1,11 +1,12 @@
-// The commands that move keys in any order, between clients of a gateway and a program that still writes to v2 itself. Each
-// command may refuse; without a flag none of them may undo what somebody has done. `KV_SEED` draws other walks.
+// Runs migration commands in random order, interleaved with gateway clients and a client that still writes
+// directly to v2. A command may fail, but without an override flag it must never undo a change. Set `KV_SEED`
+// for different walks.
 
 import process from "node:process";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { keys, put } from "./harness/keys.ts";
-import { compact, etcdWithV2, hasEtcd, isFull, kvctl, newGateway, v3 } from "./harness/moves.ts";
+import { keys, put } from "../harness/keys.ts";
+import { compact, etcdWithV2, hasEtcd, kvctl, newGateway, v3 } from "../harness/migration.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 1);
 const STEP_COUNT = 30;
@@ -28,7 +29,7 @@ const STEP = fc.record({
 
 const walks = fc.sample(fc.array(STEP, { minLength: STEP_COUNT, maxLength: STEP_COUNT }), {
   seed: SEED,
-  numRuns: isFull ? 4 : 1,
+  numRuns: 4,
   unbiased: true,
 });
 
@@ -45,7 +46,7 @@ async function valuesAt(url: string): Promise<Values> {
 }
 
 test.runIf(hasEtcd).for(walks.map((steps, walk) => ({ steps, walk })))(
-  "no order of moves undoes a write or a removal: walk $walk",
+  "no sequence of migrations undoes a write or a delete: walk $walk",
   { timeout: 300_000 },
   async ({ steps }) => {
     const etcd = await etcdWithV2();
@@ -54,9 +55,9 @@ test.runIf(hasEtcd).for(walks.map((steps, walk) => ({ steps, walk })))(
     const { clientUrl: url } = await newGateway(etcd);
     for (const key of NAMES) await put(url, key, "first");
     let servesV3 = false;
-    /** What only v2 has got while gateways serve v3. */
-    let apart: Record<string, string> = {};
-    /** What v3 has while gateways pass requests on. */
+    /** Keys written directly to v2 while gateways serve v3. */
+    let v2Only: Record<string, string> = {};
+    /** The v3 keys while gateways proxy to v2. */
     let left: Values = {};
     const done: string[] = [];
 
@@ -68,30 +69,30 @@ test.runIf(hasEtcd).for(walks.map((steps, walk) => ({ steps, walk })))(
       else if (what === "compact") await v3(etcd, "put", "other", value).then(() => compact(etcd));
       else if (what === "write to v2") {
         await put(old, key, value);
-        if (servesV3) apart[key] = value;
+        if (servesV3) v2Only[key] = value;
       } else {
         const before = { served: await valuesAt(url), v2: await valuesAt(old) };
-        const refusal = await kvctl(old, "gateway", what, "--data-dir", etcd.dataDir).then(
+        const rejection = await kvctl(old, "gateway", what, "--data-dir", etcd.dataDir).then(
           () => null,
           String,
         );
-        const wanted = refusal === null ? { ...before.served, ...apart } : before.served;
-        const story = `${done.join(", ")}: ${refusal}`;
-        // Nothing stands in the way of a move to the other side unless that would lose something.
+        const wanted = rejection === null ? { ...before.served, ...v2Only } : before.served;
+        const trace = `${done.join(", ")}: ${rejection}`;
+        // A migration to the other API may fail only if it would lose data.
         const losesMost = mostlyLacks(wanted, before.v2);
-        const mayRefuse = servesV3
-          ? what === "to-v3" || Object.keys(apart).length > 0 || losesMost
+        const mayReject = servesV3
+          ? what === "to-v3" || Object.keys(v2Only).length > 0 || losesMost
           : what === "to-v3" && mostlyLacks(before.v2, left);
-        expect(refusal ?? "", story).toMatch(mayRefuse ? /^$|serve v3 already|nothing was copied/ : /^$/);
-        expect(await valuesAt(url), story).toStrictEqual(wanted);
-        expect(await valuesAt(old), story).toStrictEqual(
-          refusal === null && what === "to-v2" ? wanted : before.v2,
+        expect(rejection ?? "", trace).toMatch(mayReject ? /^$|already serve v3|nothing was copied/ : /^$/);
+        expect(await valuesAt(url), trace).toStrictEqual(wanted);
+        expect(await valuesAt(old), trace).toStrictEqual(
+          rejection === null && what === "to-v2" ? wanted : before.v2,
         );
-        // As the operator does who is told that v2 has newer keys, and wants to go on.
-        const isForced = refusal !== null && what === "to-v2";
+        // Simulates an operator who overrides the error about newer v2 keys.
+        const isForced = rejection !== null && what === "to-v2";
         if (isForced) await kvctl(old, "gateway", what, "--data-dir", etcd.dataDir, "--overwrite");
         if (servesV3 && what === "to-v2") left = await valuesAt(old);
-        if (refusal === null || isForced) [servesV3, apart] = [what === "to-v3", {}];
+        if (rejection === null || isForced) [servesV3, v2Only] = [what === "to-v3", {}];
       }
     }
   },

@@ -1,113 +1,121 @@
-// Moves that do not happen once and at one go: rehearsals, playbooks that run again, and holds that end too early.
+// Tests repeated and interrupted migrations: rehearsals, playbooks that run twice, and holds that expire
+// early.
 
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { TestGateway } from "./harness/gateway.ts";
-import { get, keys, put } from "./harness/keys.ts";
+import { TestGateway } from "../harness/gateway.ts";
+import { get, keys, put } from "../harness/keys.ts";
 import {
-  allOf,
+  kvctlWithStderr,
   asRoot,
   compact,
-  endHold,
+  releaseHold,
   etcdWithV2,
   exported,
   hasEtcd,
-  inFrontOf,
+  interceptingProxy,
   kvctl,
   newGateway,
-  used,
+  autoDispose,
   v3,
-  withV3Of,
-} from "./harness/moves.ts";
-import { until } from "./harness/until.ts";
+  splitProxy,
+} from "../harness/migration.ts";
+import { until } from "../harness/until.ts";
 
-describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
-  test("and back only on demand when users were changed at gateways, and else by itself", async () => {
+describe.skipIf(!hasEtcd)("repeated migration", () => {
+  test("to-v2 fails only if users were changed through gateways", async () => {
     const etcd = await etcdWithV2();
-    const move = (way: string): Promise<string> =>
-      asRoot(etcd.clientUrl, "gateway", way, "--data-dir", etcd.dataDir);
+    const move = (direction: string): Promise<string> =>
+      asRoot(etcd.clientUrl, "gateway", direction, "--data-dir", etcd.dataDir);
     for (const user of ["root:pw", "eve:e"]) await kvctl(etcd.clientUrl, "user", "add", user);
     await kvctl(etcd.clientUrl, "auth", "enable");
     for (const line of ["role add gone", "user grant eve --roles gone", "role remove gone"])
       await asRoot(etcd.clientUrl, ...line.split(" "));
     await asRoot(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir, "--open-v3");
-    expect(await move("to-v2")).toContain("those that v2 has: passwords cannot be compared\n");
+    expect(await move("to-v2")).toContain("apply from now on; passwords cannot be compared\n");
     await move("to-v3");
     const gateway = await newGateway(etcd);
     await asRoot(gateway.clientUrl, "user", "add", "shop:s");
     await asRoot(gateway.clientUrl, "user", "remove", "eve");
 
     await expect(kvctl(etcd.clientUrl, "-u", "root:pw", "gateway", "to-v2")).rejects.toThrow(
-      "nothing was switched: v2 has other rights than gateways for user eve, user shop: make them the same there; passwords cannot be compared, and may be new for user shop:",
+      "nothing was switched: permissions differ between v2 and the gateways for user eve, user shop: update them in v2; passwords cannot be compared, and may have changed for user shop:",
     );
 
     expect(await asRoot(gateway.clientUrl, "user", "list")).toBe("root\nshop\n");
   });
 
-  test("and back to a v2 that was cleared only when it has the same users and rights again", async () => {
+  test("to-v2 into a cleared v2 requires matching users and permissions", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
-    const typeAll = async (...lines: string[]): Promise<void> => {
+    const runAll = async (...lines: string[]): Promise<void> => {
       for (const line of lines) await asRoot(old, ...line.split(" "));
     };
-    const rights = [
+    const grants = [
       "role revoke guest --path '/*' --readwrite",
       "user add app:a",
       "user grant app --roles guest",
     ];
     await put(old, "/secret", "x");
-    await typeAll(
+    await runAll(
       "user add root:pw",
       "auth enable",
-      ...rights,
+      ...grants,
       `gateway to-v3 --open-v3 --data-dir ${etcd.dataDir}`,
     );
-    await typeAll("gateway clear-v2 --no-gateway", "user add root:pw", "auth enable");
+    await runAll("gateway clear-v2 --no-gateway", "user add root:pw", "auth enable");
 
     await expect(kvctl(old, "-u", "root:pw", "gateway", "to-v2", "--overwrite")).rejects.toThrow(
-      "v2 has other rights than gateways for role guest, user app:",
+      "permissions differ between v2 and the gateways for role guest, user app:",
     );
-    await expect(kvctl(old, "gateway", "to-v2")).rejects.toThrow("cannot be compared: add -u root");
+    await expect(kvctl(old, "gateway", "to-v2")).rejects.toThrow("for comparison; add -u root");
     await expect(kvctl(old, "-u", "root:pw", "gateway", "to-v3", "--data-dir", etcd.dataDir)).rejects.toThrow(
-      "gateways serve v3 already, and v2 has other users or roles (/2/",
+      "gateways already serve v3, and v2 has different users or roles (/2/",
     );
 
-    await typeAll(...rights, "gateway to-v2");
+    await runAll(...grants, "gateway to-v2");
     expect((await keys("GET", old, "/secret")).status).toBe(401);
     expect(await asRoot(old, "get", "/secret")).toBe("x\n");
   });
 
-  test("and not back when a user is removed at gateways while the keys are copied", async () => {
+  test("to-v2 fails if a user is removed while keys are being copied", async () => {
     const etcd = await etcdWithV2();
     for (const user of ["root:pw", "eve:e"]) await kvctl(etcd.clientUrl, "user", "add", user);
     await kvctl(etcd.clientUrl, "auth", "enable");
     await asRoot(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir, "--open-v3");
-    const url = await inFrontOf(etcd, async () => {
+    const url = await interceptingProxy(etcd, async () => {
       if ((await v3(etcd, "get", ".kvd/way-back")) !== "") await v3(etcd, "del", ".kvd/2/users/eve");
     });
 
-    await expect(kvctl(await withV3Of(etcd, url), "-u", "root:pw", "gateway", "to-v2")).rejects.toThrow(
-      "nothing was switched: v2 has other rights than gateways for user eve:",
+    await expect(kvctl(await splitProxy(etcd, url), "-u", "root:pw", "gateway", "to-v2")).rejects.toThrow(
+      "nothing was switched: permissions differ between v2 and the gateways for user eve:",
     );
   });
 
-  test("out of the reach of `backup`, which tells even a script", async () => {
+  test("backup warns that migrated keys are not included", async () => {
     const etcd = await etcdWithV2();
     const backUp = (name: string): Promise<string> =>
-      allOf(etcd.clientUrl, "backup", "--data-dir", etcd.dataDir, "--backup-dir", join(etcd.dataDir, name));
+      kvctlWithStderr(
+        etcd.clientUrl,
+        "backup",
+        "--data-dir",
+        etcd.dataDir,
+        "--backup-dir",
+        join(etcd.dataDir, name),
+      );
     await put(etcd.clientUrl, "/a", "1");
     expect(await backUp("before")).toBe("");
 
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
 
-    // etcd writes its database a moment later.
+    // etcd commits to its database asynchronously.
     let count = 0;
     const warning = await until("a warning", async () => (await backUp(`after-${++count}`)) || null);
-    expect(warning).toMatch(/^Warning: {2}the keys of etcd's v3 API are not in it/);
+    expect(warning).toMatch(/^Warning: {2}this backup contains only v2 keys/);
   });
 
-  test("not out of a v2 with users into a v3 without any", async () => {
+  test("to-v3 fails if v2 has authentication and v3 does not", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/secret", "x");
     await kvctl(etcd.clientUrl, "user", "add", "root:pw");
@@ -116,7 +124,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
 
     for (const more of [[], ["--overwrite"]])
       await expect(kvctl(etcd.clientUrl, ...move, ...more)).rejects.toThrow(
-        "nothing was copied: v2 asks for users, and etcd's v3 API does not",
+        "nothing was copied: authentication is enabled in v2 but not in etcd's v3 API",
       );
     expect(await v3(etcd, "get", "--from-key", "")).toBe("");
 
@@ -126,14 +134,14 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(await v3(etcd, "--user=root:pw", "get", "--print-value-only", "/secret")).toBe("x\n");
   });
 
-  test("for good, but not while what no listing shows is in v2 alone", async () => {
+  test("clear-v2 fails while hidden or binary keys exist only in v2", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/a", "/_hidden"]) await put(etcd.clientUrl, key, "1");
     await keys("PUT", etcd.clientUrl, "/bytes?value=%ff");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     await put(etcd.clientUrl, "/late", "1");
-    const ofDirectory = (way: string): Promise<string> =>
-      kvctl(etcd.clientUrl, "gateway", way, "--no-gateway", "--data-dir", etcd.dataDir);
+    const ofDirectory = (direction: string): Promise<string> =>
+      kvctl(etcd.clientUrl, "gateway", direction, "--no-gateway", "--data-dir", etcd.dataDir);
 
     await expect(ofDirectory("clear-v2")).rejects.toThrow(
       /v2 would lose \/late, .*; only v2 has the values of (\/_hidden, \/bytes|\/bytes, \/_hidden):/,
@@ -143,7 +151,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(await ofDirectory("clear-v2")).toContain("removed the 4 keys");
   });
 
-  test("out of the reach of `backup`, which tells that also when the log has lost its beginning", async () => {
+  test("backup warns about v3 keys even after old WAL segments were purged", async () => {
     const etcd = await etcdWithV2(["--snapshot-count", "2"]);
     const wal = join(etcd.dataDir, "member", "wal");
     const value = Buffer.alloc(1_000_000, "x").toString("base64");
@@ -157,32 +165,32 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     rmSync(join(wal, segments().toSorted()[0] ?? ""));
 
     const copy = join(etcd.dataDir, "copy");
-    expect(await allOf(etcd.clientUrl, "backup", "--data-dir", etcd.dataDir, "--backup-dir", copy)).toMatch(
-      /^Warning: {2}the keys of etcd's v3 API are not in it/,
-    );
+    expect(
+      await kvctlWithStderr(etcd.clientUrl, "backup", "--data-dir", etcd.dataDir, "--backup-dir", copy),
+    ).toMatch(/^Warning: {2}this backup contains only v2 keys/);
   });
 
-  test("not from a data directory that stays behind the server", async () => {
+  test("to-v3 rejects a data directory that lags the server", async () => {
     const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
     await put(etcd.clientUrl, "/a", "1");
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", other.dataDir)).rejects.toThrow(
-      "is it that of a stopped or removed member, or of another cluster?",
+      "It may belong to a stopped or removed member, or to another cluster.",
     );
   });
 
-  test("nor from one that is ahead of it, as the directory from before a restore", async () => {
-    const [etcd, former] = [await etcdWithV2(), await etcdWithV2()];
+  test("to-v3 rejects a data directory that is ahead of the server", async () => {
+    const [etcd, stale] = [await etcdWithV2(), await etcdWithV2()];
     await put(etcd.clientUrl, "/a", "new");
-    for (let i = 0; i < 5; i++) await put(former.clientUrl, "/a", "old");
+    for (let i = 0; i < 5; i++) await put(stale.clientUrl, "/a", "old");
 
-    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", former.dataDir)).rejects.toThrow(
-      "is it one from before a restore, or of another cluster?",
+    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", stale.dataDir)).rejects.toThrow(
+      "It may predate a restore, or belong to another cluster.",
     );
     expect(await v3(etcd, "get", "/a")).toBe("");
   });
 
-  test("from another cluster only after those that gateways serve from v2, and not again over a removal", async () => {
+  test("to-v3 --from requires the local keys to be migrated first and does not undo a delete", async () => {
     const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
     await put(etcd.clientUrl, "/own", "1");
     for (let i = 0; i < 5; i++) await put(other.clientUrl, "/other", "1");
@@ -190,31 +198,34 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     const fetchOthers = (): Promise<string> =>
       kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl);
 
-    await expect(fetchOthers()).rejects.toThrow("to-v3 without --from comes first");
+    await expect(fetchOthers()).rejects.toThrow("run to-v3 without --from first");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     await fetchOthers();
     expect(await v3(etcd, "get", "--keys-only", "--prefix", "/")).toBe("/other\n\n/own\n\n");
 
     await v3(etcd, "del", "/other");
-    await expect(fetchOthers()).rejects.toThrow("/other went since");
+    await expect(fetchOthers()).rejects.toThrow("clients deleted /other after the migration");
   });
 
   test.for([
-    { words: ["put", "/own", "new"], refusal: "may have newer values of /own." },
-    { words: ["del", "/own"], refusal: "/own went since." },
-  ])("not once more when keys of another cluster have come between: $refusal", async ({ words, refusal }) => {
-    const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
-    await put(etcd.clientUrl, "/own", "old");
-    await put(other.clientUrl, "/other", "1");
-    await kvctl(etcd.clientUrl, "gateway", "to-v3");
-    await v3(etcd, ...words);
-    await kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl, "--overwrite");
+    { words: ["put", "/own", "new"], rejection: "may have newer values for /own." },
+    { words: ["del", "/own"], rejection: "clients deleted /own after the migration." },
+  ])(
+    "a second to-v3 fails after a migration from another cluster: $rejection",
+    async ({ words, rejection }) => {
+      const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
+      await put(etcd.clientUrl, "/own", "old");
+      await put(other.clientUrl, "/other", "1");
+      await kvctl(etcd.clientUrl, "gateway", "to-v3");
+      await v3(etcd, ...words);
+      await kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl, "--overwrite");
 
-    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow(refusal);
-  });
+      await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow(rejection);
+    },
+  );
 
   test.for(["a listing", "its files"])(
-    "for good by what v2 held, and not by its index: %s",
+    "clear-v2 detects new v2 writes by content rather than index: %s",
     async (source) => {
       const etcd = await etcdWithV2();
       const more = source === "a listing" ? [] : ["--data-dir", etcd.dataDir];
@@ -224,11 +235,11 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
       await kvctl(etcd.clientUrl, "gateway", "to-v3");
       await v3(etcd, "put", "/changed", "new");
       await v3(etcd, "del", "/gone");
-      // As if the index had gone back, and come as far again by a heartbeat.
+      // Simulates an index that went back and then caught up through heartbeat writes.
       const { modifiedIndex } = await put(etcd.clientUrl, "/forgotten", "1");
       await v3(etcd, "put", ".kvd/v2-index", String(modifiedIndex));
 
-      await expect(clear()).rejects.toThrow("v2 would lose /forgotten, written there since the move");
+      await expect(clear()).rejects.toThrow("v2 would lose /forgotten, written to v2 after the migration");
 
       await keys("DELETE", etcd.clientUrl, "/forgotten");
       await v3(etcd, "put", ".kvd/v2-index", "1000");
@@ -237,12 +248,12 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
   );
 
   test.for(["came from another cluster", "was restored"])(
-    "not for good over newer keys of v2 whose indexes are low as v3 %s",
-    async (past) => {
+    "clear-v2 detects new v2 keys with low indexes if v3 %s",
+    async (history) => {
       const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
       for (let i = 0; i < 5; i++) await put(other.clientUrl, "/other", "1");
       await kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl);
-      if (past === "was restored") await v3(etcd, "put", ".kvd/v2-index", "1000");
+      if (history === "was restored") await v3(etcd, "put", ".kvd/v2-index", "1000");
       await put(etcd.clientUrl, "/forgotten", "1");
 
       await expect(kvctl(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway")).rejects.toThrow(
@@ -251,10 +262,11 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     },
   );
 
-  test("whatever etcd makes of updates of directories, which 3.5 refuses", async () => {
+  test("migrates directory TTL updates, which etcd 3.5 rejects", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
-    const move = (way: string): Promise<string> => kvctl(old, "gateway", way, "--data-dir", etcd.dataDir);
+    const move = (direction: string): Promise<string> =>
+      kvctl(old, "gateway", direction, "--data-dir", etcd.dataDir);
     await put(old, "/app/port", "1");
     await keys("PUT", old, "/short?dir=true&ttl=600");
     const { status } = await keys("PUT", old, "/short?dir=true&prevExist=true&ttl=700");
@@ -274,24 +286,27 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(Number(/"ttl":(\d+)/.exec(await kvctl(old, "export", "/short"))?.[1])).toBeGreaterThan(700);
   });
 
-  test("and back with a word on backups, and what a snapshot has left can be served", async () => {
+  test("to-v2 warns about backups, and a restored snapshot can still be served", async () => {
     const etcd = await etcdWithV2();
-    const move = (way: string): Promise<string> => allOf(etcd.clientUrl, "gateway", way, "--prefix=/p");
+    const move = (direction: string): Promise<string> =>
+      kvctlWithStderr(etcd.clientUrl, "gateway", direction, "--prefix=/p");
     await put(etcd.clientUrl, "/a", "1");
-    const gateway = await used(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix=/p"])).start();
+    const gateway = await autoDispose(
+      await TestGateway.at([etcd.clientUrl], ["--gateway-prefix=/p"]),
+    ).start();
     await move("to-v3");
-    expect(await move("to-v2")).toContain("back up with kvctl backup again");
-    await keys("DELETE", etcd.clientUrl, "/a"); // a restore leaves v2 without keys
+    expect(await move("to-v2")).toContain("use kvctl backup from now on");
+    await keys("DELETE", etcd.clientUrl, "/a"); // a snapshot restore leaves v2 empty
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--prefix=/p")).rejects.toThrow(
-      "If etcd was restored from a snapshot, 'etcdctl del /p.kvd/serves'",
+      "If etcd was restored from a snapshot, run 'etcdctl del /p.kvd/serves'",
     );
 
     await v3(etcd, "del", "/p.kvd/serves");
     expect((await until("the key of v3", () => get(gateway.clientUrl, "/a"))).value).toBe("1");
   });
 
-  test("and back by a listing, and a hidden key that is newer in v2 stays", async () => {
+  test("to-v2 from a listing keeps a hidden key that is newer in v2", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/_hidden", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir);
@@ -302,7 +317,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect((await get(etcd.clientUrl, "/_hidden")).value).toBe("2");
   });
 
-  test("without users that a move which was cut off has left, and v2 has lost since", async () => {
+  test("to-v3 removes users left by an interrupted migration and since deleted from v2", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "user", "add", "root:pw");
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
@@ -314,7 +329,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(await v3(etcd, "get", "--print-value-only", "/of-others")).toBe("{}\n");
   });
 
-  test("and back over what was still written to v2 only on demand, and it is named before it goes", async () => {
+  test("to-v2 overwrites direct v2 writes only with --overwrite, and lists them", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -322,15 +337,15 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
 
     for (const more of [[], ["--data-dir", etcd.dataDir]])
       await expect(kvctl(etcd.clientUrl, "gateway", "to-v2", ...more)).rejects.toThrow(
-        "nothing was copied: v2 would lose /late, /a, written there since the move",
+        "nothing was copied: v2 would lose /late, /a, written to v2 after the migration",
       );
     expect((await get(etcd.clientUrl, "/a")).value).toBe("2");
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v2", "--overwrite")).toMatch(
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v2", "--overwrite")).toMatch(
       /^Warning: {2}v2 loses \/a, \/late: /,
     );
   });
 
-  test("and not back from a v3 whose copies somebody has cleared away", async () => {
+  test("to-v2 fails if the v3 copies were deleted", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/app/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -345,7 +360,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     );
   });
 
-  test("and back without half of the keys, and without any number that have a TTL", async () => {
+  test("to-v2 may delete half of the keys, and any number of keys with a TTL", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/a", "/gone/b"]) await put(etcd.clientUrl, key, "1");
     for (const key of ["/gone/c", "/gone/d"]) await keys("PUT", etcd.clientUrl, `${key}?value=1&ttl=600`);
@@ -357,17 +372,19 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(await kvctl(etcd.clientUrl, "ls", "/gone")).toBe("");
   });
 
-  test("and back, and what was removed from v2 itself is named when it comes again", async () => {
+  test("to-v2 lists keys that it re-creates after they were deleted from v2", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/kept", "/revoked"]) await put(etcd.clientUrl, key, "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     await v3(etcd, "put", "/new", "1");
     await keys("DELETE", etcd.clientUrl, "/revoked");
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v2")).toMatch(/^Warning: {2}v2 gets \/revoked: /);
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v2")).toMatch(
+      /^Warning: {2}v2 gains \/revoked: /,
+    );
   });
 
-  test("not again from a v2 that was cleared, and where a forgotten program has written since", async () => {
+  test("to-v3 fails from a cleared v2 that a leftover client has written to", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/a", "/b", "/heartbeat"]) await put(etcd.clientUrl, key, "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -379,11 +396,11 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     );
   });
 
-  test("and back at the second try, which tells the copies of the first from the work of others", async () => {
+  test("a retried to-v2 distinguishes its own earlier copies from direct v2 writes", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     await v3(etcd, "put", "/a", "1");
-    const url = await withV3Of(etcd, await inFrontOf(etcd, () => endHold(etcd)));
+    const url = await splitProxy(etcd, await interceptingProxy(etcd, () => releaseHold(etcd)));
     await expect(kvctl(url, "gateway", "to-v2")).rejects.toThrow("nothing was switched");
     await v3(etcd, "put", "/a", "2");
     await put(etcd.clientUrl, "/forgotten", "1");
@@ -398,17 +415,17 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
   });
 
   test.for(["remembers", "has compacted"])(
-    "not again over what was removed since, when etcd %s the switch",
-    async (past) => {
+    "a second to-v3 does not undo a delete if etcd %s the switch",
+    async (history) => {
       const etcd = await etcdWithV2();
       for (const key of ["/jobs/done", "/jobs/open", "/_hidden"]) await put(etcd.clientUrl, key, "1");
       await kvctl(etcd.clientUrl, "gateway", "to-v3");
       await v3(etcd, "del", "/jobs/done");
-      if (past === "has compacted") await compact(etcd);
+      if (history === "has compacted") await compact(etcd);
       const again = ["gateway", "to-v3", "--data-dir", etcd.dataDir];
 
       await expect(kvctl(etcd.clientUrl, ...again)).rejects.toThrow(
-        `gateways serve v3 already, and /jobs/done ${past === "remembers" ? "went" : "may have gone"} since`,
+        `gateways already serve v3, and clients ${history === "remembers" ? "deleted" : "may have deleted"} /jobs/done after`,
       );
 
       expect(await v3(etcd, "get", "/jobs/done")).toBe("");
@@ -417,7 +434,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     },
   );
 
-  test("again with what was written to v2 after a rehearsal, also where a TTL has ended in v3", async () => {
+  test("a second to-v3 copies v2 writes made after a rehearsal, even if the key expired in v3", async () => {
     const etcd = await etcdWithV2();
     await keys("PUT", etcd.clientUrl, "/alive?value=1&ttl=3");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -430,7 +447,7 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     expect(await v3(etcd, "get", "--print-value-only", "--prefix", "/")).toBe("2\n2\n");
   });
 
-  test("not again from a v2 that was cleared: keys and authentication stay", async () => {
+  test("to-v3 from a cleared v2 keeps keys and authentication", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
     await put(old, "/secret", "x");
@@ -447,7 +464,9 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
     await kvctl(old, "-u", "root:pw", "gateway", "clear-v2", "--no-gateway");
 
     for (const more of [[], ["--overwrite"], ["--overwrite", "--delete"]])
-      await expect(kvctl(old, ...move, ...more)).rejects.toThrow("gateways ask for users, and v2 does not");
+      await expect(kvctl(old, ...move, ...more)).rejects.toThrow(
+        "authentication is enabled on the gateways but not in v2",
+      );
 
     const gateway = await newGateway(etcd);
     expect((await keys("GET", gateway.clientUrl, "/secret")).status).toBe(401);
@@ -455,68 +474,72 @@ describe.skipIf(!hasEtcd)("after an earlier move, keys move", () => {
   });
 });
 
-describe.skipIf(!hasEtcd)("keys move", () => {
+describe.skipIf(!hasEtcd)("migration with an expired hold", () => {
   test.for([
     { when: "before the rest is copied", endedAt: 4 },
     { when: "before the switch", endedAt: 5 },
-  ])("also when the hold ends $when, with what clients have changed then", async ({ endedAt }) => {
+  ])("to-v3 includes client changes if the hold expires $when", async ({ endedAt }) => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     const gateway = await newGateway(etcd);
     let readCount = 0;
-    const url = await inFrontOf(etcd, async () => {
-      // The index and the tree are read for the first copy, and again under the hold; then the index once more.
+    const url = await interceptingProxy(etcd, async () => {
+      // kvctl reads the index and the tree for the first copy, both again under the hold, and then the index
+      // once more.
       if (++readCount === 3) await put(etcd.clientUrl, "/between", "1");
       if (readCount !== endedAt) return;
-      await endHold(etcd);
+      await releaseHold(etcd);
       await put(gateway.clientUrl, "/late", "1");
       if (readCount === 5) await keys("DELETE", gateway.clientUrl, "/between");
     });
 
-    await kvctl(await withV3Of(etcd, url), "gateway", "to-v3");
+    await kvctl(await splitProxy(etcd, url), "gateway", "to-v3");
 
     expect(await v3(etcd, "get", "--print-value-only", "/late")).toBe("1\n");
     expect(await exported(gateway.clientUrl)).toBe(await exported(etcd.clientUrl));
   });
 
-  test("not when no hold lasts, which is not blamed on others", async () => {
+  test("to-v3 reports a stall if every hold expires", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
-    const url = await inFrontOf(etcd, () => endHold(etcd));
+    const url = await interceptingProxy(etcd, () => releaseHold(etcd));
 
-    await expect(kvctl(await withV3Of(etcd, url), "gateway", "to-v3")).rejects.toThrow(
-      "nothing was switched: etcd's disk, or this command, has stood still for seconds",
+    await expect(kvctl(await splitProxy(etcd, url), "gateway", "to-v3")).rejects.toThrow(
+      "nothing was switched: the hold expired",
     );
 
     expect(await v3(etcd, "get", "/a")).toBe("");
   });
 
-  test("and back, also when the hold ends, with what clients have changed then", async () => {
+  test("to-v2 includes client changes made after the hold expired", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const gateway = await newGateway(etcd);
     let hasEnded = false;
-    const url = await inFrontOf(etcd, async () => {
-      if (hasEnded || !(await endHold(etcd))) return;
+    const url = await interceptingProxy(etcd, async () => {
+      if (hasEnded || !(await releaseHold(etcd))) return;
       hasEnded = true;
       await put(gateway.clientUrl, "/late", "1");
     });
 
-    await kvctl(await withV3Of(etcd, url), "gateway", "to-v2");
+    await kvctl(await splitProxy(etcd, url), "gateway", "to-v2");
 
     expect((await get(etcd.clientUrl, "/late")).value).toBe("1");
   });
 });
 
-test.skipIf(!hasEtcd)("a move that fills etcd says what that means for others, and v2 goes on", async () => {
-  const etcd = await etcdWithV2(["--quota-backend-bytes=400000"]);
-  for (let i = 0; i < 10; i++) await put(etcd.clientUrl, `/large/${i}`, "x".repeat(200_000));
+test.skipIf(!hasEtcd)(
+  "a migration that exceeds etcd's quota reports the impact and leaves v2 working",
+  async () => {
+    const etcd = await etcdWithV2(["--quota-backend-bytes=400000"]);
+    for (let i = 0; i < 10; i++) await put(etcd.clientUrl, `/large/${i}`, "x".repeat(200_000));
 
-  await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--no-gateway")).rejects.toThrow(
-    "etcd is full, and refuses the writes of all v3 software",
-  );
+    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--no-gateway")).rejects.toThrow(
+      "etcd has exceeded its storage quota",
+    );
 
-  expect((await put(etcd.clientUrl, "/after", "1")).value).toBe("1");
-});
+    expect((await put(etcd.clientUrl, "/after", "1")).value).toBe("1");
+  },
+);

@@ -1,34 +1,34 @@
-// The way from the v2 API of an etcd 3.4 to gateways in front of the same etcd, and back: `kvctl gateway`.
+// Tests `kvctl gateway`: migration from the v2 API of etcd 3.4 to the v3 keys that gateways serve, and
+// rollback.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import process from "node:process";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { TestGateway } from "./harness/gateway.ts";
-import { get, keys, put, request } from "./harness/keys.ts";
-import { initialCluster, newMember } from "./harness/member.ts";
+import { TestGateway } from "../harness/gateway.ts";
+import { get, keys, put, request } from "../harness/keys.ts";
+import { initialCluster, newMember } from "../harness/member.ts";
 import {
-  allOf,
+  kvctlWithStderr,
   etcdWithV2,
   exported,
   hasEtcd,
-  inFrontOf,
-  isFull,
+  interceptingProxy,
   KVCTL,
   kvctl,
   newGateway,
-  PATIENCE,
-  used,
+  TIMEOUT_FLAGS,
+  autoDispose,
   v3,
-  withV3Of,
-} from "./harness/moves.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+  splitProxy,
+} from "../harness/migration.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
-/** That of util-linux. */
+/** Requires `script` from util-linux. */
 const hasTerminal = isInstalled("script", ["-qec", "true", "/dev/null"]);
 
-/** Clients that write one after the other and take no failure. */
+/** Clients that write sequentially and tolerate no errors. */
 class Writers {
   readonly #urls: readonly string[];
   readonly #running: Promise<void>[];
@@ -40,13 +40,13 @@ class Writers {
     this.#running = urls.map((url, writer) => this.#write(url, writer));
   }
 
-  /** Resolves when each of them has written once more. */
+  /** Resolves after the clients have made more writes. */
   async more(): Promise<void> {
     const before = this.#written.size;
     await until("more writes", () => (this.#written.size >= before + 2 * this.#urls.length ? true : null));
   }
 
-  /** Rejects when a write has failed. */
+  /** Stops the clients. Rejects if any write failed. */
   async stop(): Promise<ReadonlyMap<string, string>> {
     this.#isOver = true;
     await Promise.all(this.#running);
@@ -58,14 +58,14 @@ class Writers {
       const [key, value] = [`/load/${writer}.${count}`, `${count}`];
       const { modifiedIndex } = await put(url, key, value, { timeoutMs: 20_000 });
       this.#written.set(key, value);
-      // Each index is above all that this client has seen.
+      // Indexes must increase for each client.
       const last = await put(url, `/last/${writer}`, value, { timeoutMs: 20_000 });
       expect(last.modifiedIndex).toBeGreaterThan(modifiedIndex);
     }
   }
 }
 
-async function switchOn(url: string): Promise<void> {
+async function enableAuth(url: string): Promise<void> {
   await kvctl(url, "user", "add", "root:pw");
   await kvctl(url, "auth", "enable");
 }
@@ -75,59 +75,67 @@ async function filesBelow(url: string, path: string): Promise<ReadonlyMap<string
   return new Map((body.node?.nodes ?? []).map(({ key = "", value = "" }) => [key, value]));
 }
 
-describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
-  test("with values that are no text only from a data directory, and a listing warns of them", async () => {
+describe.skipIf(!hasEtcd)("migration from etcd's v2 API", () => {
+  test("to-v3 copies binary values only from a data directory, and warns otherwise", async () => {
     const etcd = await etcdWithV2();
     const body = "value=%ff%00x";
     const headers = { "Content-Type": "application/x-www-form-urlencoded" };
     for (const name of ["bytes", "caf%e9"])
       await fetch(`${etcd.clientUrl}/v2/keys/${name}`, { method: "PUT", headers, body });
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3")).toMatch(
-      /Warning: {2}(?:\/bytes, \/caf\ufffd|\/caf\ufffd, \/bytes): a listing shows bytes that are no text/,
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3")).toMatch(
+      /Warning: {2}(?:\/bytes, \/caf\ufffd|\/caf\ufffd, \/bytes): non-UTF-8 bytes were copied/,
     );
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir)).not.toContain(
-      "no text",
-    );
+    expect(
+      await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir),
+    ).not.toContain("U+FFFD");
 
     expect(await v3(etcd, "get", "/bytes", "--write-out=json")).toContain('"value":"/wB4"');
     const gateway = await newGateway(etcd);
     expect((await request("GET", `${gateway.clientUrl}/v2/keys/caf%e9`)).status).toBe(200);
   });
 
-  test("in place of what a gateway that was started first has written, which can still be read", async () => {
+  test("to-v3 overwrites earlier gateway writes and prints the revision that has them", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/port", "old");
     const gateway = await newGateway(etcd);
     await put(gateway.clientUrl, "/port", "new");
 
-    const printed = await allOf(etcd.clientUrl, "gateway", "to-v3");
+    const printed = await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3");
 
-    const [, revision = ""] = /Warning: .* other values of \/port, .* --rev=(\d+)/.exec(printed) ?? [];
+    const [, revision = ""] = /Warning: .* v3 values of \/port.* --rev=(\d+)/.exec(printed) ?? [];
     expect(await v3(etcd, "get", "--print-value-only", `--rev=${revision}`, "/port")).toBe("new\n");
   });
 
-  test("again, in place of what v3 software has written since the way back, which can still be read", async () => {
+  test("to-v3 overwrites v3 writes made since a rollback and prints the revision that has them", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/both", "/own"]) await put(etcd.clientUrl, key, "1");
-    for (const way of ["to-v3", "to-v2"]) await kvctl(etcd.clientUrl, "gateway", way);
+    for (const direction of ["to-v3", "to-v2"]) await kvctl(etcd.clientUrl, "gateway", direction);
     await v3(etcd, "put", "/both", "new");
     await put(etcd.clientUrl, "/own", "2");
 
-    const printed = await allOf(etcd.clientUrl, "gateway", "to-v3");
+    const printed = await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3");
 
-    // Of the other one v3 has had only a copy.
-    const [, revision = ""] = /Warning: .* other values of \/both, and .* --rev=(\d+)/.exec(printed) ?? [];
+    // /own is not listed because v3 held only a copy of it.
+    const [, revision = ""] = /Warning: .* v3 values of \/both with .* --rev=(\d+)/.exec(printed) ?? [];
     expect(await v3(etcd, "get", "--print-value-only", `--rev=${revision}`, "/both")).toBe("new\n");
   });
 
   test.skipIf(!hasTerminal)(
-    "not in place of those of v3 software when whoever is there says no",
+    "to-v3 keeps the keys of v3 clients if the operator declines the prompt",
     async () => {
       const etcd = await etcdWithV2();
       await put(etcd.clientUrl, "/service/config", "old");
       await v3(etcd, "put", "/service/config", "new");
-      const words = [process.execPath, KVCTL, ...PATIENCE, "--endpoints", etcd.clientUrl, "gateway", "to-v3"];
+      const words = [
+        process.execPath,
+        KVCTL,
+        ...TIMEOUT_FLAGS,
+        "--endpoints",
+        etcd.clientUrl,
+        "gateway",
+        "to-v3",
+      ];
       const terminal = spawn("script", ["-qec", words.join(" "), "/dev/null"], { stdio: "pipe" });
       onTestFinished(() => void terminal.kill("SIGKILL"));
       let screen = "";
@@ -138,19 +146,19 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
 
       await once(terminal, "close");
 
-      expect(screen).toContain("v3 has other values of /service/config. ");
+      expect(screen).toContain("v3 has different values for /service/config. ");
       expect(screen).toContain("nothing was copied");
       expect(await v3(etcd, "get", "--print-value-only", "/service/config")).toBe("new\n");
     },
   );
 
-  test("not while v3 has keys below one of them, which clients would find instead", async () => {
+  test("to-v3 fails if v3 has keys below a v2 file", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/app", "1");
     await v3(etcd, "put", "/app/port", "80");
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow(
-      "nothing was switched: only v3 has /app/port, below what is a file in v2: remove one of them",
+      "nothing was switched: only v3 has /app/port, under a path that is a key, not a directory, in v2",
     );
 
     await v3(etcd, "del", "/app/port");
@@ -158,58 +166,60 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await get((await newGateway(etcd)).clientUrl, "/app")).value).toBe("1");
   });
 
-  test("not into those of a Kubernetes cluster, nor these back: who forgets the prefix is told", async () => {
+  test("both directions require a prefix if etcd holds a Kubernetes cluster", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await v3(etcd, "put", "/registry/secrets/default/key", "secret");
 
-    for (const way of ["to-v2", "to-v3"])
-      await expect(kvctl(etcd.clientUrl, "gateway", way)).rejects.toThrow("name the --prefix of yours");
+    for (const direction of ["to-v2", "to-v3"])
+      await expect(kvctl(etcd.clientUrl, "gateway", direction)).rejects.toThrow("set --prefix");
     await kvctl(etcd.clientUrl, "gateway", "to-v3", "--prefix=/v2", "--no-gateway");
 
     expect(await v3(etcd, "get", "--print-value-only", "/v2/a")).toBe("1\n");
   });
 
-  test("not after a failure with what v2 has lost since", async () => {
+  test("a failed to-v3 leaves no copies that would revive deleted keys", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/kept", "/done"]) await put(etcd.clientUrl, key, "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     let count = 0;
-    const url = await inFrontOf(etcd, () => put(etcd.clientUrl, "/late", `${count++}`));
-    await expect(kvctl(await withV3Of(etcd, url), "gateway", "to-v3")).rejects.toThrow(
-      "keys are still written to v2 itself",
+    const url = await interceptingProxy(etcd, () => put(etcd.clientUrl, "/late", `${count++}`));
+    await expect(kvctl(await splitProxy(etcd, url), "gateway", "to-v3")).rejects.toThrow(
+      "clients still write directly to v2",
     );
     expect(await v3(etcd, "get", "/done")).toBe("");
 
     await keys("DELETE", etcd.clientUrl, "/done");
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3")).not.toContain("only v3 has");
+    await kvctl(etcd.clientUrl, "gateway", "to-v3");
+    const copied = await v3(etcd, "get", "--prefix", "--keys-only", "/");
+    expect(copied.match(/\S+/g)).toStrictEqual(["/kept", "/late"]);
 
     const gateway = await newGateway(etcd);
     expect((await keys("GET", gateway.clientUrl, "/done")).status).toBe(404);
     expect((await get(gateway.clientUrl, "/kept")).value).toBe("1");
   });
 
-  test("not, and after that failure what clients of a gateway have written meanwhile is still there", async () => {
+  test("a failed to-v3 keeps concurrent writes from gateway clients", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/kept", "/copied"]) await put(etcd.clientUrl, key, "1");
-    const gateway = await newGateway(etcd); // serves v3: nobody has told it where the keys are
+    const gateway = await newGateway(etcd); // serves v3 because to-v2 was never run
     const held: Promise<unknown>[] = [];
     let count = 0;
-    const url = await inFrontOf(etcd, () => {
-      // v2 is read while gateways hold requests. This one is let through when the move has failed.
+    const url = await interceptingProxy(etcd, () => {
+      // kvctl reads v2 during the hold. This request is released when the migration fails.
       if (held.length === 0) held.push(put(gateway.clientUrl, "/kept", "1", { timeoutMs: 20_000 }));
       return put(etcd.clientUrl, "/late", `${count++}`);
     });
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", url)).rejects.toThrow(
-      "keys are still written to v2 itself",
+      "clients still write directly to v2",
     );
 
     await Promise.all(held);
     expect((await get(gateway.clientUrl, "/kept")).value).toBe("1");
   });
 
-  test("for good, but what was still written to v2 goes only on demand, and is named", async () => {
+  test("clear-v2 deletes direct v2 writes only with --discard, and lists them", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -217,24 +227,24 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
 
     for (const more of [[], ["--yes"], ["--data-dir", etcd.dataDir]])
       await expect(kvctl(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", ...more)).rejects.toThrow(
-        "nothing was removed: v2 would lose /late, written there since the move:",
+        "nothing was removed: v2 would lose /late, written to v2 after the migration:",
       );
-    const printed = await allOf(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", "--discard");
+    const printed = await kvctlWithStderr(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", "--discard");
 
     expect(printed).toMatch(/^Warning: {2}only v2 has \/late: /);
     expect(printed).toContain("removed the 2 keys and 0 directories of the v2 API");
-    // No listing has taken them along.
-    expect(printed).toContain("hidden keys in these directories go, too");
+    // A migration from a listing did not copy hidden keys.
+    expect(printed).toContain("hidden keys in these directories were never migrated");
   });
 
-  test.runIf(hasTerminal)("not for good when v2 is written while the question stands", async () => {
+  test.runIf(hasTerminal)("clear-v2 fails if v2 is written during the confirmation prompt", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const words = [
       process.execPath,
       KVCTL,
-      ...PATIENCE,
+      ...TIMEOUT_FLAGS,
       "--endpoints",
       etcd.clientUrl,
       "gateway clear-v2 --no-gateway",
@@ -254,7 +264,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await get(etcd.clientUrl, "/a")).value).toBe("2");
   });
 
-  test("for good, and values that were written to v2 since are named, but not older ones", async () => {
+  test("clear-v2 lists only the values written to v2 since the migration", async () => {
     const etcd = await etcdWithV2();
     for (const key of ["/same", "/moved", "/forgotten"]) await put(etcd.clientUrl, key, "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -264,79 +274,79 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     await expect(kvctl(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway")).rejects.toThrow(
       "v2 would lose /forgotten, written",
     );
-    expect(await allOf(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", "--discard")).toMatch(
-      /^Warning: {2}v2 has other values of \/forgotten: /,
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "clear-v2", "--no-gateway", "--discard")).toMatch(
+      /^Warning: {2}v2 has different values for \/forgotten: /,
     );
   });
 
-  test("not for good where the prefix of the gateways is forgotten or mistyped: they still need v2", async () => {
+  test("clear-v2 fails if the prefix is missing or mistyped", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v2", "--prefix=old");
-    await used(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix=old"])).start();
-    const warning = "Warning:  no gateway runs that serves these keys: ";
+    await autoDispose(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix=old"])).start();
+    const warning = "Warning:  no running gateway serves these keys: ";
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3")).toContain(warning);
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3")).toContain(warning);
     await expect(kvctl(etcd.clientUrl, "gateway", "clear-v2", "--yes", "--discard")).rejects.toThrow(
-      "nothing was removed: no gateway runs without a prefix:",
+      "nothing was removed: no gateway is running without a prefix:",
     );
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--prefix=old/")).rejects.toThrow(
-      'nothing was copied: no gateway runs with the prefix "old/":',
+      'nothing was copied: no gateway is running with the prefix "old/":',
     );
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3", "--prefix=old")).not.toContain(warning);
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3", "--prefix=old")).not.toContain(warning);
   });
 
-  test("not where the forgotten prefix can be seen, and never over the notes of other gateways", async () => {
+  test("commands detect a missing prefix and never overwrite other gateways' control keys", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
     await put(old, "/a", "1");
     await kvctl(old, "gateway", "to-v3", "--prefix=/old", "--no-gateway");
 
-    for (const way of ["to-v3", "to-v2", "clear-v2"])
-      await expect(kvctl(old, "gateway", way)).rejects.toThrow("name it with --prefix /old;");
+    for (const direction of ["to-v3", "to-v2", "clear-v2"])
+      await expect(kvctl(old, "gateway", direction)).rejects.toThrow("pass --prefix /old;");
     await expect(kvctl(old, "gateway", "to-v3", "--prefix=", "--delete", "--overwrite")).rejects.toThrow(
-      "nothing was copied: it would change what gateways keep below /old.kvd/",
+      "nothing was copied: the copy would change gateway metadata under /old.kvd/",
     );
 
     await kvctl(old, "gateway", "to-v3", "--prefix=");
     expect(await v3(etcd, "get", "--print-value-only", "/a", "/old0")).toMatch(/^1\n[^]*\n1\n$/);
   });
 
-  test("out of the sight of a gateway whose prefix is forgotten, unless some have worked without one", async () => {
+  test("a gateway without a prefix starts alongside prefixed ones only if unprefixed ones have run before", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v2", "--prefix=/old");
-    const forgetful = used(await TestGateway.at([etcd.clientUrl]));
+    const unprefixed = autoDispose(await TestGateway.at([etcd.clientUrl]));
 
-    await forgetful.spawn().logged(/gateways with the prefix \/old use this etcd.* --gateway-prefix=\/old;/);
-    expect((await forgetful.process.exit()).code).toBe(1);
+    await unprefixed.spawn().logged(/gateways with the prefix \/old use this etcd.* --gateway-prefix=\/old;/);
+    expect((await unprefixed.process.exit()).code).toBe(1);
 
-    const meant = await used(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix="])).start();
-    await put(meant.clientUrl, "/dir/a", "1");
-    await meant.process.kill("SIGTERM");
-    expect((await get((await forgetful.start()).clientUrl, "/dir/a")).value).toBe("1");
+    const explicit = await autoDispose(await TestGateway.at([etcd.clientUrl], ["--gateway-prefix="])).start();
+    await put(explicit.clientUrl, "/dir/a", "1");
+    await explicit.process.kill("SIGTERM");
+    expect((await get((await unprefixed.start()).clientUrl, "/dir/a")).value).toBe("1");
   });
 
-  test("also where the mark of a directory is all that tells of the prefix", async () => {
+  test("a gateway detects another prefix from a directory marker alone", async () => {
     const etcd = await etcdWithV2();
     await v3(etcd, "put", "/old.kvd/d/app/", "");
 
-    const forgetful = used(await TestGateway.at([etcd.clientUrl])).spawn();
+    const unprefixed = autoDispose(await TestGateway.at([etcd.clientUrl])).spawn();
 
-    await forgetful.logged(/gateways with the prefix \/old use this etcd/);
-    expect((await forgetful.exit()).code).toBe(1);
+    await unprefixed.logged(/gateways with the prefix \/old use this etcd/);
+    expect((await unprefixed.exit()).code).toBe(1);
   });
 
-  test("and what --delete removes is named", async () => {
+  test("to-v3 --delete lists the keys that it deletes", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await v3(etcd, "put", "/of-others", "1");
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3", "--delete")).toMatch(
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3", "--delete")).toMatch(
       /^Warning: {2}v3 loses \/of-others, which v2 does not have: 'etcdctl get --rev=\d+ KEY'/,
     );
   });
 
-  test("with directories, hidden keys, TTLs, users and indexes; and back with what came since", async () => {
+  test("migrates directories, hidden keys, TTLs, users and indexes, and rolls back later changes", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
     for (let count = 0; count < 20; count++) await put(old, `/app/${count % 7}`, `${count}`);
@@ -349,7 +359,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
 
     const dataDir = ["--data-dir", etcd.dataDir];
     expect(await kvctl(old, "gateway", "to-v3", ...dataDir)).toBe(
-      "v3 has the 10 keys and 4 directories of v2, and gateways serve them from there\n",
+      "v3 has the 10 keys and 4 directories of v2, and gateways now serve them from v3\n",
     );
 
     const gateway = await newGateway(etcd);
@@ -357,14 +367,14 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect(await exported(url)).toBe(await exported(old));
     expect((await get(url, "/app/_hidden/key")).value).toBe("secret");
     expect(await kvctl(url, "role", "list")).toContain("reader");
-    // Who has seen the old server up to here asks for what came then, and must not wait for ever.
+    // A watch that resumes from an index of the old server must not hang.
     for (const index of [last.modifiedIndex - 5, last.modifiedIndex + 1]) {
       const missed = await keys("GET", url, `/last?wait=true&waitIndex=${index}`);
       expect(missed.body.errorCode).toBe(401);
     }
     expect((await put(url, "/last", "2")).modifiedIndex).toBeGreaterThan(last.modifiedIndex);
     await expect(kvctl(old, "gateway", "to-v3", ...dataDir)).rejects.toThrow(
-      "gateways serve v3 already, and /last came since",
+      "gateways already serve v3, and /last changed after the migration",
     );
 
     await keys("DELETE", url, "/app/_hidden/key");
@@ -380,7 +390,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await put(old, "/new/key", "2")).modifiedIndex).toBeGreaterThan(newest.modifiedIndex);
   });
 
-  test("with their users, or not at all", async () => {
+  test("to-v3 fails unless it can copy the users too", async () => {
     const etcd = await etcdWithV2();
     const old = etcd.clientUrl;
     await put(old, "/secret", "x");
@@ -389,7 +399,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     await kvctl(old, "auth", "enable");
     const move = ["-u", "root:pw", "gateway", "to-v3", "--open-v3"];
 
-    await expect(kvctl(old, ...move)).rejects.toThrow("nothing was copied: v2 asks for users");
+    await expect(kvctl(old, ...move)).rejects.toThrow("nothing was copied: authentication is enabled in v2");
     expect(await v3(etcd, "get", "/secret")).toBe("");
     await kvctl(old, ...move, "--data-dir", etcd.dataDir);
 
@@ -397,54 +407,54 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await keys("GET", gateway.clientUrl, "/secret")).status).toBe(401);
     expect(await kvctl(gateway.clientUrl, "-u", "root:pw", "get", "/secret")).toBe("x\n");
 
-    // Who may do what may change in v2 until the next move.
+    // Permissions may change in v2 before the next migration.
     await kvctl(old, "-u", "root:pw", "gateway", "to-v2");
-    await expect(kvctl(old, ...move)).rejects.toThrow("nothing was copied: v2 asks for users");
+    await expect(kvctl(old, ...move)).rejects.toThrow("nothing was copied: authentication is enabled in v2");
   });
 
-  test("and back, but not from gateways that ask for users to a v2 that lets everybody in", async () => {
+  test("to-v2 fails if gateways have authentication and v2 does not", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/secret", "x");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const gateway = await newGateway(etcd);
-    await switchOn(gateway.clientUrl);
+    await enableAuth(gateway.clientUrl);
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v2")).rejects.toThrow(
-      "nothing was switched: gateways ask for users, and v2 does not",
+      "nothing was switched: authentication is enabled on the gateways but not in v2",
     );
 
-    await switchOn(etcd.clientUrl);
-    expect(await allOf(etcd.clientUrl, "-u", "root:pw", "gateway", "to-v2", "--other-users")).toMatch(
-      /^Warning: {2}users, passwords and roles are from now on those that v2 has: /,
-    );
+    await enableAuth(etcd.clientUrl);
+    expect(
+      await kvctlWithStderr(etcd.clientUrl, "-u", "root:pw", "gateway", "to-v2", "--other-users"),
+    ).toMatch(/^Warning: {2}the v2 users, passwords and roles apply from now on; /);
     expect(await kvctl(gateway.clientUrl, "-u", "root:pw", "get", "/secret")).toBe("x\n");
   });
 
-  test("and back, with a word about those that ended with a lease of v3 software", async () => {
+  test("to-v2 warns about keys attached to leases of v3 clients", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const [, lease = ""] = /^lease (\w+)/.exec(await v3(etcd, "lease", "grant", "600")) ?? [];
     await v3(etcd, "put", `--lease=${lease}`, "/services/web", "10.0.0.1");
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v2")).toContain(
-      "Warning:  in v2 nothing ends /services/web: v3 software has given them leases",
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v2")).toContain(
+      "Warning:  /services/web will not expire in v2",
     );
   });
 
-  test("in place of those of another cluster that were moved before, which can still be read", async () => {
+  test("to-v3 --from overwrites migrated keys and prints the revision that has them", async () => {
     const [etcd, other] = [await etcdWithV2(), await etcdWithV2()];
     await put(etcd.clientUrl, "/port", "first");
     await put(other.clientUrl, "/port", "second");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
 
-    const printed = await allOf(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl);
+    const printed = await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3", "--from", other.clientUrl);
 
-    const [, revision = ""] = /Warning: .* other values of \/port, .* --rev=(\d+)/.exec(printed) ?? [];
+    const [, revision = ""] = /Warning: .* v3 values of \/port.* --rev=(\d+)/.exec(printed) ?? [];
     expect(await v3(etcd, "get", "--print-value-only", `--rev=${revision}`, "/port")).toBe("first\n");
   });
 
-  test("and back, and v2 keeps what a listing has not shown, until a data directory takes it along", async () => {
+  test("to-v2 keeps hidden and binary v2 keys that were never migrated", async () => {
     const etcd = await etcdWithV2();
     const dataDir = ["--data-dir", etcd.dataDir];
     await put(etcd.clientUrl, "/app/_hidden", "1");
@@ -452,13 +462,13 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     await fetch(`${etcd.clientUrl}/v2/keys/bytes`, { method: "PUT", headers, body: "value=%ff%00x" });
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
 
-    for (const way of ["to-v2", "to-v3"]) await kvctl(etcd.clientUrl, "gateway", way, ...dataDir);
+    for (const direction of ["to-v2", "to-v3"]) await kvctl(etcd.clientUrl, "gateway", direction, ...dataDir);
 
     expect(await v3(etcd, "get", "--print-value-only", "/app/_hidden")).toBe("1\n");
     expect(await v3(etcd, "get", "/bytes", "--write-out=json")).toContain('"value":"/wB4"');
   });
 
-  test("and back, twice without a data directory, and v2 keeps hidden keys that it has changed in between", async () => {
+  test("to-v2 keeps hidden keys that changed in v2 between two migrations from a listing", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const gateway = await newGateway(etcd);
@@ -467,7 +477,9 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await get(etcd.clientUrl, "/_old")).value).toBe("1");
     await put(etcd.clientUrl, "/_old", "2");
 
-    expect(await allOf(etcd.clientUrl, "gateway", "to-v3")).toMatch(/\/_old.*: gateways serve hidden keys/);
+    expect(await kvctlWithStderr(etcd.clientUrl, "gateway", "to-v3")).toMatch(
+      /\/_old.*: gateways serve hidden keys/,
+    );
     await put(gateway.clientUrl, "/_new", "3");
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
 
@@ -475,31 +487,31 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect(values.map(({ value }) => value)).toStrictEqual(["2", "3"]);
   });
 
-  test("and back by a listing, and hidden keys of an earlier move do not take the place of newer ones", async () => {
+  test("to-v2 does not overwrite newer hidden keys with copies from an earlier migration", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/_hidden", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir);
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     await put(etcd.clientUrl, "/_hidden", "2");
 
-    for (const way of ["to-v3", "to-v2"]) await kvctl(etcd.clientUrl, "gateway", way);
+    for (const direction of ["to-v3", "to-v2"]) await kvctl(etcd.clientUrl, "gateway", direction);
 
     expect((await get(etcd.clientUrl, "/_hidden")).value).toBe("2");
   });
 
-  test("and back, and there again, with bytes that are no text and have come to v3 since", async () => {
+  test("binary values written to v3 survive a rollback and a second migration", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const { clientUrl: url } = await newGateway(etcd);
     const headers = { "Content-Type": "application/x-www-form-urlencoded" };
     await fetch(`${url}/v2/keys/bytes`, { method: "PUT", headers, body: "value=%ff%00x" });
 
-    for (const way of ["to-v2", "to-v3"]) await kvctl(etcd.clientUrl, "gateway", way);
+    for (const direction of ["to-v2", "to-v3"]) await kvctl(etcd.clientUrl, "gateway", direction);
 
     expect(await v3(etcd, "get", "/bytes", "--write-out=json")).toContain('"value":"/wB4"');
   });
 
-  test("and back, and who waits for a change hears that it has to ask again", async () => {
+  test("to-v2 disconnects watchers", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
     const { clientUrl: url } = await newGateway(etcd);
@@ -514,7 +526,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     ]);
   });
 
-  test("and back, and who has not seen the last changes finds them behind what was seen", async () => {
+  test("a watch that resumes after to-v2 receives the changes it missed", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -529,7 +541,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect(body.node?.value).toBe("2");
   });
 
-  test("and back, and who has missed that a key is as before again hears of it", async () => {
+  test("a watch that resumes after to-v2 sees that a key returned to its old value", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -543,7 +555,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect(body.node?.value).toBe("1");
   });
 
-  test.runIf(isFull)("and back, while clients write through gateways and none of them fails", async () => {
+  test("no client write fails during migration and rollback", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/load/before", "1");
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
@@ -553,7 +565,7 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     const writers = new Writers([...urls, ...urls]);
     await writers.more();
     expect((await get(etcd.clientUrl, "/last/0")).value).toBeDefined();
-    // It has to ask again, and is told by the new API.
+    // The switch disconnects the watcher so that it reconnects to the new API.
     const watch = expect(keys("GET", url, "/nothing?wait=true")).rejects.toThrow("terminated");
 
     await kvctl(etcd.clientUrl, "gateway", "to-v3");
@@ -568,44 +580,44 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
 
     const after = await filesBelow(etcd.clientUrl, "/load");
     expect(after).toStrictEqual(new Map([["/load/before", "1"], ...written]));
-    // While v3 had them nothing came to v2.
+    // No writes reached v2 while gateways served v3.
     expect(between.size).toBeLessThan(after.size);
     for (const one of urls) expect(await filesBelow(one, "/load")).toStrictEqual(after);
   });
 
-  test.runIf(isFull)("not while somebody writes past the gateways, which then go on with v2", async () => {
+  test("to-v3 fails while a client writes directly to v2, and gateways stay on v2", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     const gateway = await newGateway(etcd);
     let count = 0;
-    // Whoever reads v2 here finds another value each time.
-    const url = await inFrontOf(etcd, () => put(etcd.clientUrl, "/late", `${count++}`));
+    // Every read through this proxy finds a new value in v2.
+    const url = await interceptingProxy(etcd, () => put(etcd.clientUrl, "/late", `${count++}`));
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3", "--from", url)).rejects.toThrow(
-      "nothing was switched: keys are still written to v2 itself (/late)",
+      "nothing was switched: clients still write directly to v2 (/late)",
     );
 
     await put(gateway.clientUrl, "/late", "last");
     expect((await get(etcd.clientUrl, "/late")).value).toBe("last");
   });
 
-  test.runIf(isFull)("not when it is killed while requests are held, and none of them fails", async () => {
+  test("held requests succeed if to-v3 is killed", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     const gateway = await newGateway(etcd);
     const held = Promise.withResolvers<void>();
     const never = Promise.withResolvers<void>();
     let readCount = 0;
-    const url = await inFrontOf(etcd, async () => {
-      // Each time the index is asked for before the tree: the second time under the hold.
+    const url = await interceptingProxy(etcd, async () => {
+      // kvctl reads the index before each read of the tree. The third read happens under the hold.
       if (++readCount < 3) return;
       held.resolve();
       await never.promise;
     });
-    const words = [KVCTL, ...PATIENCE, "--endpoints", etcd.clientUrl, "gateway", "to-v3", "--from", url];
+    const words = [KVCTL, ...TIMEOUT_FLAGS, "--endpoints", etcd.clientUrl, "gateway", "to-v3", "--from", url];
     const move = spawn(process.execPath, words, { stdio: "ignore" });
     await held.promise;
-    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow("keys are being moved already");
+    await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow("another migration is running");
     const write = put(gateway.clientUrl, "/a", "1", { timeoutMs: 20_000 });
     move.kill("SIGKILL");
 
@@ -613,8 +625,8 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     expect((await get(etcd.clientUrl, "/a")).value).toBe("1");
   });
 
-  test("not to a v2 API that is off, with or without a data directory", async () => {
-    const etcd = used(await newMember("without-v2", ["etcd"]));
+  test("to-v2 and clear-v2 fail if the v2 API is disabled", async () => {
+    const etcd = autoDispose(await newMember("without-v2", ["etcd"]));
     await etcd.start(initialCluster([etcd]));
     const gateway = await newGateway(etcd);
     await put(gateway.clientUrl, "/a", "1");
@@ -622,20 +634,20 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
     for (const words of [["to-v2"], ["clear-v2", "--yes"]])
       for (const more of [[], ["--data-dir", etcd.dataDir]])
         await expect(kvctl(etcd.clientUrl, "gateway", ...words, ...more)).rejects.toThrow(
-          `there is no v2 API at ${etcd.clientUrl}: start etcd with --enable-v2, which 3.6 does not have`,
+          `no v2 API at ${etcd.clientUrl}: start etcd with --enable-v2 (removed in etcd 3.6)`,
         );
 
     expect((await get(gateway.clientUrl, "/a")).value).toBe("1");
   });
 
-  test.runIf(isFull)("not while a gateway runs that cannot hold requests", async () => {
+  test("to-v3 fails if a gateway does not acknowledge the hold", async () => {
     const etcd = await etcdWithV2();
     await put(etcd.clientUrl, "/a", "1");
     const gateway = await newGateway(etcd);
     gateway.process.signal("SIGSTOP");
 
     await expect(kvctl(etcd.clientUrl, "gateway", "to-v3")).rejects.toThrow(
-      /a gateway has ended|do not hold/,
+      /a gateway exited|did not acknowledge/,
     );
 
     gateway.process.signal("SIGCONT");
@@ -643,8 +655,8 @@ describe.skipIf(!hasEtcd)("keys move from etcd's v2 API to gateways", () => {
   });
 });
 
-describe.skipIf(!hasEtcd)("a gateway that runs", () => {
-  test("does not say that keys are gone when the v2 API that it relies on is off", async () => {
+describe.skipIf(!hasEtcd)("running gateway", () => {
+  test("returns 502 instead of 404 if it proxies to a disabled v2 API", async () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "gateway", "to-v2");
     const gateway = await newGateway(etcd);
@@ -655,18 +667,20 @@ describe.skipIf(!hasEtcd)("a gateway that runs", () => {
 
     for (const method of ["GET", "DELETE"])
       expect((await keys(method, gateway.clientUrl, "/a")).status).toBe(502);
-    expect(gateway.process.log).toContain(`failed to direct request to ${etcd.clientUrl}: its v2 API is off`);
+    expect(gateway.process.log).toContain(
+      `failed to direct request to ${etcd.clientUrl}: v2 API is disabled [code=etcd-v2-api-disabled]`,
+    );
 
     await kvctl(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir);
-    // A plain read may still ask v2 for a moment.
+    // A non-quorum read may still go to v2 for a moment.
     expect((await get(gateway.clientUrl, "/a?quorum=true")).value).toBe("1");
   });
 
-  test("takes over an offset that was set by hand", async () => {
+  test("adopts a manually set index offset", async () => {
     const etcd = await etcdWithV2();
     const gateway = await newGateway(etcd);
     const before = await put(gateway.clientUrl, "/a", "1");
-    // What a watch would tell next has another index than its client expects.
+    // The watch must end because its next event would have an unexpected index.
     const watch = expect(keys("GET", gateway.clientUrl, "/b?wait=true")).rejects.toThrow("terminated");
     await v3(etcd, "put", ".kvd/offset", "5000");
 

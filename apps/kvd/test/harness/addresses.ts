@@ -1,5 +1,5 @@
-// Addresses nobody else uses: each test process has loopback hosts of its own (all of 127.0.0.0/8 is the
-// loopback network on Linux), and the ports on them are asked of the kernel.
+// Allocates addresses that do not collide with other tests. Each test process uses its own loopback hosts
+// (Linux routes all of 127.0.0.0/8 to loopback), and the kernel picks the ports.
 
 import { once } from "node:events";
 import { createServer } from "node:net";
@@ -9,7 +9,7 @@ import { onTestFinished } from "vitest";
 
 let hostCount = 0;
 
-/** A loopback host that no other server of this test run has had; elsewhere than on Linux the usual one. */
+/** Returns an unused loopback host on Linux, and 127.0.0.1 elsewhere. */
 export function nextHost(): string {
   if (process.platform !== "linux") return "127.0.0.1";
   hostCount++;
@@ -17,14 +17,14 @@ export function nextHost(): string {
   return `127.${1 + Math.floor(own / 256)}.${own % 256}.${1 + (hostCount % 254)}`;
 }
 
-/** Ports that are free on `host` now, all different. */
+/** Returns distinct ports that are currently free on `host`. */
 export async function freePorts(host: string, count: number): Promise<readonly number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, host));
   const ports: number[] = [];
   for (const server of servers) {
     if (!server.listening) await once(server, "listening");
     const address = server.address();
-    if (address === null || typeof address === "string") throw new Error("no port was given");
+    if (address === null || typeof address === "string") throw new Error("the server has no port");
     ports.push(address.port);
   }
   for (const server of servers) {
@@ -34,23 +34,23 @@ export async function freePorts(host: string, count: number): Promise<readonly n
   return ports;
 }
 
-const TURN_MS = 50;
+const LOCK_RETRY_MS = 50;
 
 /**
- * Waits for the addresses of the recordings, and has them until the test is over. Ids are made of them, so they cannot be
- * chosen; one test at a time on this machine may use them.
+ * Locks the addresses used in the recordings until the test finishes. Member IDs derive from these addresses,
+ * so they are fixed, and only one test per machine can use them at a time.
  */
-export async function takeRecordedAddresses(): Promise<void> {
+export async function lockRecordedAddresses(): Promise<void> {
   for (;;) {
-    // The kernel frees such a name with its process, however that ends.
-    const turn = createServer().listen("\0kv-recorded-addresses");
+    // The lock is an abstract socket, which the kernel releases however the process exits.
+    const lock = createServer().listen("\0kv-recorded-addresses");
     try {
-      await once(turn, "listening");
-      onTestFinished(() => void turn.close());
+      await once(lock, "listening");
+      onTestFinished(() => void lock.close());
       return;
     } catch (error) {
       if (!(error instanceof Error && "code" in error && error.code === "EADDRINUSE")) throw error;
-      await sleep(TURN_MS);
+      await sleep(LOCK_RETRY_MS);
     }
   }
 }

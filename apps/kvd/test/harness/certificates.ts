@@ -1,21 +1,21 @@
-// Certificates made for one test run by openssl: Node can read them but not make them.
+// Generates test certificates with openssl, because Node.js can parse certificates but not create them.
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 
 const NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
 
-/** How long they are good, unless a test says otherwise. */
+/** The default validity period. */
 const DAYS = 2;
 
-/** Files with a key and its certificate, PEM. */
+/** The paths of a PEM certificate and its private key. */
 export interface CertificateFiles {
   readonly cert: string;
   readonly key: string;
 }
 
-/** Makes an authority in `dir` that signs others; `name` is its common name and file name. */
-export function makeAuthority(dir: string, name: string, curve = "P-256"): CertificateFiles {
+/** Creates a root CA in `dir`. `name` is its CN and file name. */
+export function makeCa(dir: string, name: string, curve = "P-256"): CertificateFiles {
   const files = filesIn(dir, name);
   openssl([
     ...requestOf(files, name),
@@ -27,7 +27,7 @@ export function makeAuthority(dir: string, name: string, curve = "P-256"): Certi
   return files;
 }
 
-/** Makes an authority that `signer` vouches for. */
+/** Creates an intermediate CA signed by `signer`. */
 export function makeIntermediate(dir: string, name: string, signer: CertificateFiles): CertificateFiles {
   const files = filesIn(dir, name);
   const signing = ["-CA", signer.cert, "-CAkey", signer.key];
@@ -35,7 +35,7 @@ export function makeIntermediate(dir: string, name: string, signer: CertificateF
   return files;
 }
 
-/** Makes a certificate that is its own authority, and may sign no other. */
+/** Creates a self-signed leaf certificate. */
 export function makeSelfSigned(dir: string, name: string): CertificateFiles {
   const files = filesIn(dir, name);
   const usage = ["-addext", "basicConstraints=critical,CA:FALSE", "-addext", "keyUsage=digitalSignature"];
@@ -43,48 +43,48 @@ export function makeSelfSigned(dir: string, name: string): CertificateFiles {
   return files;
 }
 
-/** Makes another certificate of `authority`, which is called `name`, for the key that it has. @returns its file. */
-export function renewAuthority(
+/** Issues a new certificate with the CN `name` for the existing key of `ca`, and returns its path. */
+export function renewCa(
   dir: string,
   name: string,
-  authority: CertificateFiles,
+  ca: CertificateFiles,
   days: number,
   signer?: CertificateFiles,
 ): string {
   const { cert } = filesIn(dir, `${name}-renewed`);
-  const words = ["req", "-x509", "-key", authority.key, "-days", String(days), "-subj", `/CN=${name}`];
+  const args = ["req", "-x509", "-key", ca.key, "-days", String(days), "-subj", `/CN=${name}`];
   const signing = signer === undefined ? [] : ["-CA", signer.cert, "-CAkey", signer.key];
-  openssl([...words, ...signing, "-addext", "keyUsage=critical,keyCertSign", "-out", cert]);
+  openssl([...args, ...signing, "-addext", "keyUsage=critical,keyCertSign", "-out", cert]);
   return cert;
 }
 
-/** Makes a certificate for `host`, an IP address, good for serving and for calling. `isOld`: signed as before 2016. */
+/** Creates a server and client certificate for the IP address `host`. */
 export function makeCertificate(
   dir: string,
   name: string,
   options: {
-    readonly authority: CertificateFiles;
+    readonly ca: CertificateFiles;
     readonly host: string;
     readonly days?: number;
-    readonly isOld?: boolean;
-    /** In the place of the one that says what it is good for. */
+    readonly useSha1?: boolean;
+    /** Replaces the default extendedKeyUsage extension. */
     readonly extensions?: readonly string[];
     readonly curve?: string;
-    /** Its common name, if that is not `name`. */
+    /** The CN. Defaults to `name`. */
     readonly subject?: string;
   },
 ): CertificateFiles {
-  const { authority, host, days = DAYS, isOld = false, subject = name } = options;
+  const { ca, host, days = DAYS, useSha1 = false, subject = name } = options;
   const { extensions = ["extendedKeyUsage=serverAuth,clientAuth"] } = options;
   const files = filesIn(dir, name);
   openssl([
     ...requestOf(files, subject, days),
     ...(options.curve === undefined ? [] : ["-pkeyopt", `ec_paramgen_curve:${options.curve}`]),
-    isOld ? "-sha1" : "-sha256",
+    useSha1 ? "-sha1" : "-sha256",
     "-CA",
-    authority.cert,
+    ca.cert,
     "-CAkey",
-    authority.key,
+    ca.key,
     "-addext",
     "basicConstraints=critical,CA:FALSE",
     "-addext",
@@ -114,6 +114,6 @@ function requestOf(files: CertificateFiles, name: string, days: number = DAYS): 
   ];
 }
 
-function openssl(words: readonly string[]): void {
-  execFileSync("openssl", words, { stdio: ["ignore", "ignore", "pipe"] });
+function openssl(args: readonly string[]): void {
+  execFileSync("openssl", args, { stdio: ["ignore", "ignore", "pipe"] });
 }

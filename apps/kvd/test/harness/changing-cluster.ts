@@ -1,4 +1,4 @@
-// Two members and a proxy on one host that speak http and https, and are started anew with other flags.
+// A cluster of two members and a proxy that serve http and https, and can be restarted with different flags.
 
 import { once } from "node:events";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
@@ -6,23 +6,23 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts, nextHost } from "./addresses.ts";
-import { makeAuthority, makeCertificate } from "./certificates.ts";
+import { makeCa, makeCertificate } from "./certificates.ts";
 import type { CertificateFiles } from "./certificates.ts";
 import { initialCluster, IS_PUBLISHED, Member } from "./member.ts";
 import type { ServerProcess } from "./server-process.ts";
 import { until } from "./until.ts";
 
-/** Who may do everything, when there are users. */
+/** The root user, for runs with authentication enabled. */
 export const ROOT = { name: "root", password: "root: of all" };
 
-/** What changes from start to start. */
+/** The settings that vary between restarts. */
 export interface ServerKind {
   readonly engine: string;
-  /** Whether https is for those with a certificate. */
-  readonly demandsCertificates: boolean;
+  /** Whether the https listeners require mTLS. */
+  readonly requiresClientCert: boolean;
 }
 
-/** Files by their keys; `for a while` stands behind the value of one with a TTL, `N` for a name that the server has given. */
+/** Values by key. A value with a TTL has the suffix ` (ttl)`, and an in-order key name is replaced by `N`. */
 export type Tree = Readonly<Record<string, string>>;
 
 interface TreeNode {
@@ -34,39 +34,43 @@ interface TreeNode {
   readonly modifiedIndex: number;
 }
 
-/** One of the three processes. */
-interface Place {
+/** A member or the proxy, with its client URLs. */
+interface Endpoint {
   readonly server: Member;
   readonly http: string;
   readonly https: string;
 }
 
-/** The cluster; gone with its data when disposed of. */
+/** The cluster. Disposing of it stops the processes and deletes their data. */
 export class ChangingCluster implements AsyncDisposable {
-  /** What callers need for https. */
-  readonly files: { readonly authority: string; readonly own: CertificateFiles };
+  /** The CA and client certificate for https requests. */
+  readonly files: { readonly ca: string; readonly own: CertificateFiles };
   readonly #dir: string;
-  readonly #members: readonly [Place, Place];
-  readonly #proxy: Place;
-  /** The proxy's process. */
+  readonly #members: readonly [Endpoint, Endpoint];
+  readonly #proxy: Endpoint;
+  /** The running proxy process. */
   #running: ServerProcess | null = null;
   #leader = 0;
 
-  private constructor(dir: string, files: ChangingCluster["files"], places: readonly [Place, Place, Place]) {
+  private constructor(
+    dir: string,
+    files: ChangingCluster["files"],
+    endpoints: readonly [Endpoint, Endpoint, Endpoint],
+  ) {
     this.#dir = dir;
     this.files = files;
-    this.#members = [places[0], places[1]];
-    this.#proxy = places[2];
+    this.#members = [endpoints[0], endpoints[1]];
+    this.#proxy = endpoints[2];
   }
 
-  /** Starts the members. */
+  /** Starts the members and waits until they serve. */
   static async start(kind: ServerKind): Promise<ChangingCluster> {
     const dir = await mkdtemp(join(tmpdir(), "kvd-test-"));
     const host = nextHost();
-    const authority = makeAuthority(dir, "authority");
-    const own = makeCertificate(dir, "own", { authority, host });
+    const ca = makeCa(dir, "ca");
+    const own = makeCertificate(dir, "own", { ca, host });
     const ports = (await freePorts(host, 9)).values();
-    const place = async (name: string): Promise<Place> => {
+    const endpoint = async (name: string): Promise<Endpoint> => {
       const [http, https, peer] = ["http", "https", "http"].map(
         (scheme) => `${scheme}://${host}:${ports.next().value}`,
       ) as [string, string, string];
@@ -74,8 +78,8 @@ export class ChangingCluster implements AsyncDisposable {
       await mkdir(options.dir);
       return { server: new Member(options), http, https };
     };
-    const places = [await place("m1"), await place("m2"), await place("proxy")] as const;
-    const cluster = new ChangingCluster(dir, { authority: authority.cert, own }, places);
+    const endpoints = [await endpoint("m1"), await endpoint("m2"), await endpoint("proxy")] as const;
+    const cluster = new ChangingCluster(dir, { ca: ca.cert, own }, endpoints);
     try {
       for (const member of cluster.#members) cluster.#spawn(member, kind);
       await cluster.published();
@@ -86,19 +90,19 @@ export class ChangingCluster implements AsyncDisposable {
     }
   }
 
-  /** Ends the members in the middle, and resolves when those that come after them listen: there is no leader yet. */
+  /** Kills and restarts the members. Resolves when they listen, before a leader is elected. */
   async restart(kind: ServerKind): Promise<void> {
     await Promise.all(this.#members.map(({ server }) => server.crash()));
     for (const member of this.#members) this.#spawn(member, kind);
     for (const { https } of this.#members) await until("a listener", () => isListening(https));
   }
 
-  /** Waits until the members have a leader, and serve. */
+  /** Waits until the members have a leader and serve requests. */
   async published(): Promise<void> {
     for (const { server } of this.#members) await server.process.logged(IS_PUBLISHED);
   }
 
-  /** Waits for that, and starts the proxy anew. */
+  /** Waits until the members serve, then restarts the proxy. */
   async serve(kind: ServerKind): Promise<void> {
     await this.published();
     const { name } = (await this.api("GET", "/v2/members/leader")) as { readonly name: string };
@@ -108,36 +112,40 @@ export class ChangingCluster implements AsyncDisposable {
     await this.#running.logged(/proxy: listening for client requests on https/);
   }
 
-  /** While there is no leader, one of the members stands for it. */
-  url(way: "leader" | "follower" | "proxy", scheme: "http" | "https"): string {
-    if (way === "proxy") return this.#proxy[scheme];
-    const n = way === "leader" ? this.#leader : 1 - this.#leader;
+  /** Returns a client URL. While there is no leader, "leader" is an arbitrary member. */
+  url(route: "leader" | "follower" | "proxy", scheme: "http" | "https"): string {
+    if (route === "proxy") return this.#proxy[scheme];
+    const n = route === "leader" ? this.#leader : 1 - this.#leader;
     return (this.#members[n] ?? this.#proxy)[scheme];
   }
 
-  /** A request of root to one member. @returns the JSON of its answer. @throws {Error} unless it is a success. */
+  /**
+   * Sends a request as root to one member and returns the parsed response.
+   *
+   * @throws {Error} if the status is not 2xx.
+   */
   async api(method: string, path: string, body?: unknown, { http } = this.#members[0]): Promise<unknown> {
     const isForm = body === undefined || body instanceof URLSearchParams;
-    const answer = await fetch(`${http}${path}`, {
+    const response = await fetch(`${http}${path}`, {
       method,
       headers: { authorization: `Basic ${Buffer.from(`${ROOT.name}:${ROOT.password}`).toString("base64")}` },
       body: isForm ? (body ?? null) : JSON.stringify(body),
       signal: AbortSignal.timeout(TIMEOUT_MS),
     });
-    const said = await answer.text();
-    if (!answer.ok) throw new Error(`${method} ${path} was answered ${answer.status}: ${said}`);
-    return said === "" ? null : JSON.parse(said);
+    const output = await response.text();
+    if (!response.ok) throw new Error(`${method} ${path} returned ${response.status}: ${output}`);
+    return output === "" ? null : JSON.parse(output);
   }
 
-  /** Writes a file as root. @returns its index. */
+  /** Sets a key as root and returns its modified index. */
   async put(key: string, value: string): Promise<number> {
     const { node } = (await this.api("PUT", pathOf(key), new URLSearchParams({ value }))) as Event;
     return node.modifiedIndex;
   }
 
-  /** What each member has below a directory, and in its hidden file. */
+  /** Returns each member's keys under `dir`, including the `_hidden` key. */
   trees(dir: string): Promise<readonly Tree[]> {
-    const read = async (member: Place): Promise<Tree> => {
+    const read = async (member: Endpoint): Promise<Tree> => {
       const shown = (await this.api(
         "GET",
         `${pathOf(dir)}?recursive=true&quorum=true`,
@@ -150,21 +158,21 @@ export class ChangingCluster implements AsyncDisposable {
     return Promise.all(this.#members.map(read));
   }
 
-  #spawn(place: Place, kind: ServerKind, more: readonly string[] = []): ServerProcess {
+  #spawn(endpoint: Endpoint, kind: ServerKind, more: readonly string[] = []): ServerProcess {
     const { cert, key } = this.files.own;
-    const { authority } = this.files;
-    return place.server.spawn([
+    const { ca } = this.files;
+    return endpoint.server.spawn([
       ...initialCluster(this.#members.map(({ server }) => server)),
       `--http-engine=${kind.engine}`,
-      `--listen-client-urls=${place.http},${place.https}`,
-      `--advertise-client-urls=${kind.demandsCertificates ? place.https : place.http}`,
+      `--listen-client-urls=${endpoint.http},${endpoint.https}`,
+      `--advertise-client-urls=${kind.requiresClientCert ? endpoint.https : endpoint.http}`,
       `--cert-file=${cert}`,
       `--key-file=${key}`,
-      ...(kind.demandsCertificates ? ["--client-cert-auth", `--trusted-ca-file=${authority}`] : []),
-      // A proxy shows these to the members.
+      ...(kind.requiresClientCert ? ["--client-cert-auth", `--trusted-ca-file=${ca}`] : []),
+      // The proxy uses the peer certificate to connect to the members.
       `--peer-cert-file=${cert}`,
       `--peer-key-file=${key}`,
-      `--peer-trusted-ca-file=${authority}`,
+      `--peer-trusted-ca-file=${ca}`,
       ...more,
     ]);
   }
@@ -175,7 +183,7 @@ export class ChangingCluster implements AsyncDisposable {
   }
 }
 
-/** For a start on a busy machine. */
+/** Allows for a restart on a busy machine. */
 const TIMEOUT_MS = 60_000;
 
 interface Event {
@@ -194,7 +202,7 @@ function filesOf({
   dir = false,
 }: TreeNode): readonly (readonly [string, string])[] {
   if (dir) return nodes.flatMap(filesOf);
-  return [[key.replace(/\/\d{20}$/, "/N"), `${value}${ttl === undefined ? "" : " for a while"}`]];
+  return [[key.replace(/\/\d{20}$/, "/N"), `${value}${ttl === undefined ? "" : " (ttl)"}`]];
 }
 
 async function isListening(url: string): Promise<true> {

@@ -1,4 +1,4 @@
-// Several members on one machine.
+// Starts and changes multi-member test clusters on one machine.
 
 import { getJson, keys } from "./keys.ts";
 import { initialCluster, newMember } from "./member.ts";
@@ -7,7 +7,7 @@ import { addMember, memberIds, removeMember } from "./members.ts";
 import type { Command } from "./server-process.ts";
 import { until } from "./until.ts";
 
-/** Members that were started together. */
+/** A group of members that are disposed of together. */
 export class TestCluster implements AsyncDisposable {
   readonly members: readonly Member[];
 
@@ -15,10 +15,10 @@ export class TestCluster implements AsyncDisposable {
     this.members = members;
   }
 
-  /** The member that `asked` takes for the leader. */
-  async leader(asked: readonly Member[] = this.members): Promise<Member> {
+  /** Waits until one of the `via` members reports a leader, and returns that leader. */
+  async leader(via: readonly Member[] = this.members): Promise<Member> {
     return until("a leader", async () => {
-      for (const member of asked) {
+      for (const member of via) {
         const { name } = await getJson<{ name: string }>(`${member.clientUrl}/v2/members/leader`);
         const found = this.members.find((candidate) => candidate.name === name);
         if (found !== undefined) return found;
@@ -27,7 +27,7 @@ export class TestCluster implements AsyncDisposable {
     });
   }
 
-  /** All members but one. */
+  /** Returns all members except the given one. */
   others(than: Member): readonly Member[] {
     return this.members.filter((member) => member !== than);
   }
@@ -37,15 +37,15 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
-/** How to start a cluster, where that differs from the usual. */
+/** Options for `startCluster`. */
 export interface ClusterOptions {
-  /** Flags of single members. */
+  /** Returns extra flags for the named member. */
   readonly flagsOf?: (name: string) => readonly string[];
-  /** Another program than the one under test. */
+  /** The program to run instead of kvd. */
   readonly command?: Command;
 }
 
-/** Starts `count` members, `m1` and so on, and waits until all of them serve. */
+/** Starts `count` members named `m1`, `m2` and so on, and waits until all of them serve. */
 export async function startCluster(count: number, options: ClusterOptions = {}): Promise<TestCluster> {
   const names = Array.from({ length: count }, (_, n) => `m${n + 1}`);
   const cluster = new TestCluster(await Promise.all(names.map((name) => newMember(name, options.command))));
@@ -60,15 +60,15 @@ export async function startCluster(count: number, options: ClusterOptions = {}):
   return cluster;
 }
 
-/** Adds a member to those that run, and starts it. */
+/** Adds a member to a running cluster and starts it. */
 export async function join(
   running: readonly Member[],
   member: Member,
   flags: readonly string[] = [],
 ): Promise<void> {
-  const [asked] = running;
-  if (asked === undefined) throw new Error("nobody to ask");
-  await until("the addition", () => addMember(asked.clientUrl, member.peerUrl).then(() => true));
+  const [via] = running;
+  if (via === undefined) throw new Error("no running member");
+  await until("the addition", () => addMember(via.clientUrl, member.peerUrl).then(() => true));
   await member.start([
     ...initialCluster([...running, member]),
     "--initial-cluster-state",
@@ -77,17 +77,17 @@ export async function join(
   ]);
 }
 
-/** Removes a member from the cluster; its process is left alone. */
-export async function leave(asked: Member, member: Member): Promise<void> {
-  const id = (await memberIds(asked.clientUrl)).get(member.name);
-  if (id === undefined) throw new Error(`${member.name} is no member`);
-  await removeMember(asked.clientUrl, id);
+/** Removes a member through the members API, without stopping its process. */
+export async function leave(via: Member, member: Member): Promise<void> {
+  const id = (await memberIds(via.clientUrl)).get(member.name);
+  if (id === undefined) throw new Error(`${member.name} is not a member`);
+  await removeMember(via.clientUrl, id);
 }
 
-/** All keys of a member that has applied everything up to a store index. */
+/** Waits until a member reaches `etcdIndex`, and returns all its keys. */
 export function treeAt(member: Member, etcdIndex: number): Promise<unknown> {
   return until(`${member.name} to catch up`, async () => {
-    const answer = await keys("GET", member.clientUrl, "/?recursive=true&sorted=true");
-    return answer.etcdIndex >= etcdIndex ? answer.body.node : null;
+    const response = await keys("GET", member.clientUrl, "/?recursive=true&sorted=true");
+    return response.etcdIndex >= etcdIndex ? response.body.node : null;
   });
 }

@@ -1,33 +1,40 @@
-// Combinations of several factors in which each pair of values of two factors occurs at least once: far fewer than all
-// combinations, and most faults need no more than two things that meet.
+// Generates pairwise test cases, in which every pair of values of two factors occurs at least once. This
+// needs far fewer cases than the full product, and most bugs involve at most two factors.
 
-/** The values of each factor, by its name. */
+/** The possible values of each factor, by name. */
 export type Factors = Readonly<Record<string, readonly string[]>>;
 
 /** One value for each factor. */
 export type Row<F extends Factors> = { readonly [Name in keyof F]: F[Name][number] };
 
-/** How many rows are thought of for each that is taken. */
+/** The number of random candidates from which each row is chosen. */
 const CANDIDATE_COUNT = 12;
-/** Rows are found by chance: so often none may hold a new pair. */
-const VAIN_COUNT_MAX = 1_000;
+/** The search fails after this many rounds that cover no new pair. */
+const FRUITLESS_ROUNDS_MAX = 1_000;
 
-/** What else decides about the rows. */
+/** Options for `coveringRows`. */
 export interface CoveringOptions<F extends Factors> {
-  /** The same rows for the same seed. */
+  /** The same seed produces the same rows. */
   readonly seed: number;
-  /** Pairs that cannot occur: each names one value of two factors. */
+  /** Impossible pairs. Each gives the values of two factors. */
   readonly excluded: readonly { readonly [Name in keyof F]?: F[Name][number] }[];
-  /** The factor that alone decides about what happens in `row`, so that other pairs do not meet there; null: there is none. */
+  /**
+   * Returns the factor that alone determines the outcome of `row`, or null. Only pairs with that factor then
+   * count as covered.
+   */
   readonly decidedBy: (row: Row<F>) => keyof F | null;
 }
 
-/** @throws {Error} when there is a pair that no row can hold. */
+/**
+ * Returns rows that cover every possible pair.
+ *
+ * @throws {Error} if a pair fits in no row.
+ */
 export function coveringRows<const F extends Factors>(
   factors: F,
   { seed, excluded, decidedBy }: CoveringOptions<F>,
 ): readonly Row<F>[] {
-  const random = numbersFrom(seed);
+  const random = seededRandom(seed);
   const names = Object.keys(factors);
   const impossible = new Set(excluded.map((pair) => pairOf(Object.entries(pair as Record<string, string>))));
   const open = new Set<string>();
@@ -57,14 +64,15 @@ export function coveringRows<const F extends Factors>(
         const count = pairs.filter((pair) => open.has(pair)).length;
         if (best === null || count > best.count) best = { value, count };
       }
-      if (best === null) throw new Error(`no value of ${name} goes with ${JSON.stringify([...row])}`);
+      if (best === null)
+        throw new Error(`no value of ${name} is compatible with ${JSON.stringify([...row])}`);
       row.set(name, best.value);
     }
     return row;
   };
 
   const rows: Row<F>[] = [];
-  let vainCount = 0;
+  let fruitlessRounds = 0;
   while (open.size > 0) {
     const candidates = Array.from({ length: CANDIDATE_COUNT }, () => {
       const entries = [...candidate()];
@@ -80,8 +88,9 @@ export function coveringRows<const F extends Factors>(
     });
     const [best] = candidates.toSorted((a, b) => b.pairs.length - a.pairs.length);
     if (best === undefined || best.pairs.length === 0) {
-      vainCount++;
-      if (vainCount > VAIN_COUNT_MAX) throw new Error(`no row holds any of ${[...open].join(" ")}`);
+      fruitlessRounds++;
+      if (fruitlessRounds > FRUITLESS_ROUNDS_MAX)
+        throw new Error(`no row covers any of ${[...open].join(" ")}`);
       continue;
     }
     for (const pair of best.pairs) open.delete(pair);
@@ -90,20 +99,20 @@ export function coveringRows<const F extends Factors>(
   return rows;
 }
 
-/** The same text whatever the order. */
+/** Returns a key for a pair that does not depend on its order. */
 function pairOf(entries: readonly (readonly [name: string, value: string])[]): string {
   return JSON.stringify(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
 function shuffled<T>(items: readonly T[], random: () => number): readonly T[] {
   return items
-    .map((item) => ({ item, place: random() }))
-    .toSorted((a, b) => a.place - b.place)
+    .map((item) => ({ item, rank: random() }))
+    .toSorted((a, b) => a.rank - b.rank)
     .map(({ item }) => item);
 }
 
-/** Numbers from 0 to 1 by a linear congruence. */
-function numbersFrom(seed: number): () => number {
+/** A linear congruential generator of numbers in [0, 1). */
+function seededRandom(seed: number): () => number {
   let state = seed >>> 0;
   return () => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;

@@ -1,15 +1,15 @@
-// One watch that stays open, and all that it has told.
+// A streaming watch that records its events.
 
-/** An event as the API prints it. */
+/** An event as the API returns it. */
 export interface StreamedEvent {
   readonly action: string;
   readonly node: { readonly key: string; readonly modifiedIndex: number };
 }
 
-/** A stream on a directory and all below it; closed when disposed of. */
+/** A recursive streaming watch on a directory. Disposing of it closes the connection. */
 export class EventStream implements AsyncDisposable {
   readonly events: StreamedEvent[] = [];
-  /** Resolves when the stream has ended, for whatever reason. */
+  /** Resolves when the stream closes for any reason. */
   readonly ended: Promise<void>;
   readonly #stop: AbortController;
 
@@ -18,7 +18,7 @@ export class EventStream implements AsyncDisposable {
     this.ended = this.#read(body);
   }
 
-  /** Resolves when the server has begun to answer: from then on no event is missed. */
+  /** Resolves when the response headers arrive. No later event is missed. */
   static async open(baseUrl: string, path: string): Promise<EventStream> {
     const stop = new AbortController();
     const url = `${baseUrl}/v2/keys${path}?wait=true&recursive=true&stream=true`;
@@ -35,13 +35,13 @@ export class EventStream implements AsyncDisposable {
   async #read(body: ReadableStream<Uint8Array>): Promise<void> {
     let text = "";
     try {
-      for await (const piece of body.pipeThrough(new TextDecoderStream())) {
-        const lines = (text + piece).split("\n");
+      for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+        const lines = (text + chunk).split("\n");
         text = lines.pop() ?? "";
         for (const line of lines) if (line !== "") this.events.push(JSON.parse(line) as StreamedEvent);
       }
     } catch {
-      // A server that cannot go on cuts the connection, so that clients notice.
+      // A server that cannot continue the stream resets the connection, so that clients notice.
     }
   }
 }

@@ -1,5 +1,5 @@
-// A member of a cluster that a test plays by hand: it dials two streams at kvd and serves two, says
-// what it is told to, byte by byte, and remembers what it hears.
+// A scripted raft peer. It dials kvd's two streams and serves its own two, sends the exact bytes that a test
+// supplies, and records what it receives.
 
 import { once } from "node:events";
 import { createServer, get } from "node:http";
@@ -11,78 +11,78 @@ import { until } from "./until.ts";
 import { decodeWireMessage, encodeWireMessage, WireType } from "./wire-message.ts";
 import type { WireFields, WireMessage } from "./wire-message.ts";
 
-/** The streams between two members. */
+/** The two rafthttp stream types. */
 export type StreamKind = "msgapp" | "message";
 
-/** Something kvd has said: a message, or entries behind those before on the append stream. */
-export type Heard =
+/** A frame received from kvd: a full message, or entries that continue the append stream. */
+export type Frame =
   | ({ readonly kind: "message"; readonly by: "post" | StreamKind } & WireMessage)
   | { readonly kind: "entries"; readonly count: number; readonly commit: bigint };
 
-/** Who is played, and who is listened to. */
-export interface StandInOptions {
+/** The identities of the fake peer and of the kvd member under test. */
+export interface FakePeerOptions {
   readonly id: string;
   readonly url: string;
   readonly peerId: string;
   readonly peerUrl: string;
-  /** Of its requests, as it sent them when it was recorded. */
+  /** The request headers from the recording. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Its answers to plain requests, by path. */
-  readonly answers: Readonly<Record<string, string>>;
+  /** Response bodies for non-raft requests, by path. */
+  readonly responses: Readonly<Record<string, string>>;
 }
 
 const REDIAL_MS = 100;
 const HEARTBEAT_MS = 100;
 
-/** One such member. Listens from `listen` on, dials from `dial` on, until it is disposed of. */
-export class StandInPeer implements AsyncDisposable {
-  readonly heard: Heard[] = [];
-  /** With which headers kvd has dialled the append stream. */
+/** A fake peer. `listen` starts its server and `dial` its streams; both run until it is disposed of. */
+export class FakePeer implements AsyncDisposable {
+  readonly received: Frame[] = [];
+  /** The headers of each append stream that kvd has opened. */
   readonly dials: IncomingMessage["headers"][] = [];
-  readonly #options: StandInOptions;
+  readonly #options: FakePeerOptions;
   readonly #server: Server;
   readonly #streams = new Map<StreamKind, ServerResponse>();
   readonly #dialled = new Set<IncomingMessage>();
   #heartbeat: Uint8Array | null = null;
   #isFollowing = false;
   #isClosed = false;
-  /** Term and last index of what it has as a follower. */
+  /** The term and last index of the peer's log while it follows. */
   #term = 0n;
   #index = 0n;
 
-  private constructor(options: StandInOptions, server: Server) {
+  private constructor(options: FakePeerOptions, server: Server) {
     this.#options = options;
     this.#server = server;
     server.on("request", (request, response) => void this.#serve(request, response));
   }
 
-  static async listen(options: StandInOptions): Promise<StandInPeer> {
+  static async listen(options: FakePeerOptions): Promise<FakePeer> {
     const server = createServer();
-    const standIn = new StandInPeer(options, server);
+    const standIn = new FakePeer(options, server);
     const { hostname, port } = new URL(options.url);
     server.listen(Number(port), hostname);
     await once(server, "listening");
     return standIn;
   }
 
-  /** Dials both streams, again and again. */
+  /** Dials both streams, and redials whenever one closes. */
   dial(): void {
     void this.#dial("msgapp");
     void this.#dial("message");
   }
 
-  /** Writes on a stream that kvd has dialled, when it has. */
+  /** Waits until kvd has dialed the stream, then writes to it. */
   async write(kind: StreamKind, bytes: Uint8Array): Promise<void> {
     const stream = await until(`a ${kind} stream`, () => this.#streams.get(kind) ?? null);
     stream.write(bytes);
   }
 
-  /** Resolves when kvd has dialled the append stream `count` times. */
+  /** Resolves when kvd has dialed the append stream `count` times. */
   async appendStreams(count: number): Promise<void> {
     await until(`append stream ${count}`, () => (this.dials.length >= count ? true : null));
   }
 
-  /** Posts a message; the status of the answer. */
+  /** Posts an encoded message and returns the response status. */
   async post(message: Uint8Array): Promise<number> {
     const { peerUrl, headers } = this.#options;
     const { "Content-Length": _, Host: __, ...sent } = headers;
@@ -95,40 +95,40 @@ export class StandInPeer implements AsyncDisposable {
     return response.status;
   }
 
-  /** Posts a message of its own to kvd. */
-  say(fields: WireFields): Promise<number> {
+  /** Encodes a message from this peer and posts it to kvd. */
+  send(fields: WireFields): Promise<number> {
     const { id, peerId } = this.#options;
     return this.post(encodeWireMessage({ from: BigInt(`0x${id}`), to: BigInt(`0x${peerId}`), ...fields }));
   }
 
-  /** Repeats a frame on the message stream, so that nobody stands for election; null: no more. */
+  /** Sends a heartbeat frame periodically, so that kvd does not campaign. Pass null to stop. */
   repeat(heartbeat: Uint8Array | null): void {
     const isRunning = this.#heartbeat !== null;
     this.#heartbeat = heartbeat;
     if (!isRunning) void this.#beat();
   }
 
-  /** From now on acknowledges every append; it has all through `index`. */
+  /** Starts acknowledging every append, as a follower whose log ends at `index`. */
   follow(term: bigint, index: bigint): void {
     this.#isFollowing = true;
     this.#term = term;
     this.#index = index;
   }
 
-  /** Waits for something that kvd says, or has said. */
-  hear<T extends Heard>(what: string, matches: (heard: Heard) => heard is T): Promise<T>;
-  hear(what: string, matches: (heard: Heard) => boolean): Promise<Heard>;
-  async hear(what: string, matches: (heard: Heard) => boolean): Promise<Heard> {
+  /** Waits for a matching frame, which may have been received already. */
+  waitFor<T extends Frame>(what: string, matches: (received: Frame) => received is T): Promise<T>;
+  waitFor(what: string, matches: (received: Frame) => boolean): Promise<Frame>;
+  async waitFor(what: string, matches: (received: Frame) => boolean): Promise<Frame> {
     try {
-      return await until(what, () => this.heard.find(matches) ?? null);
+      return await until(what, () => this.received.find(matches) ?? null);
     } catch (cause) {
-      throw new Error(`${what} was not heard, but ${inspect(this.heard)}`, { cause });
+      throw new Error(`${what} was not received; got ${inspect(this.received)}`, { cause });
     }
   }
 
-  /** Waits for a message whose bytes are these. */
-  hearBytes(what: string, raw: string): Promise<Heard> {
-    return this.hear(what, (heard) => heard.kind === "message" && heard.raw === raw);
+  /** Waits for a message with exactly these hex-encoded bytes. */
+  waitForBytes(what: string, raw: string): Promise<Frame> {
+    return this.waitFor(what, (received) => received.kind === "message" && received.raw === raw);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -142,7 +142,7 @@ export class StandInPeer implements AsyncDisposable {
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const path = request.url ?? "";
-    const { headers, answers, peerId } = this.#options;
+    const { headers, responses, peerId } = this.#options;
     response.setHeader("X-Etcd-Cluster-Id", headers["X-Etcd-Cluster-Id"] ?? "");
     response.setHeader("X-Server-Version", "2.3.8");
     const kind = /^\/raft\/stream\/(msgapp|message)\/([0-9a-f]+)$/.exec(path);
@@ -159,12 +159,12 @@ export class StandInPeer implements AsyncDisposable {
     if (path === "/raft") {
       const body = await buffer(request);
       response.writeHead(204).end();
-      this.#remember("post", body);
+      this.#record("post", body);
       return;
     }
-    const answer = answers[path];
-    if (answer === undefined) response.writeHead(404);
-    response.end(answer);
+    const payload = responses[path];
+    if (payload === undefined) response.writeHead(404);
+    response.end(payload);
   }
 
   async #dial(kind: StreamKind): Promise<void> {
@@ -182,7 +182,7 @@ export class StandInPeer implements AsyncDisposable {
         response.destroy();
         this.#dialled.delete(response);
       } catch {
-        // kvd does not listen yet, or has closed the stream: dialled again
+        // kvd is not listening yet or has closed the stream. Redial.
       }
       await delay(REDIAL_MS);
     }
@@ -198,7 +198,7 @@ export class StandInPeer implements AsyncDisposable {
     }
   }
 
-  /** Takes the first frame of `bytes`; its size, 0 while it is not complete. */
+  /** Consumes the first frame of `bytes` and returns its size, or 0 if it is incomplete. */
   #take(kind: StreamKind, bytes: Buffer): number {
     const start = kind === "message" ? 0 : 1;
     if (bytes.length === 0) return 0;
@@ -208,7 +208,7 @@ export class StandInPeer implements AsyncDisposable {
     if (start === 1 && bytes[0] === 1) return this.#takeEntries(bytes, count);
     const end = start + 8 + count;
     if (bytes.length < end) return 0;
-    this.#remember(kind, bytes.subarray(start + 8, end));
+    this.#record(kind, bytes.subarray(start + 8, end));
     return end;
   }
 
@@ -219,16 +219,16 @@ export class StandInPeer implements AsyncDisposable {
       at += 8 + Number(bytes.readBigUInt64BE(at));
     }
     if (bytes.length < at + 8) return 0;
-    this.heard.push({ kind: "entries", count, commit: bytes.readBigUInt64BE(at) });
+    this.received.push({ kind: "entries", count, commit: bytes.readBigUInt64BE(at) });
     this.#index += BigInt(count);
     if (this.#isFollowing) void this.#acknowledge();
     return at + 8;
   }
 
-  #remember(by: "post" | StreamKind, bytes: Uint8Array): void {
+  #record(by: "post" | StreamKind, bytes: Uint8Array): void {
     const message = decodeWireMessage(bytes);
     if (message.from === 0n && message.type === WireType.Heartbeat) return; // link heartbeat
-    this.heard.push({ kind: "message", by, ...message });
+    this.received.push({ kind: "message", by, ...message });
     if (!this.#isFollowing || message.type !== WireType.App) return;
     this.#index = message.index + BigInt(message.entryCount);
     void this.#acknowledge();
@@ -236,9 +236,9 @@ export class StandInPeer implements AsyncDisposable {
 
   async #acknowledge(): Promise<void> {
     try {
-      await this.say({ type: WireType.AppResp, term: this.#term, index: this.#index });
+      await this.send({ type: WireType.AppResp, term: this.#term, index: this.#index });
     } catch {
-      // kvd has gone: an answer that is lost, as on any network
+      // kvd has exited. Treat the response as lost in the network.
     }
   }
 

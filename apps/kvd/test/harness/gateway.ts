@@ -1,11 +1,11 @@
-// Debian's etcd 3 with gateways in front of it.
+// Starts etcd 3 clusters and gateways in front of them.
 
 import { initialCluster, IS_PUBLISHED, newMember } from "./member.ts";
 import type { Member } from "./member.ts";
 import { freePorts, nextHost } from "./addresses.ts";
 import { ServerProcess } from "./server-process.ts";
 
-/** A gateway under test: its address stays the same over restarts. */
+/** A gateway process whose address stays the same across restarts. */
 export class TestGateway implements AsyncDisposable {
   readonly clientUrl: string;
   readonly #flags: readonly string[];
@@ -16,7 +16,7 @@ export class TestGateway implements AsyncDisposable {
     this.#flags = flags;
   }
 
-  /** One that has not been started. */
+  /** Creates a gateway without starting it. */
   static async at(endpoints: readonly string[], extraFlags: readonly string[] = []): Promise<TestGateway> {
     const host = nextHost();
     const [port] = await freePorts(host, 1);
@@ -42,7 +42,7 @@ export class TestGateway implements AsyncDisposable {
     return this.#process;
   }
 
-  /** Starts it and waits until it serves. */
+  /** Starts the gateway and waits until it serves. */
   async start(): Promise<this> {
     await this.spawn().logged(/serving the v3 keys of etcd/);
     return this;
@@ -53,7 +53,7 @@ export class TestGateway implements AsyncDisposable {
   }
 }
 
-/** A cluster of etcd 3 that answers. `extraFlags` go to each member. */
+/** Starts an etcd 3 cluster and waits until it serves. Every member gets `extraFlags`. */
 export async function startEtcd(size = 1, extraFlags: readonly string[] = []): Promise<readonly Member[]> {
   const members: Member[] = [];
   for (let i = 1; i <= size; i++) members.push(await newMember(`e${i}`, ["etcd"]));

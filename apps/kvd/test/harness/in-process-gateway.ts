@@ -1,21 +1,21 @@
-// A gateway in the process of the test: started in no time, and with any clock.
+// Runs a gateway inside the test process, which starts quickly and allows a skewed clock.
 
 import { Gateway } from "@kv/gateway";
 import { clientHandler, kvEngine, systemClock } from "@kv/server";
-import { recordingLogger } from "../../src/recording-logger.test.support.ts";
+import { recordingLogger } from "../../src/log/recording-logger.test.support.ts";
 import { nextHost } from "./addresses.ts";
 
-/** What may differ from a gateway that knows nothing. */
-export interface GatewayInsideOptions {
+/** Options for `startInProcessGateway`. */
+export interface InProcessGatewayOptions {
   readonly prefix?: string;
-  /** How far its clock is ahead; default: not at all. */
+  /** How far the gateway's clock is ahead of the system clock. Defaults to 0. */
   readonly aheadSeconds?: number;
 }
 
-/** Resolves when it serves. */
-export async function gatewayInside(
+/** Starts a gateway and resolves when it serves. */
+export async function startInProcessGateway(
   endpoints: readonly string[],
-  { prefix = "", aheadSeconds = 0 }: GatewayInsideOptions = {},
+  { prefix = "", aheadSeconds = 0 }: InProcessGatewayOptions = {},
 ): Promise<{ readonly baseUrl: string; readonly stop: () => Promise<void> }> {
   const logger = recordingLogger([]);
   const now = (): bigint => systemClock.unixNanos() + BigInt(aheadSeconds) * 1_000_000_000n;

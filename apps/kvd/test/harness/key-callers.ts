@@ -1,4 +1,4 @@
-// The same calls on keys by different clients, with answers that can be compared.
+// Runs the same key operations through different clients and normalizes the results for comparison.
 
 import { execFile } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ import { text } from "node:stream/consumers";
 import { Client, EtcdError } from "@kv/client";
 import type { CertificateFiles } from "./certificates.ts";
 
-/** One call. */
+/** A key operation. */
 export type KeyCall =
   | { readonly kind: "get"; readonly key: string }
   | { readonly kind: "list"; readonly key: string; readonly recursive: boolean }
@@ -25,25 +25,25 @@ export type KeyCall =
     }
   | { readonly kind: "post"; readonly key: string; readonly value: string }
   | { readonly kind: "refresh"; readonly key: string; readonly ttl: number }
-  /** With all that is below it. */
+  /** A recursive delete. */
   | { readonly kind: "delete"; readonly key: string }
   | { readonly kind: "watch"; readonly key: string; readonly after: number; readonly count: number };
 
-/** Who calls, and whom; the certificates are for https. */
+/** The endpoint and credentials for a call. The certificates are used only with https. */
 export interface Caller {
   readonly url: string;
   readonly user: { readonly name: string; readonly password: string } | null;
-  readonly authority: string;
+  readonly ca: string;
   readonly own: CertificateFiles;
 }
 
-/** A value, sorted keys, the values of changes, "done", or `error N`. */
-export type Answer = string | readonly string[];
+/** A value, a sorted list of keys, the values of watch events, "done", or `error N`. */
+export type CallResult = string | readonly string[];
 
-/** Long enough for a start of all members on a busy machine. */
+/** Allows all members to restart on a busy machine. */
 const TIMEOUT_MS = 60_000;
-/** Linux takes no longer word on a command line than 128 KiB. */
-const WORD_LENGTH_MAX = 100_000;
+/** Linux limits a command-line argument to 128 KiB. */
+const ARG_LENGTH_MAX = 100_000;
 const KVCTL = join(import.meta.dirname, "..", "..", "..", "kvctl", "dist", "main.js");
 
 interface ApiNode {
@@ -52,8 +52,8 @@ interface ApiNode {
   readonly nodes?: readonly ApiNode[] | null;
 }
 
-/** As curl sends it: no kept connection, and a body only when the server says that it may come. */
-export async function callPlain(caller: Caller, call: KeyCall): Promise<Answer> {
+/** Sends the call as curl does, without keep-alive and with `Expect: 100-continue`. */
+export async function callPlain(caller: Caller, call: KeyCall): Promise<CallResult> {
   const { method, query, form } = plainRequest(call);
   const path = call.key.split("/").map(encodeURIComponent).join("/");
   const url = `${caller.url}/v2/keys${path}?${new URLSearchParams(query).toString()}`;
@@ -73,16 +73,16 @@ export async function callPlain(caller: Caller, call: KeyCall): Promise<Answer> 
   const sent = url.startsWith("https:")
     ? requestHttps(url, { ...options, ...pemOf(caller) })
     : requestHttp(url, options);
-  const answered = once(sent, "response") as Promise<[IncomingMessage]>;
+  const pending = once(sent, "response") as Promise<[IncomingMessage]>;
   if (form === null) sent.end();
   else sent.flushHeaders();
   sent.once("continue", () => sent.end(body));
-  const [response] = await answered;
+  const [response] = await pending;
   if (call.kind === "watch" && response.statusCode === 200) {
     const values: string[] = [];
     let rest = "";
-    for await (const piece of response.setEncoding("utf8")) {
-      const lines = (rest + String(piece)).split("\n");
+    for await (const chunk of response.setEncoding("utf8")) {
+      const lines = (rest + String(chunk)).split("\n");
       rest = lines.pop() ?? "";
       for (const line of lines)
         if (line !== "") values.push((JSON.parse(line) as { node: ApiNode }).node.value ?? "");
@@ -91,17 +91,17 @@ export async function callPlain(caller: Caller, call: KeyCall): Promise<Answer> 
     sent.destroy();
     return values;
   }
-  const answer = await text(response);
+  const result = await text(response);
   sent.destroy();
   let json: { readonly errorCode?: number; readonly node?: ApiNode };
   try {
-    json = JSON.parse(answer) as typeof json;
+    json = JSON.parse(result) as typeof json;
   } catch {
-    return `status ${response.statusCode}: ${answer.slice(0, 200)}`;
+    return `status ${response.statusCode}: ${result.slice(0, 200)}`;
   }
   if (json.errorCode !== undefined) return `error ${json.errorCode}`;
-  if (json.node === undefined) return `status ${response.statusCode}: ${answer.slice(0, 200)}`;
-  return answerOf(call, json.node);
+  if (json.node === undefined) return `status ${response.statusCode}: ${result.slice(0, 200)}`;
+  return resultOf(call, json.node);
 }
 
 function plainRequest(call: KeyCall): {
@@ -139,8 +139,8 @@ function plainRequest(call: KeyCall): {
   return { method: "GET", query: call.count > 1 ? { ...query, stream: "true" } : query, form: null };
 }
 
-/** A program that uses `@kv/client`. */
-export async function callClient(caller: Caller, call: KeyCall): Promise<Answer> {
+/** Sends the call through `@kv/client`. */
+export async function callClient(caller: Caller, call: KeyCall): Promise<CallResult> {
   const { url, user } = caller;
   const client = new Client({
     endpoints: [url],
@@ -159,7 +159,7 @@ export async function callClient(caller: Caller, call: KeyCall): Promise<Answer>
       return values;
     }
     const { node } = await send(client, call);
-    return answerOf(call, node as ApiNode);
+    return resultOf(call, node as ApiNode);
   } catch (error) {
     if (error instanceof EtcdError && error.errorCode !== null) return `error ${error.errorCode}`;
     return String(error);
@@ -188,7 +188,7 @@ function send(
   return keys.delete(call.key, { recursive: true });
 }
 
-function answerOf(call: KeyCall, node: ApiNode): Answer {
+function resultOf(call: KeyCall, node: ApiNode): CallResult {
   if (call.kind === "get") return node.value ?? "a directory";
   return call.kind === "list" ? keysBelow(node).toSorted() : "done";
 }
@@ -197,32 +197,31 @@ function keysBelow(node: ApiNode): readonly string[] {
   return (node.nodes ?? []).flatMap((child) => [child.key, ...keysBelow(child)]);
 }
 
-/** kvctl, on a command line. */
-export function callKvctl(caller: Caller, call: KeyCall): Promise<Answer> {
+/** Sends the call through kvctl. */
+export function callKvctl(caller: Caller, call: KeyCall): Promise<CallResult> {
   return callCommand([process.execPath, KVCTL], caller, call);
 }
 
-/** Debian's etcdctl. */
-export function callEtcdctl(caller: Caller, call: KeyCall): Promise<Answer> {
+/** Sends the call through the installed etcdctl. */
+export function callEtcdctl(caller: Caller, call: KeyCall): Promise<CallResult> {
   return callCommand(["etcdctl"], caller, call);
 }
 
 async function callCommand(
-  [program = "", ...words]: readonly string[],
+  [program = "", ...args]: readonly string[],
   caller: Caller,
   call: KeyCall,
-): Promise<Answer> {
-  const { url, user, authority, own } = caller;
+): Promise<CallResult> {
+  const { url, user, ca, own } = caller;
   const timeout = `${TIMEOUT_MS / 1_000}s`;
-  words.push("--endpoints", url, "--no-sync", "--timeout", timeout, "--total-timeout", timeout);
-  if (url.startsWith("https:"))
-    words.push("--ca-file", authority, "--cert-file", own.cert, "--key-file", own.key);
-  if (user !== null) words.push("--username", `${user.name}:${user.password}`);
-  const [rest, input] = commandWords(call);
-  const { promise, resolve } = Promise.withResolvers<Answer>();
+  args.push("--endpoints", url, "--no-sync", "--timeout", timeout, "--total-timeout", timeout);
+  if (url.startsWith("https:")) args.push("--ca-file", ca, "--cert-file", own.cert, "--key-file", own.key);
+  if (user !== null) args.push("--username", `${user.name}:${user.password}`);
+  const [rest, input] = commandArgs(call);
+  const { promise, resolve } = Promise.withResolvers<CallResult>();
   const child = execFile(
     program,
-    [...words, ...rest],
+    [...args, ...rest],
     { env: { ...process.env, ETCDCTL_API: "2" }, maxBuffer: 2 ** 26, timeout: TIMEOUT_MS },
     (error, stdout, stderr) => {
       const [, code] = /^Error: +(\d{3}):/m.exec(stderr) ?? [];
@@ -231,12 +230,12 @@ async function callCommand(
       else resolve(printed(call, stdout));
     },
   );
-  child.stdin?.on("error", () => undefined); // it was refused before it had read all
+  child.stdin?.on("error", () => undefined); // EPIPE: the command failed before reading its input
   child.stdin?.end(input);
   return promise;
 }
 
-function commandWords(call: KeyCall): readonly [words: readonly string[], input: string] {
+function commandArgs(call: KeyCall): readonly [args: readonly string[], input: string] {
   const { key } = call;
   switch (call.kind) {
     case "get":
@@ -249,10 +248,10 @@ function commandWords(call: KeyCall): readonly [words: readonly string[], input:
         ...(prevValue === undefined ? [] : ["--swap-with-value", prevValue]),
         ...(prevIndex === undefined ? [] : ["--swap-with-index", String(prevIndex)]),
       ];
-      return valued(["set", ...flags, key], value);
+      return withValue(["set", ...flags, key], value);
     }
     case "post":
-      return valued(["mk", "--in-order", key], call.value);
+      return withValue(["mk", "--in-order", key], call.value);
     case "refresh":
       throw new Error("no command refreshes a key");
     case "delete":
@@ -262,12 +261,15 @@ function commandWords(call: KeyCall): readonly [words: readonly string[], input:
   return [["watch", "--after-index", String(call.after), key], ""];
 }
 
-/** A value that is too long for a command line comes from standard input. */
-function valued(words: readonly string[], value: string): readonly [words: readonly string[], input: string] {
-  return value.length > WORD_LENGTH_MAX ? [words, value] : [[...words, value], ""];
+/** Passes the value as an argument, or on stdin if it is too long. */
+function withValue(
+  args: readonly string[],
+  value: string,
+): readonly [args: readonly string[], input: string] {
+  return value.length > ARG_LENGTH_MAX ? [args, value] : [[...args, value], ""];
 }
 
-function printed(call: KeyCall, output: string): Answer {
+function printed(call: KeyCall, output: string): CallResult {
   const shown = output.replace(/\n$/, "");
   if (call.kind === "get") return shown;
   if (call.kind === "watch") return [shown];
@@ -275,10 +277,10 @@ function printed(call: KeyCall, output: string): Answer {
   return shown === "" ? [] : shown.split("\n").toSorted();
 }
 
-function pemOf({ authority, own }: Caller): {
+function pemOf({ ca, own }: Caller): {
   readonly ca: Buffer;
   readonly cert: Buffer;
   readonly key: Buffer;
 } {
-  return { ca: readFileSync(authority), cert: readFileSync(own.cert), key: readFileSync(own.key) };
+  return { ca: readFileSync(ca), cert: readFileSync(own.cert), key: readFileSync(own.key) };
 }

@@ -1,8 +1,8 @@
-// The smallest client that tests need: one request, its JSON, and the index headers.
+// A minimal keys API client for tests.
 
 const REQUEST_TIMEOUT_MS = 10_000;
 
-/** A node as the API prints it. */
+/** A node as the API returns it. */
 export interface Node {
   readonly key?: string;
   readonly value?: string;
@@ -12,8 +12,8 @@ export interface Node {
   readonly modifiedIndex: number;
 }
 
-/** An answer of the keys API: an event or an error. */
-export interface Answer {
+/** A keys API response, whose body is an event or an error. */
+export interface KeysResponse {
   readonly status: number;
   readonly etcdIndex: number;
   readonly body: {
@@ -26,7 +26,7 @@ export interface Answer {
   };
 }
 
-/** Any request; `form` is sent as a form body. */
+/** Sends a request with a timeout. `form` is sent as a URL-encoded body. */
 export async function request(
   method: string,
   url: string,
@@ -39,19 +39,19 @@ export async function request(
   });
 }
 
-/** A request to `/v2/keys`; `path` may have a query. */
+/** Sends a request to `/v2/keys`. `path` may include a query. */
 export async function keys(
   method: string,
   baseUrl: string,
   path: string,
   options: { readonly form?: Readonly<Record<string, string>>; readonly timeoutMs?: number } = {},
-): Promise<Answer> {
+): Promise<KeysResponse> {
   const response = await request(method, `${baseUrl}/v2/keys${path}`, options);
-  const body = (await response.json()) as Answer["body"];
+  const body = (await response.json()) as KeysResponse["body"];
   return { status: response.status, etcdIndex: Number(response.headers.get("x-etcd-index")), body };
 }
 
-/** Writes one value. @throws {Error} unless it is acknowledged. */
+/** Sets a key. Throws if the write is not acknowledged. */
 export async function put(
   baseUrl: string,
   path: string,
@@ -59,26 +59,26 @@ export async function put(
   options: { readonly timeoutMs?: number } = {},
 ): Promise<Node> {
   const { status, body } = await keys("PUT", baseUrl, path, { form: { value }, ...options });
-  if (body.node === undefined) throw new Error(`PUT ${path} was answered ${status}: ${JSON.stringify(body)}`);
+  if (body.node === undefined) throw new Error(`PUT ${path} returned ${status}: ${JSON.stringify(body)}`);
   return body.node;
 }
 
-/** Reads one value. @throws {Error} unless it is there. */
+/** Gets a key. Throws if the response has no node. */
 export async function get(baseUrl: string, path: string): Promise<Node> {
   const { status, body } = await keys("GET", baseUrl, path);
-  if (body.node === undefined) throw new Error(`GET ${path} was answered ${status}: ${JSON.stringify(body)}`);
+  if (body.node === undefined) throw new Error(`GET ${path} returned ${status}: ${JSON.stringify(body)}`);
   return body.node;
 }
 
-/** The answer of a JSON resource. @throws {Error} unless it is 200. */
+/** Gets a JSON resource. Throws if the status is not 200. */
 export async function getJson<T>(url: string): Promise<T> {
   const response = await request("GET", url);
   const text = await response.text();
-  if (response.status !== 200) throw new Error(`GET ${url} was answered ${response.status}: ${text}`);
+  if (response.status !== 200) throw new Error(`GET ${url} returned ${response.status}: ${text}`);
   return JSON.parse(text) as T;
 }
 
-/** Sends JSON. @throws {Error} unless the answer is a success. */
+/** Posts JSON. Throws if the status is not 2xx. */
 export async function postJson(url: string, body: unknown): Promise<void> {
   const response = await fetch(url, {
     method: "POST",
@@ -87,5 +87,5 @@ export async function postJson(url: string, body: unknown): Promise<void> {
     signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
   });
   const text = await response.text();
-  if (!response.ok) throw new Error(`POST ${url} was answered ${response.status}: ${text}`);
+  if (!response.ok) throw new Error(`POST ${url} returned ${response.status}: ${text}`);
 }

@@ -1,4 +1,4 @@
-// A member of a test cluster: an address, a data directory, and a process that comes and goes.
+// A test cluster member: fixed addresses, a data directory, and a restartable process.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -7,17 +7,20 @@ import { freePorts, nextHost } from "./addresses.ts";
 import { serverCommand, ServerProcess } from "./server-process.ts";
 import type { Command, Exit } from "./server-process.ts";
 
-/** What a member logs when it serves: kvd and etcd up to 3.4, and etcd from 3.5 on. */
+/** Matches the line that a member logs when it is ready. etcd 3.5 changed the text. */
 export const IS_PUBLISHED = /published (?:\{Name:|local member to cluster)/;
 
-/** One member. Its address and directory stay the same over restarts; both are gone when it is disposed of. */
+/**
+ * A member whose addresses and directory persist across restarts. Disposing of it kills the process and
+ * deletes the directory.
+ */
 export class Member implements AsyncDisposable {
   readonly name: string;
   readonly dir: string;
   readonly clientUrl: string;
   readonly peerUrl: string;
   readonly #command: Command | null;
-  /** Environment variables of the process, besides those of the test. */
+  /** Additional environment variables for the process. */
   env: Readonly<Record<string, string>> = {};
   #process: ServerProcess | null = null;
 
@@ -34,13 +37,13 @@ export class Member implements AsyncDisposable {
     return join(this.dir, "data");
   }
 
-  /** The process that runs, or ran last. */
+  /** The current or most recent process. */
   get process(): ServerProcess {
     if (this.#process === null) throw new Error(`${this.name} was never started`);
     return this.#process;
   }
 
-  /** The flags that every start has. */
+  /** Returns the flags that every start uses. */
   flags(): readonly string[] {
     return Object.entries({
       "--name": this.name,
@@ -52,7 +55,7 @@ export class Member implements AsyncDisposable {
     }).flat();
   }
 
-  /** Starts the process without waiting for it. A later flag beats an earlier one. */
+  /** Starts the process without waiting for it. `extraFlags` override the member's own flags. */
   spawn(extraFlags: readonly string[] = []): ServerProcess {
     const command = this.#command ?? serverCommand();
     this.#process = new ServerProcess([...this.flags(), ...extraFlags], {
@@ -63,12 +66,12 @@ export class Member implements AsyncDisposable {
     return this.#process;
   }
 
-  /** Starts the process and waits until it has published itself: from then on it serves. */
+  /** Starts the process and waits until the member has published its attributes and serves requests. */
   async start(extraFlags: readonly string[] = []): Promise<void> {
     await this.spawn(extraFlags).logged(IS_PUBLISHED);
   }
 
-  /** `kill -9`. */
+  /** Kills the process with SIGKILL. */
   crash(): Promise<Exit> {
     return this.process.kill("SIGKILL");
   }
@@ -79,7 +82,7 @@ export class Member implements AsyncDisposable {
   }
 }
 
-/** A member that has not been started; `command` is another program than the one under test. */
+/** Creates a member without starting it. `command` defaults to the program under test. */
 export async function newMember(name: string, command: Command = serverCommand()): Promise<Member> {
   const host = nextHost();
   const [client, peer] = await freePorts(host, 2);
@@ -92,12 +95,12 @@ export async function newMember(name: string, command: Command = serverCommand()
   });
 }
 
-/** The flag that makes a cluster of these members. */
+/** Returns the --initial-cluster flag for these members. */
 export function initialCluster(members: readonly Member[]): readonly string[] {
   return ["--initial-cluster", members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(",")];
 }
 
-/** A cluster of one that serves. */
+/** Starts a single-member cluster and waits until it serves. */
 export async function startSingle(extraFlags: readonly string[] = []): Promise<Member> {
   const member = await newMember("single");
   try {

@@ -1,8 +1,8 @@
-// The members API as an operator uses it.
+// Helpers for the members API.
 
 import { getJson, postJson, request } from "./keys.ts";
 
-/** Ids by name; a member that has not started yet is called "". */
+/** Returns member IDs by name. A member that has not started has the name "". */
 export async function memberIds(baseUrl: string): Promise<ReadonlyMap<string, string>> {
   const { members } = await getJson<{ members: readonly { id: string; name: string }[] }>(
     `${baseUrl}/v2/members`,
@@ -10,20 +10,20 @@ export async function memberIds(baseUrl: string): Promise<ReadonlyMap<string, st
   return new Map(members.map(({ id, name }) => [name, id]));
 }
 
-/** @throws {Error} unless it is acknowledged. */
+/** Adds a member. Throws if the request fails. */
 export async function addMember(baseUrl: string, peerUrl: string): Promise<void> {
   await postJson(`${baseUrl}/v2/members`, { peerURLs: [peerUrl] });
 }
 
-/** @throws {Error} unless it is acknowledged. */
+/** Removes a member. Throws if the request fails. */
 export async function removeMember(baseUrl: string, id: string): Promise<void> {
   const response = await request("DELETE", `${baseUrl}/v2/members/${id}`);
   if (response.status !== 204) {
-    throw new Error(`removing ${id} was answered ${response.status}: ${await response.text()}`);
+    throw new Error(`removing ${id} returned ${response.status}: ${await response.text()}`);
   }
 }
 
-/** @throws {Error} unless it is acknowledged. */
+/** Updates a member's peer URL. Throws if the request fails. */
 export async function updatePeerUrl(baseUrl: string, id: string, peerUrl: string): Promise<void> {
   const response = await fetch(`${baseUrl}/v2/members/${id}`, {
     method: "PUT",
@@ -32,6 +32,6 @@ export async function updatePeerUrl(baseUrl: string, id: string, peerUrl: string
     signal: AbortSignal.timeout(10_000),
   });
   if (response.status !== 204) {
-    throw new Error(`updating ${id} was answered ${response.status}: ${await response.text()}`);
+    throw new Error(`updating ${id} returned ${response.status}: ${await response.text()}`);
   }
 }

@@ -1,4 +1,5 @@
-// An etcd with its v2 API, gateways in front of it, and `kvctl gateway`. What a test starts here ends with it.
+// Fixtures for migration tests: etcd with its v2 API, gateways, and kvctl. Everything started here is stopped
+// after each test.
 
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -16,10 +17,8 @@ import type { Member } from "./member.ts";
 import { isInstalled, outputOf } from "./programs.ts";
 
 export const KVCTL = join(import.meta.dirname, "..", "..", "..", "kvctl", "dist", "main.js");
-/** Enough for any machine: how long a request takes is not what these tests are about. */
-export const PATIENCE = ["--timeout", "1m", "--total-timeout", "0"];
-/** Moves while clients go on: `pnpm --filter kvd run test:gateway`. */
-export const isFull = process.env["KV_GATEWAY"] === "full";
+/** Generous kvctl timeouts, because these tests do not measure latency. */
+export const TIMEOUT_FLAGS = ["--timeout", "1m", "--total-timeout", "0"];
 /** etcd 3.6 has no v2 API. */
 export const hasEtcd =
   isInstalled("etcd", ["--enable-v2=true", "--version"]) && isInstalled("etcdctl", ["version"]);
@@ -30,8 +29,8 @@ beforeEach(() => {
 });
 afterEach(() => stack.disposeAsync());
 
-/** Ends with the test. */
-export function used<T extends AsyncDisposable>(resource: T): T {
+/** Registers a resource for disposal after the current test. */
+export function autoDispose<T extends AsyncDisposable>(resource: T): T {
   return stack.use(resource);
 }
 
@@ -45,28 +44,28 @@ export async function newGateway(etcd: Member): Promise<TestGateway> {
   return stack.use(await TestGateway.at([etcd.clientUrl])).start();
 }
 
-/** Rejects with what it has printed when it fails. */
-export function kvctl(url: string, ...words: readonly string[]): Promise<string> {
-  return outputOf(process.execPath, [KVCTL, ...PATIENCE, "--endpoints", url, ...words]);
+/** Runs kvctl and returns its stdout. If kvctl fails, the error includes its output. */
+export function kvctl(url: string, ...args: readonly string[]): Promise<string> {
+  return outputOf(process.execPath, [KVCTL, ...TIMEOUT_FLAGS, "--endpoints", url, ...args]);
 }
 
-/** The same with its warnings. */
-export function allOf(url: string, ...words: readonly string[]): Promise<string> {
-  const command = [process.execPath, KVCTL, ...PATIENCE, "--endpoints", url, ...words].join(" ");
+/** Runs kvctl and returns its stdout and stderr combined. */
+export function kvctlWithStderr(url: string, ...args: readonly string[]): Promise<string> {
+  const command = [process.execPath, KVCTL, ...TIMEOUT_FLAGS, "--endpoints", url, ...args].join(" ");
   return outputOf("sh", ["-c", `${command} 2>&1`]);
 }
 
-export function asRoot(url: string, ...words: readonly string[]): Promise<string> {
-  return allOf(url, "-u", "root:pw", ...words);
+export function asRoot(url: string, ...args: readonly string[]): Promise<string> {
+  return kvctlWithStderr(url, "-u", "root:pw", ...args);
 }
 
-/** All that is listed; seconds pass. */
+/** Returns the output of `kvctl export` with TTLs masked, because they count down. */
 export async function exported(url: string): Promise<string> {
   return (await kvctl(url, "export")).replaceAll(/"ttl":\d+/g, '"ttl":…');
 }
 
-export function v3({ clientUrl }: Member, ...words: readonly string[]): Promise<string> {
-  return outputOf("etcdctl", ["--endpoints", clientUrl, ...words], { ETCDCTL_API: "3" });
+export function v3({ clientUrl }: Member, ...args: readonly string[]): Promise<string> {
+  return outputOf("etcdctl", ["--endpoints", clientUrl, ...args], { ETCDCTL_API: "3" });
 }
 
 export async function compact(etcd: Member): Promise<void> {
@@ -74,20 +73,20 @@ export async function compact(etcd: Member): Promise<void> {
   await v3(etcd, "compact", String(header.revision));
 }
 
-/** As when its lease is over; false: there is none. */
-export async function endHold(etcd: Member): Promise<boolean> {
+/** Deletes the hold key, as its lease expiring would. Returns false if there is none. */
+export async function releaseHold(etcd: Member): Promise<boolean> {
   return (await v3(etcd, "del", ".kvd/hold")) === "1\n";
 }
 
-/** The URL of something that passes requests on to etcd, each of those for keys after `before`. */
-export async function inFrontOf(
+/** Starts an HTTP proxy to etcd that awaits `before` for each keys request, and returns its URL. */
+export async function interceptingProxy(
   { clientUrl }: Member,
   before: (request: IncomingMessage) => Promise<unknown>,
 ): Promise<string> {
   const host = nextHost();
   const server = createServer((incoming, response) => {
-    const isOfKeys = incoming.url?.startsWith("/v2/keys") === true;
-    void (isOfKeys ? before(incoming) : Promise.resolve())
+    const isKeysRequest = incoming.url?.startsWith("/v2/keys") === true;
+    void (isKeysRequest ? before(incoming) : Promise.resolve())
       .then(() => textOf(incoming))
       .then((body) =>
         fetch(clientUrl + (incoming.url ?? ""), {
@@ -101,10 +100,10 @@ export async function inFrontOf(
           body: body === "" ? null : body,
         }),
       )
-      .then(async (answer) => {
-        response.statusCode = answer.status;
-        response.setHeader("X-Etcd-Index", answer.headers.get("x-etcd-index") ?? "");
-        response.end(await answer.text());
+      .then(async (upstream) => {
+        response.statusCode = upstream.status;
+        response.setHeader("X-Etcd-Index", upstream.headers.get("x-etcd-index") ?? "");
+        response.end(await upstream.text());
       });
   }).listen(0, host);
   stack.defer(() => {
@@ -116,8 +115,8 @@ export async function inFrontOf(
   return `http://${host}:${typeof address === "object" ? address?.port : 0}`;
 }
 
-/** The URL of something that has v2 from `v2Url`, and v3 from etcd. */
-export async function withV3Of({ clientUrl }: Member, v2Url: string): Promise<string> {
+/** Starts a TCP proxy that routes gRPC to etcd and HTTP/1 to `v2Url`, and returns its URL. */
+export async function splitProxy({ clientUrl }: Member, v2Url: string): Promise<string> {
   const host = nextHost();
   const server = createRelay((socket) => {
     stack.defer(() => void socket.destroy());

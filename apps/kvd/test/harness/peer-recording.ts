@@ -1,5 +1,5 @@
-// Traffic between real members, recorded on the wire (conformance/fixtures/README.md): the bytes of
-// single connections, taken out of HTTP.
+// Reads recorded traffic between real etcd members (conformance/fixtures/README.md) and strips the HTTP
+// framing.
 
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,22 +7,22 @@ import process from "node:process";
 import { decodeWireMessage } from "./wire-message.ts";
 import type { WireMessage } from "./wire-message.ts";
 
-// KV_FIXTURES names another folder of recordings.
+// KV_FIXTURES overrides the fixtures directory.
 const FIXTURES = join(
   process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "..", "..", "..", "..", "conformance", "fixtures"),
   "peer",
 );
 const LENGTH_BYTES = 8;
 
-/** One connection between two members. */
+/** A recorded connection between two members. */
 export interface RecordedConnection {
   /** The headers of the first request. */
   readonly headers: Readonly<Record<string, string>>;
   /** The body of the first request. */
-  readonly posted: Uint8Array;
-  /** The bodies of all answers, without chunks, one behind the other. */
-  readonly answered: Uint8Array;
-  /** Where the frames of a stream begin in `answered`. */
+  readonly requestBytes: Uint8Array;
+  /** The bodies of all responses, dechunked and concatenated. */
+  readonly responseBytes: Uint8Array;
+  /** The offset of each stream frame in `responseBytes`. */
   readonly offsets: readonly number[];
 }
 
@@ -39,20 +39,20 @@ export async function readConnection(folder: string, number: string): Promise<Re
   if (first === undefined) throw new Error(`${path} has no request`);
   return {
     headers: first.request.headers,
-    posted: bodiesIn(await readFile(`${path}.c2s.bin`))[0] ?? new Uint8Array(),
-    answered: Buffer.concat(bodiesIn(await readFile(`${path}.s2c.bin`))),
+    requestBytes: bodiesIn(await readFile(`${path}.c2s.bin`))[0] ?? new Uint8Array(),
+    responseBytes: Buffer.concat(bodiesIn(await readFile(`${path}.s2c.bin`))),
     offsets: first.response?.frames?.map(({ offset }) => offset) ?? [],
   };
 }
 
-/** The messages of a message stream. */
-export function messagesOf({ answered, offsets }: RecordedConnection): readonly WireMessage[] {
+/** Decodes the messages of a message stream. */
+export function messagesOf({ responseBytes, offsets }: RecordedConnection): readonly WireMessage[] {
   return offsets.map((offset, i) =>
-    decodeWireMessage(answered.subarray(offset + LENGTH_BYTES, offsets[i + 1] ?? answered.length)),
+    decodeWireMessage(responseBytes.subarray(offset + LENGTH_BYTES, offsets[i + 1] ?? responseBytes.length)),
   );
 }
 
-/** The bodies of the HTTP messages in `bytes`; the last one may be cut off. */
+/** Extracts the bodies of the HTTP messages in `bytes`. The last one may be truncated. */
 function bodiesIn(bytes: Buffer): readonly Uint8Array[] {
   const bodies: Uint8Array[] = [];
   for (let at = 0; at < bytes.length;) {
@@ -72,13 +72,13 @@ function bodiesIn(bytes: Buffer): readonly Uint8Array[] {
 }
 
 function dechunked(bytes: Buffer, start: number): { readonly body: Uint8Array; readonly end: number } {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   for (let at = start; at < bytes.length;) {
     const lineEnd = bytes.indexOf("\r\n", at);
     const length = Number.parseInt(bytes.toString("latin1", at, lineEnd), 16);
-    pieces.push(bytes.subarray(lineEnd + 2, lineEnd + 2 + length));
+    chunks.push(bytes.subarray(lineEnd + 2, lineEnd + 2 + length));
     at = lineEnd + 2 + length + 2;
-    if (length === 0) return { body: Buffer.concat(pieces), end: at };
+    if (length === 0) return { body: Buffer.concat(chunks), end: at };
   }
-  return { body: Buffer.concat(pieces), end: bytes.length };
+  return { body: Buffer.concat(chunks), end: bytes.length };
 }

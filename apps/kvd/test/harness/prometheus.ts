@@ -1,23 +1,23 @@
-// Pages of /metrics as `promtool test rules` reads them: one scrape a minute, and what Prometheus would say of it.
+// Feeds /metrics pages to `promtool test rules` as one scrape per minute.
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { outputOf } from "./programs.ts";
 
-/** Values by series, as they stand on the page: `name{label="value"}`. */
+/** Sample values, keyed by series as it appears on the page: `name{label="value"}`. */
 export type Page = ReadonlyMap<string, number>;
 
-/** The pages of one member, one for each minute; null: it did not answer. */
+/** One page per minute for one instance. null is a failed scrape. */
 export interface Scraped {
   readonly instance: string;
   readonly pages: readonly (Page | null)[];
 }
 
-/** What an expression gives at one minute. */
+/** The expected result of a PromQL expression at a given minute. */
 export interface Expected {
   readonly expr: string;
   readonly minute: number;
-  /** By labels: `{alertname="KvdDown"}`. */
+  /** Values by label set, such as `{alertname="KvdDown"}`. */
   readonly samples: Readonly<Record<string, number>>;
 }
 
@@ -32,7 +32,7 @@ export async function scrape(clientUrl: string): Promise<Page> {
   );
 }
 
-/** Lets promtool look at the recording with `rules`. Rejects with what it says when an expectation does not hold. */
+/** Evaluates `rules` against the scrapes with promtool. Rejects with its output if an expectation fails. */
 export async function checkRules(
   directory: string,
   rules: string,
@@ -49,7 +49,7 @@ export async function checkRules(
       exp_samples: Object.entries(samples).map(([labels, value]) => ({ labels, value })),
     })),
   };
-  // JSON is YAML.
+  // JSON is valid YAML.
   await writeFile(file, JSON.stringify({ rule_files: [rules], evaluation_interval: "1m", tests: [test] }));
   await outputOf("promtool", ["test", "rules", file]);
 }

@@ -1,9 +1,9 @@
-// Connections to a member that a test can see, count, silence and cut.
+// A TCP relay that lets a test observe, stall and cut the connections to a member.
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 
-/** Passes connections to one port on to another one. */
+/** Forwards connections from its own port to a target port. */
 export class Relay implements AsyncDisposable {
   readonly url: string;
   readonly #server: Server;
@@ -19,13 +19,13 @@ export class Relay implements AsyncDisposable {
     this.url = url;
   }
 
-  /** Listens beside `target`, on the same host. What comes back from there takes `delayMs`. */
+  /** Starts a relay on the host of `target`. Data from the target is delayed by `delayMs`. */
   static async to(target: string, { delayMs = 0 }: { readonly delayMs?: number } = {}): Promise<Relay> {
     const { hostname, port } = new URL(target);
     const server = createServer().listen(0, hostname);
     await once(server, "listening");
     const address = server.address();
-    if (address === null || typeof address === "string") throw new Error("no port was given");
+    if (address === null || typeof address === "string") throw new Error("the server has no port");
     const relay = new Relay(server, `http://${hostname}:${address.port}`, delayMs);
     server.on("connection", (socket) => {
       if (relay.#isCut) socket.destroy();
@@ -34,26 +34,26 @@ export class Relay implements AsyncDisposable {
     return relay;
   }
 
-  /** Resolves when one connection has carried so much to the member, counted from its beginning. */
+  /** Resolves when a single connection has sent `bytes` bytes to the target since it opened. */
   carried(bytes: number): Promise<void> {
     return new Promise((reached) => {
       this.#watched = { bytes, reached };
     });
   }
 
-  /** Ends all connections, and refuses new ones until `mend`. */
+  /** Closes all connections, and closes new ones until `heal` is called. */
   cut(): void {
     this.#isCut = true;
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  /** Holds everything back until `mend`, and tells nobody. */
+  /** Stalls all connections without closing them, until `heal` is called. */
   silence(): void {
     this.#isSilent = true;
     for (const socket of this.#sockets) socket.pause();
   }
 
-  mend(): void {
+  heal(): void {
     this.#isCut = false;
     this.#isSilent = false;
     for (const socket of this.#sockets) socket.resume();

@@ -1,4 +1,4 @@
-// Types of the recorded cases' player (conformance/replay.mjs, plain JavaScript).
+// Type declarations for conformance/replay.mjs, which is plain JavaScript.
 
 declare module "*/conformance/replay.mjs" {
   export interface Case {

@@ -1,5 +1,5 @@
-// One running server program: kvd as built, or another one with the same command line named by
-// KVD_COMMAND (for example `etcd --enable-v2=true`, to see whether a test is right about etcd).
+// Runs a server process. The default is the built kvd. KVD_COMMAND selects another program with the same
+// flags, such as `etcd --enable-v2=true`, to check a test against etcd.
 
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -7,23 +7,23 @@ import { join } from "node:path";
 import process from "node:process";
 import { until } from "./until.ts";
 
-/** How a process ended: an exit code or a signal, the other is null. */
+/** How a process exited. Exactly one field is not null. */
 export interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }
 
-/** A program and the words before its flags. */
-export type Command = readonly [program: string, ...words: string[]];
+/** A program and the arguments that precede its flags. */
+export type Command = readonly [program: string, ...args: string[]];
 
-/** The program under test. */
+/** Returns the command of the program under test. */
 export function serverCommand(): Command {
-  const [program, ...words] = (process.env["KVD_COMMAND"] ?? "").split(" ").filter((word) => word !== "");
-  if (program !== undefined) return [program, ...words];
+  const [program, ...args] = (process.env["KVD_COMMAND"] ?? "").split(" ").filter((word) => word !== "");
+  if (program !== undefined) return [program, ...args];
   return [process.execPath, join(import.meta.dirname, "..", "..", "dist", "main.js")];
 }
 
-/** A server process; killed when disposed of. */
+/** A server process that is killed when it is disposed of. */
 export class ServerProcess implements AsyncDisposable {
   readonly #child: ChildProcess;
   readonly #ended: Promise<Exit>;
@@ -39,8 +39,8 @@ export class ServerProcess implements AsyncDisposable {
       readonly env?: Readonly<Record<string, string>>;
     } = {},
   ) {
-    const [program, ...words] = options.command ?? serverCommand();
-    this.#child = spawn(program, [...words, ...flags], {
+    const [program, ...args] = options.command ?? serverCommand();
+    this.#child = spawn(program, [...args, ...flags], {
       cwd: options.cwd,
       env: { ...withoutEtcdVariables(), ...options.env },
       stdio: ["ignore", "pipe", "pipe"],
@@ -59,36 +59,36 @@ export class ServerProcess implements AsyncDisposable {
     return this.#child.pid ?? 0;
   }
 
-  /** What it wrote on standard output so far. */
+  /** The stdout received so far. */
   get output(): string {
     return this.#out;
   }
 
-  /** What it wrote on standard error so far. */
+  /** The stderr received so far. */
   get log(): string {
     return this.#log;
   }
 
-  /** Resolves when the process has ended and all its output was read. */
+  /** Resolves when the process has exited and all its output has been read. */
   exit(): Promise<Exit> {
     return this.#ended;
   }
 
-  /** Sends a signal and waits for the end. */
+  /** Sends a signal and waits for the process to exit. */
   async kill(signal: NodeJS.Signals): Promise<Exit> {
     this.#child.kill(signal);
     return this.#ended;
   }
 
-  /** Sends a signal that does not end the process. */
+  /** Sends a signal without waiting. */
   signal(signal: NodeJS.Signals): void {
     this.#child.kill(signal);
   }
 
   /**
-   * Waits for a log line.
+   * Waits until the log output matches `pattern`.
    *
-   * @throws {Error} with the log, when the process ends first or time runs out.
+   * @throws {Error} with the log output, if the process exits first or the wait times out.
    */
   async logged(pattern: RegExp): Promise<void> {
     const found = await until(
@@ -100,7 +100,7 @@ export class ServerProcess implements AsyncDisposable {
     });
     if (!found)
       throw new Error(
-        `ended (${JSON.stringify(this.#exit)}) without log line ${String(pattern)}:\n${this.#log}`,
+        `exited (${JSON.stringify(this.#exit)}) without log line ${String(pattern)}:\n${this.#log}`,
       );
   }
 

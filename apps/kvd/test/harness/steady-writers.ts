@@ -1,31 +1,31 @@
-// Writers that go on at their own pace, whatever becomes of the servers, and remember what failed. Each value is
-// written once, as a key of its own in one directory: one that is carried out twice shows as well as one that is lost.
+// An open-loop write load that records failures. Each value is written once, to its own in-order key, so both
+// lost and duplicated writes are detectable.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { keys } from "./keys.ts";
 
 const DIRECTORY = "/steady";
 
-/** Writes one value in order; rejects when it is not acknowledged. */
+/** Creates an in-order key. Rejects if the write is not acknowledged. */
 export type WriteInOrder = (directory: string, value: string) => Promise<unknown>;
 
-/** One write after the other begins, every `everyMs`, from the constructor to `stop`. */
+/** Starts a write every `everyMs` milliseconds until `stop` is called. */
 export class SteadyWriters {
-  /** Why writes failed, in the order in which they did. */
+  /** The errors of failed writes, in the order in which they failed. */
   readonly failures: string[] = [];
   readonly #acknowledged = new Set<string>();
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #inFlight = new Set<Promise<void>>();
   readonly #done: Promise<void>;
   #isStopped = false;
   #startedCount = 0;
   #onAcknowledged: () => void = () => {};
 
-  /** The writers take turns. */
+  /** Uses the writers round-robin. */
   constructor(writers: readonly WriteInOrder[], everyMs: number) {
     this.#done = this.#run(writers, everyMs);
   }
 
-  /** Resolves when `count` writes that begin after this call have been acknowledged. */
+  /** Resolves when `count` writes that start after this call have been acknowledged. */
   async more(count: number): Promise<void> {
     const first = this.#startedCount;
     const isEnough = (): boolean =>
@@ -37,21 +37,21 @@ export class SteadyWriters {
     }
   }
 
-  /** Begins no more writes; resolves when all have been answered. */
+  /** Stops starting writes and waits for those in flight. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#done;
-    await Promise.all(this.#underWay);
+    await Promise.all(this.#inFlight);
   }
 
-  /** What is wrong with the values that a server has: those that are missing, and those that are there twice. */
-  async faults(baseUrl: string): Promise<{ readonly lost: string[]; readonly doubled: string[] }> {
+  /** Returns the acknowledged values that the server lacks, and the values that it has more than once. */
+  async faults(baseUrl: string): Promise<{ readonly lost: string[]; readonly duplicated: string[] }> {
     const { body } = await keys("GET", baseUrl, `${DIRECTORY}?quorum=true`);
     const found = (body.node?.nodes ?? []).map(({ value }) => value ?? "");
     const distinct = new Set(found);
     return {
       lost: [...this.#acknowledged].filter((value) => !distinct.has(value)),
-      doubled: [...distinct].filter((value) => found.indexOf(value) !== found.lastIndexOf(value)),
+      duplicated: [...distinct].filter((value) => found.indexOf(value) !== found.lastIndexOf(value)),
     };
   }
 
@@ -59,9 +59,9 @@ export class SteadyWriters {
     while (!this.#isStopped) {
       const write = writers[this.#startedCount % writers.length];
       if (write === undefined) throw new Error("there is no writer");
-      const answered = this.#write(write, String(this.#startedCount++));
-      this.#underWay.add(answered);
-      void answered.then(() => this.#underWay.delete(answered));
+      const pending = this.#write(write, String(this.#startedCount++));
+      this.#inFlight.add(pending);
+      void pending.then(() => this.#inFlight.delete(pending));
       await delay(everyMs);
     }
   }

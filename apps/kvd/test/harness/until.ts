@@ -1,24 +1,24 @@
-// Waiting for what another process does: looking again and again until a deadline.
+// Polls for a condition that another process brings about.
 
 import { setTimeout as delay } from "node:timers/promises";
 
-const LOOK_EVERY_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 /**
- * Calls `look` until it gives something other than null.
+ * Calls `poll` until it returns a value other than null. Errors count as null.
  *
- * @throws {Error} when nothing came up in `timeoutMs`; it names `what` was waited for and the last failure of `look`.
+ * @throws {Error} after `timeoutMs`, naming `what` and with the last error of `poll` as its cause.
  */
 export async function until<T>(
   what: string,
-  look: () => T | null | Promise<T | null>,
+  poll: () => T | null | Promise<T | null>,
   { timeoutMs = 15_000 }: { readonly timeoutMs?: number } = {},
 ): Promise<T> {
   const deadline = performance.now() + timeoutMs;
   let failure: unknown = null;
   for (;;) {
     try {
-      const found = await look();
+      const found = await poll();
       if (found !== null) return found;
       failure = null;
     } catch (error) {
@@ -26,6 +26,6 @@ export async function until<T>(
     }
     if (performance.now() > deadline)
       throw new Error(`waited ${timeoutMs} ms for ${what}`, { cause: failure });
-    await delay(LOOK_EVERY_MS);
+    await delay(POLL_INTERVAL_MS);
   }
 }

@@ -1,14 +1,14 @@
-// Many long polls on one key, each on a connection of its own, without a client library between.
+// Opens many long polls on one key, each on its own raw socket.
 
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 
-/** Connections opened at a time: a larger burst would only test the listen backlog. */
-const OPENED_AT_ONCE = 500;
+/** The number of concurrent connects. A larger burst would only test the listen backlog. */
+const CONNECT_BATCH = 500;
 
-/** Waiting long polls; closed when disposed of. */
+/** A set of pending long polls. Disposing of it closes them. */
 export class Watchers implements Disposable {
-  /** Resolves with the time (`performance.now()`) of the last delivery when every poll has its event. */
+  /** Resolves with the `performance.now()` time at which the last required poll received its event. */
   readonly delivered: Promise<number>;
   readonly #sockets: readonly Socket[];
 
@@ -17,7 +17,7 @@ export class Watchers implements Disposable {
     this.delivered = delivered;
   }
 
-  /** Lets the first `count` polls hang up. */
+  /** Disconnects the first `count` polls. */
   hangUp(count: number): void {
     for (const socket of this.#sockets.slice(0, count)) socket.destroy();
   }
@@ -27,7 +27,7 @@ export class Watchers implements Disposable {
   }
 }
 
-/** Opens `count` long polls; resolves when each of them has its head, so that all of them wait. */
+/** Opens `count` long polls. Resolves when all have received their response headers and are waiting. */
 export async function openWatchers(
   baseUrl: string,
   path: string,
@@ -39,8 +39,8 @@ export async function openWatchers(
   let missing = options.needed ?? count;
   const sockets: Socket[] = [];
   const request = `GET /v2/keys${path}?wait=true HTTP/1.1\r\nHost: ${hostname}\r\n\r\n`;
-  for (let opened = 0; opened < count; opened += OPENED_AT_ONCE) {
-    const burst = Array.from({ length: Math.min(OPENED_AT_ONCE, count - opened) }, () =>
+  for (let opened = 0; opened < count; opened += CONNECT_BATCH) {
+    const burst = Array.from({ length: Math.min(CONNECT_BATCH, count - opened) }, () =>
       openWatcher(hostname, Number(port), request, () => {
         if (--missing === 0) resolve(performance.now());
       }),

@@ -1,7 +1,7 @@
-// Raft messages as they are on the wire, written and read by hand: what other programs send and
-// expect must not depend on the codec under test.
+// An independent encoder and decoder for raft messages, so that wire-format tests do not rely on the codec
+// under test.
 
-/** Types of messages. */
+/** The values of raftpb.MessageType. */
 export const WireType = {
   App: 3n,
   AppResp: 4n,
@@ -12,7 +12,7 @@ export const WireType = {
   HeartbeatResp: 9n,
 } as const;
 
-/** The numeric fields of a message; those that are missing are zero. */
+/** The scalar fields of a message. Omitted fields are zero. */
 export interface WireFields {
   readonly type: bigint;
   readonly to?: bigint;
@@ -25,7 +25,7 @@ export interface WireFields {
   readonly rejectHint?: bigint;
 }
 
-/** What a message says, and its bytes in hex. */
+/** A decoded message, with its original bytes in hex. */
 export interface WireMessage extends Required<WireFields> {
   readonly entryCount: number;
   readonly raw: string;
@@ -34,7 +34,7 @@ export interface WireMessage extends Required<WireFields> {
 /** The empty snapshot that 2.3.8 writes into every message. */
 const NO_SNAPSHOT = [0x4a, 0x08, 0x12, 0x06, 0x0a, 0x00, 0x10, 0x00, 0x18, 0x00];
 
-/** The bytes of 2.3.8 for a message without entries. */
+/** Encodes a message without entries exactly as etcd 2.3.8 does. */
 export function encodeWireMessage(fields: WireFields): Uint8Array {
   const { type, to = 0n, from = 0n, term = 0n, logTerm = 0n, index = 0n, commit = 0n } = fields;
   const head = [type, to, from, term, logTerm, index];
@@ -50,7 +50,7 @@ export function encodeWireMessage(fields: WireFields): Uint8Array {
   ]);
 }
 
-/** The fields of a protobuf record by number, in their order: numbers and bytes. */
+/** Splits a protobuf message into field numbers and their varint or byte values, in wire order. */
 export function wireFieldsOf(bytes: Uint8Array): readonly (readonly [number, bigint | Uint8Array])[] {
   const fields: [number, bigint | Uint8Array][] = [];
   let at = 0;
@@ -74,7 +74,7 @@ export function wireFieldsOf(bytes: Uint8Array): readonly (readonly [number, big
   return fields;
 }
 
-/** Reads a message; entries are only counted. */
+/** Decodes a message. Entries are counted but not decoded. */
 export function decodeWireMessage(bytes: Uint8Array): WireMessage {
   const fields = wireFieldsOf(bytes);
   const field = (wanted: number): bigint => {
@@ -96,7 +96,7 @@ export function decodeWireMessage(bytes: Uint8Array): WireMessage {
   };
 }
 
-/** A number as protobuf writes it. */
+/** Encodes a protobuf varint. */
 export function varint(value: bigint): number[] {
   const bytes: number[] = [];
   let rest = value;

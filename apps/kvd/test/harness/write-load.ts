@@ -1,14 +1,14 @@
-// Clients that write as fast as they are answered, and remember what was acknowledged. What the
-// cluster then holds is checked against that memory: nothing acknowledged may be missing or changed.
+// A closed-loop write load that records acknowledged writes, so that a test can check that none was lost or
+// changed.
 
 import { keys } from "./keys.ts";
 import type { Node } from "./keys.ts";
 
 const WRITE_TIMEOUT_MS = 2_000;
 
-/** Writes of one load: unique keys under `/load`, each written once. */
+/** Writes unique keys under `/load`, each one once. */
 export class WriteLoad {
-  /** key → the node as it was acknowledged. */
+  /** The acknowledged nodes by key. */
   readonly acknowledged = new Map<string, Node>();
   readonly #writers: Promise<void>[];
   readonly #stop = new AbortController();
@@ -16,28 +16,28 @@ export class WriteLoad {
   #reached = Promise.withResolvers<void>();
   #next = 0;
 
-  /** Starts `writers` clients; each goes from one of `baseUrls` to the next when a request fails. */
+  /** Starts `writers` clients. Each one moves to the next of `baseUrls` when a request fails. */
   constructor(baseUrls: readonly string[], writers: number) {
     this.#writers = Array.from({ length: writers }, (_, n) => this.#write(baseUrls, n));
   }
 
-  /** Resolves when `count` more writes were acknowledged. */
+  /** Resolves when `count` more writes have been acknowledged. */
   more(count: number): Promise<void> {
     this.#reached = Promise.withResolvers();
     this.#whenCount = this.acknowledged.size + count;
     return this.#reached.promise;
   }
 
-  /** Ends the clients; resolves when all have. */
+  /** Stops the clients and waits for their last requests. */
   async stop(): Promise<void> {
     this.#stop.abort();
     await Promise.all(this.#writers);
   }
 
   /**
-   * Compares what a server holds now with what was acknowledged.
+   * Compares a server's keys with the acknowledged writes.
    *
-   * @returns the keys that differ, with what was expected and what is there.
+   * @returns the expected and actual node of each key that differs.
    */
   async differences(
     baseUrl: string,
@@ -63,10 +63,10 @@ export class WriteLoad {
       const path = `/load/${this.#next++}`;
       const baseUrl = baseUrls[at % baseUrls.length] ?? "";
       const options = { form: { value: `${writer}` }, timeoutMs: WRITE_TIMEOUT_MS };
-      // A request without an answer may or may not have been carried out: nothing is known, so nothing is checked.
-      const answer = await keys("PUT", baseUrl, path, options).catch(() => null);
-      if (answer?.body.node === undefined) at++;
-      else this.#acknowledge(answer.body.node);
+      // A request without a response may or may not have been applied, so its key is not checked.
+      const response = await keys("PUT", baseUrl, path, options).catch(() => null);
+      if (response?.body.node === undefined) at++;
+      else this.#acknowledge(response.body.node);
     }
   }
 

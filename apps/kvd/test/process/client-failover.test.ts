@@ -1,16 +1,16 @@
-// What programs notice of members that come and go: the typed client writes twenty keys a second meanwhile.
+// Tests client failover: @kv/client writes 20 keys per second while members restart or hang.
 
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { get } from "./harness/keys.ts";
-import { initialCluster } from "./harness/member.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { get } from "../harness/keys.ts";
+import { initialCluster } from "../harness/member.ts";
 
 const WRITE_EVERY_MS = 50;
-/** Ends the wait for writes that a frozen member has taken. */
+/** The timeout for writes that a frozen member has accepted. */
 const TIMEOUT_MS = 4_000;
 
-/** Writes with one client until it is stopped. */
+/** Writes with one client at a fixed rate until it is stopped. */
 class SteadyWrites {
   readonly failures: unknown[] = [];
   readonly #client: Client;
@@ -24,14 +24,14 @@ class SteadyWrites {
     this.#timer = setInterval(() => this.#writes.push(this.#write(this.#writes.length)), WRITE_EVERY_MS);
   }
 
-  /** Resolves when so many more writes have succeeded. */
+  /** Resolves when `count` more writes have succeeded. */
   more(count: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#waiting = { at: this.#doneCount + count, resolve };
     return promise;
   }
 
-  /** Resolves when each write has succeeded or failed. */
+  /** Stops writing and waits for the writes in flight. */
   async stop(): Promise<void> {
     clearInterval(this.#timer);
     await Promise.all(this.#writes);
@@ -50,7 +50,7 @@ class SteadyWrites {
   }
 }
 
-test("three members restart one after the other, and no write fails", { timeout: 180_000 }, async () => {
+test("no write fails during a rolling restart", { timeout: 180_000 }, async () => {
   await using cluster = await startCluster(3);
   const flags = initialCluster(cluster.members);
   const writes = new SteadyWrites(cluster.members.map((member) => member.clientUrl));
@@ -67,22 +67,26 @@ test("three members restart one after the other, and no write fails", { timeout:
   expect(writes.failures).toEqual([]);
 });
 
-test("a leader that is frozen costs the writes of a moment", { timeout: 120_000 }, async () => {
-  await using cluster = await startCluster(3);
-  const leader = await cluster.leader();
-  const others = cluster.others(leader).map((member) => member.clientUrl);
-  const writes = new SteadyWrites([leader.clientUrl, ...others]);
-  await writes.more(10);
+test(
+  "a frozen leader fails only the writes sent before the client fails over",
+  { timeout: 120_000 },
+  async () => {
+    await using cluster = await startCluster(3);
+    const leader = await cluster.leader();
+    const others = cluster.others(leader).map((member) => member.clientUrl);
+    const writes = new SteadyWrites([leader.clientUrl, ...others]);
+    await writes.more(10);
 
-  leader.process.signal("SIGSTOP");
-  await writes.more(60);
-  await writes.stop();
+    leader.process.signal("SIGSTOP");
+    await writes.more(60);
+    await writes.stop();
 
-  // Those that it had taken. If the client stayed, it would lose all of `TIMEOUT_MS`, which is 80.
-  expect(writes.failures.length).toBeLessThan(40);
-});
+    // Without failover, all 80 writes sent during `TIMEOUT_MS` would fail.
+    expect(writes.failures.length).toBeLessThan(40);
+  },
+);
 
-test("a program that writes once does not begin at a member that is frozen", async () => {
+test("a client's first write avoids a frozen member", async () => {
   await using cluster = await startCluster(3);
   const leader = await cluster.leader();
   const [frozen = leader] = cluster.others(leader);

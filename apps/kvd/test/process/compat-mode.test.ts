@@ -1,22 +1,21 @@
-// Raft's profile follows the company: all rules among members that announce themselves as kv, those of etcd
-// 2.x as soon as one does not.
+// Tests the choice of raft profile. Members use the modern profile unless a peer is known to be etcd.
 
 import { once } from "node:events";
 import { request, type IncomingMessage } from "node:http";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { keys, postJson, put, request as ask } from "./harness/keys.ts";
-import { initialCluster, newMember, startSingle, type Member } from "./harness/member.ts";
-import { memberIds } from "./harness/members.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { keys, postJson, put, request as sendRequest } from "../harness/keys.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../harness/member.ts";
+import { memberIds } from "../harness/members.ts";
+import { until } from "../harness/until.ts";
 
-/** How soon a profile must follow: members that are up hear of each other within some redials of 100 ms. */
+/** The deadline for a profile change. Running members find each other within a few 100 ms redials. */
 const SWITCH_MS = 5_000;
-/** The last message type of 2.3.8, and two that it does have. */
-const LAST_OF_ETCD2 = 12;
+/** The highest message type in etcd 2.3.8, and MsgVote. */
+const ETCD2_MAX_TYPE = 12;
 const VOTE = 5;
 
-test("three members use all rules soon after their start, without their leader too, and when it is back", async () => {
+test("three kvd members use the modern profile, also while the leader is down and after it returns", async () => {
   await using cluster = await startCluster(3);
   await expectProfile(cluster.members, "modern");
   const leader = await cluster.leader();
@@ -26,51 +25,51 @@ test("three members use all rules soon after their start, without their leader t
   await until("a write after the crash", () =>
     put(survivors[0]!.clientUrl, "/after", "x", { timeoutMs: 500 }),
   );
-  await expectProfile(survivors, "modern"); // who is down is what it was
+  await expectProfile(survivors, "modern"); // a member that is down keeps its last known protocol
 
   await leader.start();
   await expectProfile(cluster.members, "modern");
   expect((await keys("GET", leader.clientUrl, "/after?quorum=true")).body.node?.value).toBe("x");
 });
 
-test("a member alone uses all rules, not while an added one was never heard, and again when that is kv", async () => {
+test("keeps the modern profile while an added member has not started, and after it identifies as kv", async () => {
   await using first = await startSingle();
   await expectProfile([first], "modern");
   await using second = await newMember("second");
 
   await postJson(`${first.clientUrl}/v2/members`, { peerURLs: [second.peerUrl] });
-  await expectProfile([first], "etcd2");
+  await expectProfile([first], "modern");
   await second.start([...initialCluster([first, second]), "--initial-cluster-state", "existing"]);
 
   await expectProfile([first, second], "modern");
   expect((await put(second.clientUrl, "/through-second", "2")).value).toBe("2");
 });
 
-test("when another program answers for a member, no pre-vote reaches it, and kv in its place ends that", async () => {
+test("sends no pre-vote to an etcd 2 peer, and returns to the modern profile when kvd replaces it", async () => {
   await using cluster = await startCluster(3);
   await expectProfile(cluster.members, "modern");
   const leader = await cluster.leader();
   const [survivor, replaced] = cluster.others(leader) as [Member, Member];
   const ids = await memberIds(leader.clientUrl);
   const replacedId = ids.get(replaced.name) ?? "";
-  const clusterId = (await ask("GET", `${leader.clientUrl}/v2/keys/`)).headers.get("x-etcd-cluster-id") ?? "";
+  const clusterId =
+    (await sendRequest("GET", `${leader.clientUrl}/v2/keys/`)).headers.get("x-etcd-cluster-id") ?? "";
 
   await replaced.crash();
-  const dial = (at: Member): Promise<Stranger> =>
-    Stranger.dial(at, { clusterId, from: replacedId, to: ids.get(at.name) ?? "" });
+  const dial = (at: Member): Promise<Etcd2Peer> =>
+    Etcd2Peer.dial(at, { clusterId, from: replacedId, to: ids.get(at.name) ?? "" });
   using atLeader = await dial(leader);
   using atSurvivor = await dial(survivor);
   await expectProfile([leader, survivor], "etcd2");
 
-  // One of three is no majority: it asks for votes again and again.
+  // Without a quorum, the survivor campaigns repeatedly.
   await leader.crash();
   await until("the survivor to ask for votes", () => (atSurvivor.types.has(VOTE) ? true : null));
-  expect([...atSurvivor.types, ...atLeader.types].filter((type) => type > LAST_OF_ETCD2)).toStrictEqual([]);
+  expect([...atSurvivor.types, ...atLeader.types].filter((type) => type > ETCD2_MAX_TYPE)).toStrictEqual([]);
 
   atSurvivor[Symbol.dispose]();
   await replaced.start();
-  await expectProfile([survivor], "modern");
-  await expectProfile([replaced], "etcd2"); // it has not heard of the old leader since it was started
+  await expectProfile([survivor, replaced], "modern"); // the old leader is down, so it does not count
   expect((await put(survivor.clientUrl, "/after", "x")).value).toBe("x");
   await leader.start();
   await expectProfile(cluster.members, "modern");
@@ -87,17 +86,17 @@ async function expectProfile(members: readonly Member[], profile: "modern" | "et
   }
 }
 
-/** A message stream as a 2.3.8 member opens it: with all of its headers, and no announcement. */
-class Stranger implements Disposable {
-  /** Of all messages that came. */
+/** Opens a message stream with the headers of etcd 2.3.8, which do not identify the peer as kv. */
+class Etcd2Peer implements Disposable {
+  /** The types of all received messages. */
   readonly types: Set<number> = new Set();
-  readonly #answer: IncomingMessage;
+  readonly #response: IncomingMessage;
 
-  private constructor(answer: IncomingMessage) {
-    this.#answer = answer;
-    answer.on("error", () => {}); // the member is killed
+  private constructor(response: IncomingMessage) {
+    this.#response = response;
+    response.on("error", () => {}); // the test kills the member
     let bytes = Buffer.alloc(0);
-    answer.on("data", (chunk: Buffer) => {
+    response.on("data", (chunk: Buffer) => {
       bytes = Buffer.concat([bytes, chunk]);
       while (bytes.length >= 8 && bytes.length >= 8 + bytes.readUInt32BE(4)) {
         this.types.add(bytes[9]!); // the first field of a message is its type
@@ -109,7 +108,7 @@ class Stranger implements Disposable {
   static async dial(
     member: Member,
     { clusterId, from, to }: { readonly clusterId: string; readonly from: string; readonly to: string },
-  ): Promise<Stranger> {
+  ): Promise<Etcd2Peer> {
     const outgoing = request(`${member.peerUrl}/raft/stream/message/${from}`, {
       headers: {
         "X-Etcd-Cluster-ID": clusterId,
@@ -120,12 +119,12 @@ class Stranger implements Disposable {
       },
     });
     outgoing.end();
-    const [answer] = (await once(outgoing, "response")) as [IncomingMessage];
-    expect(answer.statusCode).toBe(200);
-    return new Stranger(answer);
+    const [response] = (await once(outgoing, "response")) as [IncomingMessage];
+    expect(response.statusCode).toBe(200);
+    return new Etcd2Peer(response);
   }
 
   [Symbol.dispose](): void {
-    this.#answer.destroy();
+    this.#response.destroy();
   }
 }

@@ -1,12 +1,12 @@
-// A playbook that runs on several hosts: each changes the same user or role, at a server of its own.
+// Changes one role concurrently through different servers, as a playbook that runs on several hosts does.
 
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { startEtcd } from "./harness/gateway.ts";
-import { gatewayInside } from "./harness/gateway-inside.ts";
-import { getJson, put } from "./harness/keys.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { startEtcd } from "../harness/gateway.ts";
+import { startInProcessGateway } from "../harness/in-process-gateway.ts";
+import { getJson, put } from "../harness/keys.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
 const PATHS = Array.from({ length: 12 }, (_, i) => `/web/${10 + i}`);
 
@@ -16,8 +16,8 @@ async function changeRole(url: string, change: object): Promise<void> {
   expect(response.ok, await response.text()).toBe(true);
 }
 
-/** What each server says of the role in the end. */
-async function rightsAfterChangesAt(urls: readonly string[]): Promise<string[][]> {
+/** Makes the concurrent changes and returns the role's read permissions according to each server. */
+async function changeRoleConcurrently(urls: readonly string[]): Promise<string[][]> {
   const [first = ""] = urls;
   await changeRole(first, { permissions: { kv: { read: ["/secret/*"] } } });
 
@@ -36,24 +36,24 @@ async function rightsAfterChangesAt(urls: readonly string[]): Promise<string[][]
   );
 }
 
-test("every confirmed change of a role holds, at three members", async () => {
+test("keeps every acknowledged role change across three members", async () => {
   await using cluster = await startCluster(3);
 
-  const rights = await rightsAfterChangesAt(cluster.members.map(({ clientUrl }) => clientUrl));
+  const readable = await changeRoleConcurrently(cluster.members.map(({ clientUrl }) => clientUrl));
 
-  expect(rights).toEqual([PATHS, PATHS, PATHS]);
+  expect(readable).toEqual([PATHS, PATHS, PATHS]);
 });
 
 test.runIf(isInstalled("etcd", ["--version"]))(
-  "every confirmed change of a role holds, at two gateways",
+  "keeps every acknowledged role change across two gateways",
   async () => {
     await using stack = new AsyncDisposableStack();
     const endpoints = (await startEtcd(1)).map((member) => stack.use(member).clientUrl);
-    const gateways = [await gatewayInside(endpoints), await gatewayInside(endpoints)];
+    const gateways = [await startInProcessGateway(endpoints), await startInProcessGateway(endpoints)];
     for (const { stop } of gateways) stack.defer(stop);
 
-    const rights = await rightsAfterChangesAt(gateways.map(({ baseUrl }) => baseUrl));
+    const readable = await changeRoleConcurrently(gateways.map(({ baseUrl }) => baseUrl));
 
-    expect(rights).toEqual([PATHS, PATHS]);
+    expect(readable).toEqual([PATHS, PATHS]);
   },
 );

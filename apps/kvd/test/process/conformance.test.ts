@@ -1,23 +1,19 @@
-// The recorded conversations with etcd 2.3.8 (conformance/CASES-README.md), replayed against kvd: all
-// that need no server of their own against one member, again through a follower of three, and again
-// through the two that are left when the leader has just been killed.
-// `pnpm --filter kvd run test:conformance` adds the slow ones and those that need a fresh server.
+// Replays the cases recorded from etcd 2.3.8 (conformance/CASES-README.md) against a single member, a
+// follower of three, and the two survivors of a leader crash.
 
 import { join } from "node:path";
-import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { replay } from "../../../conformance/replay.mjs";
-import { startCluster } from "./harness/cluster.ts";
-import type { TestCluster } from "./harness/cluster.ts";
-import { getJson, keys, put } from "./harness/keys.ts";
-import { startSingle } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
+import { replay } from "../../../../conformance/replay.mjs";
+import { startCluster } from "../harness/cluster.ts";
+import type { TestCluster } from "../harness/cluster.ts";
+import { getJson, keys, put } from "../harness/keys.ts";
+import { startSingle } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { until } from "../harness/until.ts";
 
-const CASES = join(import.meta.dirname, "..", "..", "..", "conformance", "cases");
-const isFull = process.env["KV_CONFORMANCE"] === "full";
+const CASES = join(import.meta.dirname, "../../../../conformance/cases");
 
-/** Themes whose cases speak about the keys alone, and so hold through any member. */
+/** Themes that involve only keys, and so must pass through any member. */
 const KEY_THEMES = [
   "keys-cad",
   "keys-cas",
@@ -40,15 +36,13 @@ const KEY_THEMES = [
   "watch-stream",
 ] as const;
 
-/** Themes about a member as a whole: HTTP itself, membership, statistics. */
+/** Themes about the member itself: HTTP handling, membership and statistics. */
 const SERVER_THEMES = ["cors", "encoding", "http", "members", "misc", "stats"] as const;
 
-/** Themes whose every case needs a server of its own. In memory they run with each test of @kv/server. */
-const FRESH_THEMES = isFull ? (["auth"] as const) : [];
+/** Themes in which every case needs a fresh server. The tests of @kv/server also run them in memory. */
+const FRESH_THEMES = ["auth"] as const;
 
-/**
- * Cases that kvd does not pass, by theme. They must fail: a gap that was closed has to leave this list.
- */
+/** Known failures by theme. They are required to fail, so that a fixed case gets removed from this list. */
 const GAPS: Readonly<Record<string, readonly string[]>> = {};
 
 const THEME_TIMEOUT_MS = 300_000;
@@ -87,7 +81,7 @@ describe("a follower of three", () => {
   });
 });
 
-describe("two of three, the leader just killed", () => {
+describe("two of three members after a leader crash", () => {
   let cluster: TestCluster;
   let survivors: readonly Member[];
   beforeAll(async () => {
@@ -96,7 +90,7 @@ describe("two of three, the leader just killed", () => {
     survivors = cluster.others(leader);
     for (const survivor of survivors) await versionDecided(survivor);
     await leader.crash();
-    // What was on its way to the old leader is lost; the recordings begin with the first write that is not.
+    // Writes forwarded to the old leader are lost, so start the replay after the first successful write.
     for (const { clientUrl } of survivors) {
       await until("a write without it", () => put(clientUrl, "/after", "crash", { timeoutMs: 500 }));
     }
@@ -114,8 +108,7 @@ async function expectConformance(theme: string, server: Member): Promise<void> {
     baseUrl: server.clientUrl,
     files: [join(CASES, `${theme}.jsonl`)],
     skipQuirks: true,
-    skipSlow: !isFull,
-    ...(isFull ? { freshServer } : {}),
+    freshServer,
   });
 
   const gaps = GAPS[theme] ?? [];
@@ -126,7 +119,7 @@ async function expectConformance(theme: string, server: Member): Promise<void> {
   expect(passed).toBeGreaterThan(0);
 }
 
-/** The recordings begin when the cluster has decided on its version: that too is a write. */
+/** Waits for the cluster version. Setting it is a write, and the recordings start after it. */
 async function versionDecided(server: Member): Promise<void> {
   await until("the cluster version", async () => {
     const { etcdcluster } = await getJson<{ etcdcluster: string }>(`${server.clientUrl}/version`);

@@ -1,25 +1,25 @@
-// kill -9 at random moments under write load: nothing acknowledged is lost, no index goes back.
-// A few rounds here; `pnpm --filter kvd run test:crash` does many (KV_CRASH_CYCLES).
+// Sends kill -9 at random moments under a write load, and checks that no acknowledged write is lost and no index
+// decreases. KV_CRASH_CYCLES sets the number of kills.
 
 import process from "node:process";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { keys, put } from "./harness/keys.ts";
-import { initialCluster, startSingle } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
-import { WriteLoad } from "./harness/write-load.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { keys, put } from "../harness/keys.ts";
+import { initialCluster, startSingle } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { until } from "../harness/until.ts";
+import { WriteLoad } from "../harness/write-load.ts";
 
-const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 3);
+const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 30);
 const CYCLE_TIMEOUT_MS = 30_000;
 const WRITERS = 8;
 
-/** Writes between two crashes: any number up to this. */
+/** The maximum number of writes between two crashes. */
 const WRITES_MAX = 300;
 const SNAPSHOT_COUNT = ["--snapshot-count", "200"];
 
 test(
-  `a lone member killed ${CYCLES} times under load loses nothing it acknowledged`,
+  `a single member killed ${CYCLES} times under load loses no acknowledged write`,
   { timeout: CYCLES * CYCLE_TIMEOUT_MS },
   async () => {
     const random = randomFrom(seed());
@@ -41,7 +41,7 @@ test(
 );
 
 test(
-  `three members of which one at a time is killed, ${CYCLES} times, lose nothing they acknowledged`,
+  `three members killed one at a time, ${CYCLES} times in total, lose no acknowledged write`,
   { timeout: CYCLES * CYCLE_TIMEOUT_MS },
   async () => {
     const random = randomFrom(seed());
@@ -68,7 +68,7 @@ test(
   },
 );
 
-/** A new write gets an index above all that were ever given out; returns it. */
+/** Checks that a new write gets a higher index than all earlier ones, and returns that index. */
 async function expectIndexBeyond(member: Member, load: WriteLoad, highest: number): Promise<number> {
   const given = [...load.acknowledged.values()].map((node) => node.modifiedIndex);
   const { modifiedIndex } = await until("a write", () => put(member.clientUrl, "/next", "x"));
@@ -77,14 +77,14 @@ async function expectIndexBeyond(member: Member, load: WriteLoad, highest: numbe
   return modifiedIndex;
 }
 
-/** KV_CRASH_SEED repeats a run as far as chance goes; the seed is printed. */
+/** Picks and prints the seed. Set KV_CRASH_SEED to repeat the random choices of a run. */
 function seed(): number {
   const value = Number(process.env["KV_CRASH_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
   process.stderr.write(`KV_CRASH_SEED=${value}\n`);
   return value;
 }
 
-/** Numbers in [0, 1) that a seed determines (mulberry32). */
+/** A seeded generator of numbers in [0, 1) (mulberry32). */
 function randomFrom(start: number): () => number {
   let state = start >>> 0;
   return () => {

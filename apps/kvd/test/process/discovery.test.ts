@@ -1,5 +1,4 @@
-// Members that find each other through a discovery token, and proxies: those that come too late and
-// those that were told to be one.
+// Tests discovery and proxy mode, both with --proxy and as the fallback for a full cluster.
 
 import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
@@ -9,18 +8,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { memberId } from "@kv/server";
-import { NameServer } from "../src/name-server.test.support.ts";
-import { freePorts, nextHost } from "./harness/addresses.ts";
-import { makeAuthority, makeCertificate } from "./harness/certificates.ts";
-import { get, getJson, keys, put, request } from "./harness/keys.ts";
-import { initialCluster, Member, newMember, startSingle } from "./harness/member.ts";
-import { addMember } from "./harness/members.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { ServerProcess } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+import { NameServer } from "../../src/discovery/name-server.test.support.ts";
+import { freePorts, nextHost } from "../harness/addresses.ts";
+import { makeCa, makeCertificate } from "../harness/certificates.ts";
+import { get, getJson, keys, put, request } from "../harness/keys.ts";
+import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
+import { addMember } from "../harness/members.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { ServerProcess } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
 const FIXTURE = join(
-  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../conformance/fixtures"),
+  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),
   "disk/v238-proxy-dir/data.tar.gz",
 );
 const PROXY_SERVES = /etcdmain: proxy: listening for client requests on /;
@@ -31,13 +30,13 @@ beforeAll(async () => {
 });
 afterAll(() => service[Symbol.asyncDispose]());
 
-/** A token for `size` members on the service. */
+/** Creates a discovery token for `size` members and returns its URL. */
 async function newToken(name: string, size: string, at: Member = service): Promise<string> {
   await put(at.clientUrl, `/discovery/${name}/_config/size`, size);
   return `${at.clientUrl}/v2/keys/discovery/${name}`;
 }
 
-/** The status of a GET that calls the server by another name. */
+/** Returns the status of a GET with the given Host header. */
 async function statusFor(host: string, url: string): Promise<number | undefined> {
   const [response] = (await once(httpGet(url, { headers: { host } }), "response")) as [IncomingMessage];
   response.resume();
@@ -48,14 +47,14 @@ interface Members {
   readonly members: readonly { readonly id: string; readonly name: string }[];
 }
 
-test("three members find each other; a fourth becomes their proxy and outlives one of them", async () => {
+test("three members bootstrap through discovery, and a fourth becomes a proxy that survives a member's crash", async () => {
   const token = await newToken("three", "3");
   await using stack = new AsyncDisposableStack();
   const members: Member[] = [];
   for (const name of ["a", "b", "c"]) members.push(stack.use(await newMember(name)));
   await Promise.all(members.map((member) => member.start(["--discovery", token])));
   const [first] = members;
-  if (first === undefined) throw new Error("there are three");
+  if (first === undefined) throw new Error("no members");
 
   const known = await getJson<Members>(`${first.clientUrl}/v2/members`);
   expect(new Set(known.members.map(({ id }) => id))).toStrictEqual(
@@ -78,7 +77,7 @@ test("three members find each other; a fourth becomes their proxy and outlives o
 
   await first.crash();
   for (const n of [1, 2, 3, 4, 5, 6]) {
-    // A write that was on its way to the dead member is not repeated by the proxy: here nothing was sent.
+    // The proxy does not retry a write that it may have sent to the dead member, so the test retries.
     await until("a write after the loss", () => put(proxy.clientUrl, "/after", String(n)));
     expect((await get(proxy.clientUrl, "/after?quorum=true")).value).toBe(String(n));
   }
@@ -90,19 +89,19 @@ test("three members find each other; a fourth becomes their proxy and outlives o
   expect(again.log).toMatch(/ W \| etcdmain: discovery token ignored since the proxy has already been init/);
 });
 
-test("two members find each other by the SRV records of a domain", async () => {
+test("two members bootstrap from SRV records", async () => {
   using names = await NameServer.start();
   await using stack = new AsyncDisposableStack();
   const ports = await freePorts("localhost", 4);
   const members = ["s1", "s2"].map((name, n) => {
     const dir = mkdtempSync(join(tmpdir(), "kvd-srv-"));
-    // The domain names members as the system knows them, too: they must be able to dial each other.
+    // Use localhost, because the members dial each other through the system resolver.
     const [client, peer] = [ports[2 * n], ports[2 * n + 1]];
     const member = stack.use(
       new Member({ name, dir, clientUrl: `http://localhost:${client}`, peerUrl: `http://localhost:${peer}` }),
     );
     member.env = {
-      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(asking(names.address))}`,
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(resolverPreload(names.address))}`,
     };
     return member;
   });
@@ -116,7 +115,7 @@ test("two members find each other by the SRV records of a domain", async () => {
   await Promise.all(members.map((member) => member.start(["--discovery-srv=example.test"])));
 
   const [one, two] = members;
-  if (one === undefined || two === undefined) throw new Error("there are two");
+  if (one === undefined || two === undefined) throw new Error("no members");
   await put(one.clientUrl, "/srv", "x");
   await until("the key at the other", () => get(two.clientUrl, "/srv"));
   const { members: known } = await getJson<Members>(`${two.clientUrl}/v2/members`);
@@ -126,37 +125,37 @@ test("two members find each other by the SRV records of a domain", async () => {
   expect(one.process.log).toContain("got bootstrap from DNS for _etcd-server at http://localhost:");
 });
 
-test("a member that has no SRV record is told for which URL one is missing", async () => {
+test("reports the peer URL for which no SRV record exists", async () => {
   using names = await NameServer.start();
   names.zone = {
     "_etcd-server._tcp.example.test": { srv: ["2380 localhost"] },
     localhost: { a: ["127.0.0.1"] },
   };
   await using member = await newMember("forgotten");
-  member.env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(asking(names.address))}` };
+  member.env = {
+    NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(resolverPreload(names.address))}`,
+  };
 
-  const refused = member.spawn(["--discovery-srv=example.test"]);
+  const rejected = member.spawn(["--discovery-srv=example.test"]);
 
-  expect(await refused.exit()).toStrictEqual({ code: 1, signal: null });
-  expect(refused.log).toContain(
-    `in SRV records: none is for ${member.peerUrl} (--initial-advertise-peer-urls)`,
-  );
+  expect(await rejected.exit()).toStrictEqual({ code: 1, signal: null });
+  expect(rejected.log).toContain(`in SRV records [code=srv-member-missing peerUrls=${member.peerUrl}]`);
 });
 
-/** A module that makes a process ask this name server instead of the system's. */
-function asking(nameServer: string): string {
+/** Returns the source of a preload module that directs DNS queries to `nameServer`. */
+function resolverPreload(nameServer: string): string {
   return `
     import { Resolver } from "node:dns/promises";
     for (const name of ["resolveSrv", "resolve4", "resolve6"]) {
-      const ask = Resolver.prototype[name];
+      const resolve = Resolver.prototype[name];
       Resolver.prototype[name] = function (host) {
         this.setServers(["${nameServer}"]);
-        return ask.call(this, host);
+        return resolve.call(this, host);
       };
     }`;
 }
 
-test("a member of a discovered cluster restarts without the service", async () => {
+test("a member restarts without the discovery service", async () => {
   const token = await newToken("restart", "1");
   await using member = await newMember("only");
   await member.start(["--discovery", token]);
@@ -173,7 +172,7 @@ test("a member of a discovered cluster restarts without the service", async () =
   await service.start(initialCluster([service]));
 });
 
-test("a token that leads nowhere: its reason, two lines of advice, status 1", async () => {
+test("an unusable token logs the reason and etcd's advice, and exits with status 1", async () => {
   const full = await newToken("full", "1");
   await put(service.clientUrl, "/discovery/full/1", "other=http://127.0.0.1:1");
   const bad = await newToken("bad", "many");
@@ -197,7 +196,7 @@ test("a token that leads nowhere: its reason, two lines of advice, status 1", as
   }
 });
 
-test("a member that lost its data is told that it is registered already", async () => {
+test("a member without data reports that it is already registered", async () => {
   const token = await newToken("lost", "2");
   await using member = await newMember("m1");
   await member.spawn(["--discovery", token]).logged(/waiting for 1 more/);
@@ -207,29 +206,26 @@ test("a member that lost its data is told that it is registered already", async 
 
   expect(await again.exit()).toStrictEqual({ code: 1, signal: null });
   expect(again.log).toContain(
-    ` E | etcdmain: member "m1" has previously registered with discovery service token (${token}).\n`,
+    ` E | etcdmain: member "m1" has previously registered with discovery service token (${token}). [code=discovery-duplicate-id]\n`,
   );
-  // All of this test is one machine; of several each one would call itself so.
-  expect(again.log).toMatch(/ W \| etcdmain: or was it another machine\?.*initial-advertise-peer-urls/);
+  // The test's peer URLs are loopback addresses, which would be the same on every machine.
+  expect(again.log).toMatch(/ W \| etcdmain: .*code=discovery-local-peer-urls/);
 });
 
-test.skipIf(!isInstalled("etcd", ["--version"]))(
-  "Debian's etcd serves as the discovery service",
-  async () => {
-    await using etcd = await newMember("service", ["etcd", "--enable-v2=true"]);
-    await etcd.spawn(initialCluster([etcd])).logged(/ready to serve client requests/);
-    const token = await newToken("foreign", "2", etcd);
-    await using a = await newMember("a");
-    await using b = await newMember("b");
+test.skipIf(!isInstalled("etcd", ["--version"]))("uses etcd as the discovery service", async () => {
+  await using etcd = await newMember("service", ["etcd", "--enable-v2=true"]);
+  await etcd.spawn(initialCluster([etcd])).logged(/ready to serve client requests/);
+  const token = await newToken("foreign", "2", etcd);
+  await using a = await newMember("a");
+  await using b = await newMember("b");
 
-    await Promise.all([a, b].map((member) => member.start(["--discovery", token])));
+  await Promise.all([a, b].map((member) => member.start(["--discovery", token])));
 
-    const { members } = await getJson<Members>(`${a.clientUrl}/v2/members`);
-    expect(new Set(members.map(({ name }) => name))).toStrictEqual(new Set(["a", "b"]));
-  },
-);
+  const { members } = await getJson<Members>(`${a.clientUrl}/v2/members`);
+  expect(new Set(members.map(({ name }) => name))).toStrictEqual(new Set(["a", "b"]));
+});
 
-test("a proxy learns of a member that comes, and goes on when the first one goes", async () => {
+test("a proxy discovers an added member and fails over to it", async () => {
   await using first = await startSingle();
   await using second = await newMember("second");
   await using proxy = await newMember("p");
@@ -249,7 +245,7 @@ test("a proxy learns of a member that comes, and goes on when the first one goes
   for (let n = 0; n < 4; n++) expect((await get(proxy.clientUrl, "/kept")).value).toBe("x");
 });
 
-test("a proxy stays with its cluster when a member comes back as a cluster of its own", async () => {
+test("a proxy excludes a member that restarts as a separate cluster", async () => {
   await using a = await newMember("a");
   await using b = await newMember("b");
   await using c = await newMember("c");
@@ -264,7 +260,7 @@ test("a proxy stays with its cluster when a member comes back as a cluster of it
   await first.crash();
   await rm(first.dataDir, { recursive: true });
   await first.start(initialCluster([first]));
-  await running.logged(/belongs to another cluster than the others/);
+  await running.logged(/code=proxy-foreign-member/);
 
   const { endpoints } = await getJson<{ endpoints: string[] }>(`${proxy.clientUrl}/v2/config/local/proxy`);
   const others = [a, b, c].filter((member) => member !== first).map(({ clientUrl }) => clientUrl);
@@ -272,7 +268,7 @@ test("a proxy stays with its cluster when a member comes back as a cluster of it
   expect((await until("a leader", () => get(proxy.clientUrl, "/kept?quorum=true"))).value).toBe("x");
 });
 
-test("a proxy whose flags name another cluster than it remembers says so, and goes on with that one", async () => {
+test("a proxy warns if --initial-cluster differs from its saved cluster, and keeps the saved one", async () => {
   await using member = await startSingle();
   await using proxy = await newMember("p");
   await proxy.spawn([...initialCluster([member]), "--proxy=on"]).logged(PROXY_SERVES);
@@ -284,13 +280,13 @@ test("a proxy whose flags name another cluster than it remembers says so, and go
   const changed = proxy.spawn([`--initial-cluster=x=http://${nextHost()}:2380`, "--proxy=on"]);
   await changed.logged(PROXY_SERVES);
 
-  const line = / W \| etcdmain: proxy: --initial-cluster names other machines/;
+  const line = / W \| etcdmain: .*code=proxy-initial-cluster-differs/;
   expect(same.log).not.toMatch(line);
   expect(changed.log).toMatch(line);
   expect((await put(proxy.clientUrl, "/a", "b")).value).toBe("b");
 });
 
-test("a proxy whose changed list of members cannot be read starts while they are away", async () => {
+test("a proxy with a saved cluster starts despite an invalid --initial-cluster and unreachable members", async () => {
   await using member = await startSingle();
   await using proxy = await newMember("p");
   await proxy.spawn([...initialCluster([member]), "--proxy=on"]).logged(PROXY_SERVES);
@@ -300,10 +296,10 @@ test("a proxy whose changed list of members cannot be read starts while they are
   const again = proxy.spawn([`--initial-cluster=${member.peerUrl}`, "--proxy=on"]);
 
   await again.logged(PROXY_SERVES);
-  expect(again.log).toMatch(/ W \| proxy: error setting up initial cluster: .*has not the form name=URL/);
+  expect(again.log).toMatch(/ W \| proxy: .*code=proxy-peer-flags-unusable .*is not of the form name=URL/);
 });
 
-test("a read-only proxy passes on reads only", async () => {
+test("a read-only proxy forwards only reads", async () => {
   await using proxy = await newMember("p");
   await put(service.clientUrl, "/read", "me");
 
@@ -319,41 +315,41 @@ test("a read-only proxy passes on reads only", async () => {
 });
 
 test.skipIf(!isInstalled("openssl", ["version"]))(
-  "a proxy takes plain requests to a cluster that demands certificates",
+  "a proxy forwards plain http requests to a cluster that requires mTLS",
   async () => {
     const dir = await mkdtemp(join(tmpdir(), "kvd-proxy-tls-"));
     const host = nextHost();
     const [client, peer] = await freePorts(host, 2);
-    const authority = makeAuthority(dir, "authority");
-    const { cert, key } = makeCertificate(dir, "both", { authority, host });
+    const ca = makeCa(dir, "ca");
+    const { cert, key } = makeCertificate(dir, "both", { ca, host });
     await using member = new Member({
       name: "secure",
       dir,
       clientUrl: `https://${host}:${client}`,
       peerUrl: `https://${host}:${peer}`,
     });
-    const demands = (kind: string) => [
+    const mtlsFlags = (kind: string) => [
       `--${kind}cert-file=${cert}`,
       `--${kind}key-file=${key}`,
       `--${kind}client-cert-auth`,
-      `--${kind}trusted-ca-file=${authority.cert}`,
+      `--${kind}trusted-ca-file=${ca.cert}`,
     ];
-    await member.start([...initialCluster([member]), ...demands(""), ...demands("peer-")]);
+    await member.start([...initialCluster([member]), ...mtlsFlags(""), ...mtlsFlags("peer-")]);
     await using proxy = await newMember("p");
 
     await proxy
-      .spawn([...initialCluster([member]), "--proxy", "on", ...demands("peer-")])
+      .spawn([...initialCluster([member]), "--proxy", "on", ...mtlsFlags("peer-")])
       .logged(PROXY_SERVES);
 
     await put(proxy.clientUrl, "/secure", "x");
     expect((await get(proxy.clientUrl, "/secure")).value).toBe("x");
-    // By a name that is in no certificate, as programs on the proxy's own machine do.
+    // Local clients use a Host name that is not in the certificate.
     expect(await statusFor("localhost", `${proxy.clientUrl}/v2/keys/secure`)).toBe(200);
     expect((await get(proxy.clientUrl, "/secure")).value).toBe("x");
   },
 );
 
-test("v238-proxy-dir: a directory that a proxy of etcd left is a proxy's", async () => {
+test("v238-proxy-dir: starts as a proxy on the directory of an etcd proxy", async () => {
   const dir = await mkdtemp(join(tmpdir(), "kvd-proxy-"));
   await outputOf("tar", ["-xzf", FIXTURE, "-C", dir]);
   await mkdir(join(dir, "data"), { recursive: true });
@@ -377,9 +373,9 @@ test("v238-proxy-dir: a directory that a proxy of etcd left is a proxy's", async
   expect(proxy.log).toContain(
     ` I | etcdmain: proxy: using peer urls [http://127.0.0.1:22711 http://127.0.0.1:22721] from cluster file "${join(dir, "data", "proxy", "cluster")}"\n`,
   );
-  const answer = await request("GET", `${url}/v2/keys/a`);
-  expect(answer.status).toBe(503);
-  expect(await answer.text()).toBe('{"message":"proxy: zero endpoints currently available"}');
+  const response = await request("GET", `${url}/v2/keys/a`);
+  expect(response.status).toBe(503);
+  expect(await response.text()).toBe('{"message":"proxy: zero endpoints currently available"}');
   expect(await proxy.kill("SIGINT")).toStrictEqual({ code: null, signal: "SIGINT" });
   await rm(dir, { recursive: true, force: true });
 });

@@ -1,29 +1,29 @@
-// What kvd leaves on the disk, read by hand: real 2.3.8 must be able to open it, so frames have neither
-// padding nor zeros behind them, and records stand in its order; and old files go when flags say so.
+// Checks kvd's files with an independent parser. etcd 2.3.8 must be able to open them, so the WAL has no
+// frame padding or trailing zeros, and its records are in etcd's order. Also tests the purging of old files.
 
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { get, put } from "./harness/keys.ts";
-import { startSingle } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
-import { wireFieldsOf } from "./harness/wire-message.ts";
-import { WriteLoad } from "./harness/write-load.ts";
+import { get, put } from "../harness/keys.ts";
+import { startSingle } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { until } from "../harness/until.ts";
+import { wireFieldsOf } from "../harness/wire-message.ts";
+import { WriteLoad } from "../harness/write-load.ts";
 
 const LENGTH_BYTES = 8;
-/** The log is more than 128 MB, written once and read three times. */
+/** The test writes more than 128 MB of WAL and reads it three times. */
 const LARGE_LOG = { timeout: 180_000 };
-/** Types of records. */
+/** WAL record types. */
 const [METADATA, ENTRY, STATE, CRC, SNAPSHOT] = [1n, 2n, 3n, 4n, 5n];
 
 interface WrittenRecord {
   readonly type: bigint;
-  /** The numbers in its data, by field. */
+  /** The varint fields of the record's data, by field number. */
   readonly data: ReadonlyMap<number, bigint>;
 }
 
-test("after crashes and restarts the log is laid out as 2.3.8 lays it out", async () => {
+test("the WAL has etcd 2.3.8's layout after crashes and restarts", async () => {
   const flags = ["--snapshot-count=100"];
   await using server = await startSingle(flags);
   for (let crash = 0; crash < 3; crash++) {
@@ -44,7 +44,7 @@ test("after crashes and restarts the log is laid out as 2.3.8 lays it out", asyn
     true,
   );
   expect(records[3]?.type).toBe(ENTRY);
-  // Entries first, then the state that belongs to them; and a snapshot is of what is committed.
+  // A hard state follows the entries that it commits, and a snapshot covers only committed entries.
   let [last, commit, term] = [0n, 0n, 0n];
   for (const { type, data } of records.slice(3)) {
     if (type === ENTRY) {
@@ -58,55 +58,52 @@ test("after crashes and restarts the log is laid out as 2.3.8 lays it out", asyn
       expect(data.get(1)).toBeLessThanOrEqual(commit);
     }
   }
-  // A snapshot file is only there when the log says so.
+  // Every snapshot file must have a WAL record.
   const marked = records.filter(({ type }) => type === SNAPSHOT).map(({ data }) => data.get(1));
   for (const name of await filesOf(server, "snap", ".snap")) {
     expect(marked).toContain(BigInt(`0x${name.slice(17, 33)}`));
   }
 });
 
-test(
-  "old snapshots and segments go as --max-snapshots and --max-wals say, and nothing is lost",
-  LARGE_LOG,
-  async () => {
-    await using server = await startSingle(["--snapshot-count=50"]);
-    const large = "x".repeat(1_000_000);
-    for (let n = 0; n < 144; n += 16) {
-      const writes = Array.from({ length: 16 }, (_, i) => put(server.clientUrl, `/large/${i % 2}`, large));
-      await Promise.all(writes);
-    }
-    await put(server.clientUrl, "/small", "1");
-    await until("snapshots", async () => ((await filesOf(server, "snap", ".snap")).length > 1 ? true : null));
-    expect((await filesOf(server, "wal", ".wal")).length).toBeGreaterThan(2);
-    await server.process.kill("SIGTERM");
+test("purges files according to --max-snapshots and --max-wals without losing data", LARGE_LOG, async () => {
+  await using server = await startSingle(["--snapshot-count=50"]);
+  const large = "x".repeat(1_000_000);
+  for (let n = 0; n < 144; n += 16) {
+    const writes = Array.from({ length: 16 }, (_, i) => put(server.clientUrl, `/large/${i % 2}`, large));
+    await Promise.all(writes);
+  }
+  await put(server.clientUrl, "/small", "1");
+  await until("snapshots", async () => ((await filesOf(server, "snap", ".snap")).length > 1 ? true : null));
+  expect((await filesOf(server, "wal", ".wal")).length).toBeGreaterThan(2);
+  await server.process.kill("SIGTERM");
 
-    await server.start(["--max-snapshots=1", "--max-wals=1"]);
-    await until("the files to go", async () => {
-      const [snapshots, segments] = [
-        await filesOf(server, "snap", ".snap"),
-        await filesOf(server, "wal", ".wal"),
-      ];
-      return snapshots.length === 1 && segments.length <= 2 ? true : null; // 2.3.8 keeps one more than needed
-    });
-    await server.crash();
-    await server.start();
+  await server.start(["--max-snapshots=1", "--max-wals=1"]);
+  await until("the files to go", async () => {
+    const [snapshots, segments] = [
+      await filesOf(server, "snap", ".snap"),
+      await filesOf(server, "wal", ".wal"),
+    ];
+    // like etcd 2.3.8, kvd keeps one extra segment
+    return snapshots.length === 1 && segments.length <= 2 ? true : null;
+  });
+  await server.crash();
+  await server.start();
 
-    expect((await get(server.clientUrl, "/small")).value).toBe("1");
-    expect((await get(server.clientUrl, "/large/1")).value?.length).toBe(large.length);
-  },
-);
+  expect((await get(server.clientUrl, "/small")).value).toBe("1");
+  expect((await get(server.clientUrl, "/large/1")).value?.length).toBe(large.length);
+});
 
 async function filesOf(server: Member, directory: string, extension: string): Promise<readonly string[]> {
   const names = await readdir(join(server.dataDir, "member", directory));
   return names.filter((name) => name.endsWith(extension)).toSorted();
 }
 
-/** All records of a segment: frame behind frame up to the last byte, none padded. */
+/** Parses a segment, checking that unpadded frames fill it exactly. */
 function recordsOf(bytes: Buffer): readonly WrittenRecord[] {
   const records: WrittenRecord[] = [];
   let at = 0;
   while (at < bytes.length) {
-    const length = bytes.readBigUInt64LE(at); // with padding, the highest byte would say how much
+    const length = bytes.readBigUInt64LE(at); // padding would set the top byte
     expect(length, `length at ${at}`).toBeGreaterThan(0n);
     expect(length, `length at ${at}`).toBeLessThanOrEqual(BigInt(bytes.length - at - LENGTH_BYTES));
     const end = at + LENGTH_BYTES + Number(length);

@@ -1,21 +1,21 @@
-// Data directories that real etcd servers wrote (conformance/fixtures/README.md): kvd starts on a copy
-// and answers what etcd 2.3.8 answered when it was started on one. All lone members' directories are in
-// packages/server/src/start/recorded-directories.test.ts; here are two of them, as processes, and the clusters.
+// Starts kvd on copies of data directories written by real etcd servers (conformance/fixtures/README.md), and
+// expects the responses of etcd 2.3.8. This file covers the clusters and two single-member directories; the
+// tests of @kv/server cover all single-member directories in process.
 
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { freePorts, nextHost, takeRecordedAddresses } from "./harness/addresses.ts";
-import { get, getJson, keys, put } from "./harness/keys.ts";
-import { Member } from "./harness/member.ts";
-import { outputOf } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+import { freePorts, nextHost, lockRecordedAddresses } from "../harness/addresses.ts";
+import { get, getJson, keys, put } from "../harness/keys.ts";
+import { Member } from "../harness/member.ts";
+import { outputOf } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
-// KV_FIXTURES names another folder of recordings.
+// KV_FIXTURES overrides the fixtures directory.
 const FIXTURES = join(
-  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "..", "..", "..", "conformance", "fixtures"),
+  process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),
   "disk",
 );
 const REFERENCE = "2.3.8";
@@ -45,7 +45,7 @@ interface Expected {
   readonly checks?: Readonly<Record<string, number>>;
 }
 
-test.each(["v238-snapshots", "v200-basic"])("%s: a lone member's data is all there", async (folder) => {
+test.each(["v238-snapshots", "v200-basic"])("%s: serves all data of a single member", async (folder) => {
   await using fixture = await unpack(folder);
   const recorded = stateOf(fixture.expected);
   const [self] = recorded.members;
@@ -59,7 +59,7 @@ test.each(["v238-snapshots", "v200-basic"])("%s: a lone member's data is all the
     peerUrl: `http://${host}:${peer}`,
   });
 
-  // What is advertised is published anew on each start, so it must be what it was.
+  // Every start publishes the client URLs, so they must match the recording.
   await server.start(["--advertise-client-urls", self.clientURLs.join(",")]);
 
   await expectState(server, recorded);
@@ -70,7 +70,7 @@ test.each(["v238-snapshots", "v200-basic"])("%s: a lone member's data is all the
   expect((await get(server.clientUrl, "/written-after")).modifiedIndex).toBe(index + 1);
 });
 
-test("v238-auth: users have the passwords, roles and permissions that etcd gave them", async () => {
+test("v238-auth: keeps the users, passwords, roles and permissions", async () => {
   await using fixture = await unpack("v238-auth");
   const recorded = stateOf(fixture.expected);
   const [self] = recorded.members;
@@ -84,30 +84,30 @@ test("v238-auth: users have the passwords, roles and permissions that etcd gave 
     peerUrl: `http://${host}:${peer}`,
   });
   await server.start(["--advertise-client-urls", self.clientURLs.join(",")]);
-  const ask = async (path: string, credentials: string | null) => {
+  const getAs = async (path: string, credentials: string | null) => {
     const headers = credentials === null ? {} : { authorization: `Basic ${btoa(credentials)}` };
     const response = await fetch(`${server.clientUrl}/v2${path}`, { headers });
     return { status: response.status, body: await response.json() };
   };
 
-  expect(await ask("/auth/enable", null)).toStrictEqual({ status: 200, body: { enabled: true } });
-  const whole = await ask("/keys/?recursive=true&sorted=true", "root:rootpw");
+  expect(await getAs("/auth/enable", null)).toStrictEqual({ status: 200, body: { enabled: true } });
+  const whole = await getAs("/keys/?recursive=true&sorted=true", "root:rootpw");
   expect(whole.body).toStrictEqual(recorded.body);
-  expect((await ask("/auth/users", "root:rootpw")).body).toStrictEqual(fixture.expected.users);
-  expect((await ask("/auth/roles", "root:rootpw")).body).toStrictEqual(fixture.expected.roles);
+  expect((await getAs("/auth/users", "root:rootpw")).body).toStrictEqual(fixture.expected.users);
+  expect((await getAs("/auth/roles", "root:rootpw")).body).toStrictEqual(fixture.expected.roles);
   const statuses = {
-    "alice GET /pub/a": (await ask("/keys/pub/a", "alice:alicepw")).status,
-    "alice GET /priv/b": (await ask("/keys/priv/b", "alice:alicepw")).status,
-    "guest GET /pub/a": (await ask("/keys/pub/a", null)).status,
-    "wrong password": (await ask("/keys/pub/a", "alice:wrong")).status,
+    "alice GET /pub/a": (await getAs("/keys/pub/a", "alice:alicepw")).status,
+    "alice GET /priv/b": (await getAs("/keys/priv/b", "alice:alicepw")).status,
+    "guest GET /pub/a": (await getAs("/keys/pub/a", null)).status,
+    "wrong password": (await getAs("/keys/pub/a", "alice:wrong")).status,
   };
   expect(statuses).toStrictEqual(fixture.expected.checks);
 });
 
 test.each(["v238-three-members", "v238-joined-by-snapshot", "v238-members"])(
-  "%s: the members find each other at the addresses in their data",
+  "%s: the members reconnect at their stored peer URLs",
   async (folder) => {
-    await takeRecordedAddresses();
+    await lockRecordedAddresses();
     await using fixture = await unpack(folder);
     const recorded = stateOf(fixture.expected);
     await using stack = new AsyncDisposableStack();
@@ -130,7 +130,7 @@ test.each(["v238-three-members", "v238-joined-by-snapshot", "v238-members"])(
   },
 );
 
-/** m1 of v238-members: its own data says that it was removed. */
+/** Checks that m1 of v238-members exits, because its data records its removal. */
 async function expectRemovedStops(dir: string): Promise<void> {
   const host = nextHost();
   const [client, peer] = await freePorts(host, 2);
@@ -144,7 +144,7 @@ async function expectRemovedStops(dir: string): Promise<void> {
   expect(await removed.spawn().exit()).toStrictEqual({ code: 0, signal: null });
 }
 
-/** A member of a directory that holds several. */
+/** A member whose fixture holds the data directories of several members. */
 class DataMember extends Member {
   override get dataDir(): string {
     return join(this.dir, "data", this.name);
@@ -152,15 +152,15 @@ class DataMember extends Member {
 }
 
 async function expectState(server: Member, recorded: State): Promise<void> {
-  // Start-up itself writes: one entry per member and perhaps the cluster version.
+  // Startup writes one entry per member, and possibly the cluster version.
   const index = Number(recorded.headers["X-Etcd-Index"]);
-  const answer = await until("the writes of the start", async () => {
+  const listing = await until("the writes of the start", async () => {
     const now = await keys("GET", server.clientUrl, "/?recursive=true&sorted=true");
     return now.etcdIndex >= index ? now : null;
   });
 
-  expect(answer.etcdIndex).toBe(index);
-  expect(withoutTtl(answer.body)).toStrictEqual(withoutTtl(recorded.body));
+  expect(listing.etcdIndex).toBe(index);
+  expect(withoutTtl(listing.body)).toStrictEqual(withoutTtl(recorded.body));
   for (const [key, { body }] of Object.entries(recorded.hidden ?? {})) {
     const hidden = await keys("GET", server.clientUrl, `${key}?recursive=true&sorted=true`);
     expect(withoutTtl(hidden.body)).toStrictEqual(withoutTtl(body));
@@ -172,7 +172,7 @@ async function expectState(server: Member, recorded: State): Promise<void> {
   await response.body?.cancel();
 }
 
-/** Everything but `ttl`, which depends on when it is asked. */
+/** Removes the `ttl` fields, which depend on the current time. */
 function withoutTtl(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value), function (name, inner: unknown) {
     return name === "ttl" ? undefined : inner;
@@ -185,7 +185,7 @@ function stateOf(expected: Expected): State {
   return state;
 }
 
-/** A copy of a fixture's directory as `data` in a new one; removed when disposed of. */
+/** Extracts a fixture into `data` in a temporary directory, which is deleted on disposal. */
 async function unpack(folder: string): Promise<{ dir: string; expected: Expected } & AsyncDisposable> {
   const dir = await mkdtemp(join(tmpdir(), "kvd-data-"));
   await outputOf("tar", ["-xzf", join(FIXTURES, folder, "data.tar.gz"), "-C", dir]);

@@ -1,24 +1,25 @@
-// More connections than the process may open files: the member keeps what it needs for itself.
+// Opens more connections than the file descriptor limit allows. The member must reserve enough descriptors
+// for itself.
 
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { Client } from "undici";
 import { expect, test } from "vitest";
-import { getJson } from "./harness/keys.ts";
-import { initialCluster, newMember } from "./harness/member.ts";
-import { serverCommand } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+import { getJson } from "../harness/keys.ts";
+import { initialCluster, newMember } from "../harness/member.ts";
+import { serverCommand } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
 const LIMIT = 200;
 const WAIT = "GET /v2/keys/w?wait=true HTTP/1.1\r\nHost: x\r\n\r\n";
 
-/** So many connections that wait for an answer, or have been closed by the server. */
-async function crowd(url: string, count: number): Promise<readonly Socket[]> {
+/** Opens `count` long polls. The server may close some of them. */
+async function flood(url: string, count: number): Promise<readonly Socket[]> {
   const { hostname, port } = new URL(url);
   return Promise.all(
     Array.from({ length: count }, async () => {
       const socket = connect(Number(port), hostname);
-      socket.on("error", () => undefined); // refused: that is what is tried here
+      socket.on("error", () => undefined); // rejections are expected
       await new Promise((resolve) => socket.once("connect", resolve).once("close", resolve));
       socket.write(WAIT);
       return socket;
@@ -27,20 +28,20 @@ async function crowd(url: string, count: number): Promise<readonly Socket[]> {
 }
 
 test.each(["kv", "node"])(
-  "engine %s: crowds at both ports stop neither writes nor snapshots",
+  "engine %s: connection floods on both ports block neither writes nor snapshots",
   async (engine) => {
     const limited = ["bash", "-c", `ulimit -n ${LIMIT}; exec "$@"`, "bash", ...serverCommand()] as const;
     await using server = await newMember("single", limited);
     await server.start([...initialCluster([server]), "--snapshot-count=15", `--http-engine=${engine}`]);
     const writer = new Client(server.clientUrl);
     const write = async (value: number): Promise<number> => {
-      const answer = await writer.request({ method: "PUT", path: `/v2/keys/k?value=${value}` });
-      await answer.body.dump();
-      return answer.statusCode;
+      const response = await writer.request({ method: "PUT", path: `/v2/keys/k?value=${value}` });
+      await response.body.dump();
+      return response.statusCode;
     };
     expect(await write(0)).toBe(201);
 
-    const sockets = [...(await crowd(server.clientUrl, LIMIT)), ...(await crowd(server.peerUrl, LIMIT))];
+    const sockets = [...(await flood(server.clientUrl, LIMIT)), ...(await flood(server.peerUrl, LIMIT))];
     try {
       for (let value = 1; value <= 40; value++) expect(await write(value)).toBe(200);
       await server.process.logged(/saved snapshot/);
@@ -49,8 +50,8 @@ test.each(["kv", "node"])(
       await writer.destroy();
     }
 
-    // Who was refused gets an answer as soon as others have gone.
+    // New clients are served as soon as the flood disconnects.
     const health = () => getJson<unknown>(`${server.clientUrl}/health`).catch(() => null);
-    expect(await until("an answer", health)).toStrictEqual({ health: "true" });
+    expect(await until("a response", health)).toStrictEqual({ health: "true" });
   },
 );

@@ -1,14 +1,14 @@
-// What kvd says to a bad command line, on which stream and with which exit status. Texts and
-// order are those of etcd 2.3.8.
+// Tests the message, output stream and exit status for invalid flags. The texts and the order of checks are
+// those of etcd 2.3.8.
 
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { ServerProcess } from "./harness/server-process.ts";
+import { ServerProcess } from "../harness/server-process.ts";
 
 const USAGE = "usage: kvd [flags]";
-const SEE = "See 'etcd --help'.";
+const SEE = "See 'kvd --help'.";
 
 let dir: string;
 beforeAll(async () => {
@@ -22,7 +22,7 @@ async function run(flags: readonly string[], env: Readonly<Record<string, string
   return { code, output: server.output, log: server.log };
 }
 
-describe("a command line that cannot be read: the reason on stderr, the usage on stdout, status 2", () => {
+describe("parse errors print the reason to stderr and the usage to stdout, and exit with status 2", () => {
   test.each([
     [["--nope"], "flag provided but not defined: -nope"],
     [["-nope=1"], "flag provided but not defined: -nope"],
@@ -38,8 +38,14 @@ describe("a command line that cannot be read: the reason on stderr, the usage on
       ["--snapshot-count=18446744073709551616"],
       'invalid value "18446744073709551616" for flag -snapshot-count: value out of range',
     ],
-    [["--proxy", "maybe"], 'invalid value "maybe" for flag -proxy: invalid value'],
-    [["--initial-cluster-state=old"], 'invalid value "old" for flag -initial-cluster-state: invalid value'],
+    [
+      ["--proxy", "maybe"],
+      'invalid value "maybe" for flag -proxy: invalid value (allowed: off, readonly, on)',
+    ],
+    [
+      ["--initial-cluster-state=old"],
+      'invalid value "old" for flag -initial-cluster-state: invalid value (allowed: new, existing)',
+    ],
     [
       ["--listen-client-urls=unix://foo"],
       'invalid value "unix://foo" for flag -listen-client-urls: URL scheme must be http or https: unix://foo',
@@ -83,14 +89,14 @@ describe("a command line that cannot be read: the reason on stderr, the usage on
   });
 });
 
-test("a flag that was mistyped is guessed", async () => {
+test("suggests a correction for a mistyped flag", async () => {
   const { code, log } = await run(["--data-dri=x"]);
 
   expect(log).toBe("flag provided but not defined: -data-dri\ndid you mean --data-dir?\n");
   expect(code).toBe(2);
 });
 
-describe("flags that contradict each other: a line at level E, status 1", () => {
+describe("conflicting flags log an error and exit with status 1", () => {
   test.each([
     [["foo"], `'foo' is not a valid flag. ${SEE}`],
     [["--debug", "true"], `'true' is not a valid flag. ${SEE}`],
@@ -137,7 +143,7 @@ describe("flags that contradict each other: a line at level E, status 1", () => 
     expect(code).toBe(1);
   });
 
-  test("a missing advertise flag is explained in a second line", async () => {
+  test("explains a missing --advertise-client-urls in a second line", async () => {
     const { log } = await run(["--listen-client-urls=http://127.0.0.1:1"]);
 
     expect(log).toContain(
@@ -146,19 +152,19 @@ describe("flags that contradict each other: a line at level E, status 1", () => 
   });
 });
 
-describe("what kvd understands but cannot do: a line at level C, status 1", () => {
+describe("unsupported flags log a critical error and exit with status 1", () => {
   test.each([[["--enable-pprof"], "--enable-pprof is not supported by this version of kvd"]])(
     "%j",
     async (flags, reason) => {
       const { code, log } = await run(flags);
 
-      expect(log).toContain(` C | etcdmain: ${reason}\n`);
+      expect(log).toContain(` C | etcdmain: ${reason} [code=unsupported-setting]\n`);
       expect(code).toBe(1);
     },
   );
 });
 
-describe("a start that fails: a line at level C, status 1", () => {
+describe("startup failures log a critical error and exit with status 1", () => {
   const local = [
     "--listen-peer-urls=http://127.0.0.1:0",
     "--listen-client-urls=http://127.0.0.1:0",
@@ -168,7 +174,7 @@ describe("a start that fails: a line at level C, status 1", () => {
   test.each([
     [
       ["--initial-cluster", "garbage"],
-      'error setting up initial cluster: URL scheme must be http or https: ("garbage" has not the form name=URL)',
+      'error setting up initial cluster: URL scheme must be http or https: ("garbage" is not of the form name=URL)',
     ],
     [
       ["--initial-cluster", "other=http://127.0.0.1:1"],
@@ -198,20 +204,22 @@ describe("a start that fails: a line at level C, status 1", () => {
 
     const { code, log } = await run([...local, ...flags]);
 
-    // Behind etcd's text may stand more about the cause, and what helps.
+    // A cause, a hint and fields may follow etcd's text.
     expect(log).toContain(` C | etcdmain: ${reason}`);
     expect(code).toBe(1);
   });
 
-  test("the cause is named as well, and what helps", async () => {
+  test("includes the cause and a hint", async () => {
     await writeFile(join(dir, "file"), "");
 
     const { log } = await run([...local, "--data-dir", "file"]);
 
-    expect(log).toMatch(/ C \| etcdmain: error listing data dir: file: not a directory \(.+\)\n$/);
+    expect(log).toMatch(
+      / C \| etcdmain: error listing data dir: file: not a directory \(.+\) \[code=data-dir-unreadable\]\n$/,
+    );
   });
 
-  test("peer URLs that are not those of the initial cluster are explained", async () => {
+  test("explains a mismatch between the peer URLs and --initial-cluster", async () => {
     const { code, log } = await run([...local, "--initial-advertise-peer-urls=http://127.0.0.1:1"]);
 
     expect(log).toContain(
@@ -221,18 +229,18 @@ describe("a start that fails: a line at level C, status 1", () => {
   });
 });
 
-describe("the environment", () => {
+describe("environment variables", () => {
   test.each(['"data"', "data\r", "data "])(
-    "quotes, blanks and line ends that nobody took away do not begin a second, empty directory: %j",
+    "does not create a data directory with stray quotes or whitespace: %j",
     async (name) => {
       const { code, log } = await run([], { ETCD_DATA_DIR: join(dir, name) });
 
-      expect(log).toContain(` C | etcdmain: there is no directory ${JSON.stringify(join(dir, name))}: `);
+      expect(log).toContain(`[code=data-dir-name-suspicious dir=${JSON.stringify(join(dir, name))}]`);
       expect(code).toBe(1);
     },
   );
 
-  test("a directory that is there is taken, whatever its name", async () => {
+  test("uses an existing directory whatever its name", async () => {
     await mkdir(join(dir, "kept ", "member"), { recursive: true });
     await mkdir(join(dir, "kept ", "proxy"), { recursive: true });
 
@@ -241,16 +249,18 @@ describe("the environment", () => {
     expect(log).toContain("invalid datadir. Both member and proxy directories exist.");
   });
 
-  test("a bad value is reported with its variable, of several the last by name", async () => {
+  test("reports the alphabetically last variable with an invalid value", async () => {
     const env = { ETCD_SNAPSHOT_COUNT: "abc", ETCD_DEBUG: "maybe", ETCD_HEARTBEAT_INTERVAL: "x" };
     const { code, log } = await run([], env);
 
-    expect(log).toContain(' C | etcdmain: invalid value "abc" for ETCD_SNAPSHOT_COUNT: parse error\n');
-    expect(log).not.toContain("for ETCD_DEBUG");
+    expect(log).toContain(
+      ' C | etcdmain: invalid value "abc" for ETCD_SNAPSHOT_COUNT: parse error [code=env-invalid]\n',
+    );
+    expect(log.match(/code=env-invalid/g)).toHaveLength(1);
     expect(code).toBe(1);
   });
 
-  test("variables are logged: used, overruled and unknown ones", async () => {
+  test("logs used, shadowed and unrecognized variables", async () => {
     const env = { ETCD_NAME: "infra0", ETCD_DATA_DIR: "/nowhere", ETCD_BOGUS: "1", ETCD_CORS: "" };
     const { log } = await run(["--data-dir", "file", "--enable-pprof"], env);
 
@@ -258,51 +268,52 @@ describe("the environment", () => {
     expect(log).toContain(
       " I | flags: recognized environment variable ETCD_DATA_DIR, but unused: shadowed by corresponding flag \n",
     );
-    expect(log).toContain(" W | flags: unrecognized environment variable ETCD_BOGUS=1\n");
+    expect(log).toContain(
+      " W | flags: unrecognized environment variable ETCD_BOGUS=1 [code=env-unrecognized]\n",
+    );
     expect(log).not.toContain("ETCD_CORS");
   });
 
-  test("variables of etcd 3 that operators count on say what to use in their place", async () => {
-    const { log } = await run(["--enable-pprof"], { ETCD_CLIENT_CRL_FILE: "/withdrawn" });
+  test("names the alternative to an unsupported etcd 3 variable", async () => {
+    const { code, log } = await run(["--enable-pprof"], { ETCD_CLIENT_CRL_FILE: "/withdrawn" });
 
-    expect(log).toContain(
-      " W | flags: unrecognized environment variable ETCD_CLIENT_CRL_FILE=/withdrawn: kvd reads no revocation lists;",
-    );
+    expect(log).toContain(" C | etcdmain: ETCD_CLIENT_CRL_FILE is not supported: kvd does not read CRLs;");
+    expect(code).toBe(1);
   });
 
-  test("a variable that was mistyped is guessed", async () => {
+  test("suggests a correction for a mistyped variable", async () => {
     const env = { ETCD_DATADIR: "/srv/kvd", KVD_LISTEN_PEER_URLS: "http://127.0.0.1:1", KVD_VERSION: "1.0" };
     const { log } = await run(["--enable-pprof"], env);
 
-    expect(log).toContain("environment variable ETCD_DATADIR=/srv/kvd: did you mean ETCD_DATA_DIR?\n");
-    expect(log).toContain("KVD_LISTEN_PEER_URLS has no effect: did you mean ETCD_LISTEN_PEER_URLS?\n");
+    expect(log).toMatch(/ETCD_DATADIR=\/srv\/kvd .*code=env-unrecognized .*ETCD_DATA_DIR/);
+    expect(log).toMatch(/code=env-wrong-prefix .*KVD_LISTEN_PEER_URLS .*ETCD_LISTEN_PEER_URLS/);
     expect(log).not.toContain("KVD_VERSION");
   });
 
-  test("a variable of a script that gives it to a flag is no mistake", async () => {
+  test("does not warn about a KVD_ variable whose flag is set", async () => {
     const env = { KVD_DATA_DIR: "here", KVD_NAME: "one", ETCD_NAME: "one" };
     const { log } = await run(["--data-dir", "here", "--enable-pprof"], env);
 
     expect(log).not.toContain("KVD_");
   });
 
-  test("the log shows no password that an image of etcd was given, and says that nobody is asked for it", async () => {
+  test("does not log ETCD_ROOT_PASSWORD, and warns that it does not enable authentication", async () => {
     const { log } = await run(["--enable-pprof"], { ETCD_ROOT_PASSWORD: "correct-horse" });
 
-    expect(log).toContain(
-      "unrecognized environment variable ETCD_ROOT_PASSWORD: kvd asks for passwords after `kvctl auth enable` only\n",
-    );
+    expect(log).toMatch(/unrecognized environment variable ETCD_ROOT_PASSWORD .*kvctl auth enable/);
     expect(log).not.toContain("correct-horse");
   });
 
-  test("flags without effect are ignored with a warning here, too", async () => {
+  test("warns about the variable of an ignored flag", async () => {
     const { log } = await run(["--enable-pprof"], { ETCD_FORCE: "true" });
 
-    expect(log).toContain(' W | flags: flag "-force" is no longer supported - ignoring.\n');
+    expect(log).toContain(
+      ' W | flags: flag "-force" is no longer supported - ignoring. [code=flag-ignored flag=--force]\n',
+    );
     expect(log).toContain(" I | flags: recognized and used environment variable ETCD_FORCE=true\n");
   });
 
-  test("a variable counts as a flag that was given", async () => {
+  test("counts a variable as a set flag", async () => {
     const { code, log } = await run(["--discovery=http://x/y"], {
       ETCD_INITIAL_CLUSTER: "a=http://127.0.0.1:1",
     });
@@ -312,7 +323,7 @@ describe("the environment", () => {
   });
 });
 
-test("--help prints every flag on stdout and nothing else", async () => {
+test("--help prints the flags to stdout and logs nothing", async () => {
   const { code, output, log } = await run(["--listen-client-urls=http://127.0.0.1:1", "-h"]);
 
   expect(output).toContain(USAGE);
@@ -325,30 +336,33 @@ test("--help prints every flag on stdout and nothing else", async () => {
   ]) {
     expect(output).toContain(`  ${name}`);
   }
+  expect(output).not.toContain("--enable-pprof");
   expect(log).toBe("");
   expect(code).toBe(0);
 });
 
-test("--version wins over contradictions of other flags and names the version of etcd", async () => {
+test("--version prints the etcd version despite conflicting flags", async () => {
   const { code, output, log } = await run(["--version", "--election-timeout=1"]);
 
-  expect(output).toMatch(/^etcd Version: 2\.3\.8\nGit SHA: .+\nGo Version: .+\nGo OS\/Arch: .+\n$/);
+  expect(output).toMatch(
+    /^etcd Version: 2\.3\.8\nGit SHA: .+\nGo Version: .+\nGo OS\/Arch: .+\nkvd Version: \d.+\n$/,
+  );
   expect(log).toBe("");
   expect(code).toBe(0);
 });
 
-test("flags of etcd 0.4 are ignored with a warning", async () => {
+test("ignores etcd 0.4 flags with a warning", async () => {
   const { code, log } = await run(["--force", "-vv=anything", "--version"]);
 
-  expect(log).toMatch(/ W \| flags: flag "-force" is no longer supported - ignoring\.\n/);
-  expect(log).toMatch(/ W \| flags: flag "-vv" is no longer supported - ignoring\.\n/);
+  expect(log).toMatch(/ W \| flags: flag "-force" is no longer supported - ignoring\. \[code=flag-ignored/);
+  expect(log).toMatch(/ W \| flags: flag "-vv" is no longer supported - ignoring\. \[code=flag-ignored/);
   expect(code).toBe(0);
 });
 
-test("a bad list of log levels only warns", async () => {
+test("only warns about invalid --log-package-levels", async () => {
   const { log } = await run(["--log-package-levels=foo", "--data-dir", "both"]);
 
   expect(log).toContain(
-    " W | etcdmain: couldn't parse log level string: oddly structured `pkg=level` option: foo, continuing with default levels\n",
+    " W | etcdmain: couldn't parse log level string: oddly structured `pkg=level` option: foo, continuing with default levels [code=log-levels-invalid]\n",
   );
 });

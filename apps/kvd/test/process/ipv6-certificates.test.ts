@@ -1,4 +1,5 @@
-// Certificates for IPv6 addresses on a Node that takes those for names, as 22.23.1 and 24.18.0 do.
+// Tests IPv6 SANs on Node.js versions that verify an IPv6 address as a host name, such as 22.23.1 and
+// 24.18.0.
 
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -9,16 +10,16 @@ import { join } from "node:path";
 import process from "node:process";
 import { pipeline } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { freePorts, nextHost } from "./harness/addresses.ts";
-import { makeAuthority, makeCertificate } from "./harness/certificates.ts";
-import { TestGateway } from "./harness/gateway.ts";
-import { put } from "./harness/keys.ts";
-import { IS_PUBLISHED, initialCluster, newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { hasEtcd, KVCTL, PATIENCE, used } from "./harness/moves.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
+import { freePorts, nextHost } from "../harness/addresses.ts";
+import { makeCa, makeCertificate } from "../harness/certificates.ts";
+import { TestGateway } from "../harness/gateway.ts";
+import { put } from "../harness/keys.ts";
+import { IS_PUBLISHED, initialCluster, newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { hasEtcd, KVCTL, TIMEOUT_FLAGS, autoDispose } from "../harness/migration.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
 
-const AS_THOSE_RELEASES = `
+const SIMULATE_NODE_BUG = `
 const tls = require("node:tls");
 const check = tls.checkServerIdentity;
 tls.checkServerIdentity = (host, certificate) => check(host.includes(":") ? "a.name" : host, certificate);
@@ -27,7 +28,7 @@ require("node:module").syncBuiltinESMExports();
 
 const CLIENT = `
 import { readFileSync } from "node:fs";
-import { Client } from ${JSON.stringify(join(import.meta.dirname, "../../../packages/client/dist/index.js"))};
+import { Client } from ${JSON.stringify(join(import.meta.dirname, "../../../../packages/client/dist/index.js"))};
 const [url, ca] = process.argv.slice(1);
 const client = new Client({ endpoints: [url], tls: { ca: readFileSync(ca) }, timeoutMs: 60_000 });
 console.log((await client.keys.get("/a", { quorum: true })).node.value);
@@ -36,29 +37,29 @@ await client.close();
 
 const canRun = isInstalled("openssl", ["version"]) && existsSync("/proc/net/if_inet6");
 
-/** The same port with TLS, by the IPv6 form of its address: there is only one `::1` for all tests. */
+/** Converts a URL to https with an IPv4-mapped IPv6 host, because concurrent tests cannot share `::1`. */
 function secure(url: string): string {
   const { hostname, port } = new URL(url);
   return new URL(`https://[::ffff:${hostname}]:${port}`).origin;
 }
 
 async function prepare({ dir }: Member) {
-  const authority = makeAuthority(dir, "ca");
+  const ca = makeCa(dir, "ca");
   const preload = join(dir, "preload.cjs");
-  await writeFile(preload, AS_THOSE_RELEASES);
+  await writeFile(preload, SIMULATE_NODE_BUG);
   const filesOf = ({ name, clientUrl }: Member) =>
-    makeCertificate(dir, name, { authority, host: `::ffff:${new URL(clientUrl).hostname}` });
-  return { ca: authority.cert, env: { NODE_OPTIONS: `--require ${preload}` }, filesOf };
+    makeCertificate(dir, name, { ca, host: `::ffff:${new URL(clientUrl).hostname}` });
+  return { ca: ca.cert, env: { NODE_OPTIONS: `--require ${preload}` }, filesOf };
 }
 
 test.runIf(canRun)(
-  "members, kvctl and the client take them, and no others",
+  "members, kvctl and the client accept a matching IPv6 SAN and reject others",
   { timeout: 120_000 },
   async () => {
     const [a, b, other] = [
-      used(await newMember("a")),
-      used(await newMember("b")),
-      used(await newMember("other")),
+      autoDispose(await newMember("a")),
+      autoDispose(await newMember("b")),
+      autoDispose(await newMember("other")),
     ];
     const { ca, env, filesOf } = await prepare(a);
     const start = async (member: Member, peers: readonly Member[], { cert, key } = filesOf(member)) => {
@@ -82,7 +83,7 @@ test.runIf(canRun)(
     const kvctl = ({ clientUrl }: Member) =>
       outputOf(
         process.execPath,
-        [KVCTL, ...PATIENCE, "--ca-file", ca, "--endpoints", secure(clientUrl), "set", "/a", "1"],
+        [KVCTL, ...TIMEOUT_FLAGS, "--ca-file", ca, "--endpoints", secure(clientUrl), "set", "/a", "1"],
         env,
       );
     const client = ({ clientUrl }: Member) =>
@@ -94,21 +95,21 @@ test.runIf(canRun)(
   },
 );
 
-test.runIf(canRun && hasEtcd)("so does a gateway", { timeout: 120_000 }, async () => {
-  const etcd = used(await newMember("etcd", ["etcd"]));
+test.runIf(canRun && hasEtcd)("a gateway accepts a matching IPv6 SAN", { timeout: 120_000 }, async () => {
+  const etcd = autoDispose(await newMember("etcd", ["etcd"]));
   const { ca, env, filesOf } = await prepare(etcd);
   const { cert, key } = filesOf(etcd);
   const url = etcd.clientUrl.replace("http:", "https:");
   const urls = ["--listen-client-urls", url, "--advertise-client-urls", url];
   await etcd.start([...initialCluster([etcd]), ...urls, "--cert-file", cert, "--key-file", key]);
-  const gateway = used(await TestGateway.at([secure(url)], ["--gateway-trusted-ca-file", ca]));
+  const gateway = autoDispose(await TestGateway.at([secure(url)], ["--gateway-trusted-ca-file", ca]));
 
   await gateway.spawn(env).logged(/serving the v3 keys of etcd/);
 
   expect((await put(gateway.clientUrl, "/a", "1")).value).toBe("1");
 });
 
-/** The URL of an HTTP proxy whose tunnels all lead to this member. */
+/** Starts an HTTP proxy that tunnels every CONNECT to the member, and returns its URL. */
 async function proxyTo({ clientUrl }: Member): Promise<string> {
   const { hostname, port } = new URL(clientUrl);
   const host = nextHost();
@@ -124,10 +125,13 @@ async function proxyTo({ clientUrl }: Member): Promise<string> {
 }
 
 test.runIf(canRun)(
-  "and a member that asks its discovery service through a proxy",
+  "discovery through an HTTP proxy accepts a matching IPv6 SAN",
   { timeout: 120_000 },
   async () => {
-    const [service, member] = [used(await newMember("service")), used(await newMember("member"))];
+    const [service, member] = [
+      autoDispose(await newMember("service")),
+      autoDispose(await newMember("member")),
+    ];
     const { ca, env, filesOf } = await prepare(service);
     const { cert, key } = filesOf(service);
     await service.start(initialCluster([service]));

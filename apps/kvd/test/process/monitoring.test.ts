@@ -1,34 +1,34 @@
-// The alerts and the dashboard of contrib/monitoring, looked at by Prometheus' own tool with pages that members have
-// given while they were well and while they were not.
+// Checks the alerts and dashboard in contrib/monitoring with promtool, using metrics scraped from healthy and
+// failing members.
 
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { keys, put } from "./harness/keys.ts";
-import { initialCluster, newMember, startSingle } from "./harness/member.ts";
-import { isInstalled, outputOf } from "./harness/programs.ts";
-import { checkRules, scrape } from "./harness/prometheus.ts";
-import type { Page, Scraped } from "./harness/prometheus.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { keys, put } from "../harness/keys.ts";
+import { initialCluster, newMember, startSingle } from "../harness/member.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+import { checkRules, scrape } from "../harness/prometheus.ts";
+import type { Page, Scraped } from "../harness/prometheus.ts";
+import { until } from "../harness/until.ts";
 
-const ROOT = join(import.meta.dirname, "../../..");
+const ROOT = join(import.meta.dirname, "../../../..");
 const RULES = join(ROOT, "contrib/monitoring/kvd.rules.yml");
 const DASHBOARD = join(ROOT, "contrib/monitoring/kvd.dashboard.json");
 const FIRING = 'count by (alertname) (ALERTS{alertstate="firing"})';
-/** Minutes that a member is well, and that the recording takes. */
-const WELL = 10;
+/** The minutes at which the fault starts and the simulated series ends. */
+const FAULT_AT = 10;
 const END = 30;
 
-/** A quick election, and so less time until a write is given up. */
+/** Short timeouts, so that a write without quorum fails quickly. */
 const FLAGS = ["--heartbeat-interval=20", "--election-timeout=200"];
 
-/** One member's pages: with all others there, and alone with a write that nobody could agree to. */
-async function recordTrouble(): Promise<{ readonly well: Page; readonly troubled: Page }> {
+/** Scrapes a leader twice: in a healthy cluster, and after quorum loss and a failed write. */
+async function recordQuorumLoss(): Promise<{ readonly healthy: Page; readonly failing: Page }> {
   await using cluster = await startCluster(3, { flagsOf: () => FLAGS });
-  // On a busy machine another one may lead meanwhile, and only the leader tells how far the others are.
-  const { first, well } = await until("a leader that has probed the others", async () => {
+  // Only the leader reports follower lag, and leadership can change on a busy machine.
+  const { first, healthy } = await until("a leader that has probed the others", async () => {
     const leader = await cluster.leader();
     await put(leader.clientUrl, "/key", "value");
     await keys("GET", leader.clientUrl, "/key");
@@ -37,23 +37,23 @@ async function recordTrouble(): Promise<{ readonly well: Page; readonly troubled
     const count = (series: string): number =>
       [...page.keys()].filter((name) => name.startsWith(series)).length;
     const isComplete = count("kv_peer_clock_difference") === 2 && count("kv_peer_entries_behind") === 2;
-    return isComplete ? { first: leader, well: page } : null;
+    return isComplete ? { first: leader, healthy: page } : null;
   });
   const others = cluster.others(first);
 
   await Promise.all(others.map((member) => member.crash()));
   expect((await keys("PUT", first.clientUrl, "/key", { form: { value: "lost" } })).status).toBe(500);
-  return { well, troubled: await scrape(first.clientUrl) };
+  return { healthy, failing: await scrape(first.clientUrl) };
 }
 
-/** Counter, gauge or histogram, by name. */
-async function kinds(clientUrl: string): Promise<ReadonlyMap<string | undefined, string | undefined>> {
+/** Returns the type of each etcd_* metric by name. */
+async function metricTypes(clientUrl: string): Promise<ReadonlyMap<string | undefined, string | undefined>> {
   const text = await (await fetch(`${clientUrl}/metrics`)).text();
   return new Map([...text.matchAll(/^# TYPE (etcd_\S+) (\S+)$/gm)].map(([, name, kind]) => [name, kind]));
 }
 
-function minutes<T>(well: T, troubled: T): readonly T[] {
-  return Array.from({ length: END + 1 }, (_, minute) => (minute < WELL ? well : troubled));
+function minutes<T>(healthy: T, failing: T): readonly T[] {
+  return Array.from({ length: END + 1 }, (_, minute) => (minute < FAULT_AT ? healthy : failing));
 }
 
 function firing(...alerts: readonly string[]): Readonly<Record<string, number>> {
@@ -62,42 +62,45 @@ function firing(...alerts: readonly string[]): Readonly<Record<string, number>> 
 
 describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", () => {
   let dir: string;
-  let well: Page;
-  let troubled: Page;
+  let healthy: Page;
+  let failing: Page;
   beforeAll(async () => {
     dir = await mkdtemp(join(tmpdir(), "kvd-monitoring-"));
-    ({ well, troubled } = await recordTrouble());
+    ({ healthy, failing } = await recordQuorumLoss());
   });
   afterAll(() => rm(dir, { recursive: true, force: true }));
 
-  /** The recording of a member that is well but for the series that `change` gives another value, minute by minute. */
+  /** Builds a healthy series in which `change` overrides values from the fault onwards. */
   function changed(change: (name: string, minute: number) => number | undefined): readonly Scraped[] {
     const pages = minutes(false, true).map(
-      (isTroubled, minute) =>
+      (isFailing, minute) =>
         new Map(
-          [...well].map(([name, value]) => [name, (isTroubled ? change(name, minute) : undefined) ?? value]),
+          [...healthy].map(([name, value]) => [
+            name,
+            (isFailing ? change(name, minute) : undefined) ?? value,
+          ]),
         ),
     );
     return [{ instance: "a", pages }];
   }
 
-  test("the rules can be read", async () => {
+  test("promtool accepts the rules", async () => {
     expect(await outputOf("promtool", ["check", "rules", RULES])).toContain("SUCCESS");
   });
 
-  test("a member that has lost the others, and those that are gone, are told of; one that is well is not", async () => {
+  test("fires for quorum loss and for members that are down, but not while healthy", async () => {
     const scraped = [
-      { instance: "a", pages: minutes<Page | null>(well, troubled) },
-      { instance: "b", pages: minutes<Page | null>(well, null) },
+      { instance: "a", pages: minutes<Page | null>(healthy, failing) },
+      { instance: "b", pages: minutes<Page | null>(healthy, null) },
     ];
 
     await checkRules(dir, RULES, scraped, [
-      { expr: FIRING, minute: WELL - 1, samples: {} },
-      { expr: FIRING, minute: WELL + 2, samples: firing("KvdDown", "KvdNoLeader", "KvdWritesFail") },
+      { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
+      { expr: FIRING, minute: FAULT_AT + 2, samples: firing("KvdDown", "KvdNoLeader", "KvdWritesFail") },
       {
         expr: FIRING,
         minute: END,
-        // One for each of the others.
+        // One alert per unreachable peer.
         samples: { ...firing("KvdDown", "KvdNoLeader"), '{alertname="KvdMemberUnreachable"}': 2 },
       },
     ]);
@@ -117,12 +120,14 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
         return bound !== undefined && (bound === "+Inf" || Number(bound) > 0.2) ? 1_000 + n : undefined;
       },
     ],
-    ["KvdSlowDisk", (name, n) => (name === "kv_log_disk_wait_seconds" ? 60 * (n - WELL) : undefined)],
+    ["KvdSlowDisk", (name, n) => (name === "kv_log_disk_wait_seconds" ? 60 * (n - FAULT_AT) : undefined)],
     ["KvdApplyBehind", (name) => (name === "etcd_server_proposals_committed_total" ? 1e6 : undefined)],
     ["KvdDiskFull", (name) => (name === "kv_disk_free_bytes" ? 1e8 : undefined)],
+    ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
+    ["KvdWritesRejected", (name, n) => (name === "kv_memory_rejected_writes_total" ? n : undefined)],
     [
       "KvdHeapFull",
-      // As full as that of a member that refuses values now and then, on a small machine.
+      // The heap usage at which a member on a small machine starts to reject writes.
       (name) => {
         if (name === "nodejs_heap_size_used_bytes") return 0.87 * 2 ** 30;
         return name === "kv_heap_room_bytes" ? 2 ** 30 : undefined;
@@ -130,16 +135,16 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ],
     ["KvdFileDescriptors", (name) => (name === "process_open_fds" ? 1e9 : undefined)],
     ["KvdFileDescriptors", (name) => (name === "kv_client_connections" ? 1e9 : undefined)],
-  ])("%s: one figure that goes wrong is told of, and nothing else", async (alert, change) => {
-    // A full disk, a heap and so on are not made here: the page is that of a member that is well, but for one figure.
+  ])("%s is the only alert that fires when its metric goes bad", async (alert, change) => {
+    // The fault is simulated by changing one metric of a healthy page.
     await checkRules(dir, RULES, changed(change), [
-      { expr: FIRING, minute: WELL - 1, samples: {} },
+      { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
       { expr: FIRING, minute: END, samples: firing(alert) },
     ]);
   });
 
-  test("a full heap is told of where the rules are newer than the member", async () => {
-    const before = new Map([...well].filter(([name]) => name !== "kv_heap_room_bytes"));
+  test("KvdHeapFull fires for an older member that lacks kv_heap_room_bytes", async () => {
+    const before = new Map([...healthy].filter(([name]) => name !== "kv_heap_room_bytes"));
     const full = new Map([
       ...before,
       ["nodejs_heap_size_used_bytes", 0.87 * 2 ** 30],
@@ -151,16 +156,19 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       RULES,
       [{ instance: "a", pages: minutes(before, full) }],
       [
-        { expr: FIRING, minute: WELL - 1, samples: {} },
+        { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
         { expr: FIRING, minute: END, samples: firing("KvdHeapFull") },
       ],
     );
   });
 
-  test("an upgrade and the way back are no trouble, although the leader is another one after each restart", async () => {
+  test("a rolling upgrade and rollback fire no alert, even if every restart changes the leader", async () => {
     const instances = ["a", "b", "c"];
-    const restarts = [...instances, ...instances].map((instance, n) => ({ instance, minute: WELL + 2 * n }));
-    // Whoever restarts has led: it counts anew, from its first leader on, and the others count one more.
+    const restarts = [...instances, ...instances].map((instance, n) => ({
+      instance,
+      minute: FAULT_AT + 2 * n,
+    }));
+    // Each restart hits the leader. Its counter resets to 1, and the other members count one more change.
     const pagesOf = (own: string): readonly Page[] => {
       let leaders = 1;
       let startedAt = 0;
@@ -169,7 +177,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
         if (restart !== undefined) leaders = restart.instance === own ? 1 : leaders + 1;
         if (restart?.instance === own) startedAt = minute * 60;
         return new Map([
-          ...well,
+          ...healthy,
           ["etcd_server_leader_changes_seen_total", leaders],
           ["process_start_time_seconds", startedAt],
         ]);
@@ -186,18 +194,18 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
   });
 
   test.each([
-    ["a clock that differs", "kv_peer_clock_difference_seconds", -3, "KvdClocksDiffer"],
-    ["a member that does not keep up", "kv_peer_entries_behind", 6_000, "KvdApplyBehind"],
-  ])("%s is told of for each member", async (_, series, value, alert) => {
+    ["clock skew", "kv_peer_clock_difference_seconds", -3, "KvdClocksDiffer"],
+    ["follower lag", "kv_peer_entries_behind", 6_000, "KvdApplyBehind"],
+  ])("%s fires one alert per peer", async (_, series, value, alert) => {
     const scraped = changed((name) => (name.startsWith(series) ? value : undefined));
 
     await checkRules(dir, RULES, scraped, [
-      { expr: FIRING, minute: WELL - 1, samples: {} },
+      { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
       { expr: FIRING, minute: END, samples: { [`{alertname="${alert}"}`]: 2 } },
     ]);
   });
 
-  test("an etcd 3 in the same job that remembers a removed member is no trouble", async () => {
+  test("an etcd 3 member in the same job that still reports a removed peer fires no alert", async () => {
     const page: Page = new Map([
       ["etcd_server_has_leader", 1],
       ['etcd_network_active_peers{Local="a",Remote="b"}', 0],
@@ -211,24 +219,27 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     );
   });
 
-  test("a certificate is told of two weeks before its end", async () => {
+  test("fires two weeks before a certificate expires", async () => {
     const expiry = 'kv_certificate_expiry_timestamp_seconds{kind="client"}';
     const fortnight = 14 * 86_400;
-    const page = new Map([...well, [expiry, fortnight + (WELL + 1) * 60]]);
+    const page = new Map([...healthy, [expiry, fortnight + (FAULT_AT + 1) * 60]]);
 
     await checkRules(
       dir,
       RULES,
       [{ instance: "a", pages: minutes(page, page) }],
       [
-        { expr: FIRING, minute: WELL, samples: {} },
+        { expr: FIRING, minute: FAULT_AT, samples: {} },
         { expr: FIRING, minute: END, samples: firing("KvdCertificateExpires") },
       ],
     );
   });
 
-  test("one that has ended is told of although nobody can ask the member any more", async () => {
-    const page = new Map([...well, ['kv_certificate_expiry_timestamp_seconds{kind="client"}', WELL * 60]]);
+  test("keeps firing for an expired certificate after scrapes start to fail", async () => {
+    const page = new Map([
+      ...healthy,
+      ['kv_certificate_expiry_timestamp_seconds{kind="client"}', FAULT_AT * 60],
+    ]);
 
     await checkRules(
       dir,
@@ -238,7 +249,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     );
   });
 
-  test("a gateway that has lost its etcd is told of", async () => {
+  test("fires for a gateway that has lost its etcd connection", async () => {
     const [up, down] = [1, 0].map((health): Page => new Map([["kv_gateway_healthy", health]]));
 
     await checkRules(
@@ -246,19 +257,19 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       RULES,
       [{ instance: "a", pages: minutes(up!, down!) }],
       [
-        { expr: FIRING, minute: WELL, samples: {} },
+        { expr: FIRING, minute: FAULT_AT, samples: {} },
         { expr: FIRING, minute: END, samples: firing("KvdGatewayUnhealthy") },
       ],
     );
   });
 
-  test("a gateway whose etcd answers and takes no writes is told of", async () => {
+  test("fires for a gateway whose etcd is reachable but rejects writes", async () => {
     const pages = minutes(0, 0).map(
       (_, minute): Page =>
         new Map([
           ["kv_gateway_healthy", 1],
           ['etcd_http_received_total{method="PUT"}', minute],
-          ['etcd_http_failed_total{code="500",method="PUT"}', Math.max(0, minute - WELL)],
+          ['etcd_http_failed_total{code="500",method="PUT"}', Math.max(0, minute - FAULT_AT)],
         ]),
     );
 
@@ -267,13 +278,13 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       RULES,
       [{ instance: "a", pages }],
       [
-        { expr: FIRING, minute: WELL, samples: {} },
+        { expr: FIRING, minute: FAULT_AT, samples: {} },
         { expr: FIRING, minute: END, samples: firing("KvdGatewayRefuses") },
       ],
     );
   });
 
-  test("every query of the dashboard finds something", async () => {
+  test("every dashboard query returns data", async () => {
     const { panels } = JSON.parse(await readFile(DASHBOARD, "utf8")) as {
       panels: readonly { targets: readonly { expr: string }[] }[];
     };
@@ -283,7 +294,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     await checkRules(
       dir,
       RULES,
-      [{ instance: "a", pages: minutes<Page | null>(well, well) }],
+      [{ instance: "a", pages: minutes<Page | null>(healthy, healthy) }],
       queries.map((query) => ({
         expr: `count(${query.replaceAll("$__rate_interval", "5m")}) > bool 0`,
         minute: END,
@@ -294,13 +305,13 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
 });
 
 test.skipIf(!isInstalled("etcd", ["--version"]))(
-  "what etcd has by the same name is of the same kind",
+  "metrics that share a name with etcd's have the same type",
   async () => {
     await using kvd = await startSingle();
     await using etcd = await newMember("etcd", ["etcd", "--enable-v2=true"]);
     await etcd.start(initialCluster([etcd]));
 
-    const [own, others] = [await kinds(kvd.clientUrl), await kinds(etcd.clientUrl)];
+    const [own, others] = [await metricTypes(kvd.clientUrl), await metricTypes(etcd.clientUrl)];
     const common = [...own].filter(([name]) => others.has(name));
 
     expect(common.length).toBeGreaterThan(15);
@@ -308,10 +319,14 @@ test.skipIf(!isInstalled("etcd", ["--version"]))(
   },
 );
 
-test("every alert has its paragraph in the manual", async () => {
-  const alerts = [...(await readFile(RULES, "utf8")).matchAll(/- alert: (\w+)/g)].map(([, name]) => name);
-  const manual = await readFile(join(ROOT, "docs/guide/monitoring.md"), "utf8");
-  const described = [...manual.matchAll(/^\*\*(Kvd\w+)\*\*/gm)].map(([, name]) => name);
+test("every alert has a runbook and links to it", async () => {
+  const page = "docs/operate/alerts.md";
+  const rules = (await readFile(RULES, "utf8")).split("- alert: ").slice(1);
+  const alerts = rules.map((rule) => rule.slice(0, rule.indexOf("\n")));
+  const headings = [...(await readFile(join(ROOT, page), "utf8")).matchAll(/^## (.+)$/gm)];
 
-  expect(described).toStrictEqual(alerts);
+  expect(headings.map(([, name]) => name)).toStrictEqual(alerts);
+  expect(rules.map((rule) => /^ +runbook_url: "(.*)"$/m.exec(rule)?.[1])).toStrictEqual(
+    alerts.map((alert) => `${page}#${alert.toLowerCase()}`),
+  );
 });

@@ -1,32 +1,37 @@
-// Where two ordinary things meet: clients, users, ways to the cluster, moments, values and operations, in combinations that
-// hold each pair of them. A small model says what each combination answers and what it leaves in the members.
+// Runs pairwise combinations of clients, users, routes, timing, values and operations. A small model predicts
+// the response and the resulting keys of each combination.
 
 import process from "node:process";
 import { expect, test } from "vitest";
-import { coveringRows } from "./harness/covering-rows.ts";
-import type { Row } from "./harness/covering-rows.ts";
-import { callClient, callEtcdctl, callKvctl, callPlain } from "./harness/key-callers.ts";
-import type { Answer, Caller, KeyCall } from "./harness/key-callers.ts";
-import { isInstalled } from "./harness/programs.ts";
-import { ChangingCluster, ROOT } from "./harness/changing-cluster.ts";
-import type { Tree } from "./harness/changing-cluster.ts";
+import { coveringRows } from "../harness/covering-rows.ts";
+import type { Row } from "../harness/covering-rows.ts";
+import { callClient, callEtcdctl, callKvctl, callPlain } from "../harness/key-callers.ts";
+import type { CallResult, Caller, KeyCall } from "../harness/key-callers.ts";
+import { isInstalled } from "../harness/programs.ts";
+import { ChangingCluster, ROOT } from "../harness/changing-cluster.ts";
+import type { Tree } from "../harness/changing-cluster.ts";
 
-/** With this one somebody writes 1 MB with a password that no member has checked yet. */
-const USUAL_SEED = 2;
-const SEED = Number(process.env["KV_SEED"] ?? USUAL_SEED);
-/** It needs half a minute of processor time, which takes long where others want it too. */
+/** This seed includes a 1 MB write with a password that no member has verified yet. */
+const DEFAULT_SEED = 2;
+const SEED = Number(process.env["KV_SEED"] ?? DEFAULT_SEED);
+/** The test needs 30 s of CPU time, which takes much longer on a busy machine. */
 const TIMEOUT_MS = 600_000;
-/** A member that starts lets nobody wait for longer, and a busy machine may need longer for an election. */
-const PATIENCE_MS = 7_000;
-const GIVEN_UP = /^error 300$|has no leader/;
+/**
+ * A starting member holds a request for at most this long, and an election on a busy machine can take longer.
+ */
+const STARTUP_HOLD_MS = 7_000;
+const TIMED_OUT = /^error 300$|has no leader/;
 const hasOpenssl = isInstalled("openssl", ["version"]);
 
-/** Two members and a proxy are started anew for each of these, so that engines, certificates and users meet each other. */
+/**
+ * The members and the proxy restart for each entry. The entries cover all pairs of engine, mTLS and
+ * authentication.
+ */
 const SERVERS = {
-  "kv engine": { engine: "kv", demandsCertificates: false, hasUsers: false },
-  "kv engine, certificates, users": { engine: "kv", demandsCertificates: true, hasUsers: true },
-  "node engine, users": { engine: "node", demandsCertificates: false, hasUsers: true },
-  "node engine, certificates": { engine: "node", demandsCertificates: true, hasUsers: false },
+  "kv engine": { engine: "kv", requiresClientCert: false, hasUsers: false },
+  "kv engine, certificates, users": { engine: "kv", requiresClientCert: true, hasUsers: true },
+  "node engine, users": { engine: "node", requiresClientCert: false, hasUsers: true },
+  "node engine, certificates": { engine: "node", requiresClientCert: true, hasUsers: false },
 } as const;
 
 const CALLERS = {
@@ -49,10 +54,13 @@ const NAMES = { plain: "dir", odd: "ключ a+b%41&c=d;ü" };
 const FACTORS = {
   server: keysOf(SERVERS),
   scheme: ["http", "https"],
-  way: ["leader", "follower", "proxy"],
+  route: ["leader", "follower", "proxy"],
   moment: ["no leader yet", "first", "later"],
-  /** `anybody`: there are no users. Owners may read and write all below a directory, and so may guests. */
-  who: ["anybody", "root", "owner", "reader", "wrong password", "guest"],
+  /**
+   * `no auth` means that authentication is disabled. Owners and guests can read and write under their
+   * directory.
+   */
+  who: ["no auth", "root", "owner", "reader", "wrong password", "guest"],
   value: keysOf(VALUES),
   name: keysOf(NAMES),
   client: keysOf(CALLERS),
@@ -78,22 +86,22 @@ const EXCLUDED: readonly Partial<Combination>[] = [
   { client: "etcdctl", operation: "refresh" },
   { client: "kvctl", operation: "stream" },
   { client: "etcdctl", operation: "stream" },
-  { way: "proxy", moment: "no leader yet" }, // it refuses while no member listens
+  { route: "proxy", moment: "no leader yet" }, // the proxy fails requests until a member listens
   ...FACTORS.server.flatMap((server) =>
     FACTORS.who
-      .filter((who) => (who === "anybody") === SERVERS[server].hasUsers)
+      .filter((who) => (who === "no auth") === SERVERS[server].hasUsers)
       .map((who) => ({ server, who })),
   ),
 ];
 
-/** What one combination finds, asks, is answered and leaves. */
+/** The model of one combination: its initial keys, request, expected response and final keys. */
 class Case {
   readonly row: Combination;
   readonly id: string;
   readonly dir: string;
   readonly file: string;
   readonly before: Tree;
-  /** Index of the last change of the file. */
+  /** The modified index of `file`. */
   index = 0;
   readonly #value: string;
 
@@ -117,7 +125,7 @@ class Case {
 
   get user(): Caller["user"] {
     const { who } = this.row;
-    if (who === "anybody" || who === "guest") return null;
+    if (who === "no auth" || who === "guest") return null;
     return { name: this.id, password: who === "wrong password" ? "guessed" : this.password };
   }
 
@@ -136,7 +144,7 @@ class Case {
       case "set":
         return { kind: "set", key, value };
       case "swap by value":
-        // An empty condition is none, and a command line has no room for a long one.
+        // An empty prevValue is no condition, and a long one does not fit on a command line.
         return value === "" || value.length > 100_000
           ? { kind: "set", key: `${dir}/sub/deep`, value, prevValue: "deep" }
           : { kind: "set", key, value: "next", prevValue: value };
@@ -155,23 +163,25 @@ class Case {
     return { kind: "refresh", key, ttl: 5_000 };
   }
 
-  /** What somebody else writes to the file while this one watches it. */
+  /** The values that another client writes while this case watches the key. */
   get writes(): readonly string[] {
     if (this.row.operation === "poll") return [this.#value];
     return this.row.operation === "stream" ? [this.#value, "last"] : [];
   }
 
-  /** Owners, readers and guests have rights to all below the directory, which do not cover its name without a slash. */
+  /**
+   * Owners, readers and guests have permissions for `dir/*`, which does not match `dir` without the slash.
+   */
   get isAllowed(): boolean {
     const { who } = this.row;
-    if (who === "anybody" || who === "root") return true;
+    if (who === "no auth" || who === "root") return true;
     if (who === "wrong password") return false;
     const { key, kind } = this.call;
     const isRead = kind === "get" || kind === "list" || kind === "watch";
     return key.startsWith(`${this.dir}/`) && (isRead || who !== "reader");
   }
 
-  get answer(): Answer {
+  get result(): CallResult {
     const { call, dir, file } = this;
     if (!this.isAllowed) return "error 110";
     if (call.kind === "get") return this.#value;
@@ -191,7 +201,7 @@ class Case {
       case "post":
         return { ...before, [`${call.key}/N`]: call.value };
       case "refresh":
-        return { ...before, [file]: `${before[file]} for a while` };
+        return { ...before, [file]: `${before[file]} (ttl)` };
       case "delete": {
         const isLeft = (key: string): boolean => key !== call.key && !key.startsWith(`${call.key}/`);
         return Object.fromEntries(Object.entries(before).filter(([key]) => isLeft(key)));
@@ -205,7 +215,7 @@ class Case {
 }
 
 test.runIf(hasOpenssl)(
-  `each pair is answered as it should and leaves what it should, seed ${SEED}`,
+  `every pair produces the expected response and keys, seed ${SEED}`,
   { timeout: TIMEOUT_MS },
   async () => {
     const rows = coveringRows(FACTORS, { seed: SEED, excluded: EXCLUDED, decidedBy });
@@ -213,17 +223,17 @@ test.runIf(hasOpenssl)(
     await using cluster = await ChangingCluster.start(SERVERS["kv engine"]);
     await prepare(cluster, cases);
 
-    const wrong: unknown[] = [];
-    const carryOut = async (one: Case): Promise<void> => {
+    const mismatches: unknown[] = [];
+    const runCase = async (one: Case): Promise<void> => {
       const sentMs = performance.now();
       const found = await outcomeOf(cluster, one);
-      const isLate = performance.now() - sentMs >= PATIENCE_MS;
-      if (isLate && one.row.moment === "no leader yet" && GIVEN_UP.test(String(found.answer))) return;
-      const right = { answer: one.answer, members: [one.after, one.after] };
+      const isLate = performance.now() - sentMs >= STARTUP_HOLD_MS;
+      if (isLate && one.row.moment === "no leader yet" && TIMED_OUT.test(String(found.result))) return;
+      const expected = { result: one.result, members: [one.after, one.after] };
       try {
-        expect(found).toStrictEqual(right);
+        expect(found).toStrictEqual(expected);
       } catch {
-        wrong.push({ ...one.row, found: shortened(found), right: shortened(right) });
+        mismatches.push({ ...one.row, found: shortened(found), expected: shortened(expected) });
       }
     };
     let hasUsers = false;
@@ -234,22 +244,22 @@ test.runIf(hasOpenssl)(
         await cluster.api(server.hasUsers ? "PUT" : "DELETE", "/v2/auth/enable");
       hasUsers = server.hasUsers;
       await cluster.restart(server);
-      await Promise.all(of("no leader yet").map(carryOut));
+      await Promise.all(of("no leader yet").map(runCase));
       await cluster.serve(server);
-      await forEachOf(of("first"), carryOut);
-      await forEachOf(of("later"), carryOut);
+      await forEachOf(of("first"), runCase);
+      await forEachOf(of("later"), runCase);
     }
 
-    expect(wrong).toStrictEqual([]);
+    expect(mismatches).toStrictEqual([]);
   },
 );
 
-/** Whoever is refused has tried nothing else. */
+/** A denied request exercises only the `who` factor. */
 function decidedBy(row: Combination): "who" | null {
   return new Case(row, "").isAllowed ? null : "who";
 }
 
-/** Users, rights and keys, while everybody may do everything. */
+/** Creates the users, roles and keys while authentication is disabled. */
 async function prepare(cluster: ChangingCluster, cases: readonly Case[]): Promise<void> {
   const ownedBy = (...kinds: readonly Combination["who"][]): readonly string[] =>
     cases.filter(({ row }) => kinds.includes(row.who)).map(({ dir }) => `${dir}/*`);
@@ -272,32 +282,32 @@ async function prepare(cluster: ChangingCluster, cases: readonly Case[]): Promis
 async function outcomeOf(
   cluster: ChangingCluster,
   one: Case,
-): Promise<{ readonly answer: Answer; readonly members: readonly Tree[] }> {
-  const { way, scheme, client, moment } = one.row;
-  const caller = { ...cluster.files, url: cluster.url(way, scheme), user: one.user };
+): Promise<{ readonly result: CallResult; readonly members: readonly Tree[] }> {
+  const { route, scheme, client, moment } = one.row;
+  const caller = { ...cluster.files, url: cluster.url(route, scheme), user: one.user };
   const call = CALLERS[client] ?? callPlain;
   if (moment === "later") await call(caller, { kind: "get", key: one.file });
-  const answered = call(caller, one.call).catch(String);
+  const pending = call(caller, one.call).catch(String);
   const written = (async () => {
     await cluster.published();
     for (const value of one.writes) await cluster.put(one.file, value);
   })();
-  const [answer] = await Promise.all([answered, written]);
-  return { answer, members: await cluster.trees(one.dir) };
+  const [result] = await Promise.all([pending, written]);
+  return { result, members: await cluster.trees(one.dir) };
 }
 
-const AT_ONCE = 8;
+const CONCURRENCY = 8;
 
-/** Calls `work` for each item, a few at a time. */
+/** Calls `work` for each item, with limited concurrency. */
 async function forEachOf<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   const rest = items.values();
   const next = async (): Promise<void> => {
     for (const item of rest) await work(item);
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, next));
+  await Promise.all(Array.from({ length: CONCURRENCY }, next));
 }
 
-/** Long values make no message that can be read. */
+/** Truncates long strings, to keep failure messages readable. */
 function shortened(found: unknown): unknown {
   return JSON.parse(JSON.stringify(found), (_, value: unknown) =>
     typeof value === "string" && value.length > 200 ? `${value.slice(0, 20)}… (${value.length})` : value,

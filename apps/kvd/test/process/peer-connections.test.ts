@@ -1,18 +1,18 @@
-// Connections between members that break, fall silent or lead somewhere else, while all processes live.
+// Tests peer connections that are reset, stalled or moved while all members keep running.
 
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { TestCluster } from "./harness/cluster.ts";
-import { get, keys, put } from "./harness/keys.ts";
-import { newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { memberIds, updatePeerUrl } from "./harness/members.ts";
-import { Relay } from "./harness/relay.ts";
-import { SteadyWriters, type WriteInOrder } from "./harness/steady-writers.ts";
-import { until } from "./harness/until.ts";
+import { TestCluster } from "../harness/cluster.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import { newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { memberIds, updatePeerUrl } from "../harness/members.ts";
+import { Relay } from "../harness/relay.ts";
+import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
+import { until } from "../harness/until.ts";
 
-const NOTHING = { lost: [], doubled: [] };
+const NO_FAULTS = { lost: [], duplicated: [] };
 
-/** Three members that reach each other through relays alone. */
+/** Three members whose peer traffic goes only through relays. */
 let cluster: TestCluster;
 let relays: ReadonlyMap<Member, Relay>;
 
@@ -37,7 +37,7 @@ afterAll(async () => {
 });
 
 beforeEach(async () => {
-  for (const relay of relays.values()) relay.mend();
+  for (const relay of relays.values()) relay.heal();
   for (const member of cluster.members)
     await until("a write", () => put(member.clientUrl, "/fair", "1").catch(() => null));
   await keys("DELETE", cluster.members[0]?.clientUrl ?? "", "/steady?recursive=true");
@@ -52,11 +52,11 @@ function relayOf(member: Member): Relay {
 function writeThrough({ clientUrl }: Member): WriteInOrder {
   return async (directory, value) => {
     const { status, body } = await keys("POST", clientUrl, directory, { form: { value } });
-    if (status !== 201) throw new Error(`answered ${status}: ${JSON.stringify(body)}`);
+    if (status !== 201) throw new Error(`status ${status}: ${JSON.stringify(body)}`);
   };
 }
 
-test("writes through a follower whose links to the leader are reset again and again are made once each", async () => {
+test("applies each write through a follower exactly once while its links to the leader are reset repeatedly", async () => {
   const leader = await cluster.leader();
   const [follower] = cluster.others(leader);
   if (follower === undefined) throw new Error("no follower");
@@ -65,33 +65,33 @@ test("writes through a follower whose links to the leader are reset again and ag
     await writers.more(20);
     for (const member of [leader, follower]) {
       relayOf(member).cut();
-      relayOf(member).mend();
+      relayOf(member).heal();
     }
   }
   await writers.more(20);
   await writers.stop();
 
   expect(writers.failures).toStrictEqual([]);
-  expect(await writers.faults(leader.clientUrl)).toStrictEqual(NOTHING);
+  expect(await writers.faults(leader.clientUrl)).toStrictEqual(NO_FAULTS);
 });
 
-test("a member that is connected and silent is left out, and catches up when it is heard again", async () => {
+test("commits without a member whose connections stall, and lets it catch up afterwards", async () => {
   const leader = await cluster.leader();
   const [silent, other] = cluster.others(leader);
   if (silent === undefined || other === undefined) throw new Error("no followers");
   relayOf(silent).silence();
 
-  for (let n = 0; n < 20; n++) await put(other.clientUrl, "/beside-a-silent-one", String(n));
-  for (const relay of relays.values()) relay.mend();
+  for (let n = 0; n < 20; n++) await put(other.clientUrl, "/during-stall", String(n));
+  for (const relay of relays.values()) relay.heal();
 
-  const written = await get(other.clientUrl, "/beside-a-silent-one");
-  await until("the silent one to catch up", async () => {
-    const { body } = await keys("GET", silent.clientUrl, "/beside-a-silent-one");
+  const written = await get(other.clientUrl, "/during-stall");
+  await until("the stalled member to catch up", async () => {
+    const { body } = await keys("GET", silent.clientUrl, "/during-stall");
     return body.node?.modifiedIndex === written.modifiedIndex ? true : null;
   });
 });
 
-test("no write is lost or made twice when a leader is frozen and comes back", async () => {
+test("loses and duplicates no write when a leader freezes and resumes", async () => {
   const leader = await cluster.leader();
   const writers = new SteadyWriters(cluster.others(leader).map(writeThrough), 10);
   await writers.more(20);
@@ -101,25 +101,25 @@ test("no write is lost or made twice when a leader is frozen and comes back", as
   await writers.more(20);
   await writers.stop();
 
-  expect(await writers.faults(leader.clientUrl)).toStrictEqual(NOTHING);
+  expect(await writers.faults(leader.clientUrl)).toStrictEqual(NO_FAULTS);
 });
 
-test("a member that nobody can reach takes writes as long as it reaches the others", async () => {
+test("a member that peers cannot dial accepts writes as long as it can dial them", async () => {
   const [hidden] = cluster.others(await cluster.leader());
   if (hidden === undefined) throw new Error("no follower");
   relayOf(hidden).cut();
-  // What is handed to a connection in the moment in which it breaks is lost, and nobody can tell whether it arrived.
-  await until("a write", () => put(hidden.clientUrl, "/from-behind-a-wall", "0").catch(() => null));
+  // A write sent just as a connection breaks has an unknown outcome, so retry the first one.
+  await until("a write", () => put(hidden.clientUrl, "/from-unreachable", "0").catch(() => null));
 
-  expect((await put(hidden.clientUrl, "/from-behind-a-wall", "1")).value).toBe("1");
-  expect((await put(hidden.clientUrl, "/from-behind-a-wall", "2")).value).toBe("2");
+  expect((await put(hidden.clientUrl, "/from-unreachable", "1")).value).toBe("1");
+  expect((await put(hidden.clientUrl, "/from-unreachable", "2")).value).toBe("2");
 });
 
-test("a member is found at its new address, and not looked for at the old one", async () => {
+test("peers switch to a member's updated peer URL", async () => {
   const [moving, other] = cluster.members;
   if (moving === undefined || other === undefined) throw new Error("no members");
   const id = (await memberIds(other.clientUrl)).get(moving.name) ?? "";
-  await updatePeerUrl(other.clientUrl, id, moving.peerUrl); // past its relay
+  await updatePeerUrl(other.clientUrl, id, moving.peerUrl); // bypass the relay
   relayOf(moving).cut();
 
   const written = await put(other.clientUrl, "/moved", "1");

@@ -1,11 +1,11 @@
-// One member of three is left: what it still answers, and how it refuses the rest.
+// Tests which requests the last running member of three still serves, and how it fails the rest.
 
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { getJson, keys, put, request } from "./harness/keys.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { getJson, keys, put, request } from "../harness/keys.ts";
+import { until } from "../harness/until.ts";
 
-test("a member without a quorum reads from memory, says that it is not healthy and never claims a write", async () => {
+test("a member without quorum serves local reads, reports unhealthy, and acknowledges no write", async () => {
   await using cluster = await startCluster(3);
   const leader = await cluster.leader();
   const [left, other] = cluster.others(leader);
@@ -29,40 +29,40 @@ test("a member without a quorum reads from memory, says that it is not healthy a
   expect((await at("/v2/stats/leader")).status).toBe(403);
   const health = await at("/health");
   expect([health.status, await health.text()]).toEqual([503, '{"health": "false"}\n']);
-  const refusals = await Promise.all([
+  const rejections = await Promise.all([
     keys("PUT", left.clientUrl, "/lost", { form: { value: "1" } }),
     keys("DELETE", left.clientUrl, "/kept"),
     keys("GET", left.clientUrl, "/kept?quorum=true"),
   ]);
-  for (const { status, body } of refusals) {
+  for (const { status, body } of rejections) {
     expect(status).toBe(500);
     expect(body).toMatchObject({ errorCode: 300, message: "Raft Internal Error", index: 0 });
     expect(body.cause).toMatch(/^etcdserver: request timed out/);
   }
   expect((await keys("GET", left.clientUrl, "/lost")).status).toBe(404);
-  await expect(put(left.clientUrl, "/given-up", "1", { timeoutMs: 300 })).rejects.toThrow("timeout");
+  await expect(put(left.clientUrl, "/cancelled", "1", { timeoutMs: 300 })).rejects.toThrow("timeout");
 
   await leader.start();
   expect((await put(left.clientUrl, "/again", "1")).value).toBe("1");
-  expect((await keys("GET", left.clientUrl, "/given-up")).status).toBe(404);
+  expect((await keys("GET", left.clientUrl, "/cancelled")).status).toBe(404);
   expect((await keys("GET", left.clientUrl, "/kept")).status).toBe(200);
 });
 
-test("a member that starts alone waits for the others, and then reads what it has", async () => {
+test("a member that restarts without its peers waits for them, then serves local reads", async () => {
   await using cluster = await startCluster(3);
   const [alone] = cluster.members;
   if (alone === undefined) throw new Error("no members");
   const written = await put(alone.clientUrl, "/kept", "1");
-  // That it is committed goes to the disk with the next entry, or a moment later.
+  // The commit index is persisted with the next entry, or shortly afterwards.
   await put(alone.clientUrl, "/next", "1");
   await Promise.all(cluster.members.map((member) => member.crash()));
 
   alone.spawn();
-  const first = await until("an answer", () => keys("GET", alone.clientUrl, "/kept"));
+  const first = await until("a response", () => keys("GET", alone.clientUrl, "/kept"));
 
   expect(first.status).toBe(200);
   expect(first.body.node).toMatchObject({ ...written });
-  const refused = await keys("PUT", alone.clientUrl, "/lost", { form: { value: "1" } });
-  expect(refused.status).toBe(500);
-  expect(refused.body.cause).toBe("etcdserver: this member has started and has found no leader yet");
+  const rejected = await keys("PUT", alone.clientUrl, "/lost", { form: { value: "1" } });
+  expect(rejected.status).toBe(500);
+  expect(rejected.body.cause).toBe("etcdserver: this member has started and has found no leader yet");
 });

@@ -1,5 +1,5 @@
-// The recipes of @kv/client on three members whose leader is killed again and again. A few kills here;
-// `pnpm --filter kvd run test:recipes` does more (KV_RECIPE_KILLS).
+// Runs the @kv/client recipes on three members while the leader is killed repeatedly. KV_RECIPE_KILLS sets the
+// number of kills.
 
 import process from "node:process";
 import {
@@ -16,18 +16,18 @@ import {
 } from "@kv/client";
 import type { Lock } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { until } from "../harness/until.ts";
 
-const KILLS = Number(process.env["KV_RECIPE_KILLS"] ?? 2);
+const KILLS = Number(process.env["KV_RECIPE_KILLS"] ?? 10);
 const KILL_TIMEOUT_MS = 40_000;
 const REQUEST_TIMEOUT_MS = 1_000;
 const TTL = 3;
-/** Grants of the lock and items taken between two kills. */
+/** The number of lock grants and queue items between two kills. */
 const PROGRESS = 10;
 
 test(
-  `while the leader is killed ${KILLS} times no lock or election has two holders, and nothing is lost or counted twice`,
+  `recipes keep mutual exclusion and lose or duplicate nothing across ${KILLS} leader crashes`,
   { timeout: KILL_TIMEOUT_MS * KILLS },
   async () => {
     await using cluster = await startCluster(3);
@@ -62,14 +62,18 @@ test(
   },
 );
 
-/** Who holds one lock. A second one is an error, unless the first has been told that it is lost. */
+/**
+ * Tracks the holders of a lock. A second holder is an error unless the first was notified that it lost the
+ * lock.
+ */
 class Holders {
   readonly #signals = new Set<AbortSignal>();
   #lastFencingIndex = 0;
 
-  /** The holder is in until what is returned is disposed of. */
+  /** Records a holder until the result is disposed of. */
   enter({ signal, fencingIndex }: Pick<Lock, "signal" | "fencingIndex">): Disposable {
-    for (const other of this.#signals) expect(other.aborted, "the holder before has lost it").toBe(true);
+    for (const other of this.#signals)
+      expect(other.aborted, "the previous holder has lost the lock").toBe(true);
     expect(fencingIndex).toBeGreaterThan(this.#lastFencingIndex);
     this.#lastFencingIndex = fencingIndex;
     this.#signals.add(signal);
@@ -77,13 +81,16 @@ class Holders {
   }
 }
 
-/** Clients that contend for a lock and an election, count, put and take, and what they saw. Anything wrong makes `progress` and `end` throw. */
+/**
+ * Clients that use a lock, an election, a counter and a queue concurrently. `progress` and `end` throw if an
+ * invariant is violated.
+ */
 class Work {
   readonly putValues: string[] = [];
   readonly takenValues: string[] = [];
   addedCount = 0;
   #grantCount = 0;
-  #reignCount = 0;
+  #termCount = 0;
   #seenLeaderCount = 0;
   readonly #lockHolders = new Holders();
   readonly #leaders = new Holders();
@@ -95,27 +102,27 @@ class Work {
     this.#workers = Promise.all([
       this.#contend(connect()),
       this.#contend(connect()),
-      this.#reign(connect(), "a"),
-      this.#reign(connect(), "b"),
+      this.#lead(connect(), "a"),
+      this.#lead(connect(), "b"),
       this.#observe(connect()),
       this.#produce(connect()),
       this.#consume(connect()),
       this.#consume(connect()),
     ]);
-    this.#workers.catch(() => undefined); // Reported by whoever waits next.
+    this.#workers.catch(() => undefined); // rethrown by `progress` or `end`
   }
 
-  /** Resolves when everybody has got on by so much. */
+  /** Resolves when the lock, election and queue have each advanced `count` times. */
   async progress(count: number): Promise<void> {
     const grants = this.#grantCount + count;
-    const reigns = this.#reignCount + count;
+    const terms = this.#termCount + count;
     const seen = this.#seenLeaderCount + 1;
     const taken = this.takenValues.length + count;
     const done = until(
       "progress",
       () =>
         (this.#grantCount >= grants &&
-          this.#reignCount >= reigns &&
+          this.#termCount >= terms &&
           this.#seenLeaderCount >= seen &&
           this.takenValues.length >= taken) ||
         null,
@@ -126,7 +133,7 @@ class Work {
     await Promise.race([this.#workers, done]);
   }
 
-  /** Stops making work, and resolves when what was made is done. */
+  /** Stops producing work and waits until the queue is drained. */
   async end(): Promise<void> {
     this.#end.abort(new DOMException("the end", "AbortError"));
     await this.#workers;
@@ -143,17 +150,17 @@ class Work {
     }
   }
 
-  /** Leads, for as long as a read takes, again and again. */
-  async #reign(client: Client, name: string): Promise<void> {
+  /** Repeatedly wins the election and holds leadership for one request. */
+  async #lead(client: Client, name: string): Promise<void> {
     while (!this.#end.signal.aborted) {
       await using leadership = await campaign(client, "/leader", name, { ttl: TTL });
       using _ = this.#leaders.enter(leadership);
-      await client.health().catch(() => null); // the member that is asked may be the one that is dead
-      this.#reignCount++;
+      await client.health().catch(() => null); // the request may go to the dead member
+      this.#termCount++;
     }
   }
 
-  /** Sees leaders come, each with a larger index than the one before. */
+  /** Observes the election and checks that fencing indexes increase. */
   async #observe(client: Client): Promise<void> {
     let lastFencingIndex = 0;
     try {
@@ -175,10 +182,10 @@ class Work {
         await queue.put(String(i));
         this.putValues.push(String(i));
       } catch (error) {
-        // It may be in the queue or not, so nothing can be said about it.
+        // The item may or may not be in the queue, so it is not tracked.
         if (!isUnknown(error)) throw error;
       }
-      // Consumers are slower: what is put is to be taken during the test.
+      // Throttle the producer, so that the slower consumers finish during the test.
       await until(
         "the queue to empty",
         () => (this.putValues.length - this.takenValues.length < 5 ? true : null),
@@ -206,7 +213,7 @@ class Work {
   }
 }
 
-/** Whether a write may have been carried out although it failed. */
+/** Whether a failed write may still have been applied. */
 function isUnknown(error: unknown): boolean {
   if (error instanceof EtcdError) return error.status >= 500;
   return error instanceof ClientError && (error.outcomeUnknown || error.code === "E_UNREACHABLE");

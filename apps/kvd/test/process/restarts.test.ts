@@ -1,29 +1,29 @@
-// Members that stop, cleanly and not, while clients write: nobody who can reach another member notices. A round or
-// two here; `pnpm --filter kvd run test:crash` does many (KV_RESTARTS).
+// Restarts members gracefully and with kill -9 under a write load. Clients that can reach another member must see
+// no error. KV_RESTARTS sets the number of rounds.
 
 import process from "node:process";
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { get, keys, put } from "./harness/keys.ts";
-import { kvctl } from "./harness/moves.ts";
-import { SteadyWriters, type WriteInOrder } from "./harness/steady-writers.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import { kvctl } from "../harness/migration.ts";
+import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
+import { until } from "../harness/until.ts";
 
-const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 1);
+const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 10);
 const ROUND_TIMEOUT_MS = 120_000;
 const CLIENTS = 4;
 /** 20 writes a second. */
 const WRITE_EVERY_MS = 50;
-const NOTHING = { lost: [], doubled: [] };
+const NO_FAULTS = { lost: [], duplicated: [] };
 
-// By the command line, whose requests have what those of etcd's Go client have, and not by URLs made for the test.
-test("the only member that is back after a power cut lets its keys be read", async () => {
+// Uses kvctl, because its requests have the same parameters as those of etcd's Go client.
+test("the only member that returns after a power failure serves reads", async () => {
   await using cluster = await startCluster(3);
   const [back] = cluster.members;
-  if (back === undefined) throw new Error("there are three");
+  if (back === undefined) throw new Error("no members");
   await put(back.clientUrl, "/app/port", "8080");
-  await put(back.clientUrl, "/later", "with this entry the log says that the first is agreed on");
+  await put(back.clientUrl, "/later", "persists the commit index of the first write");
   await Promise.all(cluster.members.map((member) => member.crash()));
 
   back.spawn();
@@ -35,7 +35,7 @@ test("the only member that is back after a power cut lets its keys be read", asy
 });
 
 test(
-  `restarting each of three members in turn, ${ROUNDS} times, costs no client a write or its lock`,
+  `${ROUNDS} rolling restarts fail no write and lose no lock`,
   { timeout: ROUNDS * ROUND_TIMEOUT_MS },
   async () => {
     await using cluster = await startCluster(3);
@@ -51,7 +51,7 @@ test(
     );
     const owner = connect();
     await owner.keys.create("/lock", "me", { ttl: 60 });
-    // As Patroni keeps its leader key: whoever fails to renew it gives up its primary.
+    // Renew the key as Patroni does. A failed renewal would demote its primary.
     const lockKeeper = new SteadyWriters(
       [() => owner.keys.compareAndSwap("/lock", "me", { prevValue: "me", ttl: 60 })],
       4 * WRITE_EVERY_MS,
@@ -68,12 +68,12 @@ test(
     await Promise.all([writers.stop(), lockKeeper.stop()]);
 
     expect([...writers.failures, ...lockKeeper.failures]).toStrictEqual([]);
-    for (const endpoint of endpoints) expect(await writers.faults(endpoint)).toStrictEqual(NOTHING);
+    for (const endpoint of endpoints) expect(await writers.faults(endpoint)).toStrictEqual(NO_FAULTS);
   },
 );
 
 test(
-  `killing each of three members in turn, ${ROUNDS} times, costs those that write through others nothing`,
+  `${ROUNDS} rounds of leader crashes fail no write sent through a follower`,
   { timeout: ROUNDS * ROUND_TIMEOUT_MS },
   async () => {
     await using cluster = await startCluster(3);
@@ -90,7 +90,7 @@ test(
 
         expect(writers.failures).toStrictEqual([]);
         for (const { clientUrl } of cluster.members)
-          expect(await writers.faults(clientUrl)).toStrictEqual(NOTHING);
+          expect(await writers.faults(clientUrl)).toStrictEqual(NO_FAULTS);
         await keys("DELETE", victim.clientUrl, "/steady?recursive=true");
       }
     }
@@ -100,6 +100,6 @@ test(
 function writeThrough({ clientUrl }: { readonly clientUrl: string }): WriteInOrder {
   return async (directory, value) => {
     const { status, body } = await keys("POST", clientUrl, directory, { form: { value } });
-    if (status !== 201) throw new Error(`answered ${status}: ${JSON.stringify(body)}`);
+    if (status !== 201) throw new Error(`status ${status}: ${JSON.stringify(body)}`);
   };
 }

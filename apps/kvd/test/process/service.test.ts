@@ -1,5 +1,4 @@
-// kvd as a service: what a service manager is told, what happens to the log when nobody reads it, and
-// which ends of a terminal or a start it survives.
+// Tests kvd as a service: systemd notifications, stalled log readers, signals and failed starts.
 
 import { spawn, spawnSync } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -10,12 +9,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { TestGateway } from "./harness/gateway.ts";
-import { get, getJson, put } from "./harness/keys.ts";
-import { initialCluster, newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { ServerProcess, serverCommand } from "./harness/server-process.ts";
-import { until } from "./harness/until.ts";
+import { TestGateway } from "../harness/gateway.ts";
+import { get, getJson, put } from "../harness/keys.ts";
+import { initialCluster, newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { ServerProcess, serverCommand } from "../harness/server-process.ts";
+import { until } from "../harness/until.ts";
 
 let dir: string;
 beforeAll(async () => {
@@ -23,7 +22,10 @@ beforeAll(async () => {
 });
 afterAll(() => rm(dir, { recursive: true, force: true }));
 
-/** A program `systemd-notify` that writes down what it is told, and the variables that make kvd call it. */
+/**
+ * Installs a fake `systemd-notify` that records its arguments, and returns the environment that makes kvd
+ * call it.
+ */
 async function notifyTo(name: string) {
   const programs = await mkdtemp(join(dir, "programs-"));
   const messages = join(programs, "messages");
@@ -36,13 +38,13 @@ async function notifyTo(name: string) {
   };
 }
 
-test("a service manager is told that the member serves, and that it stops", async () => {
+test("notifies the service manager of readiness and shutdown", async () => {
   await using server = await newMember("single");
   const manager = await notifyTo("@abstract");
   server.env = manager.env;
   await server.start(initialCluster([server]));
 
-  // An old systemd-notify loses one now and then, so it is said again.
+  // kvd repeats the notification, because an old systemd-notify can lose it.
   await until("READY=1 twice", async () => ((await manager.messages()).length > 1 ? true : null));
   expect(new Set(await manager.messages())).toStrictEqual(new Set(["@abstract --ready"]));
   expect(await getJson<unknown>(`${server.clientUrl}/health`)).toStrictEqual({ health: "true" });
@@ -53,7 +55,7 @@ test("a service manager is told that the member serves, and that it stops", asyn
   await until("STOPPING=1", isLast);
 });
 
-test("a member whose others are away is ready as well: whoever waits for it may have to start them", async () => {
+test("a member reports ready while its peers are down", async () => {
   await using server = await newMember("a");
   await using other = await newMember("b");
   const manager = await notifyTo("/run/notify");
@@ -65,7 +67,7 @@ test("a member whose others are away is ready as well: whoever waits for it may 
   expect(new Set(await manager.messages())).toStrictEqual(new Set(["/run/notify --ready"]));
 });
 
-test("and so is a gateway whose etcd is away", async () => {
+test("a gateway reports ready while etcd is down", async () => {
   await using etcd = await newMember("away");
   await using gateway = await TestGateway.at([etcd.clientUrl]);
   const manager = await notifyTo("/run/notify");
@@ -76,7 +78,7 @@ test("and so is a gateway whose etcd is away", async () => {
   expect(new Set(await manager.messages())).toStrictEqual(new Set(["/run/notify --ready"]));
 });
 
-test("without the program that tells the service manager the member says so, and serves", async () => {
+test("logs an error and serves if systemd-notify is missing", async () => {
   await using server = await newMember("single");
   server.env = { NOTIFY_SOCKET: "/run/notify", PATH: dir };
   await server.start(initialCluster([server]));
@@ -85,13 +87,13 @@ test("without the program that tells the service manager the member says so, and
   expect((await put(server.clientUrl, "/a", "b")).value).toBe("b");
 });
 
-/** Makes a program process 1 of a small container. */
+/** The unshare flags that run a program as PID 1. */
 const CONTAINER = ["--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
 
 test.skipIf(spawnSync("unshare", [...CONTAINER, "true"]).status !== 0)(
-  "a container that still starts is stopped like any other, without waiting to be killed",
+  "exits on SIGTERM during startup when running as PID 1",
   async () => {
-    // Nobody answers there, and it asks until somebody does.
+    // Nothing listens on this port, so discovery retries forever.
     const flags = ["--proxy=on", "--discovery=http://127.0.0.1:1/token"];
     const command = ["unshare", ...CONTAINER, ...serverCommand()] as const;
     await using server = new ServerProcess(flags, { command, cwd: dir });
@@ -104,7 +106,7 @@ test.skipIf(spawnSync("unshare", [...CONTAINER, "true"]).status !== 0)(
   },
 );
 
-test("with --debug the log tells who has asked for what", async () => {
+test("--debug logs each request and its source address", async () => {
   await using server = await newMember("single");
   await server.start([...initialCluster([server]), "--debug"]);
 
@@ -115,30 +117,30 @@ test("with --debug the log tells who has asked for what", async () => {
   );
 });
 
-/** A request that the log has a line about. */
+/** Sends a request that produces a log line. */
 async function logLine(server: Member): Promise<void> {
-  const answer = await fetch(`${server.clientUrl}/config/local/log`, {
+  const response = await fetch(`${server.clientUrl}/config/local/log`, {
     method: "PUT",
     body: '{"Level":"INFO"}',
   });
-  expect(answer.status).toBe(204);
+  expect(response.status).toBe(204);
 }
 
-/** Starts a member whose log nobody reads. */
+/** Starts a member whose stderr is never read. */
 async function startUnread(server: Member): Promise<ChildProcess> {
-  const [program, ...words] = serverCommand();
-  const flags = [...words, ...server.flags(), ...initialCluster([server])];
+  const [program, ...args] = serverCommand();
+  const flags = [...args, ...server.flags(), ...initialCluster([server])];
   const child = spawn(program, flags, { stdio: ["ignore", "ignore", "pipe"] });
   child.stderr?.pause();
-  await until("an answer", () => put(server.clientUrl, "/first", "1").catch(() => null));
+  await until("a response", () => put(server.clientUrl, "/first", "1").catch(() => null));
   return child;
 }
 
-test("a reader of the log that hangs stops neither the member nor its end", async () => {
+test("a stalled log reader blocks neither requests nor shutdown", async () => {
   await using server = await newMember("single");
   const child = await startUnread(server);
   try {
-    // More than fits between the processes.
+    // Log more than the pipe buffer holds.
     for (let n = 0; n < 30; n++) await Promise.all(Array.from({ length: 50 }, () => logLine(server)));
     expect((await put(server.clientUrl, "/last", "2")).value).toBe("2");
 
@@ -149,7 +151,7 @@ test("a reader of the log that hangs stops neither the member nor its end", asyn
   }
 });
 
-test("a closed reader of the log is no reason to stop serving", async () => {
+test("keeps serving after the log reader closes", async () => {
   await using server = await newMember("single");
   const child = await startUnread(server);
   try {
@@ -164,16 +166,16 @@ test("a closed reader of the log is no reason to stop serving", async () => {
 });
 
 test.each([
-  ["nohup is the parent's word", 'nohup "$@" & echo $!; wait'],
-  ["nohup was called further up", `nohup sh -c '"$@" & echo $!; wait' sh "$@"`],
+  ["started by nohup", 'nohup "$@" & echo $!; wait'],
+  ["parent started by nohup", `nohup sh -c '"$@" & echo $!; wait' sh "$@"`],
   ["the shell ignores the signal", `trap '' HUP; "$@" & echo $!; wait`],
-])("SIGHUP has no effect when it was ignored at the start: %s", async (_, script) => {
+])("ignores SIGHUP if it was ignored at startup: %s", async (_, script) => {
   await using server = await newMember("single");
-  const words = [...serverCommand(), ...server.flags(), ...initialCluster([server])];
-  const shell = spawn("bash", ["-c", script, "bash", ...words], { stdio: ["ignore", "pipe", "ignore"] });
+  const args = [...serverCommand(), ...server.flags(), ...initialCluster([server])];
+  const shell = spawn("bash", ["-c", script, "bash", ...args], { stdio: ["ignore", "pipe", "ignore"] });
   const pid = Number(String((await once(shell.stdout, "data"))[0]));
   try {
-    await until("an answer", () => put(server.clientUrl, "/a", "1").catch(() => null));
+    await until("a response", () => put(server.clientUrl, "/a", "1").catch(() => null));
     process.kill(pid, "SIGHUP");
 
     expect((await put(server.clientUrl, "/a", "2")).value).toBe("2");
@@ -184,7 +186,7 @@ test.each([
   }
 });
 
-test("a start that fails says why although a client is waiting", async () => {
+test("a failed start logs its reason and exits even while clients are connecting", async () => {
   await using server = await newMember("typo");
   const { hostname, port } = new URL(server.clientUrl);
   const running = server.spawn(["--initial-cluster", `a=${server.peerUrl}`]);
@@ -194,7 +196,7 @@ test("a start that fails says why although a client is waiting", async () => {
     while (!over.signal.aborted) {
       const socket = connect(Number(port), hostname).on("error", () => undefined);
       socket.write("GET /health HTTP/1.1\r\nHost: x\r\n\r\n");
-      socket.setTimeout(500, () => socket.destroy()); // health checks have little patience
+      socket.setTimeout(500, () => socket.destroy()); // like a health check with a short timeout
       await new Promise((resolve) => socket.once("close", resolve));
     }
   })();
@@ -206,17 +208,17 @@ test("a start that fails says why although a client is waiting", async () => {
   expect(running.log).toMatch(/ C \| etcdmain: couldn't find local name "typo" in the initial cluster/);
 });
 
-test("a member that tells others to come and listens for its own machine alone says so", async () => {
+test("warns if an external URL is advertised but only loopback is bound", async () => {
   await using server = await newMember("single");
   await server.start([...initialCluster([server]), "--advertise-client-urls=http://192.0.2.1:2379"]);
 
   await server.process.logged(
-    / W \| etcdmain: --listen-client-urls: others look for this member at http:\/\/192\.0\.2\.1:2379, and it listens only on /,
+    / W \| etcdmain: .*code=listener-loopback-only flag=--listen-client-urls advertised=http:\/\/192\.0\.2\.1:2379 /,
   );
-  expect(server.process.log).not.toContain("--listen-peer-urls: others");
+  expect(server.process.log).not.toContain("code=listener-loopback-only flag=--listen-peer-urls");
 });
 
-test("localhost is found at both of its addresses", async () => {
+test("listens on both IPv4 and IPv6 for localhost", async () => {
   await using server = await newMember("single");
   const { port } = new URL(server.clientUrl);
   await server.start([...initialCluster([server]), "--listen-client-urls", `http://localhost:${port}`]);
@@ -226,18 +228,18 @@ test("localhost is found at both of its addresses", async () => {
   if (hasIpv6) expect((await get(`http://[::1]:${port}`, "/a")).value).toBe("1");
 });
 
-test("a second signal ends at once a member that still waits for answers", async () => {
+test("a second signal kills a member that is draining requests", async () => {
   await using server = await newMember("a");
   await using other = await newMember("b");
   const members = initialCluster([server, other]);
   await Promise.all([server.start(members), other.start(members)]);
-  // The leader proposes one, which would wait as well.
+  // Wait for the version proposal, which would otherwise also count as pending.
   await until("a version of the cluster", async () => {
     const { etcdcluster } = await getJson<{ etcdcluster: string }>(`${server.clientUrl}/version`);
     return etcdcluster === "not_decided" ? null : true;
   });
-  other.process.signal("SIGSTOP"); // connected, so that it might still help to give an answer
-  const answer = put(server.clientUrl, "/a", "1").then(
+  other.process.signal("SIGSTOP"); // the peer stays connected, so the write could still commit
+  const response = put(server.clientUrl, "/a", "1").then(
     () => "answered",
     (error: unknown) => (error instanceof TypeError ? "cut off" : "answered"),
   );
@@ -250,5 +252,5 @@ test("a second signal ends at once a member that still waits for answers", async
   await server.process.logged(/received terminated signal, shutting down/);
 
   expect(await server.process.kill("SIGTERM")).toStrictEqual({ code: null, signal: "SIGTERM" });
-  expect(await answer).toBe("cut off");
+  expect(await response).toBe("cut off");
 });

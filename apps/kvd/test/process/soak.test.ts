@@ -1,16 +1,16 @@
-// One cluster and the same clients through trouble of every kind, one after the other. Each kind comes once here, to a leader or
-// a follower; with KV_SOAK_MINUTES they come again and again, and a line for each shows whether memory grows.
+// Runs one cluster and one set of clients through a sequence of faults on the leader or a follower. By
+// default each fault occurs once. KV_SOAK_MINUTES repeats them and prints the memory use after each one.
 
 import { readFile } from "node:fs/promises";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { Cache, Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { join, leave, startCluster, TestCluster, treeAt } from "./harness/cluster.ts";
-import { newMember } from "./harness/member.ts";
-import type { Member } from "./harness/member.ts";
-import { SteadyWriters } from "./harness/steady-writers.ts";
-import { until } from "./harness/until.ts";
+import { join, leave, startCluster, TestCluster, treeAt } from "../harness/cluster.ts";
+import { newMember } from "../harness/member.ts";
+import type { Member } from "../harness/member.ts";
+import { SteadyWriters } from "../harness/steady-writers.ts";
+import { until } from "../harness/until.ts";
 
 const SOAK_MS = Number(process.env["KV_SOAK_MINUTES"] ?? 0) * 60_000;
 const QUIET_MS = SOAK_MS === 0 ? 0 : 40_000;
@@ -18,25 +18,25 @@ const WRITE_EVERY_MS = 25;
 const WRITES_BETWEEN = 40;
 const FLAGS = ["--snapshot-count", "500"];
 
-interface Scene {
+interface FaultContext {
   readonly victim: Member;
   readonly others: readonly Member[];
-  /** Resolves when the cluster has taken some more writes. */
-  readonly goesOn: () => Promise<void>;
+  /** Resolves when the cluster has acknowledged more writes. */
+  readonly awaitWrites: () => Promise<void>;
   readonly stack: AsyncDisposableStack;
 }
 
-/** Each resolves with who runs in the victim's place afterwards. */
-const TROUBLES: Readonly<Record<string, (scene: Scene) => Promise<Member>>> = {
-  async killed({ victim, goesOn }) {
+/** Each fault resolves with the member that runs in place of the victim afterwards. */
+const FAULTS: Readonly<Record<string, (context: FaultContext) => Promise<Member>>> = {
+  async killed({ victim, awaitWrites }) {
     await victim.crash();
-    await goesOn();
+    await awaitWrites();
     await victim.start(FLAGS);
     return victim;
   },
-  async frozen({ victim, goesOn }) {
+  async frozen({ victim, awaitWrites }) {
     victim.process.signal("SIGSTOP");
-    await goesOn();
+    await awaitWrites();
     victim.process.signal("SIGCONT");
     return victim;
   },
@@ -45,9 +45,9 @@ const TROUBLES: Readonly<Record<string, (scene: Scene) => Promise<Member>>> = {
     await victim.start(FLAGS);
     return victim;
   },
-  async replaced({ victim, others, goesOn, stack }) {
+  async replaced({ victim, others, awaitWrites, stack }) {
     await victim[Symbol.asyncDispose]();
-    await goesOn();
+    await awaitWrites();
     await leave(others[0] ?? victim, victim);
     const successor = stack.use(await newMember(victim.name));
     await join(others, successor, FLAGS);
@@ -62,7 +62,7 @@ const TROUBLES: Readonly<Record<string, (scene: Scene) => Promise<Member>>> = {
 };
 
 test(
-  "no write is lost or doubled, and members and a cache agree, whatever happens to one member after the other",
+  "no write is lost or duplicated, and the members and a cache agree after each fault",
   { timeout: SOAK_MS + 300_000 },
   async () => {
     await using stack = new AsyncDisposableStack();
@@ -70,25 +70,25 @@ test(
     const endpoints = cluster.members.map((member) => member.clientUrl);
     const client = stack.use(new Client({ endpoints }));
     const cache = stack.use(await Cache.open(client, "/"));
-    const troubles = Object.entries(TROUBLES);
+    const faults = Object.entries(FAULTS);
     const end = performance.now() + SOAK_MS;
     let keyCount = 0;
 
-    for (let turn = 0; turn < troubles.length || performance.now() < end; turn++) {
-      const [name, trouble] = troubles[turn % troubles.length] ?? expect.unreachable();
+    for (let round = 0; round < faults.length || performance.now() < end; round++) {
+      const [name, inject] = faults[round % faults.length] ?? expect.unreachable();
       const writers = new SteadyWriters(
         [(dir, value) => client.keys.createInOrder(dir, value)],
         WRITE_EVERY_MS,
       );
-      const goesOn = (): Promise<void> => writers.more(WRITES_BETWEEN);
+      const awaitWrites = (): Promise<void> => writers.more(WRITES_BETWEEN);
       const leader = await cluster.leader();
-      const victim = turn % 2 === 0 ? leader : (cluster.others(leader)[0] ?? leader);
-      const what = `turn ${turn}, ${victim === leader ? "leader" : "follower"} ${name}`;
+      const victim = round % 2 === 0 ? leader : (cluster.others(leader)[0] ?? leader);
+      const what = `round ${round}, ${victim === leader ? "leader" : "follower"} ${name}`;
       try {
-        await Promise.all([goesOn(), delay(QUIET_MS)]);
+        await Promise.all([awaitWrites(), delay(QUIET_MS)]);
         const others = cluster.others(victim);
-        cluster = new TestCluster([...others, await trouble({ victim, others, goesOn, stack })]);
-        await goesOn();
+        cluster = new TestCluster([...others, await inject({ victim, others, awaitWrites, stack })]);
+        await awaitWrites();
       } finally {
         await writers.stop();
       }
@@ -98,13 +98,13 @@ test(
       await client.sync();
       if (SOAK_MS === 0) continue;
       const megabytes = await Promise.all(cluster.members.map(residentMegabytes));
-      const figures = `${keyCount} writes so far, ${writers.failures.length} failed, ${megabytes.join(" ")} MB`;
-      process.stderr.write(`${what}: ${figures}\n`);
+      const stats = `${keyCount} writes so far, ${writers.failures.length} failed, ${megabytes.join(" ")} MB`;
+      process.stderr.write(`${what}: ${stats}\n`);
     }
   },
 );
 
-/** @returns how many files there are. */
+/** Checks that the members and the cache agree, and returns the number of keys. */
 async function expectAgreement(
   { members }: TestCluster,
   { client, cache, writers }: { client: Client; cache: Cache; writers: SteadyWriters },
@@ -112,7 +112,7 @@ async function expectAgreement(
 ): Promise<number> {
   for (const { clientUrl } of members) {
     await until("a quorum read", () => writers.faults(clientUrl));
-    expect(await writers.faults(clientUrl), what).toStrictEqual({ lost: [], doubled: [] });
+    expect(await writers.faults(clientUrl), what).toStrictEqual({ lost: [], duplicated: [] });
   }
   const { node: last } = await client.keys.set("/last", what, { idempotent: true });
   const trees = await Promise.all(members.map((member) => treeAt(member, last.modifiedIndex)));

@@ -1,21 +1,22 @@
-// Conditions, directories and times to live, written through all members while some are killed and start again from their
-// snapshots: these hold the same as one that has lived through all of it, and who watched has missed nothing.
+// Sends conditional, directory and TTL writes through all members while some crash and restart from
+// snapshots. They must end with the same keys as a member that never crashed, and watchers must miss no
+// event.
 
 import { expect, test } from "vitest";
-import { startCluster } from "./harness/cluster.ts";
-import { keys, put } from "./harness/keys.ts";
-import type { Member } from "./harness/member.ts";
-import { until } from "./harness/until.ts";
+import { startCluster } from "../harness/cluster.ts";
+import { keys, put } from "../harness/keys.ts";
+import type { Member } from "../harness/member.ts";
+import { until } from "../harness/until.ts";
 
-const SOON = ["--snapshot-count", "20"];
+const FREQUENT_SNAPSHOTS = ["--snapshot-count", "20"];
 const TIMEOUT_MS = 120_000;
-const PATIENCE_MS = 2_000;
-/** A member that has missed something waits for what comes never. */
+const REQUEST_TIMEOUT_MS = 2_000;
+/** Bounds a watch that would otherwise wait forever for a missed event. */
 const WATCH_MS = 90_000;
 
 type Write = readonly [method: string, path: string, form?: Readonly<Record<string, string>>];
 
-/** Each changes what the next one finds, or what expires before it. `#` is another number each time. */
+/** Writes that depend on earlier writes and on expiry. `#` is replaced by a counter. */
 const WRITES: readonly Write[] = [
   ["PUT", "/lock", { value: "a", ttl: "1", prevExist: "false" }],
   ["PUT", "/lease/#", { value: "b", ttl: "2" }],
@@ -31,9 +32,9 @@ const WRITES: readonly Write[] = [
   ["DELETE", "/queue?recursive=true"],
 ];
 
-/** One write after the other, each through the next member. */
+/** Sends writes sequentially, rotating through the members. */
 class Writer {
-  answeredCount = 0;
+  responseCount = 0;
   isStopped = false;
   readonly #done: Promise<void>;
 
@@ -42,8 +43,8 @@ class Writer {
   }
 
   more(count: number): Promise<true> {
-    const wanted = this.answeredCount + count;
-    return until("more writes", () => (this.answeredCount >= wanted ? true : null), { timeoutMs: 60_000 });
+    const wanted = this.responseCount + count;
+    return until("more writes", () => (this.responseCount >= wanted ? true : null), { timeoutMs: 60_000 });
   }
 
   stop(): Promise<void> {
@@ -55,23 +56,23 @@ class Writer {
     for (let n = 0; !this.isStopped; n++) {
       const [method, path, form] = WRITES[n % WRITES.length] ?? ["GET", "/"];
       const url = members[n % members.length]?.clientUrl ?? "";
-      const options = { timeoutMs: PATIENCE_MS, ...(form === undefined ? {} : { form }) };
-      const answer = await keys(method, url, path.replace("#", `${n}`), options).catch(() => null);
-      if (answer !== null) this.answeredCount++;
+      const options = { timeoutMs: REQUEST_TIMEOUT_MS, ...(form === undefined ? {} : { form }) };
+      const response = await keys(method, url, path.replace("#", `${n}`), options).catch(() => null);
+      if (response !== null) this.responseCount++;
     }
   }
 }
 
-/** All events from an index to the one of `lastKey`, each asked for at the next member. */
+/** Collects the events from index `from` to the write of `lastKey`, rotating through the members. */
 async function follow(members: readonly Member[], from: number, lastKey: string): Promise<readonly string[]> {
   const events: string[] = [];
   const end = performance.now() + WATCH_MS;
   for (let [n, next] = [0, from]; performance.now() < end; n++) {
     const url = members[n % members.length]?.clientUrl ?? "";
     const path = `/?wait=true&recursive=true&waitIndex=${next}`;
-    const answer = await keys("GET", url, path, { timeoutMs: PATIENCE_MS }).catch(() => null);
-    if (answer === null || answer.status >= 500) continue;
-    const { action, node } = answer.body;
+    const response = await keys("GET", url, path, { timeoutMs: REQUEST_TIMEOUT_MS }).catch(() => null);
+    if (response === null || response.status >= 500) continue;
+    const { action, node } = response.body;
     events.push(`${node?.modifiedIndex} ${action} ${node?.key} ${node?.value}`);
     if (node === undefined || node.key === lastKey) return events;
     next = node.modifiedIndex + 1;
@@ -80,10 +81,10 @@ async function follow(members: readonly Member[], from: number, lastKey: string)
 }
 
 test(
-  "members that were killed hold what the others hold, and watches from one to the other miss nothing",
+  "restarted members have the same keys as the others, and watches across members miss no event",
   { timeout: TIMEOUT_MS },
   async () => {
-    await using cluster = await startCluster(3, { flagsOf: () => SOON });
+    await using cluster = await startCluster(3, { flagsOf: () => FREQUENT_SNAPSHOTS });
     const { members } = cluster;
     const [witness, ...victims] = members;
     if (witness === undefined) throw new Error("no members");
@@ -95,7 +96,7 @@ test(
       await writer.more(30);
       await victim.crash();
       await writer.more(10);
-      await victim.start(SOON);
+      await victim.start(FREQUENT_SNAPSHOTS);
     }
     await writer.more(30);
     await writer.stop();
@@ -106,10 +107,10 @@ test(
     expect(events?.at(-1)).toContain("/last");
     expect(same).toStrictEqual(events);
     await until("equal trees", async () => {
-      const answers = await Promise.all(
+      const responses = await Promise.all(
         members.map(({ clientUrl }) => keys("GET", clientUrl, "/?recursive=true&sorted=true")),
       );
-      const [one, ...rest] = answers.map(({ body, etcdIndex }) => JSON.stringify([body, etcdIndex]));
+      const [one, ...rest] = responses.map(({ body, etcdIndex }) => JSON.stringify([body, etcdIndex]));
       return rest.every((tree) => tree === one) ? true : null;
     });
   },

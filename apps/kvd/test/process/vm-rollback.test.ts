@@ -1,26 +1,26 @@
-// Virtual machines that were all restored from their images, which are of different moments. The members agree on what a
-// majority has, and for once that may lack what was acknowledged: docs/guide/recovery.md says in which order they start.
+// Restores all members from VM images taken at different times. The majority's log wins, so acknowledged
+// writes can be lost unless the members start in the order that docs/operate/disaster-recovery.md gives.
 
 import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { startCluster, type TestCluster } from "./harness/cluster.ts";
-import { get, put } from "./harness/keys.ts";
-import { IS_PUBLISHED, type Member } from "./harness/member.ts";
-import { outputOf } from "./harness/programs.ts";
-import { until } from "./harness/until.ts";
+import { startCluster, type TestCluster } from "../harness/cluster.ts";
+import { get, put } from "../harness/keys.ts";
+import { IS_PUBLISHED, type Member } from "../harness/member.ts";
+import { outputOf } from "../harness/programs.ts";
+import { until } from "../harness/until.ts";
 
-const KVCTL = join(import.meta.dirname, "..", "..", "kvctl", "dist", "main.js");
+const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 
 /**
- * Makes an image of one member after the other, each with a key more, and sets all back to them. They run meanwhile: all
- * that is there is one file, which only grows.
+ * Takes an image of each member in turn, each with one more key, then rolls all of them back. Copying a
+ * running member is safe here, because it has a single append-only file.
  */
-async function setBack({ members }: TestCluster): Promise<void> {
+async function rollBack({ members }: TestCluster): Promise<void> {
   for (const { name, clientUrl, dataDir, dir } of members) {
     await put(clientUrl, `/${name}`, "1");
-    await put(clientUrl, "/more", "1"); // with this the log says that the one before is agreed on
+    await put(clientUrl, "/more", "1"); // persists the commit index of the previous write
     await cp(dataDir, join(dir, "image"), { recursive: true });
   }
   await Promise.all(members.map((member) => member.crash()));
@@ -36,9 +36,9 @@ function three({ members }: TestCluster): readonly [Member, Member, Member] {
   return [oldest, older, newest];
 }
 
-test("the newest one first, then another one, then the rest: nothing that it has is lost", async () => {
+test("starting the newest image first loses none of its writes", async () => {
   await using cluster = await startCluster(3);
-  await setBack(cluster);
+  await rollBack(cluster);
   const [oldest, older, newest] = three(cluster);
 
   newest.spawn();
@@ -51,9 +51,9 @@ test("the newest one first, then another one, then the rest: nothing that it has
     });
 });
 
-test("after the older ones have agreed, the newest one stops, says what it has, and still has it", async () => {
+test("if the older images elect a leader first, the newest member exits and keeps its data", async () => {
   await using cluster = await startCluster(3);
-  await setBack(cluster);
+  await rollBack(cluster);
   const [oldest, older, newest] = three(cluster);
   await Promise.all([oldest.start(), older.start()]);
   await put(oldest.clientUrl, "/after", "1");
@@ -62,7 +62,8 @@ test("after the older ones have agreed, the newest one stops, says what it has, 
 
   expect(await late.exit()).toStrictEqual({ code: 1, signal: null });
   expect(late.log).not.toMatch(IS_PUBLISHED);
-  expect(late.log).toMatch(/ C \| etcdmain: entry \d+ .*this one has writes that they lack/);
-  const words = ["export", "--data-dir", newest.dataDir, `/${newest.name}`];
-  expect(await outputOf(process.execPath, [KVCTL, ...words])).toContain(`"key":"","value":"1"`);
+  // The divergence check and raft's own conflict check race, and either may stop the member.
+  expect(late.log).toMatch(/ C \| etcdmain: .*(code=log-divergence|conflicts with a committed entry)/);
+  const args = ["export", "--data-dir", newest.dataDir, `/${newest.name}`];
+  expect(await outputOf(process.execPath, [KVCTL, ...args])).toContain(`"key":"","value":"1"`);
 });

@@ -1,10 +1,10 @@
-// The client has an error table of its own, because it knows no server code: both must say the same.
+// The client does not import server code, so it has its own error table. The two must match.
 
 import { ERROR_TABLE } from "@kv/client";
 import { ErrorCode, messageOf, statusOf } from "@kv/store";
 import { expect, test } from "vitest";
 
-test("the client's error table is the store's: codes, statuses and messages", () => {
+test("the client and the store agree on error codes, statuses and messages", () => {
   const ofStore = Object.values(ErrorCode).map((errorCode) => ({
     errorCode,
     status: statusOf(errorCode),

@@ -1,11 +1,10 @@
-// One member as an operator sees it: it answers, survives kill -9, stops when told, and refuses what
-// would do harm.
+// Smoke tests of a single member: requests, crash recovery, signals, startup errors and log output.
 
 import { expect, test } from "vitest";
-import { get, getJson, keys, put } from "./harness/keys.ts";
-import { initialCluster, newMember, startSingle } from "./harness/member.ts";
+import { get, getJson, keys, put } from "../harness/keys.ts";
+import { initialCluster, newMember, startSingle } from "../harness/member.ts";
 
-test("a value that was written is read back with its indexes", async () => {
+test("reads back a written value with its indexes", async () => {
   await using server = await startSingle();
 
   const written = await put(server.clientUrl, "/greeting", "hello");
@@ -16,7 +15,7 @@ test("a value that was written is read back with its indexes", async () => {
   expect(etcdIndex).toBe(written.modifiedIndex);
 });
 
-test("after kill -9 and a restart every value, index and the member are as before", async () => {
+test("keeps values, indexes and membership across kill -9", async () => {
   await using server = await startSingle();
   const kept = await put(server.clientUrl, "/kept/first", "1");
   await put(server.clientUrl, "/kept/second", "2");
@@ -36,7 +35,7 @@ test("after kill -9 and a restart every value, index and the member are as befor
 });
 
 test.each(["SIGTERM", "SIGINT"] as const)(
-  "%s stops the server cleanly, which then dies of that signal",
+  "shuts down gracefully on %s and re-raises the signal",
   async (signal) => {
     await using server = await startSingle();
     await put(server.clientUrl, "/a", "b");
@@ -50,7 +49,7 @@ test.each(["SIGTERM", "SIGINT"] as const)(
   },
 );
 
-test("a stop does not wait for an open long poll", async () => {
+test("shutdown does not wait for an open long poll", async () => {
   await using server = await startSingle();
   const poll = fetch(`${server.clientUrl}/v2/keys/never?wait=true`).then((response) => response.text());
   const cut = expect(poll)
@@ -64,7 +63,7 @@ test("a stop does not wait for an open long poll", async () => {
   await cut;
 });
 
-test("SIGUSR1 and SIGUSR2 have no effect", async () => {
+test("ignores SIGUSR1 and SIGUSR2", async () => {
   await using server = await startSingle();
 
   server.process.signal("SIGUSR1");
@@ -74,7 +73,7 @@ test("SIGUSR1 and SIGUSR2 have no effect", async () => {
   expect(server.process.log).not.toContain("Debugger");
 });
 
-test("SIGQUIT prints the state of the process and ends it with status 2", async () => {
+test("SIGQUIT prints the process state and exits with status 2", async () => {
   await using server = await startSingle();
 
   const exit = await server.process.kill("SIGQUIT");
@@ -84,7 +83,7 @@ test("SIGQUIT prints the state of the process and ends it with status 2", async 
   expect(state).toMatchObject({ raftTerm: 2, etcdIndex: 3 });
 });
 
-test("SIGHUP kills without a word, and nothing acknowledged is lost", async () => {
+test("SIGHUP kills the process without losing acknowledged writes", async () => {
   await using server = await startSingle();
   const written = await put(server.clientUrl, "/a", "b");
 
@@ -94,7 +93,7 @@ test("SIGHUP kills without a word, and nothing acknowledged is lost", async () =
   expect(await get(server.clientUrl, "/a")).toStrictEqual(written);
 });
 
-test("a second server on the same data directory is refused at once", async () => {
+test("a second server on the same data directory exits immediately", async () => {
   await using server = await startSingle();
   await using other = await newMember("single");
 
@@ -105,7 +104,7 @@ test("a second server on the same data directory is refused at once", async () =
   expect((await put(server.clientUrl, "/a", "unharmed")).value).toBe("unharmed");
 });
 
-test("a port in use is named before anything is written", async () => {
+test("reports a port that is in use before writing any data", async () => {
   await using server = await startSingle();
   await using other = await newMember("other");
 
@@ -117,7 +116,7 @@ test("a port in use is named before anything is written", async () => {
   expect(second.log).toContain(` I | etcdmain: stopping listening for peers on ${other.peerUrl}\n`);
 });
 
-test("the log has etcd's line format and the lines that scripts wait for", async () => {
+test("logs in etcd's format, including the lines that scripts wait for", async () => {
   await using server = await startSingle();
 
   const lines = server.process.log.trimEnd().split("\n");
@@ -136,7 +135,7 @@ test("the log has etcd's line format and the lines that scripts wait for", async
   expect(server.process.output).toBe("");
 });
 
-test("--log-format=json gives one object per line", async () => {
+test("--log-format=json prints one object per line", async () => {
   await using server = await startSingle(["--log-format=json"]);
 
   const lines = server.process.log.trimEnd().split("\n");
@@ -144,7 +143,7 @@ test("--log-format=json gives one object per line", async () => {
   expect(server.process.log).toMatch(/"pkg":"etcdserver","msg":"published \{Name:single /);
 });
 
-test("the lines about variables are JSON as well, when one of them asks for it", async () => {
+test("ETCD_LOG_FORMAT=json also applies to the lines about environment variables", async () => {
   await using server = await newMember("single");
   server.env = { ETCD_LOG_FORMAT: "json", ETCD_UI: "on" };
   await server.start(initialCluster([server]));

@@ -1,0 +1,33 @@
+// Parts of the configuration that the listener, TLS, proxy and console modules take as parameters.
+
+/** A warning about the configuration. Everything except `message` is logged as fields. */
+export interface ConfigWarning {
+  readonly message: string;
+  readonly code: string;
+  readonly flag: string;
+  readonly value?: string;
+}
+
+export type ConsoleMode = "on" | "read-only" | "off";
+
+export type EngineName = "kv" | "node";
+
+/** The TLS flags for client, peer or gateway connections. An empty string means that the flag is not set. */
+export interface TlsFiles {
+  readonly certFile: string;
+  readonly keyFile: string;
+  readonly clientCertAuth: boolean;
+  readonly trustedCaFile: string;
+  /** The deprecated flag that combines `trustedCaFile` and `clientCertAuth`. */
+  readonly caFile: string;
+}
+
+/** Timeouts for requests that a proxy or gateway forwards. 0 disables a timeout. */
+export interface UpstreamTimeouts {
+  /** Time to open a TCP connection, excluding the TLS handshake. */
+  readonly dialMs: number;
+  /** Time to send a request. */
+  readonly writeMs: number;
+  /** Time until the response headers, and between body chunks. Must be 0 for long polls to work. */
+  readonly readMs: number;
+}

@@ -1,0 +1,61 @@
+// Opens the client listeners of a member, proxy or gateway, with the middleware that all three share.
+
+import type { HttpHandler } from "@kv/rafthttp/http";
+import { systemClock, withBrowserChecks, withCors } from "@kv/server";
+import type { ConnectionLimit } from "@kv/server";
+import type { KvdConfig } from "../config/config.ts";
+import type { Logger } from "../log/logger.ts";
+import type { Certificates } from "../tls/reloader.ts";
+import { InflightWrites } from "./inflight-writes.ts";
+import { Listeners } from "./listeners.ts";
+import { withRequestLog } from "./request-log.ts";
+
+/** The drain time if clients have another server to go to. Clients that send more often lose no request. */
+export const DRAIN_MS = 1_000;
+
+/** How long clients may take to read their last responses at shutdown. */
+export const FLUSH_MS = 2_000;
+
+interface ServeOptions {
+  /** The client certificates, which are reloaded from now on. The caller closes them. */
+  readonly certificates: Certificates;
+  readonly onReload?: () => void;
+  readonly limit: ConnectionLimit;
+  readonly logger: Logger;
+  readonly requestLogger: Logger;
+  /** Makes `drain` wait for writes in flight. Needed if closing a connection cancels its request. */
+  readonly waitsForWrites: boolean;
+}
+
+export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;
+
+/**
+ * Serves `handler` on the client URLs, with CORS, origin and host checks, and request logging.
+ *
+ * @throws {KvdError} `E_LISTEN`, `E_TLS`
+ */
+export async function serveClients(
+  { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
+  handler: HttpHandler,
+  { certificates, onReload, limit, logger, requestLogger, waitsForWrites }: ServeOptions,
+): Promise<ClientListeners> {
+  const listeners = new Listeners("client requests", httpEngine, { limit, logger });
+  const writes = new InflightWrites(systemClock);
+  const tracked = waitsForWrites ? writes.track(handler) : handler;
+  const checked = withBrowserChecks(withCors(tracked, cors), { origins: cors, hosts: hostWhitelist });
+  try {
+    await listeners.listen(listenClientUrls, withRequestLog(checked, requestLogger), certificates.listen);
+  } catch (error) {
+    listeners.logStopping();
+    throw error;
+  }
+  certificates.watch((tls) => {
+    listeners.useCertificates(tls);
+    onReload?.();
+  });
+  return {
+    drain: (limitMs) => listeners.drain(limitMs).then(() => writes.drain()),
+    close: (graceMs) => listeners.close(graceMs),
+    logStopping: () => listeners.logStopping(),
+  };
+}

@@ -1,0 +1,155 @@
+// Metrics of a member's state: leadership, versions, peers, stored data, disk and heap capacity, and
+// certificate expiry. Names follow etcd 3 where it has an equivalent.
+
+import process from "node:process";
+import { getHeapStatistics } from "node:v8";
+import { heapLimitBytes } from "@kv/server";
+import type { ConnectionLimit, EtcdServer, PeerMetrics, ServerMetrics } from "@kv/server";
+import type { DiskUsage } from "./disk-usage.ts";
+import type { MirrorRegistry, Series } from "./prometheus.ts";
+import type { TlsKind } from "../tls/load.ts";
+import { ownVersion } from "../version.ts";
+
+const MS_PER_SECOND = 1_000;
+
+/** The expiry of a certificate in Unix milliseconds, or null if none is configured. */
+export interface CertificateExpiry {
+  readonly kind: TlsKind;
+  readonly expiresAtMs: number | null;
+}
+
+export interface Observed {
+  readonly server: Pick<EtcdServer, "id" | "version" | "clusterVersion" | "metrics">;
+  readonly diskUsage: () => Promise<DiskUsage>;
+  /** Connections to the client ports. */
+  readonly clients: Pick<ConnectionLimit, "open" | "max">;
+  readonly certificates: readonly CertificateExpiry[];
+}
+
+/** The values that are collected once per scrape, so that the whole page is consistent. */
+export interface State {
+  readonly member: ServerMetrics;
+  readonly disk: DiskUsage;
+}
+
+export function addStateMetrics(registry: MirrorRegistry, observed: Observed, now: () => State): void {
+  const { server, clients, certificates } = observed;
+  addVersions(registry, server);
+  addPeers(registry, server, () => now().member);
+  registry.gauge("etcd_server_is_leader", "Whether this member is the leader.", () =>
+    Number(now().member.isLeader),
+  );
+  registry.gauge(
+    "kv_store_keys",
+    "Number of keys, including membership and auth keys.",
+    () => now().member.keyCount,
+  );
+  registry.gauge(
+    "kv_store_value_chars",
+    "Total length of all values in characters; equal to bytes for ASCII.",
+    () => now().member.valueChars,
+  );
+  registry.gauge("kv_log_size_bytes", "Total size of the WAL files.", () => now().disk.logBytes);
+  registry.gauge("kv_snapshots_size_bytes", "Size of all snapshots.", () => now().disk.snapshotBytes);
+  registry.gauge(
+    "kv_disk_free_bytes",
+    "Free space on the WAL or snapshot file system, whichever has less.",
+    () => now().disk.freeBytes,
+  );
+  registry.gauge("kv_client_connections", "Connections to the client ports.", () => clients.open);
+  registry.gauge(
+    "kv_client_connections_max",
+    "Client connection limit, derived from the file descriptor and heap limits.",
+    () => clients.max,
+  );
+  registry.gauge(
+    "kv_heap_limit_bytes",
+    "V8's heap limit, including the young generation.",
+    () => getHeapStatistics().heap_size_limit,
+  );
+  registry.gauge(
+    "kv_heap_room_bytes",
+    "Size of V8's old generation. The process aborts if live objects exceed it.",
+    heapLimitBytes,
+  );
+  addCertificateExpiry(registry, certificates);
+}
+
+export function addCertificateExpiry(
+  registry: MirrorRegistry,
+  certificates: readonly CertificateExpiry[],
+): void {
+  registry.gauge(
+    "kv_certificate_expiry_timestamp_seconds",
+    "Earliest expiry of the client or peer certificate and the CAs in its chain.",
+    () =>
+      certificates.flatMap(({ kind, expiresAtMs }) =>
+        expiresAtMs === null ? [] : [{ labels: { kind }, value: expiresAtMs / MS_PER_SECOND }],
+      ),
+  );
+}
+
+/** Registers info metrics, whose value is always 1 and whose data is in labels. */
+function addVersions(registry: MirrorRegistry, server: Observed["server"]): void {
+  const info = (name: string, help: string, labels: () => Series<number>["labels"]): void =>
+    registry.gauge(name, help, () => [{ labels: labels(), value: 1 }]);
+  const build = { version: ownVersion(), node: process.version };
+  info("kv_build_info", "Versions of kvd and Node.js.", () => build);
+  info("etcd_server_id", "ID of this member.", () => ({ server_id: server.id }));
+  info("etcd_server_version", "The etcd version that this member reports.", () => ({
+    server_version: server.version,
+  }));
+  info("etcd_cluster_version", "The cluster version, which all members support.", () => ({
+    cluster_version: minorOf(server.clusterVersion ?? ""),
+  }));
+}
+
+function addPeers(registry: MirrorRegistry, server: Observed["server"], now: () => ServerMetrics): void {
+  // A peer whose value is null has no series.
+  const byPeer = <Value>(label: string, read: (peer: PeerMetrics) => Value | null): Series<Value>[] =>
+    now().peers.flatMap((peer) => {
+      const value = read(peer);
+      return value === null ? [] : [{ labels: { [label]: peer.id }, value }];
+    });
+  registry.gauge("etcd_network_active_peers", "Whether this member is connected to the peer.", () =>
+    now().peers.map(({ id, isActive }) => ({
+      labels: { Local: server.id, Remote: id },
+      value: Number(isActive),
+    })),
+  );
+  registry.histogram(
+    "etcd_network_peer_round_trip_time_seconds",
+    "Round-trip time of probes to the peer.",
+    () => byPeer("To", ({ roundTrips }) => roundTrips),
+  );
+  registry.counter("etcd_network_peer_sent_bytes_total", "Bytes of append messages sent to the peer.", () =>
+    byPeer("To", ({ sentBytes }) => sentBytes),
+  );
+  registry.counter(
+    "etcd_network_peer_received_bytes_total",
+    "Bytes of append messages received from the peer.",
+    () => byPeer("From", ({ receivedBytes }) => receivedBytes),
+  );
+  registry.counter("etcd_network_peer_sent_failures_total", "Appends that could not be sent.", () =>
+    byPeer("To", ({ id }) => failuresTo(id, now())),
+  );
+  registry.gauge(
+    "kv_peer_clock_difference_seconds",
+    "Clock skew of the peer; positive if its clock is ahead.",
+    () => byPeer("To", ({ clockDifferenceMs: ms }) => (ms === null ? null : ms / MS_PER_SECOND)),
+  );
+  registry.gauge(
+    "kv_peer_entries_behind",
+    "Committed entries that the peer has not yet persisted; reported by the leader only.",
+    () => byPeer("To", ({ entriesBehind }) => entriesBehind),
+  );
+}
+
+function failuresTo(id: string, { sentAppends }: ServerMetrics): number {
+  return sentAppends.filter(({ to }) => to === id).reduce((sum, { failedCount }) => sum + failedCount, 0);
+}
+
+/** Strips the patch version: `2.3.0` becomes `2.3`. */
+function minorOf(version: string): string {
+  return version.split(".").slice(0, 2).join(".");
+}

@@ -1,0 +1,28 @@
+// Metrics of the memory budget.
+
+import type { MemoryAreas, MemoryMetrics } from "@kv/server";
+import type { MirrorRegistry, Series } from "./prometheus.ts";
+
+/** Registers the limit and the use of each area of the budget, and the count of rejected writes. */
+export function addMemoryMetrics(registry: MirrorRegistry, read: () => MemoryMetrics | undefined): void {
+  registry.gauge(
+    "kv_memory_budget_bytes",
+    "Memory limit of each area, from the smallest budget in the cluster. Writes are rejected at the limit for keys.",
+    () => byArea(read()?.limit),
+  );
+  registry.gauge("kv_memory_used_bytes", "Estimated memory in use by each area.", () => byArea(read()?.used));
+  registry.counter(
+    "kv_memory_rejected_writes_total",
+    "Writes rejected because they exceeded the memory budget.",
+    () => read()?.rejectedWrites ?? 0,
+  );
+}
+
+function byArea(areas: MemoryAreas | undefined): Series<number>[] {
+  if (areas === undefined) return [];
+  return [
+    { labels: { area: "keys" }, value: areas.keysBytes },
+    { labels: { area: "history" }, value: areas.historyBytes },
+    { labels: { area: "raft_log" }, value: areas.raftLogBytes },
+  ];
+}

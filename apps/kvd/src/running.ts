@@ -1,0 +1,15 @@
+// The interface between main.ts and the three modes: member, proxy and gateway.
+
+import type { StopReason } from "@kv/server";
+
+/** A member, proxy or gateway that has started. */
+export interface Running {
+  /** Resolves when it serves requests, or is only waiting for other members or for etcd. */
+  readonly ready: Promise<void>;
+  /** Resolves if it stops on its own. A proxy never does. */
+  readonly stopped: Promise<StopReason>;
+  /** The state that SIGQUIT prints. */
+  state(): Readonly<Record<string, unknown>>;
+  /** Shuts down gracefully. Idempotent. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,236 @@
+// Hot reload of certificates. The files are polled every second, and a complete, valid set is used for all new
+// inbound and outbound connections. If the files are invalid, the previous set stays in use.
+//
+// fs.watch would react sooner, but it misses a symlink that changes higher up in the path, which is how some
+// certificate managers publish a renewal.
+
+import { stat } from "node:fs/promises";
+import type { TlsOptions } from "node:tls";
+import { checkIdentity } from "@kv/rafthttp";
+import type { PeerTls } from "@kv/rafthttp";
+import type { Clock } from "@kv/server";
+import type { TlsFiles } from "../config/types.ts";
+import { fieldsOf, reasonOf } from "../log/format-error.ts";
+import type { Logger } from "../log/logger.ts";
+import { isSystemError } from "../log/system-error.ts";
+import { checkListener, DAY_MS, inspectCertificate } from "./check.ts";
+import type { CertificateReport, Finding, Usage } from "./check.ts";
+import { checkKeyPairPresent, hasKeyPair, isSecure, loadCredentials, requiresClientCert } from "./load.ts";
+import type { Credentials, TlsKind } from "./load.ts";
+
+const POLL_INTERVAL_MS = 1_000;
+
+export interface CertificateDeps {
+  readonly logger: Logger;
+  readonly clock: Pick<Clock, "after" | "unixMs">;
+}
+
+/** One version of the files. */
+interface Loaded {
+  /** See {@link fingerprintOf}. */
+  readonly fingerprint: string;
+  readonly credentials: Credentials;
+  readonly report: CertificateReport | null;
+}
+
+/** The current certificates of one kind. */
+export class Certificates {
+  readonly kind: TlsKind;
+  readonly #files: TlsFiles;
+  readonly #usages: readonly Usage[];
+  readonly #deps: CertificateDeps;
+  #current: Loaded;
+  /** The version of the files that failed to load, and whether that was logged today. */
+  #failed: { readonly fingerprint: string; isLogged: boolean } | null = null;
+  /** The day, counted from the Unix epoch, on which findings were last logged. */
+  #checkedDay = 0;
+  #cancelPoll: () => void = () => {};
+  #isClosed = false;
+
+  private constructor(
+    kind: TlsKind,
+    files: TlsFiles,
+    usages: readonly Usage[],
+    deps: CertificateDeps,
+    first: Loaded,
+  ) {
+    this.kind = kind;
+    this.#files = files;
+    this.#usages = usages;
+    this.#deps = deps;
+    this.#current = first;
+  }
+
+  /**
+   * Loads the files for the listeners at `urls` and logs any findings.
+   *
+   * @throws {KvdError} `E_TLS` if the files are invalid, or if a URL is https and there is no certificate.
+   */
+  static async open(
+    kind: TlsKind,
+    files: TlsFiles,
+    urls: readonly string[],
+    deps: CertificateDeps,
+  ): Promise<Certificates> {
+    const { logger } = deps;
+    if (hasKeyPair(files)) logger.info(`${kind}TLS: ${describeFiles(files)}`);
+    for (const url of urls) {
+      checkKeyPairPresent(kind, files, url);
+      for (const [message, fields] of checkListener(kind, files, url)) logger.warn(message, fields);
+    }
+    const usages: Usage[] = urls.some(isSecure) ? ["serverAuth"] : [];
+    // If this member requires certificates from its peers, they presumably require one from it.
+    if (kind === "peer" && requiresClientCert(files)) usages.push("clientAuth");
+    const fingerprint = await fingerprintOf(files);
+    const credentials = await loadCredentials(files);
+    const trusted = credentials.dial?.ca;
+    if (Array.isArray(trusted) && trusted.length === 0) {
+      const file = files.trustedCaFile || files.caFile;
+      logger.warn("CA file has no certificate, so no CA is trusted", {
+        code: "tls-ca-file-empty",
+        kind,
+        file,
+      });
+    }
+    const report = await inspectCertificate(credentials, usages);
+    const certificates = new Certificates(kind, files, usages, deps, { fingerprint, credentials, report });
+    certificates.#logFindingsDaily();
+    return certificates;
+  }
+
+  /** When new connections start to fail because of an expiry, in Unix ms; null if there is no certificate. */
+  get expiresAtMs(): number | null {
+    return this.#current.report?.expiresAtMs ?? null;
+  }
+
+  /** Reports whether the certificate is valid for the host of `url`. Also true if there is no certificate. */
+  isFor(url: string): boolean {
+    const host = URL.parse(url)?.hostname.replace(/^\[|\]$/g, "");
+    const identity = this.#current.report?.identity ?? null;
+    return identity === null || host === undefined || checkIdentity(host, identity) === undefined;
+  }
+
+  /** The options for listeners; null if there is no certificate. */
+  get listen(): TlsOptions | null {
+    return this.#current.credentials.listen;
+  }
+
+  /** A function that returns the current options for an outbound connection; null if the defaults apply. */
+  get dial(): (() => PeerTls) | null {
+    const { dial } = this.#current.credentials;
+    if (dial === null) return null;
+    return () => this.#current.credentials.dial ?? dial; // only the flags decide whether it is null
+  }
+
+  /** Polls the files until `close`. `onReload` receives new listener options; `dial` updates itself. */
+  watch(onReload?: (listen: TlsOptions) => void): void {
+    if (this.#isClosed || pathsOf(this.#files).length === 0) return;
+    this.#cancelPoll = this.#deps.clock.after(POLL_INTERVAL_MS, () => {
+      void this.#poll(onReload).then(() => this.watch(onReload)); // #poll handles load errors itself
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelPoll();
+  }
+
+  async #poll(onReload?: (listen: TlsOptions) => void): Promise<void> {
+    this.#logFindingsDaily();
+    const fingerprint = await fingerprintOf(this.#files);
+    if (fingerprint === this.#current.fingerprint) {
+      this.#failed = null;
+      return;
+    }
+    let next: Loaded;
+    try {
+      const credentials = await loadCredentials(this.#files, { rejectsEmptyCaFile: true });
+      next = { fingerprint, credentials, report: await inspectCertificate(credentials, this.#usages) };
+    } catch (error) {
+      this.#recordFailure(fingerprint, error);
+      return;
+    }
+    // If a file changed during the load, the files that were read may not belong together.
+    if (this.#isClosed || (await fingerprintOf(this.#files)) !== fingerprint) return;
+    const wasTrusted = this.#current.report?.isTrusted === true;
+    this.#failed = null;
+    this.#current = next;
+    const { credentials, report } = next;
+    if (credentials.listen !== null) onReload?.(credentials.listen);
+    const leaf = report === null ? {} : { serial: report.leaf.serialNumber, validTo: report.leaf.validTo };
+    this.#deps.logger.info("reloaded TLS files", { code: "tls-reloaded", kind: this.kind, ...leaf });
+    if (wasTrusted && report?.isTrusted === false)
+      this.#warn(["new certificate does not chain to a trusted CA", { code: "tls-cert-untrusted" }]);
+    this.#checkedDay = 0;
+    this.#logFindingsDaily();
+  }
+
+  /** Logs a load failure once it has lasted for two polls, because a file may be half written at the first. */
+  #recordFailure(fingerprint: string, error: unknown): void {
+    if (this.#failed?.fingerprint !== fingerprint) {
+      this.#failed = { fingerprint, isLogged: false };
+    } else if (!this.#failed.isLogged) {
+      this.#failed.isLogged = true;
+      const { code: cause = "unknown", ...details } = fieldsOf(error) ?? {};
+      this.#deps.logger.warn("cannot reload TLS files; the previous ones stay in use", {
+        code: "tls-reload-failed",
+        kind: this.kind,
+        cause,
+        ...details,
+        reason: reasonOf(error),
+      });
+    }
+  }
+
+  #logFindingsDaily(): void {
+    const nowMs = this.#deps.clock.unixMs();
+    const day = Math.floor(nowMs / DAY_MS);
+    if (day === this.#checkedDay) return;
+    this.#checkedDay = day;
+    // Repeat a reload failure too. It may not matter until the old certificate expires or kvd restarts.
+    if (this.#failed !== null) this.#failed.isLogged = false;
+    for (const finding of this.#current.report?.findings(nowMs) ?? []) this.#warn(finding);
+  }
+
+  #warn([message, { code, ...details }]: Finding): void {
+    this.#deps.logger.warn(message, { code, kind: this.kind, ...details, certFile: this.#files.certFile });
+  }
+}
+
+/** Formats the flags as etcd logs them. */
+function describeFiles({ certFile, keyFile, caFile, trustedCaFile, clientCertAuth }: TlsFiles): string {
+  return `cert = ${certFile}, key = ${keyFile}, ca = ${caFile}, trusted-ca = ${trustedCaFile}, client-cert-auth = ${clientCertAuth}`;
+}
+
+function pathsOf({ certFile, keyFile, trustedCaFile, caFile }: TlsFiles): readonly string[] {
+  return [certFile, keyFile, trustedCaFile, caFile].filter((file) => file !== "");
+}
+
+/** The tail of the queue of stat calls, which all instances share. */
+let statQueue: Promise<unknown> = Promise.resolve();
+
+/**
+ * Returns a string that changes when a file is written or replaced, or a symlink to it is redirected.
+ *
+ * Only one stat runs at a time in the process. On a hung network share each would block one of libuv's four
+ * threads; DNS lookups may hold two more, and WAL fsyncs need the same pool.
+ */
+function fingerprintOf(files: TlsFiles): Promise<string> {
+  const fingerprint = statQueue.then(() => statFiles(files));
+  statQueue = fingerprint.catch(() => undefined);
+  return fingerprint;
+}
+
+async function statFiles(files: TlsFiles): Promise<string> {
+  const parts: string[] = [];
+  for (const file of pathsOf(files)) {
+    try {
+      const { dev, ino, size, mtimeNs, ctimeNs } = await stat(file, { bigint: true });
+      parts.push([dev, ino, size, mtimeNs, ctimeNs].join(":"));
+    } catch (error) {
+      if (!isSystemError(error)) throw error;
+      parts.push(error.code); // loading the file reports the error
+    }
+  }
+  return parts.join(" ");
+}

@@ -1,0 +1,109 @@
+// Fills members with values of many sizes under small memory limits. KV_CASES=long runs every combination.
+
+import { readFile } from "node:fs/promises";
+import process from "node:process";
+import { expect, test } from "vitest";
+import { TestCluster } from "../harness/cluster.ts";
+import { get, keys, put } from "../harness/keys.ts";
+import { initialCluster, newMember, type Member } from "../harness/member.ts";
+
+const MIB = 1024 * 1024;
+
+/** Node.js options by limit. Creating a cgroup needs root, so the container limit is injected and compared with RSS. */
+const LIMITS = {
+  "64 MiB heap": "--max-old-space-size=64",
+  "256 MiB heap": "--max-old-space-size=256",
+  "256 MiB container": `--max-old-space-size=256 --max-semi-space-size=2 --import=data:text/javascript,process.constrainedMemory=()=>${256 * MIB}`,
+};
+type Limit = keyof typeof LIMITS;
+
+const SIZES = [1, 1_000, 20_000, 66_000, 90_000, 140_000, 500_000, 1_100_000, 4 * MIB, 10 * MIB - 6];
+
+const CASES: readonly (readonly [Limit, number])[] =
+  process.env["KV_CASES"] === "long"
+    ? (Object.keys(LIMITS) as Limit[]).flatMap((limit) => SIZES.map((size) => [limit, size] as const))
+    : [
+        ["64 MiB heap", 90_000],
+        ["256 MiB container", 1_100_000],
+      ];
+
+/** Writes new keys until the member rejects one. */
+async function fill(member: Member, value: string): Promise<void> {
+  let count = 0;
+  const write = async (): Promise<void> => {
+    for (;;) {
+      const path = `/full/${count++}?noValueOnSuccess=true`;
+      const { status, body } = await keys("PUT", member.clientUrl, path, { form: { value } });
+      if (status === 201) continue;
+      expect(body).toMatchObject({ errorCode: 300, cause: expect.stringContaining("nearly full") });
+      return;
+    }
+  };
+  if (value.length < MIB) await Promise.all(Array.from({ length: 16 }, write));
+  await write();
+}
+
+async function expectResidentWithin(limit: Limit, member: Member): Promise<void> {
+  if (limit !== "256 MiB container" || process.platform !== "linux") return;
+  const status = await readFile(`/proc/${member.process.pid}/status`, "utf8");
+  expect(Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024).toBeLessThan(256);
+}
+
+test.each(CASES)(
+  "%s, %i-byte values: rejects writes, restarts, and is writable after a delete",
+  { timeout: 600_000 },
+  async (limit, sizeBytes) => {
+    await using member = await newMember("single");
+    member.env = { NODE_OPTIONS: LIMITS[limit] };
+    await member.start(initialCluster([member]));
+    const value = "x".repeat(sizeBytes);
+
+    await fill(member, value);
+    await expectResidentWithin(limit, member);
+    await member.crash();
+    await member.start();
+
+    expect((await get(member.clientUrl, "/full/0")).value?.length).toBe(sizeBytes);
+    expect((await keys("DELETE", member.clientUrl, "/full?recursive=true")).status).toBe(200);
+    await put(member.clientUrl, "/again", value);
+    await expectResidentWithin(limit, member);
+  },
+);
+
+test("concurrent large uploads stay within the container limit", { timeout: 120_000 }, async () => {
+  await using member = await newMember("single");
+  member.env = { NODE_OPTIONS: LIMITS["256 MiB container"] };
+  await member.start(initialCluster([member]));
+  const init = {
+    method: "PUT",
+    headers: { "content-type": "application/x-www-form-urlencoded" },
+    body: `value=${"x".repeat(4 * MIB)}`,
+  };
+
+  const statuses = await Promise.all(
+    Array.from({ length: 48 }, async (_, index) => {
+      const response = await fetch(`${member.clientUrl}/v2/keys/${index}?noValueOnSuccess=true`, init);
+      await response.arrayBuffer();
+      return response.status;
+    }),
+  );
+
+  expect(new Set(statuses)).toStrictEqual(new Set([201, 500]));
+  await expectResidentWithin("256 MiB container", member);
+});
+
+test(
+  "members with large heaps reject writes that a smaller peer cannot hold",
+  { timeout: 120_000 },
+  async () => {
+    const [a, b, small] = await Promise.all([newMember("a"), newMember("b"), newMember("small")]);
+    await using cluster = new TestCluster([a, b, small]);
+    small.env = { NODE_OPTIONS: LIMITS["64 MiB heap"] };
+    await Promise.all(cluster.members.map((member) => member.start(initialCluster(cluster.members))));
+    await a.process.logged(/memory budget.*limitedBy=peer/);
+
+    await fill(a, "x".repeat(90_000));
+
+    expect((await get(small.clientUrl, "/full/0?quorum=true")).value).toHaveLength(90_000);
+  },
+);
