@@ -1,7 +1,7 @@
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions } from "rolldown";
-import { bundledLicences } from "../../scripts/bundled-licences.mjs";
-import { OLDER_NODE } from "../../scripts/older-node.mjs";
+import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
+import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
 
 const input: InputOptions = {
   platform: "node",
@@ -11,21 +11,21 @@ const input: InputOptions = {
 
 const output: OutputOptions = {
   dir: "dist",
-  // CommonJS, because Node takes less time to load it: 2 ms at each start, and again with the first connection.
+  // CommonJS loads faster than ESM: 2 ms at startup, and again on the first connection.
   format: "cjs",
   sourcemap: true,
   chunkFileNames: "[name].js",
-  // What is read at every start is compiled at every start. Names of functions and classes stay, for
-  // stack traces.
+  // Strip comments, because Node.js parses the bundle on every run. Keep function and class names for stack
+  // traces.
   comments: { annotation: false, jsdoc: false, legal: true },
   minify: { compress: true, mangle: false, codegen: { removeWhitespace: false } },
 };
 
-/** For Node, to whom the package around is one of ES modules. */
+/** Marks dist/ as CommonJS, because the enclosing package is ESM. */
 const COMMONJS = { type: "asset", fileName: "package.json", source: '{ "type": "commonjs" }\n' } as const;
 
-// Each file is a millisecond or two at every start. Help and --version need main.js and run.js; the rest is loaded
-// by the commands that use it.
+// Each loaded file adds 1 to 2 ms to startup. Help and --version need only main.js and run.js; commands load
+// the other chunks on demand.
 export default defineConfig([
   {
     ...input,
@@ -41,19 +41,19 @@ export default defineConfig([
     ],
     output: {
       ...output,
-      cleanDir: true, // The builds run one after the other; this one is the first.
+      cleanDir: true, // The builds run in order, and this is the first.
       paths: (id) => (id.endsWith("/run.ts") ? "./run.js" : id),
-      dynamicImportInCjs: false, // Node's import() of CommonJS takes its exports from a second look at the text.
+      dynamicImportInCjs: false, // import() would parse a CommonJS file again to find its exports.
     },
   },
   {
     ...input,
     input: { run: "src/run.ts" },
-    // run.js may export what other files share with it; otherwise that would be one more file.
+    // Let run.js export shared code, which would otherwise need an extra chunk.
     preserveEntrySignatures: "allow-extension",
-    // The client's default transport; kvctl brings its own (src/http-transport.ts), so it is never loaded.
+    // undici is the client's default transport. kvctl never loads it (see src/connection/http-transport.ts).
     external: ["undici"],
-    // All code from npm is in this build.
+    // This build contains all third-party code.
     plugins: [bundledLicences()],
     output: { ...output, intro: OLDER_NODE },
   },

@@ -14,13 +14,13 @@ afterEach(() => {
 });
 
 test.each([
-  ["in the user's directory for such things", { XDG_CACHE_HOME: "OWN", HOME: "/nowhere" }, "OWN/kvctl"],
-  ["below HOME", { HOME: "OWN" }, "OWN/.cache/kvctl"],
-  ["below HOME where the other is no path", { XDG_CACHE_HOME: "cache", HOME: "OWN" }, "OWN/.cache/kvctl"],
+  ["under XDG_CACHE_HOME", { XDG_CACHE_HOME: "OWN", HOME: "/nowhere" }, "OWN/kvctl"],
+  ["under HOME", { HOME: "OWN" }, "OWN/.cache/kvctl"],
+  ["under HOME if XDG_CACHE_HOME is relative", { XDG_CACHE_HOME: "cache", HOME: "OWN" }, "OWN/.cache/kvctl"],
   ["nowhere without HOME", {}, null],
-  ["nowhere if HOME is not there", { HOME: "OWN/missing" }, null],
-  ["nowhere if the directory is not there", { XDG_CACHE_HOME: "OWN/missing", HOME: "OWN" }, null],
-])("code is kept %s", (_, environment, expected) => {
+  ["nowhere if HOME does not exist", { HOME: "OWN/missing" }, null],
+  ["nowhere if XDG_CACHE_HOME does not exist", { XDG_CACHE_HOME: "OWN/missing", HOME: "OWN" }, null],
+])("locates the cache %s", (_, environment, expected) => {
   const entries = Object.entries(environment).map(
     ([name, value]) => [name, value.replace("OWN", own)] as const,
   );
@@ -31,7 +31,7 @@ test.each([
   if (directory !== null) expect(statSync(directory).mode & 0o777).toBe(0o700);
 });
 
-test("code is not kept in the HOME of another user", () => {
+test("does not use another user's HOME", () => {
   vi.spyOn(process, "geteuid").mockReturnValue((process.geteuid?.() ?? 0) + 1);
 
   expect(codeCacheDirectory({ HOME: own })).toBeNull();
@@ -39,7 +39,7 @@ test("code is not kept in the HOME of another user", () => {
 });
 
 test.each(["", ".cache", ".cache/kvctl"])(
-  "code is not kept where others can write to HOME/%s",
+  "disables the cache if others can write to HOME/%s",
   (directory) => {
     const writable = join(own, directory);
     mkdirSync(writable, { recursive: true });

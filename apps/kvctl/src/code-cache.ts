@@ -1,16 +1,16 @@
-// Where compiled code is kept from one start to the next: a tenth of what a start takes.
+// Locates the compile cache, which saves about a tenth of the startup time.
 
 import { mkdirSync, statSync } from "node:fs";
 
-/** Permissions of group and others to write. */
+/** The group and world write bits. */
 const WRITABLE_BY_OTHERS = 0o022;
 
 /**
- * A directory for compiled code below the user's own for such things (XDG), made if it is missing; null: there is
- * none.
+ * Returns a private directory in the user's XDG cache, creating it if necessary, or null if none is safe.
  *
- * Whoever can write there can have code run by us. So it is not Node's default, which lies below the directory for
- * temporary files, and everything that leads to it from HOME or XDG_CACHE_HOME on belongs to the user alone.
+ * Anyone who can write to the cache can run code as the user. Node.js's default under the temp directory is
+ * therefore unsuitable, and every directory from HOME or XDG_CACHE_HOME down must be writable only by the
+ * user.
  */
 export function codeCacheDirectory(environment: Readonly<Record<string, string | undefined>>): string | null {
   const { XDG_CACHE_HOME: cacheHome = "", HOME: home = "" } = environment;
@@ -19,7 +19,7 @@ export function codeCacheDirectory(environment: Readonly<Record<string, string |
   return null;
 }
 
-/** The last of directories in one another, if all are the user's alone; the first is not made. */
+/** Returns the last of a chain of nested directories if all are private. Creates all but the first. */
 function ownDirectory(directories: readonly string[]): string | null {
   try {
     for (const [depth, directory] of directories.entries()) {
@@ -28,7 +28,7 @@ function ownDirectory(directories: readonly string[]): string | null {
       if (uid !== process.geteuid?.() || (mode & WRITABLE_BY_OTHERS) !== 0) return null;
     }
   } catch {
-    return null; // not there, or not for us to see or to make
+    return null; // missing, inaccessible or read-only
   }
   return directories.at(-1) ?? null;
 }

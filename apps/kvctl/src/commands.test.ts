@@ -1,4 +1,4 @@
-// Commands on a server, all in this process: what they leave there, and what they print of it.
+// Runs commands against an in-process server, and checks their output and the resulting keys.
 
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { Printer } from "./print.ts";
+import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 
 let server: TestServer;
@@ -28,7 +28,7 @@ interface Run {
   readonly stderr: string;
 }
 
-/** Runs a command line; `onText` is called with each piece of text it prints. */
+/** Runs a command line, calling `onText` with each chunk of output. */
 async function run(argv: readonly string[], onText: (text: string) => void = () => {}): Promise<Run> {
   let stdout = "";
   let stderr = "";
@@ -63,7 +63,7 @@ describe("import --snap", () => {
     },
   });
 
-  test("writes files and directories, and counts the files", async () => {
+  test("imports keys and directories, and counts only the keys", async () => {
     const result = await run(["import", "--snap", await file("s.json", DUMP), "-c=3"]);
 
     expect(result).toEqual({
@@ -81,7 +81,7 @@ describe("import --snap", () => {
     await expect(server.client.keys.get("/_etcd")).rejects.toMatchObject({ errorCode: 100 });
   });
 
-  test("writes hidden keys that are named, each with a flag of its own, below KEY", async () => {
+  test("imports the keys named by each --hidden flag under KEY", async () => {
     const snap = await file("s.json", DUMP);
 
     const { stdout } = await run([
@@ -99,7 +99,7 @@ describe("import --snap", () => {
     expect((await server.client.keys.get("/old/_etcd/m")).node.value).toBe("2");
   });
 
-  test("a file that is not there is told on standard output, as recorded", async () => {
+  test("reports a missing file on stdout, as etcdctl does", async () => {
     const missing = join(directory, "nope");
 
     expect(await run(["import", "--snap", missing])).toEqual({
@@ -109,17 +109,17 @@ describe("import --snap", () => {
     });
   });
 
-  test("a broken file is refused, and nothing of it is written", async () => {
+  test("rejects an invalid file without writing anything", async () => {
     const snap = await file("s.json", DUMP.replace('"Value":"2"', '"Value":2'));
 
     const { exitCode, stdout, stderr } = await run(["import", "--snap", snap, "--hidden", "_etcd"]);
 
     expect({ exitCode, stdout }).toEqual({ exitCode: 1, stdout: "" });
-    expect(stderr).toBe("this is no dump of etcd 0.4: /_etcd/m has no value\n");
+    expect(stderr).toBe("invalid etcd 0.4 snapshot: /_etcd/m has no value\n");
     expect((await server.client.keys.get("/")).node.nodes).toBeNull();
   });
 
-  test("what the server refuses ends it, with the count that is true", async () => {
+  test("stops at a server error and reports how many keys were written", async () => {
     await server.client.keys.mkdir("/d/b");
 
     const { exitCode, stdout, stderr } = await run([
@@ -137,7 +137,7 @@ describe("import --snap", () => {
 });
 
 describe("diff --file", () => {
-  test("compares a subtree with what was exported", async () => {
+  test("compares a subtree with an export", async () => {
     await server.client.keys.set("/d/a", "1");
     const { stdout } = await run(["export", "/d"]);
     const exported = await file("d.jsonl", stdout);
@@ -150,21 +150,21 @@ describe("diff --file", () => {
     expect(different).toEqual({ exitCode: 6, stdout: '- /a "2"\n+ /a "1"\n', stderr: "" });
   });
 
-  test("says where a server cannot show whether values are the same", async () => {
+  test("warns if values may differ in non-UTF-8 bytes", async () => {
     await server.client.keys.set("/d/a", Uint8Array.of(0xff));
     const exported = await file("d.jsonl", '{"key":"","dir":true}\n{"key":"/a","value":"\ufffd"}\n');
 
     expect(await run(["diff", "/d", "--file", exported])).toEqual({
       exitCode: 0,
       stdout: "",
-      stderr: "Warning:  /a: may differ in bytes that the server cannot print\n",
+      stderr: "Warning:  /a: the values may differ in non-UTF-8 bytes, which the server does not return\n",
     });
   });
 
   test.each([
     ["{}", /^Error: {2}line 1: "key" must/],
     [null, /^Error: {2}ENOENT/],
-  ])("says what is wrong with a file that holds %j", async (content, message) => {
+  ])("reports the error for a file that contains %j", async (content, message) => {
     const path = content === null ? join(directory, "nope") : await file("d.jsonl", content);
 
     const { exitCode, stderr } = await run(["diff", "/", "--file", path]);
@@ -174,13 +174,13 @@ describe("diff --file", () => {
   });
 });
 
-/** More changes than the server remembers. */
+/** Writes more events than the server's history holds. */
 async function clearHistory(): Promise<void> {
   for (let n = 0; n < 1_100; n++) await server.client.keys.set("/other", String(n));
 }
 
 describe("watch", () => {
-  test("as a table shows type and TTL, also of directories", async () => {
+  test("shows the type and TTL of keys and directories in a table", async () => {
     await server.client.keys.set("/d/a", "line\nbreak", { ttl: 100 });
     await server.client.keys.mkdir("/d/e");
     await server.client.keys.delete("/d/a");
@@ -199,7 +199,7 @@ describe("watch", () => {
     ]);
   });
 
-  test("from an index that was cleared fails as etcdctl does", async () => {
+  test("fails like etcdctl if the index was cleared", async () => {
     await clearHistory();
 
     const { exitCode, stdout, stderr } = await run(["watch", "--after-index", "1", "/a"]);
@@ -208,20 +208,20 @@ describe("watch", () => {
     expect(stderr).toMatch(/^Error: {2}401: The event in requested index is outdated and cleared /);
   });
 
-  test("with --resume says what was cleared and goes on with what is left", async () => {
+  test("with --resume, reports missed events and continues", async () => {
     await clearHistory();
 
     const result = await run(["watch", "--resume", "--recursive", "--count", "2", "--after-index", "1", "/"]);
 
     expect(result).toMatchObject({
       exitCode: 0,
-      stderr: "Warning:  the server has forgotten the changes 2 to 103\n",
+      stderr: "Warning:  missed events 2 to 103: they are no longer in the server's history\n",
     });
     expect(result.stdout.match(/^\[set\] /gm)).toHaveLength(2);
   });
 });
 
-test("cluster-health as a table shows who leads, how far the log is, and how long it took", async () => {
+test("the cluster-health table shows the leader, raft index and latency", async () => {
   const { exitCode, stdout } = await run(["-o", "table", "cluster-health"]);
 
   expect(exitCode).toBe(0);
@@ -230,7 +230,7 @@ test("cluster-health as a table shows who leads, how far the log is, and how lon
   );
 });
 
-test("a member that has not started is unreachable in the table, and one healthy member is enough", async () => {
+test("cluster-health shows an unstarted member as unreachable and succeeds with one healthy member", async () => {
   await server.client.members.add(["http://127.0.0.1:1"]);
 
   const { exitCode, stdout } = await run(["-o", "table", "cluster-health"]);
@@ -240,8 +240,8 @@ test("a member that has not started is unreachable in the table, and one healthy
   expect(stdout).toMatch(/unreachable +no +- +- +-\n/);
 });
 
-/** What `role grant` says on standard error, at a terminal. */
-async function saidOnGrant(path: string): Promise<string> {
+/** Returns the stderr output of `role grant` on a terminal. */
+async function grantStderr(path: string): Promise<string> {
   let stderr = "";
   const printer = new Printer({
     stdout: { write: () => undefined },
@@ -263,24 +263,24 @@ async function saidOnGrant(path: string): Promise<string> {
   return stderr;
 }
 
-test("who allows a key at a terminal learns that what is below it is something else", async () => {
+test("role grant notes on a terminal that a path without * covers only one key", async () => {
   await run(["role", "add", "web"]);
-  expect(await saidOnGrant("/web/")).toBe(
-    "That is the key /web/ alone. What is below it has --path '/web/*'\n",
+  expect(await grantStderr("/web/")).toBe(
+    "This grants access to the key /web/ only. For the keys under it, use --path '/web/*'\n",
   );
-  expect(await saidOnGrant("/web/*")).toBe("");
+  expect(await grantStderr("/web/*")).toBe("");
 });
 
-test("user grant refuses a role that does not exist, after which the user could not be shown", async () => {
+test("user grant rejects a nonexistent role", async () => {
   await run(["user", "add", "ann:secret"]);
 
-  const refused = await run(["user", "grant", "ann", "--roles", "root, nosuch"]);
+  const rejected = await run(["user", "grant", "ann", "--roles", "root, nosuch"]);
 
-  expect(refused).toEqual({ exitCode: 1, stdout: "", stderr: "auth: Role nosuch does not exist.\n" });
+  expect(rejected).toEqual({ exitCode: 1, stdout: "", stderr: "auth: Role nosuch does not exist.\n" });
   expect((await server.client.auth.user("ann")).roles).toEqual([]);
 });
 
-test("roles are given and taken as often as --roles stands there", async () => {
+test("user grant and revoke accept repeated --roles flags", async () => {
   for (const line of ["user add ann:secret", "role add a", "role add b"]) await run(line.split(" "));
 
   await run("user grant ann --roles root,a --roles b,a".split(" "));
@@ -289,7 +289,7 @@ test("roles are given and taken as often as --roles stands there", async () => {
   expect((await server.client.auth.user("ann")).roles).toEqual(["a"]);
 });
 
-test("so are paths, also with the --rw of etcdctl 3", async () => {
+test("role grant and revoke accept repeated --path flags and etcdctl 3's --rw", async () => {
   await run(["role", "add", "web"]);
 
   await run("role grant web --rw --path /a --path /b --path /c --path /a".split(" "));
@@ -304,7 +304,7 @@ test.each([
   [["member", "lsit"], "unknown command 'lsit'", "list", "kvctl member"],
   [["set", "--tlt", "5", "/a", "b"], "unknown flag '--tlt'", "--ttl", "kvctl set"],
   [["cluster-helth"], "unknown command 'cluster-helth'", "cluster-health", "kvctl"],
-])("%j suggests what was meant", async (argv, problem, suggestion, path) => {
+])("suggests a correction for %j", async (argv, problem, suggestion, path) => {
   expect(await run(argv)).toEqual({
     exitCode: 1,
     stdout: "",

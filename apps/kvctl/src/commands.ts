@@ -1,4 +1,4 @@
-// All commands, in the order in which help lists them.
+// The command table, in help order.
 
 import { auth } from "./commands/auth.ts";
 import { backup } from "./commands/backup.ts";
@@ -13,17 +13,11 @@ import { get } from "./commands/get.ts";
 import { importCommand } from "./commands/import.ts";
 import { ls } from "./commands/ls.ts";
 import { member } from "./commands/member.ts";
-import { mk } from "./commands/mk.ts";
-import { mkdir } from "./commands/mkdir.ts";
-import { rm } from "./commands/rm.ts";
-import { rmdir } from "./commands/rmdir.ts";
+import { rm, rmdir } from "./commands/rm.ts";
 import { role } from "./commands/role.ts";
-import { set } from "./commands/set.ts";
-import { setdir } from "./commands/setdir.ts";
-import { update } from "./commands/update.ts";
-import { updatedir } from "./commands/updatedir.ts";
 import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
+import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
 import { data } from "./data/data-commands.ts";
 
 const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
@@ -52,7 +46,6 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   gateway,
 ];
 
-/** Everything kvctl can do. */
 export const COMMANDS: readonly (Command | CommandGroup)[] = [
   ...WITHOUT_COMPLETION,
   completionOf(WITHOUT_COMPLETION),

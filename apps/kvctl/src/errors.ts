@@ -1,12 +1,10 @@
-// Failures that are kvctl's own, with everything the user is to see. What the client throws becomes one
-// of these in failure.ts.
+// kvctl's own errors, which carry their complete message. cli/format-error.ts formats client errors.
 
-import { ExitCode } from "./exit-codes.ts";
+import { ExitCode } from "./cli/exit-codes.ts";
 
-/** What kind of failure; tests switch on it. */
 export type KvctlErrorCode = "E_USAGE" | "E_ARGUMENT" | "E_FILE" | "E_COMMAND" | "E_AWAY";
 
-/** A failure whose message is the complete text for standard error, without the final newline. */
+/** An error whose message is the complete text for stderr, without the final newline. */
 export class KvctlError extends Error {
   override readonly name = "KvctlError";
   readonly code: KvctlErrorCode;
@@ -23,7 +21,21 @@ export class KvctlError extends Error {
   }
 }
 
-/** A missing or impossible argument of a key command. */
+/** Creates the error for a missing or invalid argument of a key command. */
 export function argumentError(message: string): KvctlError {
   return new KvctlError("E_ARGUMENT", `Error:  ${message}`);
+}
+
+/** Creates an error with the exit code for a server error. */
+export function failure(message: string, cause?: unknown): KvctlError {
+  return new KvctlError("E_COMMAND", `Error:  ${message}`, { exitCode: ExitCode.ServerError, cause });
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the code of a system error, such as `ENOENT`, or null. */
+export function codeOf(error: unknown): unknown {
+  return error instanceof Error && "code" in error ? error.code : null;
 }

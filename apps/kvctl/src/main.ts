@@ -1,12 +1,11 @@
 #!/usr/bin/env node
-// The program's first file: lets Node keep the code that it compiles, before there is any, and goes on.
+// The entry point. It enables the compile cache before loading the rest of the program.
 
 import * as module from "node:module";
 import { codeCacheDirectory } from "./code-cache.ts";
 
 const directory = codeCacheDirectory(process.env);
-// Where it cannot be written to, the start takes some milliseconds longer, and that is all.
-// Node 20 does not have it.
+// An unwritable cache only costs a few milliseconds. Node.js 20 lacks enableCompileCache.
 if (directory !== null) module.enableCompileCache?.(directory);
-// A rejection is a defect, and Node ends the process with it. CommonJS has no await here.
+// The CommonJS bundle cannot use top-level await. A rejection indicates a bug, and crashes the process.
 void import("./run.ts").then(({ run }) => run());

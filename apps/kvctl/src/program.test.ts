@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { Printer } from "./print.ts";
+import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 
 interface Run {
@@ -28,8 +28,11 @@ async function run(
   return { exitCode, stdout, stderr };
 }
 
-/** What somebody at a terminal reads on standard error. */
-async function watched(argv: readonly string[], environment: Record<string, string> = {}): Promise<string> {
+/** Runs a command with stderr on a terminal, and returns that output. */
+async function stderrOnTerminal(
+  argv: readonly string[],
+  environment: Record<string, string> = {},
+): Promise<string> {
   let stderr = "";
   const printer = new Printer({
     stdout: { write: () => undefined },
@@ -39,14 +42,14 @@ async function watched(argv: readonly string[], environment: Record<string, stri
   return stderr;
 }
 
-/** A server for one test; `seen` has the method and URL of each request. */
+/** Starts a mock server. `seen` records the method and URL of each request. */
 async function serve(
-  answer: (response: ServerResponse, request: IncomingMessage) => void,
+  reply: (response: ServerResponse, request: IncomingMessage) => void,
 ): Promise<AsyncDisposable & { url: string; seen: string[] }> {
   const seen: string[] = [];
   const server = createServer((request, response) => {
     seen.push(`${request.method} ${request.url}`);
-    answer(response, request);
+    reply(response, request);
   });
   await new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
@@ -73,7 +76,7 @@ describe("help", () => {
     [["--help"]],
     [["--help", "get"]],
     [["-h", "member", "list"]],
-  ])("%j lists the commands on standard output", async (argv) => {
+  ])("%j lists the commands on stdout", async (argv) => {
     const { exitCode, stdout, stderr } = await run(argv);
 
     expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: "" });
@@ -95,7 +98,7 @@ describe("help", () => {
     ["user", /add .*get .*list .*remove .*grant .*revoke .*passwd /s],
     ["role", /add .*get .*list .*remove .*grant .*revoke /s],
     ["auth", /enable .*disable /s],
-  ])("%s lists the sub-commands", async (group, names) => {
+  ])("%s lists its subcommands", async (group, names) => {
     const { exitCode, stdout } = await run([group]);
 
     expect(exitCode).toBe(0);
@@ -103,7 +106,7 @@ describe("help", () => {
   });
 
   test.each([[["member"]], [["help", "member"]], [["member", "--help"]]])(
-    "%j lists the sub-commands",
+    "%j lists the subcommands",
     async (argv) => {
       const { exitCode, stdout } = await run(argv);
 
@@ -112,7 +115,7 @@ describe("help", () => {
     },
   );
 
-  test("a command's help names its flags", async () => {
+  test("command help lists the flags", async () => {
     const { exitCode, stdout } = await run(["set", "--help"]);
 
     expect(exitCode).toBe(0);
@@ -133,14 +136,14 @@ describe("help", () => {
     [["help", "help"], "Usage: kvctl [global flags] COMMAND"],
     [["help", "--help"], "Usage: kvctl [global flags] COMMAND"],
     [["help", "-h", "get"], "Usage: kvctl get [flags] KEY\n"],
-  ])("%j explains what is named", async (argv, usage) => {
+  ])("%j shows the matching help", async (argv, usage) => {
     const { exitCode, stdout, stderr } = await run(argv);
 
     expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: "" });
     expect(stdout.slice(0, usage.length)).toBe(usage);
   });
 
-  test.each(["--version", "-v", "version"])("%s names program and version", async (flag) => {
+  test.each(["--version", "-v", "version"])("%s prints the program name and version", async (flag) => {
     const { exitCode, stdout } = await run([flag]);
 
     expect(exitCode).toBe(0);
@@ -148,7 +151,7 @@ describe("help", () => {
   });
 });
 
-describe("wrong usage", () => {
+describe("usage errors", () => {
   test.each([
     [["nope"], "Error:  unknown command 'nope'\nSee kvctl --help.\n"],
     [["upgrade"], "unknown command 'upgrade'"],
@@ -159,11 +162,15 @@ describe("wrong usage", () => {
     [["member", "-x"], "unknown flag '-x'\nSee kvctl member --help.\n"],
     [["get", "--nope", "/a"], "unknown flag '--nope'\nSee kvctl get --help.\n"],
     [["get", "--qourum", "/a"], "(Did you mean --quorum?)\nSee kvctl get --help.\n"],
-    [
-      ["get", "/a", "-o", "json"],
-      "flag '-o' is a global one and stands before the command\nSee kvctl --help.\n",
-    ],
-    [["member", "--debug", "list"], "flag '--debug' is a global one and stands before the command\n"],
+    [["exec-watch", "/a", "sort", "-u"], "flag '-u' is ambiguous here"],
+    [["get", "/a", "-o"], "flag --output needs a value"],
+    [["put", "/a", "v"], "kvctl set KEY VALUE"],
+    [["del", "/a"], "kvctl rm KEY"],
+    [["list"], "kvctl ls"],
+    [["status"], "kvctl -o table cluster-health"],
+    [["endpoint", "health"], "kvctl cluster-health"],
+    [["snapshot", "save", "file"], "kvctl backup"],
+    [["user", "delete", "ann"], "kvctl user remove"],
     [["--foo.bar", "get"], "unknown flag '--foo.bar'\n"],
     [["-1", "get"], "unknown flag '-1'\n"],
     [["get", "--foo.bar"], "unknown flag '--foo.bar'\nSee kvctl get --help.\n"],
@@ -177,20 +184,40 @@ describe("wrong usage", () => {
     [["--timeout", "abc", "get", "/a"], 'such as 300ms or 1m30s, got "abc"\nSee kvctl --help.\n'],
     [
       ["-o", "yaml", "get", "/a"],
-      "unsupported output format 'yaml': simple, extended, json or table\nSee kvctl --help.\n",
+      "unsupported output format 'yaml' (allowed: simple, extended, json, table)\nSee kvctl --help.\n",
     ],
     [["watch", "/a", "--count", "0"], "--count must be at least 1"],
     [["watch", "/a", "--after-index", "-5"], "--after-index must not be negative"],
     [["-o", "table", "watch"], "key required"],
-    [["import", "/a", "file"], "one key at most; a file is named by --file"],
-    [["export", "/a", "/b"], "one key at most"],
+    [["import", "/a", "file"], "at most one key; use --file"],
+    [["export", "/a", "/b"], "at most one key"],
     [["ls", "--recursive=maybe"], 'invalid boolean value "maybe"'],
-  ])("%j says why on standard error and exits with 1", async (argv, reason) => {
+  ])("%j prints the reason on stderr and exits with 1", async (argv, reason) => {
     const { exitCode, stdout, stderr } = await run(argv);
 
     expect({ exitCode, stdout }).toEqual({ exitCode: 1, stdout: "" });
     expect(stderr).toContain(reason);
   });
+});
+
+test.each([
+  "get /a -o json --no-sync --endpoints URL",
+  "-o extended get --quorum /a -o json --no-sync --endpoints=URL",
+  "--no-sync set --ttl 5 /a v --endpoints URL -o json",
+])("accepts global flags after the command: %s", async (line) => {
+  await using server = await serve((response) => response.end(JSON.stringify(KEY)));
+
+  const { stdout } = await run(line.replace("URL", server.url).split(" "));
+
+  expect(JSON.parse(stdout)).toMatchObject({ node: { value: "v" } });
+});
+
+test("accepts global flags between a group and its command", async () => {
+  await using server = await serve((response) => response.end('{"roles":[]}'));
+
+  await run(["role", "--no-sync", "--endpoints", server.url, "list"]);
+
+  expect(server.seen).toEqual(["GET /v2/auth/roles"]);
 });
 
 describe("-o table", () => {
@@ -222,7 +249,7 @@ describe("-o table", () => {
     );
   });
 
-  test("ls of a file is its row", async () => {
+  test("ls of a key prints one row", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
 
     const { stdout } = await run(["--no-sync", "--endpoints", server.url, "-o", "table", "ls", "/a"]);
@@ -230,7 +257,7 @@ describe("-o table", () => {
     expect(stdout).toBe("KEY  TYPE  VALUE  TTL  CREATED  MODIFIED\n/a   file  v           3        3\n");
   });
 
-  test("member list shows who leads", async () => {
+  test("member list shows the leader", async () => {
     const n1 = { id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2", "http://h:3"] };
     const n2 = { id: "2", name: "", peerURLs: ["http://h:4"], clientURLs: [] };
     await using server = await serve((response, { url }) => {
@@ -249,7 +276,7 @@ describe("-o table", () => {
   test.each([
     [[], "1: name=n1 peerURLs=http://h:1 clientURLs=http://h:2 isLeader=false\n"],
     [["-o", "table"], "ID  NAME  PEER URLS   CLIENT URLS  LEADER\n1   n1    http://h:1  http://h:2   no\n"],
-  ])("members are listed although nobody leads, which is a failure: %j", async (flags, stdout) => {
+  ])("member list prints the members but fails if there is no leader: %j", async (flags, stdout) => {
     const n1 = { id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] };
     await using server = await serve((response, { url }) => {
       if (url !== "/v2/members") response.statusCode = 503;
@@ -265,7 +292,7 @@ describe("-o table", () => {
     });
   });
 
-  test.each([["member"], ["user"]])("who watches %s list fail is told why", async (group) => {
+  test.each([["member"], ["user"]])("%s list prints per-endpoint errors on a terminal", async (group) => {
     await using server = await serve((response) => {
       response.statusCode = 500;
       response.end('{"message":"the disk is full"}');
@@ -273,13 +300,13 @@ describe("-o table", () => {
 
     const argv = ["--no-sync", "--endpoints", server.url, group, "list"];
 
-    expect(await watched(argv)).toBe(
+    expect(await stderrOnTerminal(argv)).toBe(
       "client: etcd cluster is unavailable or misconfigured\n" +
         `error #0: ${server.url} answered status 500: the disk is full\n`,
     );
   });
 
-  test("a script that cannot ask for users is told why with --debug", async () => {
+  test("--debug prints per-endpoint errors without a terminal", async () => {
     await using server = await serve((response) => {
       response.statusCode = 500;
       response.end('{"message":"the disk is full"}');
@@ -290,11 +317,11 @@ describe("-o table", () => {
     expect(stderr).toMatch(/misconfigured\nerror #0: .* answered status 500: the disk is full\n$/);
   });
 
-  test("a command without a table says so before it asks a server", async () => {
+  test("rejects a command without table support before connecting", async () => {
     expect(await run(["-o", "table", "get", "/a"])).toEqual({
       exitCode: 1,
       stdout: "",
-      stderr: "Error:  there is no table of what kvctl get prints\nSee kvctl get --help.\n",
+      stderr: "Error:  kvctl get does not support table output\nSee kvctl get --help.\n",
     });
   });
 });
@@ -314,17 +341,17 @@ describe("rm --recursive", () => {
       response.end(JSON.stringify({ action: method === "GET" ? "get" : "delete", node: tree }));
     });
     const questions: string[] = [];
-    const [answer, ...flags] = words;
+    const [reply, ...flags] = words;
     const confirm = (question: string): Promise<boolean> => {
       questions.push(question.replace(server.url, "URL"));
-      return Promise.resolve(answer === "yes");
+      return Promise.resolve(reply === "yes");
     };
     const argv = ["--no-sync", "--endpoints", server.url, "rm", "--recursive", ...flags, "/d"];
-    const done = await run(argv, {}, answer === "nobody" ? null : confirm);
+    const done = await run(argv, {}, reply === "no terminal" ? null : confirm);
     return { ...done, seen: server.seen.map((line) => line.split(" ", 1)[0] ?? ""), questions };
   }
 
-  test("asks whoever is there, with the server and the number of keys", async () => {
+  test("prompts with the endpoint and the number of keys", async () => {
     expect(await remove("yes")).toEqual({
       exitCode: 0,
       stdout: "",
@@ -334,7 +361,7 @@ describe("rm --recursive", () => {
     });
   });
 
-  test("connects anew for the removal, so that --total-timeout does not run while the user thinks", async () => {
+  test("reconnects after the prompt, so that --total-timeout restarts", async () => {
     let url = "";
     await using server = await serve((response, { method, url: path }) => {
       const members = [{ id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: [url] }];
@@ -353,7 +380,7 @@ describe("rm --recursive", () => {
     ]);
   });
 
-  test("names the root", async () => {
+  test("shows the root as /", async () => {
     const root = { ...tree, key: undefined };
     await using server = await serve((response) =>
       response.end(JSON.stringify({ action: "get", node: root })),
@@ -369,7 +396,7 @@ describe("rm --recursive", () => {
     expect(questions).toEqual([`At ${server.url}: Remove / with 3 keys in it? [y/N] `]);
   });
 
-  test("removes nothing without a yes", async () => {
+  test("removes nothing if the user declines", async () => {
     expect(await remove("no")).toMatchObject({
       exitCode: 1,
       stderr: "nothing was removed\n",
@@ -377,13 +404,13 @@ describe("rm --recursive", () => {
     });
   });
 
-  test.each([["nobody"], ["no", "--yes"]])("does not ask with %j", async (...words) => {
+  test.each([["no terminal"], ["no", "--yes"]])("does not prompt with %j", async (...words) => {
     expect(await remove(...words)).toMatchObject({ exitCode: 0, seen: ["DELETE"], questions: [] });
   });
 });
 
 async function removeMember(
-  answer: boolean | null,
+  reply: boolean | null,
   ...flags: readonly string[]
 ): Promise<Run & { seen: string[]; questions: string[] }> {
   const members = [{ id: "abc", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] }];
@@ -391,36 +418,42 @@ async function removeMember(
   const questions: string[] = [];
   const confirm = (question: string): Promise<boolean> => {
     questions.push(question);
-    return Promise.resolve(answer === true);
+    return Promise.resolve(reply === true);
   };
   const argv = ["--no-sync", "--endpoints", server.url, "member", "remove", ...flags, "abc"];
-  const done = await run(argv, {}, answer === null ? null : confirm);
+  const done = await run(argv, {}, reply === null ? null : confirm);
   return { ...done, seen: server.seen, questions };
 }
 
 describe("member remove", () => {
-  const QUESTION = "It is the only member: this ends the cluster. Remove member abc (n1) for good? [y/N] ";
+  const QUESTION =
+    "This is the only member; removing it shuts down the cluster. Remove member abc (n1) permanently? [y/N] ";
   const LIST = "GET /v2/members";
   const REMOVE = "DELETE /v2/members/abc";
 
   test.each<[string, boolean | null, string[], object]>([
-    ["with a yes", true, [], { exitCode: 0, seen: [LIST, REMOVE], questions: [QUESTION] }],
     [
-      "without a yes",
+      "removes the member if confirmed",
+      true,
+      [],
+      { exitCode: 0, seen: [LIST, REMOVE], questions: [QUESTION] },
+    ],
+    [
+      "keeps the member if declined",
       false,
       [],
       { exitCode: 1, stderr: "nothing was removed\n", seen: [LIST], questions: [QUESTION] },
     ],
-    ["for a script", null, [], { exitCode: 0, seen: [LIST, REMOVE], questions: [] }],
-    ["with --yes", false, ["--yes"], { exitCode: 0, seen: [LIST, REMOVE], questions: [] }],
-  ])("%s", async (_what, answer, flags, expected) => {
-    expect(await removeMember(answer, ...flags)).toMatchObject(expected);
+    ["does not prompt in a script", null, [], { exitCode: 0, seen: [LIST, REMOVE], questions: [] }],
+    ["does not prompt with --yes", false, ["--yes"], { exitCode: 0, seen: [LIST, REMOVE], questions: [] }],
+  ])("%s", async (_what, reply, flags, expected) => {
+    expect(await removeMember(reply, ...flags)).toMatchObject(expected);
   });
 
   test.each([
-    [1, /^It was the only member: keep its data directory, /],
+    [1, /^This was the only member\. Keep its data directory, /],
     [2, /^$/],
-  ])("who has removed one of %i at a terminal learns whether others have the keys", async (count, told) => {
+  ])("after removing one of %i members, warns only if it held the last copy", async (count, expected) => {
     const members = Array.from({ length: count }, (_, i) => ({
       id: `${i}`,
       name: `n${i}`,
@@ -431,11 +464,11 @@ describe("member remove", () => {
 
     const argv = ["--no-sync", "--endpoints", server.url, "member", "remove", "--yes", "0"];
 
-    expect(await watched(argv)).toMatch(told);
+    expect(await stderrOnTerminal(argv)).toMatch(expected);
   });
 });
 
-test("a gateway says itself where members are added", async () => {
+test("member add passes on a gateway's error", async () => {
   const members = [{ id: "1", name: "g", peerURLs: [], clientURLs: ["http://127.0.0.1:1"] }];
   const message = "this is a gateway";
   await using server = await serve((response, { method }) => {
@@ -448,35 +481,35 @@ test("a gateway says itself where members are added", async () => {
   expect(await run(argv)).toEqual({ exitCode: 1, stdout: "", stderr: `${message}\n` });
 });
 
-test("a flag that a variable overrules is named to who watches", async () => {
+test("warns on a terminal if a variable overrides a flag", async () => {
   await using server = await serve((response) => response.end(JSON.stringify(KEY)));
   const environment = { ETCDCTL_ENDPOINTS: server.url };
   const argv = ["--no-sync", "--peers", "http://127.0.0.1:1", "get", "/a"];
 
-  expect(await watched(argv, environment)).toBe(
-    `Warning:  --peers does not count, because ETCDCTL_ENDPOINTS is set: ${server.url} is asked\n`,
+  expect(await stderrOnTerminal(argv, environment)).toBe(
+    `Warning:  --peers is ignored because ETCDCTL_ENDPOINTS is set; using ${server.url}\n`,
   );
   expect(await run(argv, environment)).toEqual({ exitCode: 0, stdout: "v\n", stderr: "" });
 });
 
-test("a condition that stands where it does not count is named to who watches", async () => {
+test("warns on a terminal about a misplaced condition flag", async () => {
   await using server = await serve((response) => response.end(JSON.stringify(KEY)));
   const set = ["--no-sync", "--endpoints", server.url, "set", "--ttl", "5", "/a", "v"];
 
-  expect(await watched([...set, "--swap-with-index", "3"])).toMatch(
-    /^Warning: {2}--swap-with-index does not count there: /,
+  expect(await stderrOnTerminal([...set, "--swap-with-index", "3"])).toMatch(
+    /^Warning: {2}--swap-with-index is treated as an argument here; /,
   );
-  expect(await watched([...set, "--", "--ttl"])).toBe("");
+  expect(await stderrOnTerminal([...set, "--", "--ttl"])).toBe("");
   expect((await run([...set, "--swap-with-index", "3"])).stderr).toBe("");
 });
 
 test.each([
   ["without the role guest", 404, [], ["/*"]],
-  ["with one that may write all", 200, ["/*"], ["/*"]],
-  ["with that of etcd 2.1", 200, ["*"], ["*"]],
+  ["with a guest role that can write all keys", 200, ["/*"], ["/*"]],
+  ["with etcd 2.1's guest role", 200, ["*"], ["*"]],
   ["with both", 200, ["*", "/*"], ["/*", "*"]],
-  ["with one that may not", 200, [], []],
-])("who switches authentication on learns that guests go on: %s", async (_what, status, write, told) => {
+  ["with a restricted guest role", 200, [], []],
+])("auth enable warns about guest write access: %s", async (_what, status, write, expected) => {
   await using server = await serve((response, { url }) => {
     if (url === "/v2/auth/roles/guest") response.statusCode = status;
     const role = { role: "guest", permissions: { kv: { read: write, write } } };
@@ -484,8 +517,8 @@ test.each([
   });
   const argv = ["--no-sync", "--endpoints", server.url, "auth", "enable"];
 
-  const paths = (await watched(argv)).matchAll(/role revoke guest --path '(.+)' --readwrite/g);
-  expect([...paths].map(([, path]) => path)).toEqual(told);
+  const paths = (await stderrOnTerminal(argv)).matchAll(/role revoke guest --path '(.+)' --readwrite/g);
+  expect([...paths].map(([, path]) => path)).toEqual(expected);
   expect(await run(argv)).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr: "" });
   expect(server.seen.filter((line) => line.startsWith("PUT"))).toHaveLength(2);
 });
@@ -493,7 +526,7 @@ test.each([
 test.each([
   ["*", 0, ""],
   ["web", 1, "Not canonical path; please use `-path=/web`\n"],
-])("a role loses what it has, however that is written: %s", async (path, exitCode, stderr) => {
+])("role revoke accepts a non-canonical path only if the role has it: %s", async (path, exitCode, stderr) => {
   await using server = await serve((response) => {
     response.end(JSON.stringify({ role: "guest", permissions: { kv: { read: ["*"], write: ["*"] } } }));
   });
@@ -520,7 +553,7 @@ describe("files", () => {
     ["the file", ["--password-file"], {}, "from the file"],
     ["the file before the variable", ["--password-file"], { ETCDCTL_PASSWORD: "variable" }, "from the file"],
     ["the variable", [], { ETCDCTL_PASSWORD: "variable" }, "variable"],
-  ])("the password is that of %s", async (_what, flags, environment, password) => {
+  ])("reads the password from %s", async (_what, flags, environment, password) => {
     let sent: string | undefined;
     await using server = await serve((response, { headers }) => {
       sent = headers.authorization;
@@ -540,7 +573,7 @@ describe("files", () => {
     expect(sent).toBe(`Basic ${Buffer.from(`ann:${password}`).toString("base64")}`);
   });
 
-  test("certificates that are none are named", async () => {
+  test("names invalid certificate files", async () => {
     const [cert, key] = [file("cert", "no certificate"), file("key", "no key")];
 
     const { exitCode, stderr } = await run([
@@ -559,8 +592,8 @@ describe("files", () => {
   });
 
   test.each([
-    ["is over before its files are written gets it again behind them", undefined, ["PUT"]],
-    ["is not over keeps its end", "2100-01-01T00:00:00Z", []],
+    ["expired during the import gets it again", undefined, ["PUT"]],
+    ["has not expired keeps its expiration", "2100-01-01T00:00:00Z", []],
   ])("a directory whose TTL %s", async (_what, expiration, expected) => {
     const node = { key: "/s", dir: true, expiration, modifiedIndex: 3, createdIndex: 3 };
     await using server = await serve((response) => response.end(JSON.stringify({ action: "get", node })));
@@ -581,7 +614,7 @@ describe("files", () => {
     ]);
   });
 
-  test("an import outlives a moment without a leader, but begins with one", async () => {
+  test("import retries a leader loss only after its first successful write", async () => {
     const absent = new Map<number, string>();
     let count = 0;
     await using server = await serve((response) => {
@@ -600,28 +633,28 @@ describe("files", () => {
     expect(await run([...argv, path])).toMatchObject({ exitCode: 4 });
   });
 
-  test("who watches learns where an import without a key has written", async () => {
+  test("import without KEY shows the target on a terminal", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
     const argv = ["--no-sync", "--endpoints", server.url, "import", "--file"];
     const path = file("export", '{"key":"/a","value":"v"}');
 
-    expect(await watched([...argv, path])).toMatch(/imported 1 of 1 keys below \/\n$/);
+    expect(await stderrOnTerminal([...argv, path])).toMatch(/imported 1 of 1 keys below \/\n$/);
     expect((await run([...argv, path])).stderr).toBe("imported 1 of 1 keys\n");
   });
 
-  test("import --hidden KEY without --snap is refused to who types it, and scripts go on", async () => {
+  test("rejects import --hidden KEY without --snap only on a terminal", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
     const path = file("export", '{"key":"/a","value":"v"}');
     const argv = ["--no-sync", "--endpoints", server.url, "import", "--hidden", "/_b", "--file", path];
 
-    expect(await watched(argv)).toContain("--hidden KEY goes with --snap");
+    expect(await stderrOnTerminal(argv)).toContain("--hidden KEY requires --snap");
     expect(server.seen).toEqual([]);
 
     expect(await run(argv)).toMatchObject({ exitCode: 0, stderr: "imported 1 of 1 keys\n" });
     expect(server.seen).toEqual(["PUT /v2/keys/a"]);
   });
 
-  test("blank lines of an export are none, whatever ends them", async () => {
+  test("ignores blank lines in an export, with any line ending", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
     const path = file("export", '{"key":"","value":"v"}\r\n\r\n\n  \n');
 
@@ -634,7 +667,7 @@ describe("files", () => {
 });
 
 describe("with a server", () => {
-  test("host:port is an endpoint", async () => {
+  test("accepts host:port as an endpoint", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
 
     const { stdout } = await run(["--no-sync", "get", "/a"], {
@@ -645,7 +678,7 @@ describe("with a server", () => {
     expect(server.seen).toEqual(["GET /v2/keys/a?quorum=false&recursive=false&sorted=false"]);
   });
 
-  test("an endpoint elsewhere is asked through the proxy", async () => {
+  test("reaches a remote endpoint through the proxy", async () => {
     await using proxy = await serve((response) => response.end(JSON.stringify(KEY)));
 
     const { stdout } = await run(["--no-sync", "--endpoints", "http://etcd.invalid:2379", "get", "/a"], {
@@ -658,7 +691,7 @@ describe("with a server", () => {
     ]);
   });
 
-  test("members elsewhere that advertise localhost are asked where they have answered", async () => {
+  test("keeps the given endpoint if remote members advertise localhost", async () => {
     await using own = await serve((response) => response.end(JSON.stringify(KEY)));
     const members = [{ id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: [own.url] }];
     await using proxy = await serve((response, { url }) => {
@@ -673,7 +706,7 @@ describe("with a server", () => {
     expect(own.seen).toEqual([]);
   });
 
-  test("members behind a tunnel that advertise localhost are asked through it", async () => {
+  test("keeps using a tunnel if its members advertise localhost", async () => {
     await using other = await serve((response) => response.end(JSON.stringify(KEY)));
     const members = [{ id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: [other.url] }];
     await using tunnel = await serve((response, { url }) => {
@@ -686,7 +719,7 @@ describe("with a server", () => {
     expect(other.seen).toEqual([]);
   });
 
-  test("--timeout is for the head of the answer, as etcdctl's", async () => {
+  test("--timeout covers only the response headers, as in etcdctl", async () => {
     await using server = await serve((response) => {
       response.write('{"action":"get","node":');
       setTimeout(() => response.end(`${JSON.stringify(KEY.node)}}`), 1_300);
@@ -700,10 +733,10 @@ describe("with a server", () => {
   test.each([
     [
       true,
-      "These are the URLs that the members advertise. With --no-sync the endpoints are used as they are given.\n",
+      "These are the URLs that the members advertise. To use only the given endpoints, add --no-sync.\n",
     ],
     [false, ""],
-  ])("advertised URLs that nobody answers at are explained to who watches: %j", async (isTerminal, hint) => {
+  ])("explains unreachable advertised URLs only on a terminal: %j", async (isTerminal, hint) => {
     const clientURLs = ["http://etcd.invalid:1"];
     const members = [{ id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs }];
     await using server = await serve((response) => response.end(JSON.stringify({ members })));
@@ -725,7 +758,7 @@ describe("with a server", () => {
   test.each([
     ["get", "/a"],
     ["member", "list"],
-  ])("endpoints that nobody answers at are not those of members: %s %s", async (...words) => {
+  ])("does not describe unreachable endpoints as advertised: %s %s", async (...words) => {
     let stderr = "";
     const printer = new Printer({
       stdout: { write: () => undefined },
@@ -739,7 +772,7 @@ describe("with a server", () => {
     expect(stderr).not.toContain("advertise");
   });
 
-  test("a cluster that advertises nothing is named, with the way out", async () => {
+  test("suggests --no-sync if the cluster advertises no URLs", async () => {
     await using server = await serve((response) => response.end('{"members":[]}'));
 
     const { exitCode, stderr } = await run(["--endpoints", server.url, "get", "/a"]);
@@ -748,7 +781,7 @@ describe("with a server", () => {
     expect(stderr).toContain("etcd cluster has no published client endpoints.\nTry '--no-sync'");
   });
 
-  test("a write that may have been carried out is not sent to the other endpoint", async () => {
+  test("does not retry a write with an unknown outcome on another endpoint", async () => {
     await using first = await serve((response) => response.destroy());
     await using second = await serve((response) => response.destroy());
 
@@ -769,7 +802,7 @@ describe("with a server", () => {
     expect(writes).toEqual(["PUT /v2/keys/a"]);
   });
 
-  test("export gives a second to what is only there until a leader removes it", async () => {
+  test("export gives expired but still listed keys a TTL of one second", async () => {
     const at = { modifiedIndex: 3, createdIndex: 3 };
     const expiration = "2020-01-01T00:00:00Z";
     const nodes = [
@@ -790,7 +823,7 @@ describe("with a server", () => {
     ]);
   });
 
-  test("a total timeout of 0 is no limit", async () => {
+  test("--total-timeout 0 disables the timeout", async () => {
     await using server = await serve((response) => response.end(JSON.stringify(KEY)));
 
     const { exitCode } = await run([
@@ -810,7 +843,7 @@ describe("with a server", () => {
     ["export", ["export", "/a"], 0],
     ["diff", ["diff", "/a", "/a"], 0],
     ["get, as etcdctl's", ["get", "/a"], 4],
-  ])("a server may take its time to print all that there is: %s", async (_what, words, status) => {
+  ])("only recursive reads get the longer default timeout: %s", async (_what, words, status) => {
     await using server = await serve(
       (response) => void setTimeout(() => response.end(JSON.stringify(KEY)), 1_200),
     );
@@ -820,22 +853,22 @@ describe("with a server", () => {
     expect(exitCode).toBe(status);
   });
 
-  test("a listing does not wait for a member that hangs as long as for one that prints", async () => {
+  test("export fails over from a hung member within the normal timeout", async () => {
     let hanging: string | undefined;
-    const answer = (response: ServerResponse): void => {
+    const reply = (response: ServerResponse): void => {
       const { host } = response.req.headers;
-      hanging ??= host; // whichever is asked first
+      hanging ??= host; // whichever server is contacted first
       if (host !== hanging) response.end(JSON.stringify(KEY));
     };
-    await using one = await serve(answer);
-    await using other = await serve(answer);
+    await using one = await serve(reply);
+    await using other = await serve(reply);
 
     const ended = await run(["--no-sync", "--endpoints", `${one.url},${other.url}`, "export", "/a"]);
 
     expect(ended).toEqual({ exitCode: 0, stdout: '{"key":"","value":"v"}\n', stderr: "" });
   });
 
-  test("an answer may be longer than the client's usual limit", async () => {
+  test("accepts a response above the client's default size limit", async () => {
     const value = "v".repeat(65 * 1024 * 1024);
     await using server = await serve((response) => {
       response.end(JSON.stringify({ ...KEY, node: { ...KEY.node, value } }));
@@ -861,7 +894,7 @@ describe("with a server", () => {
     });
   });
 
-  test("the total timeout ends the command", async () => {
+  test("--total-timeout aborts the command", async () => {
     await using server = await serve(() => undefined);
 
     const { exitCode, stderr } = await run([
@@ -877,7 +910,7 @@ describe("with a server", () => {
     expect({ exitCode, stderr }).toEqual({ exitCode: 4, stderr: "Error:  context deadline exceeded\n" });
   });
 
-  test("endpoints that are all silent are none that say that there is no such key, however many they are", async () => {
+  test("exits with 2, not 4, if the endpoint sync times out", async () => {
     await using server = await serve(() => undefined);
 
     const { exitCode, stderr } = await run([
@@ -892,7 +925,7 @@ describe("with a server", () => {
     expect({ exitCode, stderr }).toEqual({ exitCode: 2, stderr: "Error:  context deadline exceeded\n" });
   });
 
-  test("a watch whose server goes away is taken up once, and then fails even with --forever", async () => {
+  test("a broken watch reconnects once and then fails, even with --forever", async () => {
     await using server = await serve((response) => response.destroy());
 
     const { exitCode, stderr } = await run([
@@ -912,7 +945,7 @@ describe("with a server", () => {
     ]);
   });
 
-  test("a watch that resumes goes on at a member that came while it waited, when the first one is gone", async () => {
+  test("watch --resume fails over to a member added after it started", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     onTestFinished(() => void vi.useRealTimers());
     const urls: string[] = [];
@@ -922,12 +955,12 @@ describe("with a server", () => {
       });
     const watching = Promise.withResolvers<void>();
     const renewed = Promise.withResolvers<void>();
-    let lookCount = 0;
+    let listCount = 0;
     await using first = await serve((response, { url }) => {
       if (url === "/v2/members") {
-        // At the start, and twice when it is looked for others.
+        // One request at startup, and two for the periodic sync.
         response.end(listed(), () => {
-          if (++lookCount === 3) renewed.resolve();
+          if (++listCount === 3) renewed.resolve();
         });
         return;
       }
@@ -947,7 +980,7 @@ describe("with a server", () => {
     expect(await watch).toEqual({ exitCode: 0, stdout: "v\n", stderr: "" });
   });
 
-  test("a watch of a history that is gone fails with the server's error", async () => {
+  test("a watch from a cleared index fails with the server's error", async () => {
     const cleared = {
       errorCode: 401,
       message: "The event in requested index is outdated and cleared",
@@ -973,22 +1006,22 @@ describe("with a server", () => {
     expect(server.seen).toEqual(["GET /v2/keys/a?recursive=false&wait=true&waitIndex=2"]);
   });
 
-  test("changes of directories are not printed, nor their expiry by a server that does not say so of the node", async () => {
+  test("watch skips directory events, even if only prevNode has `dir`", async () => {
     const directory = { action: "set", node: { key: "/a/d", dir: true, modifiedIndex: 4, createdIndex: 4 } };
     const expired = {
       action: "expire",
       node: { key: "/a/d", modifiedIndex: 5, createdIndex: 4 },
       prevNode: directory.node,
     };
-    const answers = [directory, expired, { ...KEY, action: "set" }];
-    await using server = await serve((response) => response.end(JSON.stringify(answers.shift())));
+    const replies = [directory, expired, { ...KEY, action: "set" }];
+    await using server = await serve((response) => response.end(JSON.stringify(replies.shift())));
 
     const { stdout } = await run(["--no-sync", "--endpoints", server.url, "watch", "--recursive", "/a"]);
 
     expect(stdout).toBe("[set] /a\nv\n");
   });
 
-  test("removing a member by its name shows its ID instead", async () => {
+  test("member remove suggests the ID if given a name", async () => {
     const n1 = { id: "abc", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] };
     await using server = await serve((response) => response.end(JSON.stringify({ members: [n1] })));
 
@@ -1008,7 +1041,7 @@ describe("with a server", () => {
     expect(server.seen).toEqual(["GET /v2/members"]);
   });
 
-  test("adding a member prints the settings to start it with", async () => {
+  test("member add prints the startup settings", async () => {
     const n1 = { id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] };
     const added = { id: "2", name: "", peerURLs: ["http://h:3"], clientURLs: [] };
     await using server = await serve((response, { method }) => {
@@ -1032,9 +1065,9 @@ describe("with a server", () => {
   });
 
   test.each([
-    [1, /^Nothing can be written until new runs at http:\/\/h:9\. .*--force-new-cluster\.\n$/],
+    [1, /^The cluster has no quorum until new starts at http:\/\/h:9\. .*--force-new-cluster\.\n$/],
     [2, /^$/],
-  ])("who adds a member to %i at a terminal learns whether writes wait for it", async (count, hint) => {
+  ])("adding to %i members warns on a terminal if quorum needs the new member", async (count, hint) => {
     const started = Array.from({ length: count }, (_, i) => ({
       id: String(i + 1),
       name: `n${i}`,
@@ -1060,11 +1093,11 @@ describe("with a server", () => {
   });
 
   test.each([
-    // Of three members, the last one does not run.
+    // The third of three members is down.
     [["remove", "2"], "Only 1 of the 2 other members can be reached"],
     [["remove", "3"], ""],
     [["add", "new", "http://h:9"], "Only 2 of the 3 members can be reached"],
-  ])("who is about to lose the majority is told so before: member %j", async (words, warning) => {
+  ])("warns before a change that would lose quorum: member %j", async (words, warning) => {
     await using server = await serve((response, { method, url }) => {
       const members = [1, 2, 3].map((number) => ({
         id: String(number),
@@ -1076,10 +1109,13 @@ describe("with a server", () => {
       else response.end(JSON.stringify(method === "GET" ? { members } : members[0]));
     });
     const questions: string[] = [];
-    const refuse = (question: string): Promise<boolean> => (questions.push(question), Promise.resolve(false));
+    const decline = (question: string): Promise<boolean> => (
+      questions.push(question),
+      Promise.resolve(false)
+    );
 
     const argv = ["--no-sync", "--endpoints", server.url, "member", ...words];
-    const { exitCode, stderr } = await run(argv, {}, refuse);
+    const { exitCode, stderr } = await run(argv, {}, decline);
 
     expect([exitCode, stderr]).toEqual([1, expect.stringMatching(/^nothing was (added|removed)\n$/)]);
     expect(questions).toHaveLength(1);
@@ -1090,7 +1126,7 @@ describe("with a server", () => {
   test.each([
     ["add", "new", "http://h:9"],
     ["remove", "1"],
-  ])("a member that hangs does not keep anybody from a change at a terminal: member %s", async (...words) => {
+  ])("a hung member does not block an interactive change: member %s", async (...words) => {
     await using server = await serve((response, { method, url, headers }) => {
       const members = ["1", "2"].map((id) => ({
         id,
@@ -1109,12 +1145,16 @@ describe("with a server", () => {
   });
 
   test.each([
-    [["add", "new", "http://h:9"], 1, /ask again\.\n/],
-    [["remove", "1"], 3, /ask again\.\n/],
-    [["remove", "1"], 2, /ask again\. Of two members one alone decides nothing: .*--force-new-cluster/],
-    [["update", "1", "http://h:9"], 1, /ask again\.\n/],
+    [["add", "new", "http://h:9"], 1, /you retry\.\n/],
+    [["remove", "1"], 3, /you retry\.\n/],
+    [
+      ["remove", "1"],
+      2,
+      /you retry\. A two-member cluster needs both members for quorum\. .*--force-new-cluster/,
+    ],
+    [["update", "1", "http://h:9"], 1, /you retry\.\n/],
   ])(
-    "who changes members and hears nothing is told that it may still happen: %j of %i",
+    "warns that a timed-out membership change may still apply: %j with %i members",
     async (words, count, advice) => {
       const members = Array.from({ length: count }, (_, n) => ({
         id: String(n + 1),
@@ -1134,9 +1174,9 @@ describe("with a server", () => {
       const argv = ["--no-sync", "--timeout", "100ms", "--endpoints", server.url, "member", ...words];
       await runProgram(argv, { printer, confirm: () => null, environment: {} });
 
-      expect(stderr).toMatch(/^This may still be carried out\. .*\n/m);
+      expect(stderr).toMatch(/^The change may still be applied\. .*\n/m);
       expect(stderr).toMatch(advice);
-      expect(stderr.match(/carried out/g)).toHaveLength(1);
+      expect(stderr.match(/be applied/g)).toHaveLength(1);
     },
   );
 
@@ -1149,8 +1189,8 @@ describe("with a server", () => {
     ["user list", true, false],
     ["set /a 1", false, false],
   ])(
-    "%s loses its answer, at a terminal: %s; that it may have happened is told: %s",
-    async (line, isTerminal, isTold) => {
+    "%s loses its response (terminal: %s, warns of unknown outcome: %s)",
+    async (line, isTerminal, isWarned) => {
       await using server = await serve((response) => void response.destroy());
       let stderr = "";
       const printer = new Printer({
@@ -1162,11 +1202,11 @@ describe("with a server", () => {
       await runProgram(argv, { printer, confirm: () => null, environment: {} });
 
       expect(stderr).toContain("cluster is unavailable");
-      expect(stderr.includes("This may have been carried out")).toBe(isTold);
+      expect(stderr.includes("The change may have been applied")).toBe(isWarned);
     },
   );
 
-  test("who adds a member twice at a terminal gets its settings again, and a script the refusal", async () => {
+  test("a repeated member add reprints the settings on a terminal, and fails in a script", async () => {
     const members = [
       { id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] },
       { id: "2", name: "", peerURLs: ["http://h:9"], clientURLs: [] },
@@ -1188,7 +1228,7 @@ describe("with a server", () => {
     expect(await run(argv)).toEqual({ exitCode: 1, stdout: "", stderr: "peerURL exists\n" });
   });
 
-  test("the settings of an added member name each of the others, also namesakes and who has not started", async () => {
+  test("member add labels unnamed and same-named members by ID", async () => {
     const others = ["same", "", "b"].map((name, i) => ({
       id: `${i}`,
       name,
@@ -1207,7 +1247,7 @@ describe("with a server", () => {
     );
   });
 
-  test("the settings of an added member name it, also where the list comes from one that is behind", async () => {
+  test("member add includes the new member even if the list is stale", async () => {
     const n1 = { id: "1", name: "n1", peerURLs: ["http://h:1"], clientURLs: ["http://h:2"] };
     const added = { id: "9", name: "", peerURLs: ["http://h:9"], clientURLs: [] };
     await using server = await serve((response, { method }) => {
@@ -1219,7 +1259,7 @@ describe("with a server", () => {
     expect((await run(argv)).stdout).toContain('ETCD_INITIAL_CLUSTER="n1=http://h:1,new=http://h:9"\n');
   });
 
-  test("no member is added on another machine while the cluster is known at localhost only", async () => {
+  test("rejects a remote member if the cluster advertises only localhost", async () => {
     const members = [
       { id: "1", name: "n1", peerURLs: ["http://localhost:2380"], clientURLs: ["http://h:2"] },
     ];
@@ -1229,10 +1269,10 @@ describe("with a server", () => {
     const { exitCode, stderr } = await run(argv);
 
     expect(exitCode).toBe(1);
-    expect(stderr).toMatch(/^Nothing was added: .* First: kvctl member update 1 URL, /);
+    expect(stderr).toMatch(/^Nothing was added: .* First run kvctl member update 1 URL /);
     expect(server.seen).toEqual(["GET /v2/members"]);
 
-    // Where the new one is to run, and the cluster is not.
+    // Run on the new member's host, with the cluster elsewhere.
     const here = ["--no-sync", "--endpoints", server.url, "member", "add", "new", `http://${hostname()}:9`];
     expect((await run(here)).exitCode).toBe(1);
 
@@ -1241,7 +1281,7 @@ describe("with a server", () => {
     expect(server.seen).toContain("POST /v2/members");
   });
 
-  test("a member without client URLs, or with bad health, is not healthy", async () => {
+  test("a member without client URLs or with a failed health check is unhealthy", async () => {
     await using sick = await serve((response) => response.writeHead(503).end('{"health": "false"}\n'));
     const members = [
       { id: "1", name: "", peerURLs: ["http://h:1"], clientURLs: [] },
@@ -1259,7 +1299,7 @@ describe("with a server", () => {
     );
   });
 
-  test("cluster-health without a member list says so", async () => {
+  test("cluster-health reports a failure to list the members", async () => {
     await using server = await serve((response) => response.destroy());
 
     const { exitCode, stdout, stderr } = await run(["--endpoints", server.url, "cluster-health"]);
@@ -1271,7 +1311,7 @@ describe("with a server", () => {
 });
 
 describe("users and roles", () => {
-  test.each([404, 200])("user add asks first: %i", async (status) => {
+  test.each([404, 200])("user add checks whether the user exists: %i", async (status) => {
     await using server = await serve((response, request) => {
       if (request.method === "GET") response.statusCode = status;
       const missing = { message: status === 404 ? "auth: User u1 does not exist." : "" };
@@ -1294,7 +1334,7 @@ describe("users and roles", () => {
     );
   });
 
-  test("a user with a role that does not exist is one, and keeps its password", async () => {
+  test("user add does not overwrite a user that has a nonexistent role", async () => {
     await using server = await serve((response) => {
       response.statusCode = 404;
       response.end('{"message":"auth: Role gone does not exist."}');
@@ -1328,7 +1368,7 @@ describe("users and roles", () => {
     ["rm --recursive /web/", "DELETE /v2/keys/web/?dir=false&recursive=true"],
     ["import --file FILE /web/", "PUT /v2/keys/web/?dir=true"],
     ["import --file FILE /web", "PUT /v2/keys/web?dir=true"],
-  ])("%s: a slash at the end is asked for, as rights to what is below want it", async (line, asked) => {
+  ])("%s preserves a trailing slash, which prefix permissions require", async (line, firstRequest) => {
     const directory = mkdtempSync(join(tmpdir(), "kvctl-slash-"));
     const file = join(directory, "keys");
     writeFileSync(file, '{"key":"","dir":true}\n');
@@ -1338,10 +1378,10 @@ describe("users and roles", () => {
     await run(["--no-sync", "--endpoints", server.url, ...words]);
     rmSync(directory, { recursive: true });
 
-    expect(server.seen[0]).toBe(asked);
+    expect(server.seen[0]).toBe(firstRequest);
   });
 
-  test("role add says that a role is there already", async () => {
+  test("role add reports an existing role", async () => {
     await using server = await serve((response) => {
       response.statusCode = 409;
       response.end('{"message":"auth: Role r already exists."}');
@@ -1353,9 +1393,9 @@ describe("users and roles", () => {
   });
 });
 
-test("a write begins at a member that has a leader, also where another one knows the members", async () => {
+test("sends a write to a member that has a leader, whichever member served the sync", async () => {
   const members: unknown[] = [];
-  const answerAs =
+  const respondAs =
     (hasLeader: boolean) =>
     (response: ServerResponse, { method, url }: IncomingMessage): void => {
       if (url === "/v2/members") response.end(JSON.stringify({ members }));
@@ -1363,8 +1403,8 @@ test("a write begins at a member that has a leader, also where another one knows
         response.writeHead(hasLeader ? 200 : 503).end(JSON.stringify(members[0] ?? {}));
       } else if (method === "PUT" && hasLeader) response.end(JSON.stringify({ ...KEY, action: "set" }));
     };
-  await using lost = await serve(answerAs(false));
-  await using led = await serve(answerAs(true));
+  await using lost = await serve(respondAs(false));
+  await using led = await serve(respondAs(true));
   for (const [id, url] of [lost.url, led.url].entries()) {
     members.push({ id: String(id), name: `m${id}`, peerURLs: ["http://127.0.0.1:1"], clientURLs: [url] });
   }
@@ -1384,12 +1424,12 @@ test("a write begins at a member that has a leader, also where another one knows
   expect(lost.seen.filter((request) => request.startsWith("PUT"))).toEqual([]);
 });
 
-test("whoever makes a file of bytes that are no text is warned, and scripts get the value alone", async () => {
+test("get warns about non-UTF-8 values only on a terminal", async () => {
   const node = { key: "/a", value: "\ufffd\u0001", createdIndex: 1, modifiedIndex: 1 };
   await using server = await serve((response) => response.end(JSON.stringify({ action: "get", node })));
   const argv = ["--no-sync", "--endpoints", server.url, "get", "/a"];
 
-  expect(await watched(argv)).toMatch(/^Warning: {2}this may have held bytes that are no text/);
+  expect(await stderrOnTerminal(argv)).toMatch(/^Warning: {2}the value may contain non-UTF-8 bytes/);
   expect((await run(argv)).stderr).toBe("");
 });
 
@@ -1398,7 +1438,7 @@ test.each([
   [["get", "-q", "/a"], /^GET .*quorum=true/],
   [["rm", "-r", "/a"], /^DELETE .*recursive=true/],
   [["watch", "-r", "-f", "--count", "1", "/a"], /^GET .*recursive=true/],
-])("%j, with the short flags of etcdctl 3", async (words, request) => {
+])("accepts etcdctl 3's short flags in %j", async (words, request) => {
   await using server = await serve((response) => response.end(JSON.stringify(KEY)));
 
   const { exitCode } = await run(["--endpoints", server.url, "--no-sync", ...words]);

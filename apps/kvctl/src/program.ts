@@ -1,49 +1,52 @@
-// The command line as a whole: what is called with which flags, and how it ends.
+// Parses the command line, dispatches to a command and reports its errors.
 
 import { COMMANDS } from "./commands.ts";
 import { execWatch } from "./commands/exec-watch.ts";
 import type { Command, CommandTree, Confirm } from "./commands/command.ts";
-import { credentialsOf } from "./credentials.ts";
-import type { Credentials } from "./credentials.ts";
-import { ExitCode } from "./exit-codes.ts";
-import { describeFailure, isOutcomeOpen, reasonsOf } from "./failure.ts";
-import { HELP_FLAG, parseCommandFlags, parseFlags, wrongUsage } from "./flags.ts";
-import type { Flag, FlagValues, Level } from "./flags.ts";
-import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./globals.ts";
-import { commandHelp, groupHelp } from "./help.ts";
-import { hintOn } from "./hints.ts";
-import { nearest } from "./nearest.ts";
-import type { Printer } from "./print.ts";
+import { credentialsOf } from "./connection/credentials.ts";
+import type { Credentials } from "./connection/credentials.ts";
+import { ExitCode } from "./cli/exit-codes.ts";
+import { describeFailure, isOutcomeUnknown, reasonsOf } from "./cli/format-error.ts";
+import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./cli/flags.ts";
+import type { Flag, Level } from "./cli/flags.ts";
+import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./cli/global-flags.ts";
+import { commandHelp, groupHelp } from "./cli/help.ts";
+import { CERTIFICATE_HINT, hintFor } from "./cli/hints.ts";
+import { equivalentOf } from "./cli/equivalents.ts";
+import { nearest } from "./cli/suggest.ts";
+import type { Printer } from "./io/print.ts";
 import { ownVersion } from "./version.ts";
 
-/** What a run depends on. */
 export interface ProgramDeps {
   readonly printer: Printer;
-  /** Null when standard input or standard error is no terminal. Asked only when it matters: looking takes time. */
+  /**
+   * Returns a prompt, or null unless stdin and stderr are terminals. It is lazy, because the check is slow.
+   */
   readonly confirm: () => Confirm | null;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
 const PROGRAM: CommandTree = {
   name: "kvctl",
-  summary: "a command line for etcd's v2 API",
+  summary: "command-line client for the etcd v2 API",
   commands: COMMANDS,
 };
 const PROGRAM_FLAGS = [...GLOBAL_FLAGS, VERSION_FLAG];
-const PROGRAM_LEVEL: Level = { path: PROGRAM.name, flags: [...PROGRAM_FLAGS, HELP_FLAG] };
+const GLOBAL_LEVEL: Level = { path: PROGRAM.name, flags: GLOBAL_FLAGS };
 
 /**
- * Runs one command line, without the program's own name.
+ * Runs a command line. `argv` excludes the program name.
  *
- * @returns the exit status; failures have been printed
+ * @returns the exit code, after printing any error
  */
 export async function runProgram(argv: readonly string[], deps: ProgramDeps): Promise<ExitCode> {
   try {
-    const { flags, words } = parseFlags(argv, PROGRAM_LEVEL);
+    const { flags, words, globalArgv } = parseFlags(argv, levelOf(PROGRAM.name, [VERSION_FLAG]));
+    parseFlags(globalArgv, GLOBAL_LEVEL); // reports a missing value even if no command follows
     if (flags.has("help")) deps.printer.text(formatHelp(PROGRAM.name, PROGRAM));
     else if (flags.has("version") || words[0] === "version")
       deps.printer.line(`kvctl version ${ownVersion()}`);
-    else return await runIn(PROGRAM, { path: PROGRAM.name, words, globalFlags: flags, deps });
+    else return await runIn(PROGRAM, { path: PROGRAM.name, words, globalArgv, deps });
     return ExitCode.Success;
   } catch (error) {
     const failure = describeFailure(error, "keys");
@@ -52,136 +55,135 @@ export async function runProgram(argv: readonly string[], deps: ProgramDeps): Pr
   }
 }
 
-/** The rest of a command line behind what is read so far. */
+/** The unparsed remainder of a command line. */
 interface Rest {
-  /** What is read so far, without flags. */
+  /** The command words parsed so far. */
   readonly path: string;
   readonly words: readonly string[];
-  readonly globalFlags: FlagValues;
+  /** The global flags found so far, with their values. */
+  readonly globalArgv: readonly string[];
   readonly deps: ProgramDeps;
 }
 
-async function runIn(group: CommandTree, { path, words, globalFlags, deps }: Rest): Promise<ExitCode> {
+async function runIn(group: CommandTree, { path, words, globalArgv, deps }: Rest): Promise<ExitCode> {
   const [name, ...others] = words;
   if (name === undefined || isHelp(name)) {
     deps.printer.text(explain(group, path, others));
     return ExitCode.Success;
   }
-  const found = choose(group, name, path);
+  const found = choose(group, words, path);
   const inner = `${path} ${name}`;
-  if (!("commands" in found)) return runCommand(found, { path: inner, words: others, globalFlags, deps });
+  if (!("commands" in found)) return runCommand(found, { path: inner, words: others, globalArgv, deps });
 
-  const { flags, words: rest } = parseFlags(others, levelOf(inner, []));
-  return runIn(found, { path: inner, words: flags.has("help") ? [] : rest, globalFlags, deps });
+  const parsed = parseFlags(others, levelOf(inner, []));
+  const rest = parsed.flags.has("help") ? [] : parsed.words;
+  return runIn(found, { path: inner, words: rest, globalArgv: [...globalArgv, ...parsed.globalArgv], deps });
 }
 
 async function runCommand(
   command: Command,
-  { path, words: argv, globalFlags, deps }: Rest,
+  { path, words: argv, globalArgv, deps }: Rest,
 ): Promise<ExitCode> {
   const { printer, confirm, environment } = deps;
-  const { flags, words, unread } = parseCommandFlags(argv, levelOf(path, command.flags));
+  const parsed = parseCommandFlags(argv, levelOf(path, command.flags), command.literalCount);
+  const { flags, words, ignoredFlag } = parsed;
   if (flags.has("help")) {
     printer.text(commandHelp(path, command));
     return ExitCode.Success;
   }
-  // As etcdctl reads them; a condition or a server that does not count may cost a key. The words of exec-watch are another
-  // program's.
-  if (unread !== null && command !== execWatch && printer.isErrorWatched) {
-    const cure = `put the flags of ${path} right behind it, and global ones before it`;
-    printer.error(`Warning:  ${unread} does not count there: ${cure}`);
+  // etcdctl ignores misplaced flags silently, but an ignored condition or endpoint can destroy a key.
+  // exec-watch is exempt because its arguments belong to another program.
+  if (ignoredFlag !== null && command !== execWatch) {
+    printer.hint(`Warning:  ${ignoredFlag} is treated as an argument here; put flags directly after ${path}`);
   }
-  const globals = parseGlobals(globalFlags, environment);
-  const { style, sync } = command;
+  const globals = parseGlobals(
+    parseFlags([...globalArgv, ...parsed.globalArgv], GLOBAL_LEVEL).flags,
+    environment,
+  );
+  const { style = "keys", sync = true } = command;
   if (globals.table && command.hasTable !== true) {
-    throw wrongUsage(`there is no table of what ${path} prints`, path);
+    throw usageError(`${path} does not support table output`, path);
   }
   let hasSynced = false;
-  let hasAskedForChange = false;
-  let { overruled } = globals;
-  let asked: Promise<Credentials | undefined> | null = null;
-  const credentials = (): Promise<Credentials | undefined> => (asked ??= credentialsOf(globals, printer));
+  let hasSentWrite = false;
+  let { overridden } = globals;
+  let pendingCredentials: Promise<Credentials | undefined> | null = null;
+  const credentials = (): Promise<Credentials | undefined> =>
+    (pendingCredentials ??= credentialsOf(globals, printer));
   try {
-    return await command.run({
-      // Keys and values may be any bytes; names of users and members are text.
+    const exitCode = await command.run({
+      // Keys and values may contain any bytes, but user and member names must be text.
       words: style === "members" ? words.map((word) => word.toWellFormed()) : words,
       flags,
       globals,
       printer,
       confirm,
       credentials,
-      connect: async ({
-        leavesHanging = false,
-        limitsDialing = false,
-        lists = false,
-        writes = false,
-      } = {}) => {
-        if (overruled !== null && printer.isErrorWatched) {
-          const { flag, variable } = overruled;
+      connect: async (options = {}) => {
+        if (overridden !== null) {
+          const { flag, variable } = overridden;
           const used = environment[variable] ?? "";
-          printer.error(`Warning:  ${flag} does not count, because ${variable} is set: ${used} is asked`);
+          printer.hint(`Warning:  ${flag} is ignored because ${variable} is set; using ${used}`);
         }
-        overruled = null; // once is enough
-        // Only here, because it loads everything that speaks to a server.
-        const { leaveSilent, openSession } = await import("./session.ts");
+        overridden = null; // warn only once
+        // Loaded lazily, because it pulls in the client and the HTTP stack.
+        const { selectResponsiveEndpoint, openSession } = await import("./connection/session.ts");
         const session = await openSession({
+          ...options,
           globals,
           printer,
           style,
           sync,
-          leavesHanging,
-          limitsDialing,
-          lists,
-          writes,
-          onChange: () => (hasAskedForChange = true),
+          onChange: () => (hasSentWrite = true),
           credentials: await credentials(),
         });
         hasSynced = session.isAdvertised;
-        if (lists) await leaveSilent(session, globals.timeoutMs);
+        if (options.lists === true) await selectResponsiveEndpoint(session, globals.timeoutMs);
         return session;
       },
     });
+    return exitCode ?? ExitCode.Success;
   } catch (error) {
     const failure = describeFailure(error, style);
     printer.errorLines(failure.text);
-    // Scripts get the bare words of etcdctl 2.3.8, which do not say what is wrong, unless they ask for more.
-    if (style === "members" && (printer.isErrorWatched || globals.debug)) {
+    // Scripts get etcdctl 2.3.8's bare message, without the causes, unless --debug is set.
+    if (style === "members" && (printer.isStderrTerminal || globals.debug)) {
       for (const reason of reasonsOf(error)) printer.error(reason);
     }
-    // What puzzles people most; scripts know the rest by heart.
+    // Add a hint for common mistakes. Except for the certificate hint, scripts do not see it.
     const { hasDefaultEndpoints, caFile, certFile, proxy } = globals;
-    const hint = hintOn(error, {
+    const hint = hintFor(error, {
       hasSynced,
       hasDefaultEndpoints,
-      hasAuthority: caFile !== null,
+      hasCa: caFile !== null,
       hasCertificate: certFile !== null,
       hasProxy: proxy !== null,
     });
-    if (hint !== null && printer.isErrorWatched) printer.error(hint);
-    // Changes of members have advice of their own.
-    if (hasAskedForChange && isOutcomeOpen(error) && printer.isErrorWatched && !path.includes(" member "))
-      printer.error("This may have been carried out, or still be: look before you ask again.");
+    if (hint !== null && (printer.isStderrTerminal || hint === CERTIFICATE_HINT)) printer.error(hint);
+    // Member commands print their own warning.
+    if (hasSentWrite && isOutcomeUnknown(error) && !path.includes(" member "))
+      printer.hint("The change may have been applied, or may still be applied. Check before you retry.");
     return failure.exitCode;
   }
 }
 
 function levelOf(path: string, flags: readonly Flag[]): Level {
-  return { path, flags: [...flags, HELP_FLAG], above: PROGRAM_LEVEL };
+  return { path, flags: [...flags, HELP_FLAG], above: GLOBAL_LEVEL };
 }
 
 function isHelp(word: string): boolean {
   return word === "help" || word === "h";
 }
 
-/** The help for what the arguments of `help` lead to. */
+/** Returns the help for the command that the arguments of `help` name. */
 function explain(group: CommandTree, path: string, argv: readonly string[]): string {
   const { words } = parseFlags(argv, levelOf(`${path} help`, []));
   let target: Command | CommandTree = group;
   let reached = path;
-  for (const name of words) {
-    // What follows a command is its arguments; help explains itself where it stands.
+  for (const [at, name] of words.entries()) {
+    // Stop at a command, whose arguments follow, or at another `help`.
     if (!("commands" in target) || isHelp(name)) break;
-    target = choose(target, name, reached);
+    target = choose(target, words.slice(at), reached);
     reached += ` ${name}`;
   }
   return formatHelp(reached, target);
@@ -192,10 +194,13 @@ function formatHelp(path: string, target: Command | CommandTree): string {
   return groupHelp(path, target, target === PROGRAM ? PROGRAM_FLAGS : []);
 }
 
-function choose(group: CommandTree, name: string, path: string): Command | CommandTree {
+function choose(group: CommandTree, words: readonly string[], path: string): Command | CommandTree {
+  const [name = ""] = words;
   const found = group.commands.find((command) => command.name === name);
   if (found !== undefined) return found;
+  const equivalent = equivalentOf([...path.split(" ").slice(1), ...words]);
+  if (equivalent !== null) throw usageError(`unknown command '${name}'\n${equivalent}`, path);
   const guess = nearest(name, [...group.commands.map((command) => command.name), "help"]);
   const hint = guess === null ? "" : `\n(Did you mean ${guess}?)`;
-  throw wrongUsage(`unknown ${name.startsWith("-") ? "flag" : "command"} '${name}'${hint}`, path);
+  throw usageError(`unknown ${name.startsWith("-") ? "flag" : "command"} '${name}'${hint}`, path);
 }

@@ -1,35 +1,34 @@
-// Runs the command line on the standard streams, and ends the process with its exit status.
+// Connects the program to the standard streams and exits with its exit code.
 
-import { asTyped } from "./command-line.ts";
-import { ExitCode } from "./exit-codes.ts";
-import { isHangupIgnored } from "./hangup.ts";
-import { Printer } from "./print.ts";
+import { asTyped } from "./cli/raw-argv.ts";
+import { ExitCode } from "./cli/exit-codes.ts";
+import { isHangupIgnored } from "./cli/nohup.ts";
+import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
-import { confirmOnTerminal } from "./standard-input.ts";
-import { StandardStream, streamApart } from "./standard-stream.ts";
-import { hasColors, isScreen, isTerminal } from "./terminal.ts";
+import { confirmOnTerminal } from "./io/stdin.ts";
+import { StandardStream, openPrivateStream } from "./io/stdout.ts";
+import { hasColors, isScreen, isTerminal } from "./io/terminal.ts";
 
 const STDIN = 0;
 const STDOUT = 1;
 const STDERR = 2;
 
-/** Never returns. */
 export async function run(): Promise<never> {
   if (isHangupIgnored()) process.on("SIGHUP", () => undefined);
   const { env: environment } = process;
   const stderr = new StandardStream({
     fd: STDERR,
-    openStream: () => streamApart(STDERR, () => process.stderr),
-    // Nobody is left who could be told; the exit status tells how it ends.
+    openStream: () => openPrivateStream(STDERR, () => process.stderr),
+    // stderr errors cannot be reported anywhere, and the exit code still shows the outcome.
     onReaderGone: () => undefined,
     onFailure: () => undefined,
   });
   let outlivesReader = false;
   const stdout = new StandardStream({
     fd: STDOUT,
-    openStream: () => streamApart(STDOUT, () => process.stdout),
+    openStream: () => openPrivateStream(STDOUT, () => process.stdout),
     onReaderGone: () => {
-      if (!outlivesReader) process.exit(ExitCode.Success); // `kvctl ls | head` has what it wants
+      if (!outlivesReader) process.exit(ExitCode.Success); // normal for `kvctl ls | head`
     },
     onFailure: ({ message }) => {
       stderr.write(`${message}\n`);
@@ -58,6 +57,6 @@ export async function run(): Promise<never> {
   });
   await stdout.written();
   await stderr.written();
-  // Not left to the end of all work: to take apart what the start has put together takes some milliseconds.
+  // Exit explicitly, because a natural shutdown spends milliseconds on teardown.
   process.exit(exitCode);
 }

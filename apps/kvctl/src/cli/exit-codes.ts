@@ -1,25 +1,24 @@
-// What the exit status says. That etcdctl ends with 0 after wrong usage is a mistake, and not copied.
+// Exit codes. Unlike etcdctl, kvctl does not exit with 0 after a usage error.
 
-/** Exit statuses of kvctl. */
 export const ExitCode = {
   Success: 0,
-  /** Wrong usage, missing arguments, `get` of a directory, any failure of a member command, bad TLS files. */
+  /** A usage error, `get` of a directory, any failure of a member command, or invalid TLS files. */
   Failed: 1,
-  /** No endpoint could be reached while synchronising. */
+  /** No endpoint was reachable during endpoint sync. */
   NoConnection: 2,
   /** `data`, `export --data-dir`: the files cannot be read. */
   Unreadable: 3,
-  /** The server refused, or stopped answering after the synchronisation. */
+  /** The server returned an error, or stopped responding after endpoint sync. */
   ServerError: 4,
-  /** `cluster-health`: not healthy. `data inspect`, `export --data-dir`: the data are damaged. */
+  /** `cluster-health`: the cluster is unhealthy. `data inspect`, `export --data-dir`: the data is corrupt. */
   Unhealthy: 5,
-  /** `diff`: the subtrees differ. `data inspect`: the members do not fit together. */
+  /** `diff`: the subtrees differ. `data inspect`: the data directories are inconsistent. */
   Different: 6,
-  /** `data`, `export --data-dir`: the directory holds no member. */
+  /** `data`, `export --data-dir`: the directory contains no member data. */
   NoData: 7,
-  /** `data`, `export --data-dir`: parts of the member are missing. */
+  /** `data`, `export --data-dir`: some of the member's files are missing. */
   Incomplete: 8,
-  /** `data inspect`: all is well, but etcd 3.6 would not start. */
+  /** `data inspect`: the directory is valid, but etcd 3.6 would not start from it. */
   NotForEtcd36: 9,
 } as const;
 export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];

@@ -16,7 +16,7 @@ const LEVEL: Level = {
   above: { path: "kvctl", flags: [{ name: "debug", short: "D", kind: "boolean", help: "" }] },
 };
 
-/** What was given, by name; lists and single values alike. */
+/** Returns the parsed flag values by name, and the remaining arguments. */
 function given({
   flags,
   words,
@@ -30,7 +30,7 @@ function given({
 }
 
 describe("parseFlags", () => {
-  test.each(["-ro", "-rx", "--rp", "-rp=false"])("%s is no row of switches", (token) => {
+  test.each(["-ro", "-rx", "--rp", "-rp=false"])("rejects %s as a group of boolean flags", (token) => {
     expect(() => parseFlags([token, "json"], LEVEL)).toThrow("unknown flag");
   });
 
@@ -56,7 +56,7 @@ describe("parseFlags", () => {
     [["-", "a"], {}, ["-", "a"]],
     [["-1", "a"], {}, ["-1", "a"]],
     [["a", "-p"], {}, ["a", "-p"]],
-  ])("%j is %j and %j", (argv, flags, words) => {
+  ])("parses %j into flags %j and arguments %j", (argv, flags, words) => {
     expect(given(parseFlags(argv, LEVEL))).toEqual([flags, words]);
   });
 
@@ -69,13 +69,11 @@ describe("parseFlags", () => {
     [["--recusrive"], "unknown flag '--recusrive'\n(Did you mean --recursive?)"],
     [["--foo.bar=1"], "unknown flag '--foo.bar'"],
     [["-ofoo"], "unknown flag '-ofoo'"],
-    [["--debug"], "flag '--debug' is a global one and stands before the command\nSee kvctl --help."],
-    [["-D=true"], "flag '-D' is a global one and stands before the command\nSee kvctl --help."],
-  ])("%j is wrong usage", (argv, reason) => {
+  ])("rejects %j as a usage error", (argv, reason) => {
     expect(() => parseFlags(argv, LEVEL)).toThrow(
       expect.objectContaining({
         code: "E_USAGE",
-        message: `Error:  ${reason.includes("See") ? reason : `${reason}\nSee kvctl get --help.`}`,
+        message: `Error:  ${reason}\nSee kvctl get --help.`,
       }),
     );
   });
@@ -85,18 +83,23 @@ describe("parseCommandFlags", () => {
   test.each<[string, string[], Record<string, string>, string[]]>([
     ["flags first", ["--ttl", "5", "a", "b"], { ttl: "5" }, ["a", "b"]],
     ["flags last", ["a", "b", "--ttl", "5", "-p"], { ttl: "5", p: "true" }, ["a", "b"]],
-    ["flags in between end at the next word", ["a", "--ttl", "5", "b", "-p"], { ttl: "5" }, ["a", "b", "-p"]],
+    [
+      "flags between arguments end at the next argument",
+      ["a", "--ttl", "5", "b", "-p"],
+      { ttl: "5" },
+      ["a", "b", "-p"],
+    ],
     ["no flags", ["a", "b"], {}, ["a", "b"]],
     ["a terminator first", ["--", "-a", "-1"], {}, ["-a", "-1"]],
     ["a terminator between words", ["a", "--", "-1"], {}, ["a", "-1"]],
-    ["a terminator behind flags", ["--ttl", "60", "--", "a", "-1"], { ttl: "60" }, ["a", "-1"]],
+    ["a terminator after flags", ["--ttl", "60", "--", "a", "-1"], { ttl: "60" }, ["a", "-1"]],
     [
-      "a program behind a terminator",
+      "a program after a terminator",
       ["-p", "a", "--", "sh", "-c", "--"],
       { p: "true" },
       ["a", "sh", "-c", "--"],
     ],
-    ["a negative number is a word", ["a", "-1"], {}, ["a", "-1"]],
+    ["a negative number is an argument", ["a", "-1"], {}, ["a", "-1"]],
   ])("%s: %j", (_name, argv, flags, words) => {
     expect(given(parseCommandFlags(argv, LEVEL))).toEqual([flags, words]);
   });
@@ -105,19 +108,29 @@ describe("parseCommandFlags", () => {
     [["a", "--ttl", "5", "b", "-p"], "-p"],
     [["-p", "a", "--ttl=5"], "--ttl=5"],
     [["-p", "a", "--debug"], "--debug"],
+    [["-p", "a", "b", "--debug"], null],
     [["-p", "a", "-1"], null],
     [["-p", "a", "--", "--ttl"], null],
     [["a", "--ttl", "5"], null],
-  ])("of %j the flag %j is taken for a word", (argv, unread) => {
-    expect(parseCommandFlags(argv, LEVEL).unread).toBe(unread);
+  ])("parsing %j reports %j as an ignored flag", (argv, ignoredFlag) => {
+    expect(parseCommandFlags(argv, LEVEL, 2).ignoredFlag).toBe(ignoredFlag);
   });
 
-  test.each([[["a", "--ttl"]], [["--ttl", "--", "a"]]])(
-    "a value that is missing is wrong usage: %j",
-    (argv) => {
-      expect(() => parseCommandFlags(argv, LEVEL)).toThrow("flag --ttl needs a value");
-    },
-  );
+  test.each([
+    [["--debug", "a"], 1, ["--debug"], ["a"]],
+    [["a", "-D=true", "-p"], 1, ["-D=true"], ["a"]],
+    [["-p", "a", "--debug"], 1, ["--debug"], ["a"]],
+    [["-p", "a", "--debug"], 2, [], ["a", "--debug"]],
+    [["-p", "a", "--output", "--debug"], 1, [], ["a", "--output", "--debug"]],
+    [["a", "--", "--debug"], 1, [], ["a", "--debug"]],
+    [["-p", "a", "sh", "--debug"], Infinity, [], ["a", "sh", "--debug"]],
+  ])("%j with %d literal arguments has the global flags %j", (argv, literalCount, globalArgv, words) => {
+    expect(parseCommandFlags(argv, LEVEL, literalCount)).toMatchObject({ globalArgv, words });
+  });
+
+  test.each([[["a", "--ttl"]], [["--ttl", "--", "a"]]])("rejects a flag without its value: %j", (argv) => {
+    expect(() => parseCommandFlags(argv, LEVEL)).toThrow("flag --ttl needs a value");
+  });
 });
 
 test.each([
@@ -134,7 +147,7 @@ test.each([
   ["1x", null],
   ["", null],
   ["1s ", null],
-])("the duration %j is %j ms", (text, durationMs) => {
+])("parses the duration %j as %j ms", (text, durationMs) => {
   expect(parseDurationMs(text)).toBe(durationMs);
 });
 
@@ -142,11 +155,11 @@ test.each([
   ["12", 12],
   ["-3", -3],
   ["+4", 4],
-])("the integer %j is %j", (text, value) => {
+])("parses the integer %j as %j", (text, value) => {
   expect(new FlagValues(new Map([["ttl", text]]), new Map(), "kvctl get").integer("ttl")).toBe(value);
 });
 
-test.each(["", "1.5", "x", "0x10", "99999999999999999999"])("%j is no integer", (text) => {
+test.each(["", "1.5", "x", "0x10", "99999999999999999999"])("rejects %j as an integer", (text) => {
   expect(() => new FlagValues(new Map([["ttl", text]]), new Map(), "kvctl get").integer("ttl")).toThrow(
     expect.objectContaining({ code: "E_USAGE" }),
   );

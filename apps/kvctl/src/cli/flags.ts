@@ -1,56 +1,58 @@
-// Go's flag syntax, as etcdctl's users type it.
+// Parses Go-style flags, as etcdctl does.
 //
-//   -recursive=true /a        one dash or two, the value behind = or as the next argument
-//   /a b -ttl 60              words of a command may stand before its flags
-//   --dir /a --ttl 60         flags end at the first word that follows one: `--ttl` and `60` are words
+//   -recursive=true /a        one or two dashes; the value follows = or is the next argument
+//   /a b -ttl 60              a command's arguments may precede its flags
+//   --dir /a --ttl 60         flags end at the first argument after a flag: `--ttl 60` is ignored
 //
-// No library reads this syntax (README, Design).
+// No library parses this syntax. Using commander for help and suggestions alone would add 19 to 27 ms to
+// startup.
 
-import { KvctlError } from "./errors.ts";
-import { nearest } from "./nearest.ts";
+import { KvctlError } from "../errors.ts";
+import { nearest } from "./suggest.ts";
 
-/** A flag of a command, or of the program. */
 export interface Flag {
-  /** Without dashes. */
+  /** The long name, without dashes. */
   readonly name: string;
-  /** A second, one-letter name. */
+  /** An optional one-letter alias. */
   readonly short?: string;
   readonly kind: "boolean" | "text" | "texts" | "integer" | "duration";
   readonly help: string;
 }
 
-/** What all commands understand. */
 export const HELP_FLAG: Flag = { name: "help", short: "h", kind: "boolean", help: "show help" };
 
 const TRUE = /^(?:1|t|T|true|TRUE|True)$/;
 const FALSE = /^(?:0|f|F|false|FALSE|False)$/;
 
-/** A command, a group or the program: what may stand behind its name. */
+/** One level of the command line (the program, a group or a command) and the flags that it accepts. */
 export interface Level {
-  /** How it is called: `kvctl member add`. */
+  /** The full command name, such as `kvctl member add`. */
   readonly path: string;
   readonly flags: readonly Flag[];
-  /** What comes before it: their flags are known, but have no place here. */
+  /** The level that defines the global flags, which are accepted here too. */
   readonly above?: Level;
-  /** Whether a word stood before the flags: what looks like one may be meant as the next word. */
-  readonly isBehindWord?: boolean;
+  /** If true, global flags are an error here, because they might be meant for another program. */
+  readonly rejectsGlobals?: boolean;
+  /** Whether an argument precedes the flags. If so, an unknown flag may have been meant as a value. */
+  readonly followsArgument?: boolean;
 }
 
-/** The flags of one level of the command line, and what follows them. */
 export interface ParsedFlags {
   readonly flags: FlagValues;
   readonly words: readonly string[];
+  /** The global flags that were found, with their values, to be parsed at their own level. */
+  readonly globalArgv: readonly string[];
 }
 
 /**
- * Splits `argv` where the flags end: at `--` or at the first word.
+ * Parses the flags in `argv`, up to `--` or the first argument.
  *
- * @throws {KvctlError} E_USAGE for an unknown flag, a boolean one with a value that is none, and any other without
- * a value
+ * @throws {KvctlError} E_USAGE for an unknown flag, an invalid boolean or a missing value
  */
 export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
   const values = new Map<string, string>();
   const lists = new Map<string, string[]>();
+  const globalArgv: string[] = [];
   let at = 0;
   for (; at < argv.length; at++) {
     const token = argv[at] ?? "";
@@ -58,6 +60,12 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
     if (match === null) break;
     const [, given = "", attached] = match;
     const flag = find(level.flags, given);
+    const global = level.rejectsGlobals === true ? [] : globalFlagAt(argv, at, level);
+    if (global.length > 0) {
+      globalArgv.push(...global);
+      at += global.length - 1;
+      continue;
+    }
     if (flag === null) {
       const joined = joinedIn(token, level.flags);
       if (joined === null) throw unknownFlag(token, given, level);
@@ -71,47 +79,78 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
       continue;
     }
     const value = attached ?? argv[++at];
-    if (value === undefined) throw wrongUsage(`flag ${dashed(name)} needs a value`, level.path);
+    if (value === undefined) throw usageError(`flag ${dashed(name)} needs a value`, level.path);
     if (kind === "texts") lists.set(name, [...(lists.get(name) ?? []), value]);
     else values.set(name, value);
   }
   const words = argv.slice(argv[at] === "--" ? at + 1 : at);
-  return { flags: new FlagValues(values, lists, level.path), words };
+  return { flags: new FlagValues(values, lists, level.path), words, globalArgv };
 }
 
-/** Those of a command. */
 export interface ParsedCommandFlags extends ParsedFlags {
-  /** A flag, of the command or a global one, that stands behind the end of the flags, and is a word there; null: none does. */
-  readonly unread: string | null;
+  /** The first known flag that was treated as an argument because of its position, or null. */
+  readonly ignoredFlag: string | null;
 }
 
-/** As {@link parseFlags}, for a command: the words may also stand before the flags, and `--` anywhere. */
-export function parseCommandFlags(argv: readonly string[], level: Level): ParsedCommandFlags {
+/**
+ * Like {@link parseFlags}, for a command: arguments may also precede the flags, and `--` may appear anywhere.
+ *
+ * As in etcdctl, the command's flags end at the first argument that follows one. Global flags are still
+ * accepted after that, except in the first `literalCount` arguments, which may be arbitrary text.
+ */
+export function parseCommandFlags(
+  argv: readonly string[],
+  level: Level,
+  literalCount: number = 1,
+): ParsedCommandFlags {
   const terminator = argv.indexOf("--");
   const open = terminator < 0 ? argv : argv.slice(0, terminator);
   const closed = terminator < 0 ? [] : argv.slice(terminator + 1);
-  // Negative numbers are words: `set key -1` writes one.
+  // A negative number is an argument, so that `set key -1` works.
   const first = open.findIndex((token) => /^--?[A-Za-z]/.test(token));
   const before = first < 0 ? open : open.slice(0, first);
-  const { flags, words } = parseFlags(open.slice(before.length), {
+  const parsed = parseFlags(open.slice(before.length), {
     ...level,
-    isBehindWord: before.length > 0,
+    followsArgument: before.length > 0,
+    rejectsGlobals: literalCount === Infinity && before.length > 1,
   });
-  const known = [...level.flags, ...(level.above?.flags ?? [])];
-  const unread = words.find((word) => {
-    const [, name] = /^--?([A-Za-z][^=]*)/.exec(word) ?? [];
-    return name !== undefined && find(known, name) !== null;
-  });
-  return { flags, words: [...before, ...words, ...closed], unread: unread ?? null };
+  const words = [...before];
+  const globalArgv = [...parsed.globalArgv];
+  let ignoredFlag: string | null = null;
+  for (let at = 0; at < parsed.words.length; at++) {
+    const global = words.length < literalCount ? [] : globalFlagAt(parsed.words, at, level);
+    // An ignored flag of the command keeps its value, which must not be read as a global flag.
+    const own = flagAt(parsed.words, at, level.flags);
+    if (global.length > 0) globalArgv.push(...global);
+    else {
+      const word = parsed.words[at] ?? "";
+      if (own.length > 0 || flagAt([word], 0, level.above?.flags ?? []).length > 0) ignoredFlag ??= word;
+      words.push(...(own.length > 0 ? own : [word]));
+    }
+    at += Math.max(global.length, own.length, 1) - 1;
+  }
+  return { flags: parsed.flags, words: [...words, ...closed], globalArgv, ignoredFlag };
 }
 
-/** A flag as it is typed. */
+/** Returns the global flag at `at` with its value, or nothing. The level's own flags take precedence. */
+function globalFlagAt(argv: readonly string[], at: number, { flags, above }: Level): readonly string[] {
+  return flagAt(argv, at, flags).length > 0 ? [] : flagAt(argv, at, above?.flags ?? []);
+}
+
+/** Returns the tokens of the flag at `at` and its value, or nothing if it is not one of `flags`. */
+function flagAt(argv: readonly string[], at: number, flags: readonly Flag[]): readonly string[] {
+  const [, name = "", equals] = /^--?([A-Za-z][^=]*)(=)?/.exec(argv[at] ?? "") ?? [];
+  const flag = find(flags, name);
+  if (flag === null) return [];
+  return argv.slice(at, at + (flag.kind === "boolean" || equals !== undefined ? 1 : 2));
+}
+
 export function dashed(name: string): string {
   return name.length === 1 ? `-${name}` : `--${name}`;
 }
 
-/** A mistake in the command line; `path`: what has the help that shows the right way. */
-export function wrongUsage(problem: string, path: string, hint = ""): KvctlError {
+/** Creates a usage error that points to the help of the command `path`. */
+export function usageError(problem: string, path: string, hint = ""): KvctlError {
   return new KvctlError("E_USAGE", `Error:  ${problem}\nSee ${path} --help.${hint}`);
 }
 
@@ -119,7 +158,7 @@ function find(flags: readonly Flag[], given: string): Flag | null {
   return flags.find(({ name, short }) => name === given || short === given) ?? null;
 }
 
-/** The switches that `-rf` stands for; null when one of its letters is none. */
+/** Expands grouped boolean flags such as `-rf`. Returns null if any letter is not a boolean flag. */
 function joinedIn(token: string, flags: readonly Flag[]): readonly Flag[] | null {
   const joined = Array.from(token.slice(1), (letter) => find(flags, letter));
   return joined.every((flag): flag is Flag => flag?.kind === "boolean") ? joined : null;
@@ -128,32 +167,35 @@ function joinedIn(token: string, flags: readonly Flag[]): readonly Flag[] | null
 function isTrue({ name }: Flag, text: string | undefined, { path }: Level): boolean {
   if (text === undefined || TRUE.test(text)) return true;
   if (FALSE.test(text)) return false;
-  throw wrongUsage(`invalid boolean value "${text}" for flag ${dashed(name)}`, path);
+  throw usageError(`invalid boolean value "${text}" for flag ${dashed(name)}`, path);
 }
 
-function unknownFlag(token: string, given: string, { path, flags, above, isBehindWord }: Level): KvctlError {
+function unknownFlag(
+  token: string,
+  given: string,
+  { path, flags, above, followsArgument }: Level,
+): KvctlError {
   const [shown = ""] = token.split("=", 1);
   if (above !== undefined && find(above.flags, given) !== null) {
-    return wrongUsage(`flag '${shown}' is a global one and stands before the command`, above.path);
+    return usageError(`flag '${shown}' is ambiguous here: put it before the command, or after --`, path);
   }
   const guess = nearest(
     given,
-    flags.map(({ name }) => name),
+    [...flags, ...(above?.flags ?? [])].map(({ name }) => name),
   );
   const problem = `unknown flag '${shown}'${guess === null ? "" : `\n(Did you mean ${dashed(guess)}?)`}`;
-  const hint = isBehindWord === true ? `\nIf it is a value, put -- in front of it.` : "";
-  return wrongUsage(problem, path, hint);
+  const hint = followsArgument === true ? `\nTo pass it as a value, put -- before it.` : "";
+  return usageError(problem, path, hint);
 }
 
-/** The flags that were given at one level. */
 export class FlagValues {
   readonly #values: ReadonlyMap<string, string>;
   readonly #lists: ReadonlyMap<string, readonly string[]>;
   readonly #path: string;
 
   /**
-   * Values by the flag's long name; a boolean flag that was given has the value "true". `lists` are those of
-   * flags that may be repeated. `path`: whose flags they are.
+   * `values` is keyed by long name, with "true" for boolean flags that are set. `lists` holds repeatable
+   * flags. `path` is the command name to use in errors.
    */
   constructor(
     values: ReadonlyMap<string, string>,
@@ -169,18 +211,17 @@ export class FlagValues {
     return this.#values.has(name);
   }
 
-  /** Undefined when the flag was not given. */
+  /** Returns the flag's value, or undefined if it is not set. */
   text(name: string): string | undefined {
     return this.#values.get(name);
   }
 
-  /** All values of a flag that may be repeated. */
   texts(name: string): readonly string[] {
     return this.#lists.get(name) ?? [];
   }
 
   /**
-   * Undefined when the flag was not given.
+   * Returns the flag's value as an integer, or undefined if it is not set.
    *
    * @throws {KvctlError} E_USAGE
    */
@@ -189,11 +230,11 @@ export class FlagValues {
     if (text === undefined) return undefined;
     const value = Number(text);
     if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(value)) return value;
-    throw wrongUsage(`flag ${dashed(name)} must be an integer, got "${text}"`, this.#path);
+    throw usageError(`flag ${dashed(name)} must be an integer, got "${text}"`, this.#path);
   }
 
   /**
-   * In milliseconds; undefined when the flag was not given.
+   * Returns the flag's duration in milliseconds, or undefined if it is not set.
    *
    * @throws {KvctlError} E_USAGE
    */
@@ -203,7 +244,7 @@ export class FlagValues {
     const value = parseDurationMs(text);
     if (value !== null) return value;
     const problem = `flag ${dashed(name)} must be a duration such as 300ms or 1m30s, got "${text}"`;
-    throw wrongUsage(problem, this.#path);
+    throw usageError(problem, this.#path);
   }
 }
 
@@ -218,7 +259,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   h: 36e5,
 };
 
-/** Go's notation of durations, such as `1m30s`, in milliseconds; null if it is none or negative. */
+/** Parses a Go duration such as `1m30s` into milliseconds. Returns null if it is invalid or negative. */
 export function parseDurationMs(text: string): number | null {
   if (text === "0") return 0;
   const parts = /^\+?((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)$/.exec(text)?.[1];

@@ -1,8 +1,8 @@
 import { ClientError, EtcdError } from "@kv/client";
 import type { Attempt } from "@kv/client";
 import { describe, expect, test } from "vitest";
-import { argumentError } from "./errors.ts";
-import { describeFailure } from "./failure.ts";
+import { argumentError } from "../errors.ts";
+import { describeFailure } from "./format-error.ts";
 
 const REFUSED: Attempt = {
   endpoint: "http://h:1",
@@ -12,14 +12,14 @@ const REFUSED: Attempt = {
 };
 const UNAVAILABLE = "client: etcd cluster is unavailable or misconfigured";
 
-function answered(fields: Partial<EtcdError>): EtcdError {
+function serverError(fields: Partial<EtcdError>): EtcdError {
   const defaults = { errorCode: 100, message: "Key not found", etcdCause: "/nope", index: 12, status: 404 };
   return new EtcdError({ endpoint: "http://h:1", attempts: [], ...defaults, ...fields });
 }
 
 describe("key commands", () => {
   test.each([
-    ["an answered error", answered({}), "Error:  100: Key not found (/nope) [12]\n", 4],
+    ["an etcd error", serverError({}), "Error:  100: Key not found (/nope) [12]\n", 4],
     [
       "no endpoint",
       new ClientError("E_UNREACHABLE", "…", { attempts: [REFUSED, REFUSED] }),
@@ -28,7 +28,7 @@ describe("key commands", () => {
     ],
     [
       "a server error",
-      answered({
+      serverError({
         status: 500,
         attempts: [{ ...REFUSED, code: "E_STATUS", message: "answered status 500", status: 500 }],
       }),
@@ -42,13 +42,13 @@ describe("key commands", () => {
       4,
     ],
     [
-      "the end of the total timeout",
+      "an expired total timeout",
       new DOMException("…", "TimeoutError"),
       "Error:  context deadline exceeded\n",
       4,
     ],
     ["a missing argument", argumentError("key required"), "Error:  key required\n", 1],
-  ])("%s", (_name, error, text, exitCode) => {
+  ])("formats %s", (_name, error, text, exitCode) => {
     expect(describeFailure(error, "keys")).toEqual({ text, exitCode });
   });
 });
@@ -56,22 +56,22 @@ describe("key commands", () => {
 describe("member commands", () => {
   test.each([
     [
-      "an answered error",
-      answered({ errorCode: null, message: "etcdserver: peerURL exists" }),
+      "an etcd error",
+      serverError({ errorCode: null, message: "etcdserver: peerURL exists" }),
       "etcdserver: peerURL exists\n",
     ],
     [
       "a server error",
-      answered({ errorCode: null, message: "Internal Server Error", status: 500 }),
+      serverError({ errorCode: null, message: "Internal Server Error", status: 500 }),
       `${UNAVAILABLE}\n`,
     ],
     ["no endpoint", new ClientError("E_TIMEOUT", "…", { attempts: [REFUSED] }), `${UNAVAILABLE}\n`],
-  ])("%s is one bare line and exit status 1", (_name, error, text) => {
+  ])("prints %s as one line and exits with 1", (_name, error, text) => {
     expect(describeFailure(error, "members")).toEqual({ text, exitCode: 1 });
   });
 });
 
-test("a defect is not dressed up as a failure", () => {
+test("rethrows unexpected errors", () => {
   const defect = new TypeError("undefined is not a function");
 
   expect(() => describeFailure(defect, "keys")).toThrow(defect);

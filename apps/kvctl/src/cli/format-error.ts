@@ -1,14 +1,15 @@
-// What a failed command prints and how it exits.
+// Maps errors to etcdctl's error output and exit codes.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Attempt } from "@kv/client";
-import { KvctlError } from "./errors.ts";
+import { KvctlError } from "../errors.ts";
 import { ExitCode } from "./exit-codes.ts";
 
-/** How a command words its failures: `keys` with the word Error and details, `members` bare. */
+/**
+ * The error format of a command: `keys` adds an "Error:" prefix and details; `members` prints one bare line.
+ */
 export type FailureStyle = "keys" | "members";
 
-/** What to print on standard error, complete, and the exit status. */
 export interface Failure {
   readonly text: string;
   readonly exitCode: ExitCode;
@@ -16,23 +17,21 @@ export interface Failure {
 
 const UNAVAILABLE = "client: etcd cluster is unavailable or misconfigured";
 
-/** What to say about `error`; anything that is not foreseen here is a defect and thrown again. */
+/** Formats `error` for the user. Rethrows unexpected errors, which indicate a bug. */
 export function describeFailure(error: unknown, style: FailureStyle): Failure {
   if (error instanceof KvctlError) return { text: lines(error.message), exitCode: error.exitCode };
   if (style === "members") return { text: lines(bareMessage(error)), exitCode: ExitCode.Failed };
-  const message = bareMessage(error);
-  if (attemptsOf(error) === null)
-    return { text: lines(`Error:  ${message}`), exitCode: ExitCode.ServerError };
-  return { text: lines(`Error:  ${message}`, ...reasonsOf(error), ""), exitCode: ExitCode.ServerError };
+  const reasons = attemptsOf(error) === null ? [] : [...reasonsOf(error), ""];
+  return { text: lines(`Error:  ${bareMessage(error)}`, ...reasons), exitCode: ExitCode.ServerError };
 }
 
-/** Why each endpoint has failed, a line each; none when the failure is of another kind. */
+/** Returns one line per failed endpoint, or nothing if the error is not an endpoint failure. */
 export function reasonsOf(error: unknown): readonly string[] {
   const attempts = attemptsOf(error instanceof KvctlError ? error.cause : error) ?? [];
   return attempts.map((attempt, number) => `error #${number}: ${attempt.message}`);
 }
 
-/** One line that says what happened. */
+/** Returns a one-line description of `error`. Rethrows unexpected errors. */
 export function bareMessage(error: unknown): string {
   if (isDeadline(error)) return "context deadline exceeded";
   if (attemptsOf(error) !== null) return UNAVAILABLE;
@@ -44,24 +43,33 @@ export function bareMessage(error: unknown): string {
   throw error;
 }
 
-/** Whether no endpoint could be reached, as opposed to one that answered something wrong. */
+/** Reports whether no endpoint was reachable, as opposed to an endpoint sending a bad response. */
 export function isConnectionFailure(error: unknown): boolean {
   return error instanceof ClientError && ["E_UNREACHABLE", "E_CONNECTION", "E_TIMEOUT"].includes(error.code);
 }
 
-/** The endpoints that all failed, or null if the error is of another kind. */
+/**
+ * Whether an https endpoint closed the connection without a response. A Node.js server rejects a client
+ * certificate this way: it sends no TLS alert.
+ */
+export function isClosedByTlsServer(error: unknown): boolean {
+  const attempts = error instanceof ClientError ? error.attempts : [];
+  return attempts.some(({ endpoint, code }) => code === "E_CONNECTION" && endpoint.startsWith("https:"));
+}
+
+/** Returns the failed attempts if all endpoints failed, and null for other errors. */
 function attemptsOf(error: unknown): readonly Attempt[] | null {
   if (error instanceof EtcdError) return error.status >= 500 ? error.attempts : null;
   return error instanceof ClientError && isConnectionFailure(error) ? error.attempts : null;
 }
 
-/** Whether --total-timeout was over. */
+/** Reports whether --total-timeout expired. */
 export function isDeadline(error: unknown): boolean {
   return error instanceof DOMException && error.name === "TimeoutError";
 }
 
-/** Whether a change that has failed like this may have been carried out, or still be. */
-export function isOutcomeOpen(error: unknown): boolean {
+/** Reports whether a write that failed with `error` may have been applied, or may still be applied. */
+export function isOutcomeUnknown(error: unknown): boolean {
   const cause = error instanceof KvctlError ? error.cause : error;
   return (
     isDeadline(cause) ||

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { FlagValues } from "./flags.ts";
-import { parseGlobals } from "./globals.ts";
+import { parseGlobals } from "./global-flags.ts";
 
 function parse(
   flags: Record<string, string>,
@@ -10,7 +10,7 @@ function parse(
 }
 
 describe("endpoints", () => {
-  // Each row is one step lower in the order of precedence; the rest of the rows are all set too.
+  // In order of precedence. Each case sets its own row and all later rows.
   const ORDER = [
     { flag: "endpoints", variable: null },
     { flag: null, variable: "ETCDCTL_ENDPOINTS" },
@@ -21,7 +21,7 @@ describe("endpoints", () => {
   ];
 
   test.each(ORDER.map((row, rank) => ({ rank, name: row.flag ?? row.variable })))(
-    "$name comes number $rank",
+    "$name has precedence rank $rank",
     ({ rank }) => {
       const flags: Record<string, string> = {};
       const environment: Record<string, string> = {};
@@ -35,7 +35,7 @@ describe("endpoints", () => {
     },
   );
 
-  test("the default are the two ports of a local member; blanks and empty settings do not count", () => {
+  test("defaults to both local ports, and ignores spaces and empty settings", () => {
     expect(parse({}, { ETCDCTL_ENDPOINTS: "" }).endpoints).toEqual([
       "http://127.0.0.1:2379",
       "http://127.0.0.1:4001",
@@ -47,8 +47,8 @@ describe("endpoints", () => {
     [{ endpoint: "h:1" }, { ETCDCTL_ENDPOINTS: "g:1" }, "--endpoint", "ETCDCTL_ENDPOINTS"],
     [{ peers: "h:1" }, { ETCDCTL_ENDPOINT: "g:1", ETCDCTL_PEERS: "f:1" }, "--peers", "ETCDCTL_ENDPOINT"],
     [{ endpoints: "h:1" }, { ETCDCTL_DISCOVERY_SRV: "g" }, "--endpoints", "ETCDCTL_DISCOVERY_SRV"],
-  ])("%j does not count beside %j", (flags, environment, flag, variable) => {
-    expect(parse(flags, environment).overruled).toEqual({ flag, variable });
+  ])("reports that %j is overridden by %j", (flags, environment, flag, variable) => {
+    expect(parse(flags, environment).overridden).toEqual({ flag, variable });
   });
 
   test.each([
@@ -57,18 +57,18 @@ describe("endpoints", () => {
     [{ peers: "h:1" }, { ETCDCTL_ENDPOINTS: "", ETCDCTL_PEERS: "g:1" }],
     [{ "discovery-srv": "h" }, { ETCDCTL_ENDPOINTS: "g:1" }],
     [{}, { ETCDCTL_ENDPOINTS: "g:1" }],
-  ])("%j counts beside %j", (flags, environment) => {
-    expect(parse(flags, environment).overruled).toBeNull();
+  ])("does not report %j as overridden by %j", (flags, environment) => {
+    expect(parse(flags, environment).overridden).toBeNull();
   });
 
-  test("whether somebody has named them is known", () => {
+  test("records whether the default endpoints are in use", () => {
     const named = [{}, { endpoints: "h:1" }, { "discovery-srv": "example.com" }].map((flags) => parse(flags));
 
     expect(named.map(({ hasDefaultEndpoints }) => hasDefaultEndpoints)).toEqual([true, false, false]);
   });
 });
 
-test("defaults", () => {
+test("applies the defaults", () => {
   expect(parse({})).toMatchObject({
     sync: true,
     output: "simple",
@@ -81,7 +81,7 @@ test("defaults", () => {
   });
 });
 
-test("listings have more time, unless the user says how much", () => {
+test("uses longer timeouts for recursive reads unless the flags are set", () => {
   const usual = parse({});
   const set = parse({ timeout: "2s", "total-timeout": "0" });
 
@@ -90,7 +90,7 @@ test("listings have more time, unless the user says how much", () => {
   expect(set.listing).toEqual({ timeoutMs: 2_000, totalTimeoutMs: 0 });
 });
 
-test("flags beat the environment for the TLS files", () => {
+test("prefers TLS flags to environment variables", () => {
   const environment = { ETCDCTL_CERT_FILE: "e.crt", ETCDCTL_KEY_FILE: "e.key", ETCDCTL_CA_FILE: "e.ca" };
 
   expect(parse({ "cert-file": "f.crt" }, environment)).toMatchObject({
@@ -103,13 +103,13 @@ test("flags beat the environment for the TLS files", () => {
 test.each([
   [
     { output: "yaml" },
-    "Error:  unsupported output format 'yaml': simple, extended, json or table\nSee kvctl --help.",
+    "Error:  unsupported output format 'yaml' (allowed: simple, extended, json, table)\nSee kvctl --help.",
   ],
   [
     { timeout: "abc" },
     'Error:  flag --timeout must be a duration such as 300ms or 1m30s, got "abc"\nSee kvctl --help.',
   ],
-])("%j is wrong usage", (flags, message) => {
+])("rejects %j as a usage error", (flags, message) => {
   expect(() => parse(flags)).toThrow(expect.objectContaining({ code: "E_USAGE", message }));
 });
 
@@ -123,7 +123,7 @@ test.each([
   ],
   [{ "password-file": "f" }, { ETCDCTL_PASSWORD_FILE: "g" }, { passwordFile: "f" }],
   [{}, { ETCDCTL_PASSWORD_FILE: "g" }, { passwordFile: "g" }],
-])("who asks, from %j and %j", (flags, environment, expected) => {
+])("reads credentials from %j and %j", (flags, environment, expected) => {
   expect(parse(flags, environment)).toMatchObject(expected);
 });
 
@@ -136,6 +136,6 @@ test.each([
     { https_proxy: "http://p:1", no_proxy: "a,.b" },
     { HTTPS_PROXY: "http://p:1", NO_PROXY: "localhost,127.0.0.1,::1,a,.b" },
   ],
-])("%j is the proxy %j", (environment, proxy) => {
+])("derives from %j the proxy settings %j", (environment, proxy) => {
   expect(parse({}, environment).proxy).toEqual(proxy);
 });

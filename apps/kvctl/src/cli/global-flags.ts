@@ -1,111 +1,121 @@
-// The global flags and the environment variables beside them.
+// Defines and parses the global flags and their environment variables.
 
-import { wrongUsage } from "./flags.ts";
+import { usageError } from "./flags.ts";
 import type { Flag, FlagValues } from "./flags.ts";
 
-/** How results are printed. */
 export type OutputFormat = "simple" | "extended" | "json";
 
-/** Where requests are sent instead of to the endpoints. */
 export interface ProxySettings {
   readonly HTTP_PROXY?: string;
   readonly HTTPS_PROXY?: string;
   readonly NO_PROXY: string;
 }
 
-/** What holds for any command. */
 export interface GlobalOptions {
-  /** Client URLs, as given. */
   readonly endpoints: readonly string[];
-  /** Domain whose SRV records list the endpoints instead; null for none. */
+  /** The domain whose SRV records replace `endpoints`, or null. */
   readonly discoverySrv: string | null;
-  /** Ask the endpoints for the members' advertised URLs first, and use those. */
+  /** Whether to replace the endpoints with the members' advertised URLs before the first request. */
   readonly sync: boolean;
   readonly output: OutputFormat;
-  /** Print a table instead, where the command has one. */
+  /** Whether to print a table, for commands that support it. */
   readonly table: boolean;
   readonly debug: boolean;
-  /** File names; null when not given. */
+  /** Paths of the TLS files, or null if unset. */
   readonly certFile: string | null;
   readonly keyFile: string | null;
   readonly caFile: string | null;
-  /** `user` or `user:password`; null when not given. */
+  /** `user` or `user:password`, or null if unset. */
   readonly username: string | null;
-  /** Used when the user comes without a password; null when not given. */
+  /** The password to use if `username` contains none, or null if unset. */
   readonly password: string | null;
-  /** A file with the password, used before that; null when not given. */
+  /** The path of a password file, which takes precedence over `password`, or null if unset. */
   readonly passwordFile: string | null;
-  /** HTTP_PROXY, HTTPS_PROXY and NO_PROXY, as Node's HTTP client takes them; null without a proxy. */
+  /** Proxy settings in the form that Node.js's HTTP agent expects, or null if no proxy is set. */
   readonly proxy: ProxySettings | null;
-  /** Per request, until the head of the answer. */
+  /** The timeout for each request, until the response headers arrive. */
   readonly timeoutMs: number;
-  /** Whole command, except watches; 0: no limit. */
+  /** The timeout for the whole command, except watches. 0 disables it. */
   readonly totalTimeoutMs: number;
-  /** Both for who asks for all that is below a key: longer, unless the user has set them. */
+  /** The timeouts for recursive reads. They are longer unless the user has set them. */
   readonly listing: { readonly timeoutMs: number; readonly totalTimeoutMs: number };
-  /** Whether the endpoints are those of this program, because the user has named none. */
+  /** Whether the default endpoints are in use because the user specified none. */
   readonly hasDefaultEndpoints: boolean;
-  /** A flag that names other servers than are asked, because a variable comes before it; null: none does. */
-  readonly overruled: { readonly flag: string; readonly variable: string } | null;
+  /** An endpoint flag that is ignored because an environment variable takes precedence, or null. */
+  readonly overridden: { readonly flag: string; readonly variable: string } | null;
 }
 
-/** The global flags, in the order in which help lists them. */
+/** The global flags, in help order. */
 export const GLOBAL_FLAGS: readonly Flag[] = [
-  { name: "endpoints", kind: "text", help: "client URLs, separated by commas (ETCDCTL_ENDPOINTS)" },
-  { name: "endpoint", kind: "text", help: "older name of --endpoints (ETCDCTL_ENDPOINT)" },
-  { name: "peers", short: "C", kind: "text", help: "oldest name of --endpoints (ETCDCTL_PEERS)" },
+  { name: "endpoints", kind: "text", help: "comma-separated client URLs (ETCDCTL_ENDPOINTS)" },
+  { name: "endpoint", kind: "text", help: "alias for --endpoints (ETCDCTL_ENDPOINT)" },
+  { name: "peers", short: "C", kind: "text", help: "alias for --endpoints (ETCDCTL_PEERS)" },
   {
     name: "discovery-srv",
     short: "D",
     kind: "text",
     help: "domain whose SRV records list the endpoints (ETCDCTL_DISCOVERY_SRV)",
   },
-  { name: "no-sync", kind: "boolean", help: "use the endpoints as given, not what the members advertise" },
+  {
+    name: "no-sync",
+    kind: "boolean",
+    help: "use the given endpoints instead of the URLs that members advertise",
+  },
   {
     name: "output",
     short: "o",
     kind: "text",
-    help: "how to print results: simple, extended, json or, where it says so, table (default: simple)",
+    help: "output format: simple, extended, json or table (default: simple); table applies to ls, watch, member list and cluster-health",
   },
   { name: "debug", kind: "boolean", help: "print each request as a curl command on standard error" },
-  { name: "cert-file", kind: "text", help: "client certificate (ETCDCTL_CERT_FILE)" },
-  { name: "key-file", kind: "text", help: "key of the client certificate (ETCDCTL_KEY_FILE)" },
-  { name: "ca-file", kind: "text", help: "certificate authority of the servers (ETCDCTL_CA_FILE)" },
+  { name: "cert-file", kind: "text", help: "client TLS certificate (ETCDCTL_CERT_FILE)" },
+  { name: "key-file", kind: "text", help: "private key for --cert-file (ETCDCTL_KEY_FILE)" },
+  { name: "ca-file", kind: "text", help: "CA bundle that verifies server certificates (ETCDCTL_CA_FILE)" },
   {
     name: "username",
     short: "u",
     kind: "text",
-    help: "user[:password] (ETCDCTL_USERNAME); without the password: see --password-file",
+    help: "user[:password] (ETCDCTL_USERNAME); see also --password-file",
   },
   {
     name: "password-file",
     kind: "text",
-    help: "file with the password (ETCDCTL_PASSWORD_FILE); without it: ETCDCTL_PASSWORD, else it is asked for",
+    help: "file that contains the password (ETCDCTL_PASSWORD_FILE); defaults to ETCDCTL_PASSWORD, then to a prompt",
   },
-  { name: "timeout", kind: "duration", help: "limit of each request, until its answer begins (default: 1s)" },
+  {
+    name: "timeout",
+    kind: "duration",
+    help: "timeout for each request, until the response headers arrive (default: 1s)",
+  },
   {
     name: "total-timeout",
     kind: "duration",
-    help: "limit of the command, watches aside; 0: none (default: 5s)",
+    help: "timeout for the whole command, except watches; 0 disables it (default: 5s)",
   },
 ];
 
-/** Stands where global flags stand, but asks for something else than a command. */
+/** Prints the version instead of running a command. Accepted only before the command. */
 export const VERSION_FLAG: Flag = { name: "version", short: "v", kind: "boolean", help: "show the version" };
 
-/** Each name with its variable before the next name, as in etcdctl: ETCDCTL_ENDPOINTS beats --endpoint. */
+/**
+ * In order of precedence. As in etcdctl, a flag's variable beats later flags: ETCDCTL_ENDPOINTS beats
+ * --endpoint.
+ */
 const ENDPOINT_FLAGS = ["endpoints", "endpoint", "peers"];
 
 const DEFAULT_ENDPOINTS = "http://127.0.0.1:2379,http://127.0.0.1:4001";
 const TIMEOUT_MS = 1_000;
 const TOTAL_TIMEOUT_MS = 5_000;
-/** An answer begins when all of it is printed: a million keys take seconds, on a busy machine many. */
+/**
+ * A server serializes the whole subtree before it responds, which takes many seconds for a million keys under
+ * load.
+ */
 const LISTING_TIMEOUT_MS = 5 * 60_000;
 
 /**
- * The options from flags and environment.
+ * Builds the global options from flags and environment variables.
  *
- * @throws {KvctlError} E_USAGE, also for an unknown output format
+ * @throws {KvctlError} E_USAGE for an invalid value
  */
 export function parseGlobals(
   flags: FlagValues,
@@ -123,7 +133,7 @@ export function parseGlobals(
   return {
     endpoints: parseEndpoints(endpoints ?? DEFAULT_ENDPOINTS),
     hasDefaultEndpoints: endpoints === null && discoverySrv === null,
-    overruled: overruledFlag(flags, environment),
+    overridden: overriddenFlag(flags, environment),
     discoverySrv,
     sync: !flags.has("no-sync"),
     output: isTable ? "simple" : parseOutputFormat(output),
@@ -149,10 +159,10 @@ function variableOf(flag: string): string {
   return `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
 }
 
-function overruledFlag(
+function overriddenFlag(
   flags: FlagValues,
   environment: Readonly<Record<string, string | undefined>>,
-): GlobalOptions["overruled"] {
+): GlobalOptions["overridden"] {
   const typed = ENDPOINT_FLAGS.findIndex((name) => nonEmpty(flags.text(name)) !== undefined);
   const flag = ENDPOINT_FLAGS[typed];
   if (flag === undefined || nonEmpty(flags.text("discovery-srv")) !== undefined) return null;
@@ -163,23 +173,23 @@ function overruledFlag(
   return { flag: `--${flag}`, variable };
 }
 
-/** Nothing between two commas is no endpoint, as of a list that was put together by a script. */
+/** Splits an endpoint list. Skips empty items, which are common in lists that scripts build. */
 function parseEndpoints(list: string): readonly string[] {
   const endpoints = list
     .split(",")
     .map((endpoint) => endpoint.trim())
     .filter((endpoint) => endpoint !== "");
-  if (endpoints.length === 0) throw wrongUsage(`there is no endpoint in "${list}"`, "kvctl");
+  if (endpoints.length === 0) throw usageError(`no endpoints in "${list}"`, "kvctl");
   const withUser = endpoints.find((endpoint) => endpoint.includes("@"));
   if (withUser === undefined) return endpoints;
   const host = withUser.slice(withUser.lastIndexOf("@") + 1);
-  throw wrongUsage(
-    `the endpoint ${host} has a user in its URL: give it with -u user, and the password with --password-file or when asked`,
+  throw usageError(
+    `endpoint ${host} must not contain credentials; use --username and --password-file`,
     "kvctl",
   );
 }
 
-/** As in Go's programs: this machine is never asked through a proxy. */
+/** Reads the proxy variables. As in Go, requests to localhost bypass the proxy. */
 function proxyOf(environment: Readonly<Record<string, string | undefined>>): ProxySettings | null {
   const setting = (name: string): string | undefined =>
     nonEmpty(environment[name]) ?? nonEmpty(environment[name.toLowerCase()]);
@@ -195,8 +205,8 @@ function proxyOf(environment: Readonly<Record<string, string | undefined>>): Pro
 
 function parseOutputFormat(text: string): OutputFormat {
   if (text === "simple" || text === "extended" || text === "json") return text;
-  // etcdctl makes the request all the same, says so and succeeds.
-  throw wrongUsage(`unsupported output format '${text}': simple, extended, json or table`, "kvctl");
+  // etcdctl sends the request anyway, prints a message and exits with 0.
+  throw usageError(`unsupported output format '${text}' (allowed: simple, extended, json, table)`, "kvctl");
 }
 
 function nonEmpty(text: string | undefined): string | undefined {

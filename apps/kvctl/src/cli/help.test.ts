@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { COMMANDS } from "./commands.ts";
-import type { Command } from "./commands/command.ts";
+import { COMMANDS } from "../commands.ts";
+import type { Command } from "../commands/command.ts";
 import { ExitCode } from "./exit-codes.ts";
-import { GLOBAL_FLAGS } from "./globals.ts";
+import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { commandHelp, groupHelp } from "./help.ts";
 
 const COMMAND: Command = {
@@ -24,7 +24,7 @@ const COMMAND: Command = {
   run: () => Promise.resolve(ExitCode.Success),
 };
 
-test("a command's help has its usage, what it does and its flags", () => {
+test("command help shows the usage, summary and flags", () => {
   expect(commandHelp("kvctl thing add", COMMAND)).toBe(`Usage: kvctl thing add [flags] NAME
 
 Add something, and say at some length what it was that has been added to all the
@@ -39,7 +39,7 @@ Flags:
 `);
 });
 
-test("a group's help has its commands", () => {
+test("group help lists the subcommands", () => {
   expect(
     groupHelp("kvctl thing", {
       name: "thing",
@@ -52,16 +52,16 @@ Do things.
 
 Commands:
   add   add one
-  help  show help, also of a command
+  help  show help for a command
 
 Flags:
   -h, --help  show help
 
-kvctl thing help COMMAND shows the flags and arguments of a command.
+Run 'kvctl thing help COMMAND' for the flags and arguments of a command.
 `);
 });
 
-test("no line of any help is wider than a terminal of 80 columns", () => {
+test("all help fits in 80 columns", () => {
   const helps = COMMANDS.flatMap((command) => {
     if (!("commands" in command)) return [commandHelp(`kvctl ${command.name}`, command)];
     const path = `kvctl ${command.name}`;

@@ -1,29 +1,29 @@
-// What help prints.
+// Renders help text.
 
-import type { Command, CommandTree } from "./commands/command.ts";
+import type { Command, CommandTree } from "../commands/command.ts";
 import { HELP_FLAG, dashed } from "./flags.ts";
 import type { Flag } from "./flags.ts";
 
-/** Where explanations are broken into lines. */
+/** The column at which help text wraps. */
 const WIDTH = 80;
 
-/** Help for the program or a group of commands; `path` is how it is called: `kvctl member`. */
+/** Renders help for the program or a command group. `path` is its full name, such as `kvctl member`. */
 export function groupHelp(path: string, group: CommandTree, globalFlags: readonly Flag[] = []): string {
   const usage = globalFlags.length > 0 ? "[global flags] COMMAND [flags] [arguments]" : "COMMAND";
   return [
     ...opening(`${path} ${usage}`, group.summary),
     ...section("Commands", [
       ...group.commands.map(({ name, summary }): Row => [name, summary]),
-      ["help", "show help, also of a command"],
+      ["help", "show help for a command"],
     ]),
     ...section(globalFlags.length > 0 ? "Global flags" : "Flags", [...globalFlags, HELP_FLAG].map(flagRow)),
     "",
-    `${path} help COMMAND shows the flags and arguments of a command.`,
+    `Run '${path} help COMMAND' for the flags and arguments of a command.`,
     "",
   ].join("\n");
 }
 
-/** Help for a command; `path` is how it is called: `kvctl member add`. */
+/** Renders help for a command. `path` is its full name, such as `kvctl member add`. */
 export function commandHelp(path: string, { usage, summary, flags }: Command): string {
   return [
     ...opening(`${path} [flags] ${usage}`.trimEnd(), summary),
@@ -45,7 +45,7 @@ function opening(usage: string, summary: string): readonly string[] {
   ];
 }
 
-/** Two columns under a heading. */
+/** Renders a heading followed by two aligned columns. */
 function section(heading: string, rows: readonly Row[]): readonly string[] {
   const width = Math.max(...rows.map(([term]) => term.length)) + 4;
   const lines = rows.flatMap(([term, explanation]) => {
@@ -55,14 +55,14 @@ function section(heading: string, rows: readonly Row[]): readonly string[] {
   return ["", `${heading}:`, ...lines];
 }
 
-/** `-o, --output <text>` */
+/** Renders a flag's row, with a term such as `-o, --output <text>`. */
 function flagRow({ name, short, kind, help }: Flag): Row {
   const names = short === undefined ? dashed(name) : `${dashed(short)}, ${dashed(name)}`;
   if (kind === "boolean") return [names, help];
   return [`${names} <${kind === "texts" ? "text" : kind}>`, help];
 }
 
-/** Lines of at most `width` letters, where words allow it. */
+/** Wraps `text` at spaces into lines of at most `width` characters. Longer words are not split. */
 function wrap(text: string, width: number): readonly string[] {
   const lines: string[] = [];
   let line = "";

@@ -1,61 +1,61 @@
 import { ClientError } from "@kv/client";
 import { expect, test } from "vitest";
-import { argumentError, KvctlError } from "./errors.ts";
-import { hintOn } from "./hints.ts";
-import type { Search } from "./hints.ts";
+import { argumentError, KvctlError } from "../errors.ts";
+import { hintFor } from "./hints.ts";
+import type { ConnectionContext } from "./hints.ts";
 
 const REFUSED = new ClientError("E_UNREACHABLE", "connect ECONNREFUSED");
-const NOTHING: Search = {
+const NOTHING: ConnectionContext = {
   hasSynced: false,
   hasDefaultEndpoints: false,
-  hasAuthority: false,
+  hasCa: false,
   hasCertificate: false,
   hasProxy: false,
 };
 const LATE = new DOMException("…", "TimeoutError");
 
-test.each<[string, unknown, Partial<Search>, RegExp | null]>([
-  ["no endpoint was named", REFUSED, { hasDefaultEndpoints: true }, /^No endpoint was named/],
+test.each<[string, unknown, Partial<ConnectionContext>, RegExp | null]>([
+  ["no endpoint is specified", REFUSED, { hasDefaultEndpoints: true }, /^No endpoint was specified/],
   [
-    "the same, in the words of a command",
+    "no endpoint is specified and the error is wrapped",
     new KvctlError("E_COMMAND", "…", { cause: REFUSED }),
     { hasDefaultEndpoints: true },
-    /^No endpoint was named/,
+    /^No endpoint was specified/,
   ],
   [
-    "members advertise what nobody reaches",
+    "members advertise unreachable URLs",
     REFUSED,
     { hasSynced: true, hasDefaultEndpoints: true },
     /advertise/,
   ],
   [
-    "members advertise what their certificates do not name",
+    "an advertised host is not in the certificate's SANs",
     new ClientError("E_TLS", "Hostname/IP does not match certificate's altnames"),
     { hasSynced: true },
     /advertise/,
   ],
-  ["the endpoints are the user's own", REFUSED, {}, null],
-  ["the time is over", LATE, {}, /--total-timeout/],
+  ["the user specified the endpoints", REFUSED, {}, null],
+  ["the total timeout expires", LATE, {}, /--total-timeout/],
   [
-    "nobody knows the authority",
+    "the CA is untrusted",
     new ClientError("E_TLS", "self-signed certificate"),
     { hasDefaultEndpoints: true },
-    /^--ca-file/,
+    /set --ca-file/,
   ],
   [
-    "the authority is another one",
+    "the configured CA does not match",
     new ClientError("E_TLS", "self-signed certificate"),
-    { hasAuthority: true },
+    { hasCa: true },
     null,
   ],
   [
-    "a proxy has answered",
+    "an HTTP proxy responds",
     new ClientError("E_BAD_RESPONSE", "http://a answered status 403"),
     { hasProxy: true },
     /NO_PROXY/,
   ],
   [
-    "it was the port for other members, or etcd serves the v3 API alone",
+    "the endpoint is a peer port or a v3-only etcd",
     new ClientError(
       "E_BAD_RESPONSE",
       "http://a answered status 404 without an etcd error: 404 page not found",
@@ -64,16 +64,21 @@ test.each<[string, unknown, Partial<Search>, RegExp | null]>([
     /2379.*--enable-v2.*--gateway/,
   ],
   [
-    "a proxy takes no writes",
+    "a read-only proxy rejects a write",
     new ClientError("E_BAD_RESPONSE", "http://a answered status 501 without an etcd error"),
     {},
     /--proxy readonly/,
   ],
+
   [
-    "a server closes the connection of who has a certificate",
-    new ClientError("E_CONNECTION", "socket hang up"),
+    "a server closes the connection of a client with a certificate",
+    new ClientError("E_CONNECTION", "socket hang up", {
+      attempts: [
+        { endpoint: "https://10.0.0.1:2379", code: "E_CONNECTION", message: "socket hang up", status: null },
+      ],
+    }),
     { hasCertificate: true, hasSynced: true },
-    /refuses the certificate/,
+    /--cert-file/,
   ],
   [
     "a server closes a connection without TLS, and there is a certificate",
@@ -85,11 +90,11 @@ test.each<[string, unknown, Partial<Search>, RegExp | null]>([
     { hasCertificate: true },
     /need https:/,
   ],
-  ["a server gives a strange answer", new ClientError("E_BAD_RESPONSE", "…"), {}, null],
-  ["a certificate is over", new ClientError("E_TLS", "certificate has expired"), {}, null],
+  ["a server sends an invalid response", new ClientError("E_BAD_RESPONSE", "…"), {}, null],
+  ["a certificate has expired", new ClientError("E_TLS", "certificate has expired"), {}, null],
   ["a key is missing", argumentError("key required"), { hasDefaultEndpoints: true }, null],
-])("when %s", (_what, error, search, hint) => {
-  const found = hintOn(error, { ...NOTHING, ...search });
+])("chooses the hint when %s", (_what, error, search, hint) => {
+  const found = hintFor(error, { ...NOTHING, ...search });
 
   if (hint === null) expect(found).toBeNull();
   else expect(found).toMatch(hint);

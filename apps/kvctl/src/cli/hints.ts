@@ -1,74 +1,67 @@
-// What helps somebody at a terminal whose command has failed. Scripts do not see it.
+// Troubleshooting hints for failed commands. They are printed only on a terminal, so scripts see etcdctl's
+// output.
 
 import { ClientError } from "@kv/client";
-import { KvctlError } from "./errors.ts";
-import { isConnectionFailure, isDeadline } from "./failure.ts";
+import { KvctlError } from "../errors.ts";
+import { isClosedByTlsServer, isConnectionFailure, isDeadline } from "./format-error.ts";
 
-/** How a command has looked for servers. */
-export interface Search {
-  /** Whether the members were asked for the URLs that they advertise. */
+/** The connection settings that determine which hint applies. */
+export interface ConnectionContext {
+  /** Whether the endpoints were replaced with the members' advertised URLs. */
   readonly hasSynced: boolean;
   readonly hasDefaultEndpoints: boolean;
-  /** Whether the user has named the authority of the servers. */
-  readonly hasAuthority: boolean;
-  /** Whether the user has a certificate. */
+  readonly hasCa: boolean;
   readonly hasCertificate: boolean;
   /** Whether HTTP_PROXY or HTTPS_PROXY is set. */
   readonly hasProxy: boolean;
 }
 
 const ADVERTISED =
-  "These are the URLs that the members advertise. With --no-sync the endpoints are used as they are given.";
+  "These are the URLs that the members advertise. To use only the given endpoints, add --no-sync.";
 
-/** How Node says that nobody knows who has signed a certificate. */
+/** Printed to scripts as well, because "socket hang up" does not suggest the certificate. */
+export const CERTIFICATE_HINT =
+  "The server closed the connection, probably because it rejected the client certificate (--cert-file). Check the server's log output.";
+
+/** Matches Node.js's errors for a certificate from an untrusted CA. */
 const UNKNOWN = /self.signed|issuer|unable to verify/i;
 
-/** What etcd says where it serves the v3 API alone, and members of every release at the port for each other. */
+/** Matches the response of a v3-only etcd, and of the peer port in every release. */
 const NO_V2 = /404 page not found/;
 
-/** Null when the failure speaks for itself. */
-export function hintOn(
+/** Returns a hint for `error`, or null if none applies. */
+export function hintFor(
   error: unknown,
-  { hasSynced, hasDefaultEndpoints, hasAuthority, hasCertificate, hasProxy }: Search,
+  { hasSynced, hasDefaultEndpoints, hasCa, hasCertificate, hasProxy }: ConnectionContext,
 ): string | null {
   const cause = error instanceof KvctlError ? error.cause : error;
   if (isDeadline(cause)) {
-    return "There was no answer within --total-timeout, which is 5s for most commands; 0 is no limit.";
+    return "No response within --total-timeout (5s for most commands). Increase it, or set it to 0 to disable it.";
   }
   const isOtherName =
     cause instanceof ClientError && cause.code === "E_TLS" && /altnames/.test(cause.message);
   if (hasSynced && isOtherName) return ADVERTISED;
-  if (
-    !hasAuthority &&
-    cause instanceof ClientError &&
-    cause.code === "E_TLS" &&
-    UNKNOWN.test(cause.message)
-  ) {
-    return "--ca-file or ETCDCTL_CA_FILE names the authority of the servers, if it is one of your own.";
+  if (!hasCa && cause instanceof ClientError && cause.code === "E_TLS" && UNKNOWN.test(cause.message)) {
+    return "If the servers use a private CA, set --ca-file or ETCDCTL_CA_FILE.";
   }
-  const isStrange = cause instanceof ClientError && cause.code === "E_BAD_RESPONSE";
-  if (isStrange && NO_V2.test(cause.message)) {
-    return "So answers the port for other members, 2380 as a rule: that for clients is 2379. So does an etcd 3 without the v2 API: start it with --enable-v2, which 3.6 does not have, or kvd --gateway in front of it.";
+  const isBadResponse = cause instanceof ClientError && cause.code === "E_BAD_RESPONSE";
+  if (isBadResponse && NO_V2.test(cause.message)) {
+    return "This endpoint does not serve the v2 API. Use the client port (usually 2379), not the peer port (2380). For etcd 3.4 and 3.5, start etcd with --enable-v2; for 3.6 and later, use kvd --gateway.";
   }
-  if (isStrange && cause.message.includes("status 501")) {
-    return "So answers a server with --proxy readonly to whatever is no read.";
+  if (isBadResponse && cause.message.includes("status 501")) {
+    return "The server may be running with --proxy readonly, which rejects writes.";
   }
-  if (hasProxy && isStrange) {
-    return "The answer may be that of the proxy in HTTP_PROXY or HTTPS_PROXY. NO_PROXY names servers that are asked directly.";
+  if (hasProxy && isBadResponse) {
+    return "The response may come from the proxy in HTTP_PROXY or HTTPS_PROXY. To bypass it, add the host to NO_PROXY.";
   }
   if (!isConnectionFailure(cause)) return null;
-  // To an endpoint with http no certificate is shown: a server with https closes that connection, too.
-  const isTls =
-    cause instanceof ClientError && cause.attempts.every(({ endpoint }) => endpoint.startsWith("https:"));
-  if (hasCertificate && isTls && cause.code === "E_CONNECTION") {
-    return "A server that refuses the certificate in --cert-file closes the connection like that. Its log says why.";
-  }
+  if (hasCertificate && isClosedByTlsServer(cause)) return CERTIFICATE_HINT;
   if (hasSynced) return ADVERTISED;
   const isPlain =
     cause instanceof ClientError && cause.attempts.some(({ endpoint }) => endpoint.startsWith("http:"));
   if (isPlain && cause.code === "E_CONNECTION") {
-    return "A server with https hangs up like that, as does a balancer without servers: does the endpoint need https://?";
+    return "The server closed the connection. The endpoint may need https://, or a load balancer may have no healthy backends.";
   }
   if (!hasDefaultEndpoints) return null;
-  return "No endpoint was named, so this machine was asked. --endpoints or ETCDCTL_ENDPOINTS says where the servers are.";
+  return "No endpoint was specified, so kvctl tried localhost. Set --endpoints or ETCDCTL_ENDPOINTS.";
 }

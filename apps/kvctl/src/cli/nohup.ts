@@ -1,30 +1,30 @@
-// Whether kvctl was started to outlive its terminal: `nohup kvctl exec-watch … &`, `trap '' HUP`. Signals that are to be
-// ignored Node.js has set back before any script runs, so it has to be told by what nohup and shells leave behind. kvd looks
-// in the same places.
+// Detects whether kvctl should outlive its terminal (`nohup kvctl exec-watch … &` or `trap '' HUP`). Node.js
+// resets ignored signals before any script runs, so this looks for traces that nohup and the shell leave. kvd
+// uses the same checks.
 
 import { readFileSync, readlinkSync } from "node:fs";
 
-/** Whether SIGHUP was ignored at the start, as far as that can be seen. */
+/** Reports, on a best-effort basis, whether SIGHUP was ignored at startup. */
 export function isHangupIgnored(): boolean {
-  // The shell's variable `_` has the program that it has called.
+  // The shell sets `_` to the program that it executed.
   return /(?:^|\/)nohup$/.test(process.env["_"] ?? "") || isInputOfNohup() || isIgnoredByParent();
 }
 
-/** In the place of a terminal nohup gives /dev/null, open for writing alone. */
+/** Detects nohup's stdin: it replaces a terminal with /dev/null, opened write-only. */
 function isInputOfNohup(): boolean {
   try {
     if (readlinkSync("/proc/self/fd/0") !== "/dev/null") return false;
-    return /^flags:\s*\d*[15]$/m.test(readFileSync("/proc/self/fdinfo/0", "latin1")); // octal
+    return /^flags:\s*\d*[15]$/m.test(readFileSync("/proc/self/fdinfo/0", "latin1")); // the flags are octal
   } catch {
-    return false; // a system without /proc
+    return false; // no /proc on this system
   }
 }
 
-/** What is ignored there is ignored by all that it starts. SIGHUP is the lowest bit of the mask. */
+/** Checks the parent's ignored signals, which children inherit. SIGHUP is the lowest bit of the mask. */
 function isIgnoredByParent(): boolean {
   try {
     return /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(readFileSync(`/proc/${process.ppid}/status`, "latin1"));
   } catch {
-    return false; // a system without /proc, or the parent has gone
+    return false; // no /proc, or the parent has exited
   }
 }

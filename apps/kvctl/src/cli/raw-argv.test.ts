@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { asTyped } from "./command-line.ts";
+import { asTyped } from "./raw-argv.ts";
 
-/** What the system has of a command line, and what Node makes of it. */
+/** Builds the raw command line for `words`, and the argv that Node.js would decode from it. */
 function typed(...words: readonly Buffer[]): {
   readonly raw: () => Buffer;
   readonly argv: readonly string[];
@@ -13,7 +13,7 @@ function typed(...words: readonly Buffer[]): {
   return { raw: () => raw, argv: words.map((word) => word.toString()) };
 }
 
-test("bytes that are no UTF-8 stay what they are, among characters that are", () => {
+test("preserves non-UTF-8 bytes among valid characters", () => {
   const { raw, argv } = typed(
     Buffer.from("set"),
     Buffer.from("/Müller", "latin1"),
@@ -28,22 +28,22 @@ test("bytes that are no UTF-8 stay what they are, among characters that are", ()
   ).toEqual(["\udce2\udc82Aé"]);
 });
 
-test("a replacement character that was typed is one", () => {
+test("preserves a literal U+FFFD", () => {
   const { raw, argv } = typed(Buffer.from("get"), Buffer.from("/\ufffd"));
 
   expect(asTyped(argv, raw)).toEqual(["get", "/\ufffd"]);
 });
 
-test("where the system does not tell, the words are as Node has them", () => {
+test("falls back to argv if the raw command line is unavailable", () => {
   expect(asTyped(["/\ufffd", ""], () => Buffer.alloc(0))).toEqual(["/\ufffd", ""]);
 });
 
-test("nobody is asked about text", () => {
+test("does not read the raw command line for valid UTF-8", () => {
   const words = ["set", "/ü", "x"];
 
   expect(
     asTyped(words, () => {
-      throw new Error("asked");
+      throw new Error("unexpected read");
     }),
   ).toBe(words);
 });

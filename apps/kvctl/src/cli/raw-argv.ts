@@ -1,23 +1,24 @@
-// The words of the command line as they were typed. Node reads them as UTF-8, and what is none is lost: a script that was
-// saved in Latin-1 would write other names and values than it has.
+// Recovers non-UTF-8 bytes in command-line arguments. Node.js decodes argv as UTF-8 and loses invalid bytes,
+// so a script saved in Latin-1 would otherwise write the wrong keys and values.
 
 import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 
-/** What Node has put in the place of bytes that it could not read. */
+/** The character that Node.js substitutes for invalid bytes. */
 const LOST = "\ufffd";
-/** A lone surrogate U+DC80 to U+DCFF stands for the raw byte, as keys and values of the client have it. */
+/** The client represents a raw byte in a key or value as a lone surrogate, U+DC80 to U+DCFF. */
 const RAW_BYTE_BASE = 0xdc00;
 const CHARACTER_BYTES_MAX = 4;
 
-/** `words` with the bytes that Node has lost, where the system still has them: Linux does. */
+/** Returns `words` with their original bytes restored. This works only on Linux. */
 export function asTyped(
   words: readonly string[],
   commandLine: () => Buffer = readCommandLine,
 ): readonly string[] {
   if (!words.some((word) => word.includes(LOST))) return words;
-  const all = splitAtNul(commandLine());
-  const typed = all.slice(all.length - words.length);
+  // latin1 maps each byte to one character and back. Each argument ends with NUL.
+  const all = commandLine().toString("latin1").replace(/\0$/, "").split("\0");
+  const typed = all.slice(all.length - words.length).map((word) => Buffer.from(word, "latin1"));
   return words.map((word, at) => {
     const bytes = typed[at];
     return bytes !== undefined && word.includes(LOST) && bytes.toString() === word ? textOf(bytes) : word;
@@ -28,24 +29,13 @@ function readCommandLine(): Buffer {
   try {
     return readFileSync("/proc/self/cmdline");
   } catch {
-    return Buffer.alloc(0); // another system
+    return Buffer.alloc(0); // no /proc on this system
   }
 }
 
-/** Each word ends with a NUL. */
-function splitAtNul(bytes: Buffer): readonly Buffer[] {
-  const words: Buffer[] = [];
-  for (let start = 0; start < bytes.length;) {
-    const end = bytes.indexOf(0, start);
-    words.push(bytes.subarray(start, end < 0 ? bytes.length : end));
-    start = end < 0 ? bytes.length : end + 1;
-  }
-  return words;
-}
-
-/** Character by character; a byte that is part of none stands alone. */
+/** Decodes UTF-8, mapping each invalid byte to a lone surrogate. */
 function textOf(bytes: Buffer): string {
-  if (isUtf8(bytes)) return bytes.toString(); // U+FFFD was typed
+  if (isUtf8(bytes)) return bytes.toString(); // the argument contained a literal U+FFFD
   let text = "";
   for (let at = 0; at < bytes.length;) {
     let length = 1;

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { countSlips, nearest } from "./nearest.ts";
+import { editDistance, nearest } from "./suggest.ts";
 
 test.each([
   ["get", "get", 0],
@@ -13,20 +13,20 @@ test.each([
   ["lst", "list", 1],
   ["recusrive", "recursive", 1],
   ["abcdef", "badcfe", 3],
-  ["ca", "abc", 3], // transposed letters stay next to each other
-])("%j and %j: %i", (a, b, slips) => {
-  expect(countSlips(a, b)).toBe(slips);
+  ["ca", "abc", 3], // transposed letters must be adjacent
+])("the distance between %j and %j is %i", (a, b, distance) => {
+  expect(editDistance(a, b)).toBe(distance);
 });
 
-test("slips are the same both ways, and never more than the longer word has letters", () => {
+test("the distance is symmetric and bounded by the word lengths", () => {
   const word = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 8 });
   fc.assert(
     fc.property(word, word, (a, b) => {
-      const slips = countSlips(a, b);
-      expect(slips).toBe(countSlips(b, a));
-      expect(slips).toBeLessThanOrEqual(Math.max(a.length, b.length));
-      expect(slips).toBeGreaterThanOrEqual(Math.abs(a.length - b.length));
-      expect(slips === 0).toBe(a === b);
+      const distance = editDistance(a, b);
+      expect(distance).toBe(editDistance(b, a));
+      expect(distance).toBeLessThanOrEqual(Math.max(a.length, b.length));
+      expect(distance).toBeGreaterThanOrEqual(Math.abs(a.length - b.length));
+      expect(distance === 0).toBe(a === b);
     }),
   );
 });
@@ -41,6 +41,6 @@ test.each([
   ["sat", "set"],
   ["", null],
   ["s".repeat(1_000_000), null],
-])("%j means %j", (word, meant) => {
+])("for %j suggests %j", (word, meant) => {
   expect(nearest(word, ["get", "set", "exec-watch", "cluster-health", "update"])).toBe(meant);
 });

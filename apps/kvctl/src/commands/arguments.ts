@@ -1,40 +1,41 @@
-// The arguments that key commands share.
+// Argument parsing shared by the key commands.
 
 import { argumentError } from "../errors.ts";
-import type { Flag } from "../flags.ts";
-import { readValue } from "../standard-input.ts";
-import { isTerminal } from "../terminal.ts";
+import type { Flag } from "../cli/flags.ts";
+import { readValue } from "../io/stdin.ts";
+import { isTerminal } from "../io/terminal.ts";
 import type { Call } from "./command.ts";
 
 const STDIN = 0;
 
-/** `--ttl`, as all writes have it. */
-export const TTL_FLAG: Flag = { name: "ttl", kind: "integer", help: "seconds to live; 0 or less: forever" };
+export const TTL_FLAG: Flag = {
+  name: "ttl",
+  kind: "integer",
+  help: "time to live in seconds; 0 or less means no expiry",
+};
 
-/** @throws {KvctlError} E_ARGUMENT if there is none */
+/** Returns the key argument. Throws E_ARGUMENT if it is missing. */
 export function keyArgument({ words }: Call): string {
   const [key] = words;
   if (key === undefined) throw argumentError("key required");
   return key;
 }
 
-/** The second argument, else standard input; words behind it are ignored, as etcdctl does. */
+/** Returns the second argument, or reads stdin if there is none. Like etcdctl, ignores extra arguments. */
 export async function valueArgument({ words, credentials, printer }: Call): Promise<string | Uint8Array> {
   if (words[1] !== undefined) return words[1];
   await credentials();
-  // Most often a variable of the shell was empty, and nothing seems to happen.
-  if (isTerminal(STDIN) && printer.isErrorWatched) {
-    printer.error("reading the value from the terminal; Ctrl-D ends it");
-  }
+  // This usually results from an empty shell variable, and kvctl would appear to hang.
+  if (isTerminal(STDIN)) printer.hint("reading the value from the terminal; press Ctrl-D to finish");
   return readValue();
 }
 
-/** The TTL in seconds, or undefined for none. */
+/** Returns the TTL in seconds, or undefined for no TTL. */
 export function ttlFlag({ flags }: Call): number | undefined {
   return positive(flags.integer("ttl"));
 }
 
-/** The conditions of a compare; etcdctl takes an empty value and the index 0 for no condition. */
+/** Returns the compare conditions. As in etcdctl, an empty value or index 0 means no condition. */
 export function compareFlags(
   { flags }: Call,
   names: { readonly value: string; readonly index: string },

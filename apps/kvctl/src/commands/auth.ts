@@ -1,22 +1,22 @@
 // `auth enable|disable`.
 
 import { ClientError, EtcdError } from "@kv/client";
-import type { Session } from "../session.ts";
+import type { Session } from "../connection/session.ts";
 import { authCommand, noArguments } from "./auth-command.ts";
 import type { CommandGroup } from "./command.ts";
 
 const enable = authCommand({
   name: "enable",
   usage: "",
-  summary: "ask for credentials from now on; there must be a user root",
+  summary: "enable authentication; requires the root user",
   read: noArguments,
-  run: async (session, _asked, printer) => {
+  run: async (session, _input, printer) => {
     const { client, signal } = session;
-    const open = printer.isErrorWatched ? await openToGuests(session) : [];
+    const open = printer.isStderrTerminal ? await openToGuests(session) : [];
     await client.auth.enable({ signal });
     if (open.length > 0) {
-      printer.error(
-        "Warning:  without a password everybody may still read and write all keys, as guest. To end that:" +
+      printer.warn(
+        "unauthenticated clients can still read and write all keys through the guest role. To revoke that:" +
           open.map((path) => `\n\tkvctl -u root role revoke guest --path '${path}' --readwrite`).join(""),
       );
     }
@@ -27,7 +27,7 @@ const enable = authCommand({
 const disable = authCommand({
   name: "disable",
   usage: "",
-  summary: "answer everybody again",
+  summary: "disable authentication",
   read: noArguments,
   run: async ({ client, signal }) => {
     await client.auth.disable({ signal });
@@ -37,16 +37,16 @@ const disable = authCommand({
 
 export const auth: CommandGroup = {
   name: "auth",
-  summary: "switch authentication on and off",
+  summary: "enable or disable authentication",
   commands: [enable, disable],
 };
 
-/** What all keys are called in a role; the second is how etcd 2.1 has given them to guests. */
+/** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */
 const ALL_KEYS = ["/*", "*"];
 
 /**
- * The patterns by which guests may write all keys from the switch on; the server makes a role for them that may do everything if
- * there is none.
+ * Returns the patterns that will let guests write all keys once authentication is enabled. If the guest role
+ * is missing, the server creates it with full access.
  */
 async function openToGuests({ client, signal }: Session): Promise<readonly string[]> {
   try {
@@ -54,7 +54,7 @@ async function openToGuests({ client, signal }: Session): Promise<readonly strin
     return ALL_KEYS.filter((pattern) => write.includes(pattern));
   } catch (error) {
     if (error instanceof EtcdError) return error.status === 404 ? ALL_KEYS.slice(0, 1) : [];
-    if (error instanceof ClientError) return []; // the switch itself will tell
+    if (error instanceof ClientError) return []; // the enable request will report the error
     throw error;
   }
 }

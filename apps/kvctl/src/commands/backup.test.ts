@@ -3,7 +3,7 @@ import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { Printer } from "../print.ts";
+import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 
 const RECORDED = join(
@@ -22,14 +22,14 @@ afterEach(() => rmSync(directory, { recursive: true }));
 async function run(words: readonly string[], options: { readonly isTerminal: boolean }) {
   const text = { stdout: "", stderr: "" };
   const printer = new Printer({
-    stdout: { write: (piece) => void (text.stdout += piece) },
-    stderr: { write: (piece) => void (text.stderr += piece), isTerminal: () => options.isTerminal },
+    stdout: { write: (chunk) => void (text.stdout += chunk) },
+    stderr: { write: (chunk) => void (text.stderr += chunk), isTerminal: () => options.isTerminal },
   });
   const exitCode = await runProgram(["backup", ...words], { printer, confirm: () => null, environment: {} });
   return { exitCode, ...text };
 }
 
-test("a script sees nothing, and log and snapshot are where they are wanted", async () => {
+test("writes the WAL and snapshot to the given directories without output", async () => {
   const words = ["--data-dir", join(directory, "data"), "--backup-dir", join(directory, "copy")];
 
   const result = await run([...words, "--backup-wal-dir", join(directory, "log")], { isTerminal: false });
@@ -40,7 +40,7 @@ test("a script sees nothing, and log and snapshot are where they are wanted", as
   expect(existsSync(join(directory, "copy/member/wal"))).toBe(false);
 });
 
-test("a person at a terminal sees the steps and what the copy holds", async () => {
+test("reports progress and a summary on a terminal", async () => {
   const words = ["--data-dir", join(directory, "data"), "--backup-dir", join(directory, "copy")];
 
   const { exitCode, stdout, stderr } = await run(words, { isTerminal: true });
@@ -51,29 +51,29 @@ test("a person at a terminal sees the steps and what the copy holds", async () =
   );
 });
 
-test("a target that holds a copy already is left alone", async () => {
+test("does not overwrite an existing backup", async () => {
   const words = ["--data-dir", join(directory, "data"), "--backup-dir", join(directory, "copy")];
   await run(words, { isTerminal: false });
 
   const { exitCode, stderr } = await run(words, { isTerminal: false });
 
   expect(exitCode).toBe(1);
-  expect(stderr).toMatch(/^file already exists: .*\/copy\/member\)\. Name another one/);
+  expect(stderr).toMatch(/^file already exists: .*\/copy\/member\)\. Choose another directory/);
 });
 
 test.each([
   [
-    "a word in the place of --backup-dir",
+    "an argument instead of --backup-dir",
     (data: string) => ["--data-dir", data, "copy"],
     "--backup-dir is missing",
   ],
   [
-    "a flag behind a word",
+    "a flag after an argument",
     (data: string) => ["--data-dir", data, "x", "--backup-dir", "copy"],
     "--backup-dir",
   ],
-  ["words alone", (data: string) => [data, "copy"], "--data-dir is missing"],
-])("%s copies nothing to where nobody would look for it", async (_what, words, problem) => {
+  ["arguments without flags", (data: string) => [data, "copy"], "--data-dir is missing"],
+])("rejects %s instead of using the working directory", async (_what, words, problem) => {
   const { exitCode, stderr } = await run(words(join(directory, "data")), { isTerminal: false });
 
   expect(exitCode).toBe(1);
@@ -81,18 +81,18 @@ test.each([
   expect(stderr).toContain(problem);
 });
 
-test("the directory of a service is told from that of its member", async () => {
+test("points to the data directory when given its parent", async () => {
   const words = ["--data-dir", directory, "--backup-dir", join(directory, "copy")];
 
   const { exitCode, stderr } = await run(words, { isTerminal: false });
 
   expect([exitCode, stderr]).toEqual([
     1,
-    `${join(directory, "member/wal")}: there is no such directory; there is a member in ${join(directory, "data")}\n`,
+    `${join(directory, "member/wal")}: no such directory; found member data in ${join(directory, "data")}\n`,
   ]);
 });
 
-test("a log that is elsewhere is asked for", async () => {
+test("suggests --wal-dir if the WAL directory is missing", async () => {
   const data = join(directory, "data");
   renameSync(join(data, "member/wal"), join(directory, "log"));
 
@@ -103,42 +103,42 @@ test("a log that is elsewhere is asked for", async () => {
   expect(stderr).toContain("--wal-dir");
 });
 
-test("a log that was moved out of its directory is looked for elsewhere", async () => {
+test("suggests --wal-dir if the WAL directory is empty", async () => {
   renameSync(join(directory, "data/member/wal", SEGMENT), join(directory, SEGMENT));
   const words = ["--data-dir", join(directory, "data"), "--backup-dir", join(directory, "copy")];
 
   const { exitCode, stderr } = await run(words, { isTerminal: false });
 
   expect(exitCode).toBe(1);
-  expect(stderr).toContain("there is no log in it; is it elsewhere (--wal-dir)?");
+  expect(stderr).toContain("no WAL files found; if the WAL is elsewhere, set --wal-dir");
 });
 
-test.runIf(process.geteuid?.() === 0)("a directory of another user is not called missing", async () => {
-  const data = join(directory, "data");
-  chmodSync(directory, 0o711);
-  chmodSync(data, 0o700);
-  process.seteuid?.(65_534);
-  try {
-    const { exitCode, stderr } = await run(["--data-dir", data, "--backup-dir", join(directory, "copy")], {
-      isTerminal: false,
-    });
+test.runIf(process.geteuid?.() === 0)(
+  "reports another user's directory as inaccessible, not missing",
+  async () => {
+    const data = join(directory, "data");
+    chmodSync(directory, 0o711);
+    chmodSync(data, 0o700);
+    process.seteuid?.(65_534);
+    try {
+      const { exitCode, stderr } = await run(["--data-dir", data, "--backup-dir", join(directory, "copy")], {
+        isTerminal: false,
+      });
 
-    expect(exitCode).toBe(1);
-    expect(stderr).toBe(
-      `${join(data, "member/wal")}: permission denied: ${data} belongs to user 0, and this is user 65534\n`,
-    );
-  } finally {
-    process.seteuid?.(0);
-  }
-});
+      expect(exitCode).toBe(1);
+      expect(stderr).toBe(
+        `${join(data, "member/wal")}: permission denied: ${data} is owned by uid 0, but kvctl runs as uid 65534\n`,
+      );
+    } finally {
+      process.seteuid?.(0);
+    }
+  },
+);
 
-test("a directory that is not there is named", async () => {
+test("names a missing directory", async () => {
   const words = ["--data-dir", join(directory, "dta"), "--backup-dir", join(directory, "copy")];
 
   const { exitCode, stderr } = await run(words, { isTerminal: false });
 
-  expect([exitCode, stderr]).toEqual([
-    1,
-    `${join(directory, "dta/member/wal")}: there is no such directory\n`,
-  ]);
+  expect([exitCode, stderr]).toEqual([1, `${join(directory, "dta/member/wal")}: no such directory\n`]);
 });

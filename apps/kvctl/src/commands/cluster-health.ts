@@ -1,16 +1,16 @@
-// `cluster-health`: asks each member through its own client URLs.
+// `cluster-health` probes each member on its own client URLs.
 
 import type { Client, Member } from "@kv/client";
 import { KvctlError, argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { bareMessage, describeFailure } from "../failure.ts";
-import type { Printer } from "../print.ts";
-import type { Session } from "../session.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { bareMessage, describeFailure } from "../cli/format-error.ts";
+import type { Printer } from "../io/print.ts";
+import type { Session } from "../connection/session.ts";
 import type { Call, Command } from "./command.ts";
 
 const CHECK_INTERVAL_SECONDS = 10;
 const WATCH_INTERVAL_MS = 2_000;
-/** With a longer delay (24.8 days) Node's timers end at once. */
+/** Node.js timers fire immediately if the delay exceeds this (24.8 days). */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 export const clusterHealth: Command = {
@@ -22,21 +22,22 @@ export const clusterHealth: Command = {
       name: "forever",
       short: "f",
       kind: "boolean",
-      help: "again and again, until interrupted",
+      help: "repeat the check until interrupted",
     },
     {
       name: "watch",
       kind: "boolean",
-      help: "show leader, term, raft index and latency of each member, again and again, until interrupted",
+      help: "continuously show the leader, term, raft index and latency of each member",
     },
-    { name: "interval", kind: "duration", help: "time between two looks (default: 10s, with --watch 2s)" },
+    { name: "interval", kind: "duration", help: "time between checks (default: 10s, or 2s with --watch)" },
   ],
   style: "keys",
   sync: false,
   hasTable: true,
   run: async (call) => {
     if (call.flags.has("watch")) return watchMembers(call);
-    if (!call.flags.has("forever")) call.printer.outliveReader(); // the exit status is an answer
+    // the exit code matters even if stdout is closed
+    if (!call.flags.has("forever")) call.printer.outliveReader();
     if (call.globals.table) return printTable(call);
     if (!call.flags.has("forever")) return (await check(call, [])).exitCode;
     const intervalMs = intervalFlag(call, CHECK_INTERVAL_SECONDS * 1_000);
@@ -51,7 +52,7 @@ export const clusterHealth: Command = {
   },
 };
 
-/** `known`: the members as of the last check, for when nobody lists them. */
+/** Runs one check. `known` is the previous member list, which is used if listing the members fails. */
 async function check(
   { printer, connect }: Call,
   known: readonly Member[],
@@ -67,40 +68,43 @@ async function check(
 }
 
 async function printTable({ printer, connect }: Call): Promise<ExitCode> {
-  const { askMembers, healthTable } = await import("../member-health.ts");
+  const { probeMembers, healthTable } = await import("./member-health.ts");
   await using session = await connect();
   const members = await listMembers(session, printer);
   const { client, signal } = session;
-  const healths = await askMembers(client, members, { signal, now: () => performance.now() });
+  const healths = await probeMembers(client, members, { signal, now: () => performance.now() });
   for (const line of healthTable(healths)) printer.line(line);
   return statusFor(healths.filter(({ state }) => state === "healthy").length);
 }
 
-/** Like `top`: the table, drawn over on a terminal and appended elsewhere. Ends with the status of the last look. */
+/**
+ * Repeats the table like `top`: redrawn on a terminal, appended otherwise. Returns the last check's exit
+ * code.
+ */
 async function watchMembers(call: Call): Promise<ExitCode> {
-  const { allMembers, askMembers, healthTable, summarize } = await import("../member-health.ts");
+  const { allMembers, probeMembers, healthTable, summarize } = await import("./member-health.ts");
   const intervalMs = intervalFlag(call, WATCH_INTERVAL_MS);
   const signal = interrupt(call);
   let exitCode: ExitCode = ExitCode.Unhealthy;
-  // One session for all looks, so that a latency is that of a request and not of a connection.
+  // Reuse one session, so that the latencies exclude connection setup.
   await using session = await call.connect();
   for (;;) {
     try {
       const members = await allMembers(session.client, signal);
-      const healths = await askMembers(session.client, members, { signal, now: () => performance.now() });
+      const healths = await probeMembers(session.client, members, { signal, now: () => performance.now() });
       const [headings = "", ...rows] = healthTable(healths);
       const isGood = (row: number): boolean => healths[row]?.state === "healthy";
       call.printer.screen([
         `${new Date().toISOString()}  ${summarize(healths)}`,
         headings,
-        ...rows.map((text, row) => call.printer.painted(text, isGood(row) ? "green" : "red")),
+        ...rows.map((text, row) => call.printer.colorize(text, isGood(row) ? "green" : "red")),
       ]);
       exitCode = statusFor(healths.filter(({ state }) => state === "healthy").length);
     } catch (error) {
       if (signal.aborted) return exitCode;
-      // No end of the watch: that the cluster comes back is what somebody waits for.
+      // Keep watching, because the user is probably waiting for the cluster to recover.
       const text = `${new Date().toISOString()}  failed to list members: ${bareMessage(error)}`;
-      call.printer.screen([call.printer.painted(text, "red")]);
+      call.printer.screen([call.printer.colorize(text, "red")]);
       exitCode = ExitCode.Unhealthy;
     }
     await pause(intervalMs, signal);
@@ -110,18 +114,18 @@ async function watchMembers(call: Call): Promise<ExitCode> {
 
 function intervalFlag({ flags }: Call, defaultMs: number): number {
   const intervalMs = flags.durationMs("interval") ?? defaultMs;
-  if (intervalMs <= 0) throw argumentError("--interval must be more than 0");
+  if (intervalMs <= 0) throw argumentError("--interval must be greater than 0");
   return intervalMs;
 }
 
-/** Those that are `known` when nobody answers: who watches a cluster wants to see how it comes back. */
+/** Lists the members. Falls back to `known` if that fails, so that --forever continues through an outage. */
 async function listMembers(
   { client, signal }: Session,
   printer: Printer,
   known: readonly Member[] = [],
 ): Promise<readonly Member[]> {
   try {
-    const { allMembers } = await import("../member-health.ts");
+    const { allMembers } = await import("./member-health.ts");
     return await allMembers(client, signal);
   } catch (cause) {
     const { text, exitCode } = describeFailure(cause, "keys");
@@ -131,12 +135,12 @@ async function listMembers(
   }
 }
 
-/** etcdctl's rule: one healthy member is enough. */
+/** As in etcdctl, the cluster counts as healthy if any member is. */
 function statusFor(healthyCount: number): ExitCode {
   return healthyCount > 0 ? ExitCode.Success : ExitCode.Unhealthy;
 }
 
-/** Aborted by SIGINT, which then does not end the process. */
+/** Returns a signal that the next SIGINT aborts instead of killing the process. */
 function interrupt({ printer }: Call): AbortSignal {
   printer.neverBlock();
   const controller = new AbortController();
@@ -144,20 +148,20 @@ function interrupt({ printer }: Call): AbortSignal {
   return controller.signal;
 }
 
-/** Resolves after the time, or at once when `signal` is aborted. */
+/** Waits for `delayMs` or until `signal` is aborted. */
 async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
   const { setTimeout: delay } = await import("node:timers/promises");
   await delay(Math.min(delayMs, LONGEST_TIMER_MS), null, { signal }).catch(() => null);
 }
 
-/** The first client URL that answers decides. */
+/** Probes a member and prints the result. The first client URL that responds decides. */
 async function isHealthy(
   client: Client,
   member: Member,
   members: readonly Member[],
   printer: Printer,
 ): Promise<boolean> {
-  const { isOfOtherCluster } = await import("../member-health.ts");
+  const { isInOtherCluster } = await import("./member-health.ts");
   const { id, clientURLs } = member;
   if (clientURLs.length === 0) {
     printer.line(`member ${id} is unreachable: no available published client urls`);
@@ -166,9 +170,9 @@ async function isHealthy(
   for (const url of clientURLs) {
     try {
       const healthy = await client.health({ endpoint: url });
-      if (healthy && (await isOfOtherCluster(client, member, members, { endpoint: url }))) {
+      if (healthy && (await isInOtherCluster(client, member, members, { endpoint: url }))) {
         printer.line(
-          `member ${id} is unhealthy: another cluster answers at ${url}; what is written there the others never get`,
+          `member ${id} is unhealthy: ${url} belongs to a different cluster; writes to it do not reach the other members`,
         );
         return false;
       }
@@ -184,7 +188,7 @@ async function isHealthy(
 }
 
 function reasonOf(error: unknown): string {
-  // Throws what is no failure to connect or to answer.
+  // Rethrows unexpected errors.
   bareMessage(error);
   return error instanceof Error ? error.message : String(error);
 }

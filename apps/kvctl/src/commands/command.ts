@@ -1,71 +1,69 @@
-// What a command is: its place in the command line, and what it does with one call.
+// Types that define commands and their invocations.
 
-import type { Credentials } from "../credentials.ts";
-import type { ExitCode } from "../exit-codes.ts";
-import type { FailureStyle } from "../failure.ts";
-import type { Flag, FlagValues } from "../flags.ts";
-import type { GlobalOptions } from "../globals.ts";
-import type { Printer } from "../print.ts";
-import type { Session } from "../session.ts";
+import type { Credentials } from "../connection/credentials.ts";
+import type { ExitCode } from "../cli/exit-codes.ts";
+import type { FailureStyle } from "../cli/format-error.ts";
+import type { Flag, FlagValues } from "../cli/flags.ts";
+import type { GlobalOptions } from "../cli/global-flags.ts";
+import type { Printer } from "../io/print.ts";
+import type { Session } from "../connection/session.ts";
 
-/** One command, or sub-command of a group. */
 export interface Command {
   readonly name: string;
-  /** The words behind the name, as help shows them. */
+  /** The argument synopsis shown in help. */
   readonly usage: string;
   readonly summary: string;
   readonly flags: readonly Flag[];
-  readonly style: FailureStyle;
-  /** Whether `connect` synchronises the endpoints first. */
-  readonly sync: boolean;
-  /** Whether the command prints a table when asked to; default: no. */
+  /** Default: `keys`. */
+  readonly style?: FailureStyle;
+  /** Whether `connect` syncs the endpoints first. Default: true. */
+  readonly sync?: boolean;
+  /** Whether the command supports `-o table`. Default: false. */
   readonly hasTable?: true;
-  /** Whether its arguments are names of files; default: no. For completion. */
+  /** Whether shell completion offers file names as arguments. Default: false. */
   readonly takesFiles?: true;
-  /** Failures are thrown; see failure.ts. */
-  readonly run: (call: Call) => Promise<ExitCode>;
+  /** How many leading arguments may be arbitrary text, even the name of a global flag. Default: 1. */
+  readonly literalCount?: number;
+  /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */
+  readonly run: (call: Call) => Promise<ExitCode> | Promise<void>;
 }
 
-/** Commands under one name: `member list`. */
-export interface CommandGroup {
-  readonly name: string;
-  readonly summary: string;
+export interface CommandGroup extends CommandTree {
   readonly commands: readonly Command[];
 }
 
-/** The program, or a group. */
+/** The program or a command group. */
 export interface CommandTree {
   readonly name: string;
   readonly summary: string;
   readonly commands: readonly (Command | CommandGroup)[];
 }
 
-/** How a connection differs from that of etcdctl. */
+/** Connection options that deviate from etcdctl's behavior. */
 export interface ConnectOptions {
-  /** Leaves an endpoint that hangs for another one, instead of waiting for it. */
-  readonly leavesHanging?: boolean;
-  /** Has --timeout for connecting; the requests have no limit of their own. */
+  /** Fail over from an unresponsive endpoint instead of waiting for it, and periodically discover new members. */
+  readonly failsOver?: boolean;
+  /** Apply --timeout only to connecting, because a watch may wait indefinitely for a response. */
   readonly limitsDialing?: boolean;
-  /** Asks for all that is below a key, which takes a server as long as there are keys. */
+  /** Use the longer timeouts for recursive reads, whose duration grows with the number of keys. */
   readonly lists?: boolean;
-  /** Changes something, which takes a member that has a leader. */
+  /** The command writes, so it needs a member that has a leader. */
   readonly writes?: boolean;
 }
 
-/** One call of a command. */
 export interface Call {
-  /** The arguments that are not flags. */
+  /** The positional arguments. */
   readonly words: readonly string[];
   readonly flags: FlagValues;
   readonly globals: GlobalOptions;
   readonly printer: Printer;
-  /** What asks the user; null when nobody is there to be asked. */
+  /** Returns a confirmation prompt, or null if the session is not interactive. */
   readonly confirm: () => Confirm | null;
-  /** The user and the password, asked for at the first call. Before anything else is read from standard input. */
+  /** Returns the credentials, prompting on first use. Call it before reading anything else from stdin. */
   readonly credentials: () => Promise<Credentials | undefined>;
-  /** Opens the connection; the command closes it. */
+  /** Opens a session, which the command must dispose of. */
   readonly connect: (options?: ConnectOptions) => Promise<Session>;
 }
 
-/** Puts a question on the terminal; true for yes. */
+/** Prompts on the terminal and resolves to true if the user confirms. */
 export type Confirm = (question: string) => Promise<boolean>;

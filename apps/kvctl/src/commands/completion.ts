@@ -1,32 +1,28 @@
-// `completion SHELL`: a script that teaches the shell kvctl's commands and flags.
+// `completion SHELL` prints a shell completion script.
 
-import { SHELLS } from "../completion/places.ts";
+import { SHELLS } from "../completion/spec.ts";
 import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { GLOBAL_FLAGS } from "../globals.ts";
+import { GLOBAL_FLAGS } from "../cli/global-flags.ts";
 import type { Command, CommandGroup } from "./command.ts";
 
-/** The command that completes all `others`, and itself. */
+/** Builds the completion command, which covers `others` and itself. */
 export function completionOf(others: readonly (Command | CommandGroup)[]): Command {
   const completion: Command = {
     name: "completion",
     usage: SHELLS.join("|"),
     summary: "print a completion script for a shell",
     flags: [],
-    style: "keys",
-    sync: false,
     run: async ({ words, printer }) => {
       const [name, ...more] = words;
       const shell = SHELLS.find((known) => known === name);
       if (shell === undefined || more.length > 0) {
-        throw new KvctlError("E_USAGE", `Error:  name one shell: ${SHELLS.join(", ")}`);
+        throw new KvctlError("E_USAGE", `Error:  specify exactly one shell: ${SHELLS.join(", ")}`);
       }
-      // Only here, because no other command needs it.
-      const { COMPLETION_SCRIPTS } = await import("../completion-scripts.ts");
+      // Loaded lazily to keep other commands fast.
+      const { COMPLETION_SCRIPTS } = await import("../completion/scripts.ts");
       printer.text(
         COMPLETION_SCRIPTS[shell]({ globalFlags: GLOBAL_FLAGS, commands: [...others, completion] }),
       );
-      return ExitCode.Success;
     },
   };
   return completion;

@@ -1,9 +1,9 @@
-// `exec-watch KEY -- CMD ARGS…`: runs a program for each change, without waiting for the run before.
+// `exec-watch` runs a program for each event, without waiting for the previous run to finish.
 
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 import type { Command } from "./command.ts";
 import { WATCH_FLAGS, isDirectoryEvent, watchedEvents } from "./watched-events.ts";
 import type { ChangeEvent } from "./watched-events.ts";
@@ -13,8 +13,7 @@ export const execWatch: Command = {
   usage: "KEY -- PROGRAM [ARGUMENTS…]",
   summary: "run a program for each change of a key, until interrupted",
   flags: WATCH_FLAGS,
-  style: "keys",
-  sync: true,
+  literalCount: Infinity,
   run: async (call) => {
     const [, program, ...programArguments] = call.words;
     if (program === undefined) throw argumentError("key and command to exec required");
@@ -23,27 +22,27 @@ export const execWatch: Command = {
       if (isDirectoryEvent(event)) call.printer.error(`Ignored dir ${event.node.key} change`);
       else {
         const { variables, missing } = variablesOf(event);
-        for (const reason of missing) call.printer.error(`Warning:  ${reason}`);
+        for (const reason of missing) call.printer.warn(reason);
         const problem = await start(running, [program, ...programArguments], variables);
         if (problem === null) continue;
-        // Without a newline, as etcdctl.
+        // etcdctl prints no newline here.
         call.printer.errorText(`exec: ${JSON.stringify(program)}: ${problem}`);
         return ExitCode.Failed;
       }
     }
-    // Who interrupts kvctl and waits for it waits for what it has started. A failure is told at once: nobody watches
-    // any more, and a program that runs for days would hide that.
+    // After an interrupt, wait for the child processes. After a failure, exit immediately, because a
+    // long-running child would hide that the watch has stopped.
     await Promise.all([...running].map((child) => once(child, "exit")));
     return ExitCode.Success;
   },
 };
 
-/** What Linux takes for one variable, its name and the end mark included (MAX_ARG_STRLEN). */
+/** Linux's size limit for one variable, including its name and terminator (MAX_ARG_STRLEN). */
 const VARIABLE_LIMIT_BYTES = 131_072;
 
 /**
- * The change as environment variables. What the system would refuse is left out, and said: the program runs all the
- * same, and can read the key itself.
+ * Converts an event to environment variables. Values that the OS would reject are omitted and reported in
+ * `missing`; the program still runs and can read the key itself.
  */
 function variablesOf({ action, node }: ChangeEvent): {
   readonly variables: NodeJS.ProcessEnv;
@@ -61,8 +60,10 @@ function variablesOf({ action, node }: ChangeEvent): {
     const isTooLong = Buffer.byteLength(`${name}=${text}`) >= VARIABLE_LIMIT_BYTES;
     if (!isTooLong && !text.includes("\0")) variables[name] = text;
     else {
-      variables[name] = undefined; // nor that of an exec-watch around this one
-      const reason = isTooLong ? "it is too long for a variable" : "no variable can hold a NUL";
+      variables[name] = undefined; // also hide the value of an enclosing exec-watch
+      const reason = isTooLong
+        ? "too long for an environment variable"
+        : "environment variables cannot contain NUL bytes";
       missing.push(`${name} is not set for the change at index ${node.modifiedIndex}: ${reason}`);
     }
   }
@@ -70,18 +71,18 @@ function variablesOf({ action, node }: ChangeEvent): {
 }
 
 /**
- * Resolves when the program runs, with null, or with the reason why it does not. Its exit status is its own affair.
- * It is in `running` until it ends.
+ * Spawns the program and keeps it in `running` until it exits. Resolves to null, or to the reason why
+ * spawning failed. The program's exit code is ignored.
  */
 async function start(
   running: Set<ChildProcess>,
   [program, ...programArguments]: readonly [string, ...string[]],
   variables: NodeJS.ProcessEnv,
 ): Promise<string | null> {
-  // Only here: it loads all that sockets need.
+  // Loaded lazily, because it pulls in the networking modules.
   const { spawn } = process.getBuiltinModule("node:child_process");
   try {
-    // Some failures it throws at once, as for a script that is being written.
+    // spawn throws some errors synchronously, for example if the script is open for writing.
     const child = spawn(program, programArguments, {
       stdio: ["ignore", "inherit", "inherit"],
       env: { ...process.env, ...variables },

@@ -1,47 +1,49 @@
-// `export [KEY]`: a subtree as JSON lines that `import` reads, from a server or from a data directory.
+// `export` prints a subtree from a server or a data directory as JSON lines, which `import` reads.
 
 import { argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { REPLACEMENT_CHARACTER, formatEntry, readSubtree } from "../subtree.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { REPLACEMENT_CHARACTER, formatEntry, readSubtree } from "../dump/format.ts";
 import type { Command } from "./command.ts";
 
 export const exportCommand: Command = {
   name: "export",
   usage: "[KEY]",
-  summary: "print a key and everything below it as JSON lines, with TTLs; hidden keys are left out",
+  summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
   flags: [
-    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
-    { name: "data-dir", kind: "text", help: "read this data directory, and ask no server" },
-    { name: "wal-dir", kind: "text", help: "with --data-dir: its log directory, if that is elsewhere" },
-    { name: "hidden", kind: "boolean", help: "with --data-dir: hidden keys too" },
-    { name: "without-log", kind: "boolean", help: "with --data-dir: do without its log, which is lost" },
-    { name: "before", kind: "integer", help: "with --data-dir: as it was before this entry of the log" },
+    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    { name: "data-dir", kind: "text", help: "read from this data directory instead of a server" },
+    { name: "wal-dir", kind: "text", help: "with --data-dir: the dedicated WAL directory, if any" },
+    { name: "hidden", kind: "boolean", help: "with --data-dir: include hidden keys" },
+    {
+      name: "without-log",
+      kind: "boolean",
+      help: "with --data-dir: read only the snapshot if the WAL is lost",
+    },
+    { name: "before", kind: "integer", help: "with --data-dir: export the state before this raft index" },
   ],
-  style: "keys",
-  sync: true,
   run: async (call) => {
     const { words, flags, printer, connect } = call;
-    if (words.length > 1) throw argumentError("one key at most");
+    if (words.length > 1) throw argumentError("expected at most one key");
     if (flags.text("data-dir") !== undefined) {
-      if (flags.has("quorum")) throw argumentError("--quorum asks servers, --data-dir none");
-      return (await import("../data/work.ts")).exportDirectory(call);
+      if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
+      return (await import("../data/lazy.ts")).exportDirectory(call);
     }
     if (flags.has("hidden") || flags.has("wal-dir")) {
-      throw argumentError("--hidden and --wal-dir go with --data-dir");
+      throw argumentError("--hidden and --wal-dir require --data-dir");
     }
     for (const name of ["without-log", "before"]) {
-      if (flags.has(name)) throw argumentError(`--${name} goes with --data-dir`);
+      if (flags.has(name)) throw argumentError(`--${name} requires --data-dir`);
     }
     const [root = "/"] = words;
-    printer.keepClean();
+    printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
     const entries = await readSubtree(client, root, { quorum: flags.has("quorum"), signal });
     for (const entry of entries) {
       printer.line(formatEntry(entry));
       if (`${entry.key}${entry.value ?? ""}`.includes(REPLACEMENT_CHARACTER)) {
-        printer.error(
-          `Warning:  ${root.replace(/\/+$/, "")}${entry.key}: may hold bytes that the server cannot print`,
+        printer.warn(
+          `${root.replace(/\/+$/, "")}${entry.key}: may contain non-UTF-8 bytes, which the server replaces with U+FFFD`,
         );
       }
     }

@@ -1,8 +1,7 @@
-// `get KEY`: the value of a file.
+// `get` prints the value of a key.
 
 import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { REPLACEMENT_CHARACTER } from "../subtree.ts";
+import { REPLACEMENT_CHARACTER } from "../dump/format.ts";
 import { keyArgument } from "./arguments.ts";
 import type { Command } from "./command.ts";
 
@@ -11,11 +10,9 @@ export const get: Command = {
   usage: "KEY",
   summary: "print the value of a key",
   flags: [
-    { name: "sort", kind: "boolean", help: "no effect on a single value" },
-    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
+    { name: "sort", kind: "boolean", help: "ignored; accepted for compatibility with etcdctl" },
+    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
   ],
-  style: "keys",
-  sync: true,
   run: async (call) => {
     const key = keyArgument(call);
     await using session = await call.connect();
@@ -27,12 +24,11 @@ export const get: Command = {
     });
     if (result.node.dir) throw new KvctlError("E_ARGUMENT", `${result.node.key}: is a directory`);
     call.printer.result(result, call.globals.output);
-    // A file that was made of it would be damaged, as the one that etcdctl makes.
-    if (result.node.value?.includes(REPLACEMENT_CHARACTER) === true && call.printer.isErrorWatched) {
-      call.printer.error(
-        "Warning:  this may have held bytes that are no text, which servers cannot print; the console downloads them whole",
+    // Saving this output would produce a corrupt copy, as it does with etcdctl.
+    if (result.node.value?.includes(REPLACEMENT_CHARACTER) === true) {
+      call.printer.hint(
+        "Warning:  the value may contain non-UTF-8 bytes, which the server replaces with U+FFFD; download the exact bytes from the web console",
       );
     }
-    return ExitCode.Success;
   },
 };

@@ -1,17 +1,18 @@
-// `import [KEY]`: writes what `export` has printed. `import --snap FILE` writes a dump of etcd 0.4, as
-// etcdctl's command of that name means to.
+// `import` writes the output of `export`. With --snap it imports an etcd 0.4 snapshot, like etcdctl's
+// `import`.
 
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { Progress } from "../progress.ts";
-import { queueWarning } from "../queue-names.ts";
-import { readEntries } from "../read-entries.ts";
-import { parseDump } from "../snapshot-04.ts";
-import type { Entry } from "../subtree.ts";
-import { decodeText } from "../text-file.ts";
-import { IMPORT_PATIENCE_MS, writeEntries } from "../write-entries.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { Progress } from "../io/progress.ts";
+import { queueWarning } from "../dump/in-order-keys.ts";
+import { readEntries } from "../dump/read.ts";
+import { parseDump } from "../dump/etcd04.ts";
+import type { Entry } from "../dump/format.ts";
+import { decodeText } from "../io/text-file.ts";
+import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
+import { writeEntries } from "../dump/write.ts";
 import type { Call, Command } from "./command.ts";
 
 const CONCURRENCY = 10;
@@ -19,43 +20,43 @@ const CONCURRENCY = 10;
 export const importCommand: Command = {
   name: "import",
   usage: "[KEY]",
-  summary: "write the JSON lines of export, read from standard input, to KEY and below; may be repeated",
+  summary: "import the output of export under KEY; safe to run again",
   flags: [
-    { name: "file", kind: "text", help: "read the lines from this file; -: standard input" },
-    { name: "v3", kind: "boolean", help: "write them as keys of the v3 API, into an etcd 3" },
-    { name: "snap", kind: "text", help: "write this dump of an etcd 0.4 (/v2/migration/snapshot) instead" },
-    { name: "hidden", kind: "texts", help: "with --snap: a hidden key to write too; may be repeated" },
-    { name: "c", kind: "integer", help: `how many keys to write at a time (default: ${CONCURRENCY})` },
+    { name: "file", kind: "text", help: "read from this file (default: -, standard input)" },
+    { name: "v3", kind: "boolean", help: "write the keys to the v3 API of an etcd 3 cluster" },
+    { name: "snap", kind: "text", help: "import this etcd 0.4 snapshot (/v2/migration/snapshot) instead" },
+    { name: "hidden", kind: "texts", help: "with --snap: also import this hidden key; may be repeated" },
+    { name: "c", kind: "integer", help: `number of concurrent writes (default: ${CONCURRENCY})` },
   ],
-  style: "keys",
-  sync: true,
   run: async (call) => {
     const file = call.flags.text("snap");
-    if (call.words.length > 1) throw argumentError("one key at most; a file is named by --file");
+    if (call.words.length > 1)
+      throw argumentError("expected at most one key; use --file to read from a file");
     const concurrency = call.flags.integer("c") ?? CONCURRENCY;
     if (concurrency < 1) throw argumentError("-c must be at least 1");
     const isV3 = call.flags.has("v3");
-    if (file !== undefined && isV3) throw argumentError("--snap goes without --v3");
+    if (file !== undefined && isV3) throw argumentError("--snap cannot be used with --v3");
     if (file !== undefined) return importDump(call, file, concurrency);
-    // That of `export` takes no value. Who types it here as well has given it the key, and all would go below /. A script may
-    // mean that: it has worked with lines of the whole tree, and goes on.
-    if (call.words.length === 0 && call.flags.texts("hidden").length > 0 && call.printer.isErrorWatched) {
-      throw argumentError("--hidden KEY goes with --snap: of an export all lines are written without it");
+    // export's --hidden takes no value, but this one does. If the user adds it here by habit, it consumes KEY
+    // and everything is imported under /. Reject that only on a terminal, because existing scripts may rely
+    // on it.
+    if (call.words.length === 0 && call.flags.texts("hidden").length > 0 && call.printer.isStderrTerminal) {
+      throw argumentError("--hidden KEY requires --snap; hidden keys in an export are always imported");
     }
 
-    // All lines are read before the first is written, so that a broken file changes nothing.
+    // Parse the whole input before writing, so that an invalid file changes nothing.
     const source = call.flags.text("file") ?? "-";
     const entries = await readEntries(source, call);
     if (entries.length === 0) {
       throw argumentError(`nothing to import: ${source === "-" ? "standard input" : source} has no keys`);
     }
-    if (isV3) return (await import("../data/work.ts")).importIntoV3(call, entries, concurrency);
+    if (isV3) return (await import("../data/lazy.ts")).importIntoV3(call, entries, concurrency);
     let count = 0;
     try {
       await write(call, entries, concurrency, () => count++);
     } finally {
-      // The lines do not say where they were, and whoever forgets the key looks for them there.
-      const place = call.words.length === 0 && call.printer.isErrorWatched ? " below /" : "";
+      // Exported keys are relative, so a user who omitted KEY may look for them in their original location.
+      const place = call.words.length === 0 && call.printer.isStderrTerminal ? " below /" : "";
       call.printer.error(`imported ${count} of ${entries.length} keys${place}`);
     }
     return ExitCode.Success;
@@ -66,13 +67,13 @@ async function importDump(call: Call, file: string, concurrency: number): Promis
   const { printer, flags } = call;
   const bytes = readDump(file);
   if (bytes === null) {
-    // On standard output, as etcdctl.
+    // etcdctl prints this on stdout.
     printer.line(`cannot read snapshot file ${file}`);
     return ExitCode.Failed;
   }
   const entries = parseDump(decodeText(bytes, file), { hidden: flags.texts("hidden"), nowMs: Date.now() });
   if (entries.length === 0) throw argumentError(`nothing to import: ${file} has no keys`);
-  printer.outliveReader(); // it is told before anything is written
+  printer.outliveReader(); // a closed stdout must not abort the import
   printer.line(`starting to import snapshot ${basename(file)} with ${concurrency} clients`);
   const total = entries.filter(({ value }) => value !== null).length;
   let count = 0;
@@ -103,24 +104,20 @@ async function write(
   concurrency: number,
   onWritten: (entry: Entry) => void,
 ): Promise<void> {
-  const progress = new Progress(printer);
+  using progress = new Progress(printer);
   let writtenCount = 0;
   const root = words[0] ?? "/";
   await using session = await connect();
-  try {
-    const index = await writeEntries(session.client, entries, {
-      root,
-      concurrency,
-      patienceMs: IMPORT_PATIENCE_MS,
-      onWritten: (entry) => {
-        onWritten(entry);
-        progress.show(`${++writtenCount} of ${entries.length} ...`);
-      },
-    });
-    progress.end();
-    const warning = queueWarning(entries, root, index);
-    if (warning !== null) printer.error(warning);
-  } finally {
-    progress.end();
-  }
+  const index = await writeEntries(session.client, entries, {
+    root,
+    concurrency,
+    retryTimeoutMs: IMPORT_RETRY_TIMEOUT_MS,
+    onWritten: (entry) => {
+      onWritten(entry);
+      progress.show(`${++writtenCount} of ${entries.length} ...`);
+    },
+  });
+  progress.end();
+  const warning = queueWarning(entries, root, index);
+  if (warning !== null) printer.error(warning);
 }

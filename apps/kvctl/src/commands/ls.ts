@@ -1,7 +1,6 @@
-// `ls [KEY]`: the keys of a directory, one per line, depth first.
+// `ls` prints the keys of a directory, one per line, depth first.
 
 import type { Node } from "@kv/client";
-import { ExitCode } from "../exit-codes.ts";
 import type { Command } from "./command.ts";
 
 export const ls: Command = {
@@ -9,13 +8,11 @@ export const ls: Command = {
   usage: "[KEY]",
   summary: "list the keys of a directory",
   flags: [
-    { name: "sort", kind: "boolean", help: "in the order of the keys" },
-    { name: "recursive", short: "r", kind: "boolean", help: "all levels" },
-    { name: "p", kind: "boolean", help: "a slash behind directories" },
-    { name: "quorum", short: "q", kind: "boolean", help: "read through consensus" },
+    { name: "sort", kind: "boolean", help: "sort by key" },
+    { name: "recursive", short: "r", kind: "boolean", help: "list subdirectories recursively" },
+    { name: "p", kind: "boolean", help: "append a slash to directories" },
+    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
   ],
-  style: "keys",
-  sync: true,
   hasTable: true,
   run: async ({ words, flags, globals, printer, connect }) => {
     await using session = await connect();
@@ -26,13 +23,12 @@ export const ls: Command = {
       signal: session.signal,
     });
     if (globals.table) {
-      const { formatTable } = await import("../table.ts");
+      const { formatTable } = await import("../io/table.ts");
       printer.text(formatTable(HEADINGS, [...rowsOf(node)]));
-      return ExitCode.Success;
+      return;
     }
     const slash = flags.has("p") ? "/" : "";
     for (const key of node.dir ? keysBelow(node, slash) : [node.key]) printer.line(key);
-    return ExitCode.Success;
   },
 };
 
@@ -53,7 +49,7 @@ function* rowsOf(listed: Node): Generator<readonly string[]> {
   }
 }
 
-/** A directory has a slash, as with -p, and no value. */
+/** Builds a table row. Directories get a trailing slash, as with -p. */
 function rowOf({ key, value, dir, ttl, createdIndex, modifiedIndex }: Node): readonly string[] {
   return [
     dir ? `${key}/` : key,

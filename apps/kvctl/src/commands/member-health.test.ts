@@ -8,15 +8,15 @@ function member(name: string): Member {
 
 const [A, B, C] = [member("a"), member("b"), member("c")];
 
-// Which endpoint is asked first is a matter of chance in a real process.
+// A process test cannot control which endpoint is queried first.
 test.each([
-  ["counts it among others", [A, B], [A, B]],
-  ["is of a cluster that it never belonged to", [B, C], [A]],
-  ["is silent", null, [A]],
-])("a member says that it is alone, and another endpoint %s", async (_what, theirs, expected) => {
+  ["lists it with other members", [A, B], [A, B]],
+  ["belongs to an unrelated cluster", [B, C], [A]],
+  ["is unreachable", null, [A]],
+])("lists members when one claims to be alone and another endpoint %s", async (_what, theirs, expected) => {
   const list = async ({ endpoint }: ServerOptions): Promise<readonly Member[]> => {
     if (endpoint !== "http://b:2379") return [A];
-    if (theirs === null) throw new ClientError("E_UNREACHABLE", "nobody");
+    if (theirs === null) throw new ClientError("E_UNREACHABLE", "unreachable");
     return theirs;
   };
   const client = { endpoints: ["http://a:2379", "http://b:2379"], members: { list } } as unknown as Client;

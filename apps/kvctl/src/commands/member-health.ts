@@ -1,55 +1,60 @@
-// How each member is, asked through its own client URLs all at once, and that as a table. What
-// `cluster-health` prints with --watch and as a table.
+// Probes all members concurrently and formats the results for `cluster-health`.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Member, ServerOptions } from "@kv/client";
-import { onOneLine } from "./one-line.ts";
-import { formatTable } from "./table.ts";
+import { onOneLine } from "../io/escape.ts";
+import { formatTable } from "../io/table.ts";
 
-/** For endpoints that may be of machines long gone: the time of the command is for the member. */
+/** The timeout for cross-checking other endpoints. It is short because their hosts may no longer exist. */
 const OTHERS_MS = 1_000;
 
-/** One member at one moment. */
+/** The result of probing one member. */
 export interface MemberHealth {
   readonly member: Member;
   readonly state: "healthy" | "unhealthy" | "unreachable" | "other cluster";
-  /** It leads, and writes work. */
+  /** Whether the member is the leader and is healthy. */
   readonly isLeader: boolean;
-  /** Of the last entry it has applied; null when it does not say. */
+  /** The term and index of the last applied entry, or null if the member does not report them. */
   readonly raftTerm: number | null;
   readonly raftIndex: number | null;
-  /** From asking for its health to the answer; null without one. */
+  /** The latency of the health request, or null if there was no response. */
   readonly latencyMs: number | null;
 }
 
-/** The members. One that says it is alone may have lost its directory: another endpoint knows better if it counts that one, too. */
+/**
+ * Lists the members. A member that claims to be alone may have lost its data directory, so a longer list from
+ * another endpoint is preferred if it includes that member.
+ */
 export async function allMembers(
   client: Client,
   signal: AbortSignal | undefined,
 ): Promise<readonly Member[]> {
   const listed = await client.members.list({ signal });
-  const [lone, ...others] = listed;
-  if (lone === undefined || others.length > 0) return listed;
-  const endpoints = client.endpoints.filter((endpoint) => !lone.clientURLs.includes(endpoint));
+  const [sole, ...others] = listed;
+  if (sole === undefined || others.length > 0) return listed;
+  const endpoints = client.endpoints.filter((endpoint) => !sole.clientURLs.includes(endpoint));
   const lists = await Promise.all(
     endpoints.map((endpoint) =>
-      client.members.list({ endpoint, signal, timeoutMs: OTHERS_MS }).catch(nullIfUnanswered),
+      client.members.list({ endpoint, signal, timeoutMs: OTHERS_MS }).catch(nullOnFailure),
     ),
   );
-  const isLone = ({ peerURLs }: Member): boolean => peerURLs.some((url) => lone.peerURLs.includes(url));
-  return lists.find((list) => list !== null && list.length > 1 && list.some(isLone)) ?? listed;
+  const isSole = ({ peerURLs }: Member): boolean => peerURLs.some((url) => sole.peerURLs.includes(url));
+  return lists.find((list) => list !== null && list.length > 1 && list.some(isSole)) ?? listed;
 }
 
-/** Asks all members; in their order. Failures are states, not exceptions. `now`: monotonic milliseconds. */
-export function askMembers(
+/**
+ * Probes the members and returns the results in order. Failures become states. `now` returns monotonic
+ * milliseconds.
+ */
+export function probeMembers(
   client: Client,
   members: readonly Member[],
   options: { readonly signal: AbortSignal | undefined; readonly now: () => number },
 ): Promise<readonly MemberHealth[]> {
-  return Promise.all(members.map((member) => askMember(client, member, members, options)));
+  return Promise.all(members.map((member) => probeMember(client, member, members, options)));
 }
 
-async function askMember(
+async function probeMember(
   client: Client,
   member: Member,
   members: readonly Member[],
@@ -57,18 +62,18 @@ async function askMember(
 ): Promise<MemberHealth> {
   for (const endpoint of member.clientURLs) {
     const startMs = now();
-    const isHealthy = await client.health({ endpoint, signal }).catch(nullIfUnanswered);
+    const isHealthy = await client.health({ endpoint, signal }).catch(nullOnFailure);
     if (isHealthy === null) continue;
     const latencyMs = now() - startMs;
-    const isApart = isHealthy && (await isOfOtherCluster(client, member, members, { endpoint, signal }));
+    const isApart = isHealthy && (await isInOtherCluster(client, member, members, { endpoint, signal }));
     const [self, raft] = await Promise.all([
-      client.stats.self({ endpoint, signal }).catch(nullIfUnanswered),
-      client.stats.raft({ endpoint, signal }).catch(nullIfUnanswered),
+      client.stats.self({ endpoint, signal }).catch(nullOnFailure),
+      client.stats.raft({ endpoint, signal }).catch(nullOnFailure),
     ]);
     return {
       member,
       state: isApart ? "other cluster" : isHealthy ? "healthy" : "unhealthy",
-      // Its statistics call it the leader until another one writes to it, also when it has lost the majority.
+      // A leader that lost quorum reports StateLeader until it hears from a new leader.
       isLeader: isHealthy && !isApart && self?.state === "StateLeader",
       raftTerm: raft?.raftTerm ?? null,
       raftIndex: raft?.raftIndex ?? null,
@@ -79,10 +84,10 @@ async function askMember(
 }
 
 /**
- * Whether what answers for a member knows none of the other `members`, as one that has lost its directory and has begun a
- * cluster of its own. It calls itself healthy.
+ * Reports whether the server at a member's URL knows none of the other `members`. This happens if the member
+ * lost its data directory and bootstrapped a new cluster, which passes the health check.
  */
-export async function isOfOtherCluster(
+export async function isInOtherCluster(
   client: Client,
   member: Member,
   members: readonly Member[],
@@ -90,17 +95,17 @@ export async function isOfOtherCluster(
 ): Promise<boolean> {
   const others = members.filter(({ id, clientURLs }) => id !== member.id && clientURLs.length > 0);
   if (others.length === 0) return false;
-  const own = await client.members.list(server).catch(nullIfUnanswered);
+  const own = await client.members.list(server).catch(nullOnFailure);
   return own !== null && !own.some(({ id }) => others.some((other) => other.id === id));
 }
 
-/** A server that does not answer, or not as it should: that is what is being looked for. */
-function nullIfUnanswered(error: unknown): null {
+/** Maps client and server errors to null, because probes are expected to fail. */
+function nullOnFailure(error: unknown): null {
   if (error instanceof ClientError || error instanceof EtcdError) return null;
   throw error;
 }
 
-/** One line for all: what operators look at first. */
+/** Returns a one-line summary with the number of healthy members and the leader. */
 export function summarize(healths: readonly MemberHealth[]): string {
   const healthyCount = healths.filter(({ state }) => state === "healthy").length;
   const leader = healths.find(({ isLeader }) => isLeader);
@@ -110,7 +115,7 @@ export function summarize(healths: readonly MemberHealth[]): string {
   );
 }
 
-/** The table, a line each, headings first. */
+/** Returns the lines of the health table, starting with the headings. */
 export function healthTable(healths: readonly MemberHealth[]): readonly string[] {
   const rows = healths.map(({ member, state, isLeader, raftTerm, raftIndex, latencyMs }) => [
     member.id,
@@ -126,7 +131,7 @@ export function healthTable(healths: readonly MemberHealth[]): readonly string[]
   return formatTable(headings, rows).trimEnd().split("\n");
 }
 
-/** A member that has not started has no name yet. */
+/** Returns the member's name, or its ID if it has not started yet. */
 function nameOf({ name, id }: Member): string {
   return name === "" ? id : onOneLine(name);
 }

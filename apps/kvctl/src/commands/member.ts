@@ -2,17 +2,17 @@
 
 import type { Member } from "@kv/client";
 import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { bareMessage, isOutcomeOpen } from "../failure.ts";
-import type { Printer } from "../print.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { bareMessage, isOutcomeUnknown } from "../cli/format-error.ts";
+import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "./command.ts";
-import { warnOfAddition, warnOfRemoval } from "./majority.ts";
+import { additionWarning, removalWarning } from "./quorum-warning.ts";
 import { checkPeerUrls, unreachableFrom } from "./peer-urls.ts";
 
 const list: Command = {
   name: "list",
   usage: "",
-  summary: "print all members",
+  summary: "list the members",
   flags: [],
   style: "members",
   sync: true,
@@ -26,7 +26,8 @@ const list: Command = {
       return new KvctlError("E_COMMAND", `Failed to get leader:  ${bareMessage(cause)}`, { cause });
     });
     const isKnown = !(leader instanceof KvctlError);
-    // Also without one: then somebody has to know where the others are.
+    // Print the members even without a leader, because the operator needs their addresses most during an
+    // outage.
     await printMembers(members, isKnown ? leader.id : null, { globals, printer });
     if (!isKnown) throw leader;
     return ExitCode.Success;
@@ -39,7 +40,7 @@ async function printMembers(
   { globals, printer }: Pick<Call, "globals" | "printer">,
 ): Promise<void> {
   if (globals.table) {
-    const { formatTable } = await import("../table.ts");
+    const { formatTable } = await import("../io/table.ts");
     const rows = members.map((member) => memberRow(member, leaderId));
     printer.text(formatTable(["ID", "NAME", "PEER URLS", "CLIENT URLS", "LEADER"], rows));
     return;
@@ -56,7 +57,7 @@ async function printMembers(
   }
 }
 
-/** A member that has not started has no name and no client URLs. */
+/** Builds a table row. An unstarted member has no name or client URLs. */
 function memberRow({ id, name, peerURLs, clientURLs }: Member, leaderId: string | null): readonly string[] {
   return [id, name, peerURLs.join(","), clientURLs.join(","), id === leaderId ? "yes" : "no"];
 }
@@ -64,7 +65,7 @@ function memberRow({ id, name, peerURLs, clientURLs }: Member, leaderId: string 
 const add: Command = {
   name: "add",
   usage: "NAME PEERURL",
-  summary: "add a member, and print the settings to start it with",
+  summary: "add a member, and print its startup settings",
   flags: [],
   style: "members",
   sync: true,
@@ -80,42 +81,44 @@ const add: Command = {
     const lost = unreachableFrom(peerUrl, present);
     if (lost !== null) {
       throw wrongArguments(
-        `Nothing was added: ${name} could not reach this cluster, which is known at ${lost.peerURLs.join(",")} only. ` +
-          `First: kvctl member update ${lost.id} URL, with the peer URL at which other machines reach it; then restart it with the same in --listen-peer-urls.`,
+        `Nothing was added: ${name} could not reach this cluster, which advertises ${lost.peerURLs.join(",")} only. ` +
+          `First run kvctl member update ${lost.id} URL with a peer URL that other hosts can reach, then restart that member with the URL in --listen-peer-urls.`,
       );
     }
     const waiting = present.find(({ name: own, peerURLs }) => own === "" && peerURLs.includes(peerUrl));
-    if (waiting !== undefined && printer.isErrorWatched) {
-      // Asked twice, most often because nobody has kept what was printed. A script is refused by the server.
-      printer.error(`It was added already, with ID ${waiting.id}, and has not started yet. Start it with:`);
+    if (waiting !== undefined && printer.isStderrTerminal) {
+      // The user probably lost the earlier output, so print it again. Scripts still get the server's error.
+      printer.error(
+        `This member was already added with ID ${waiting.id} and has not started yet. Start it with:`,
+      );
       printSettings(printer, { id: waiting.id, name }, present);
       return ExitCode.Success;
     }
-    const ask = confirm();
-    const warning = ask === null ? "" : await warnOfAddition(session, present);
-    if (ask !== null && warning !== "" && !(await ask(`${warning}Add ${name} all the same? [y/N] `))) {
+    const prompt = confirm();
+    const warning = prompt === null ? "" : await additionWarning(session, present);
+    if (prompt !== null && warning !== "" && !(await prompt(`${warning}Add ${name} anyway? [y/N] `))) {
       throw wrongArguments("nothing was added");
     }
-    // Who was asked, members and perhaps a person, may have taken all of --total-timeout.
-    const limit = ask === null ? { signal } : {};
+    // The health probes and the prompt may have used up --total-timeout.
+    const limit = prompt === null ? { signal } : {};
     const added = await changed(client.members.add([peerUrl], limit), printer);
     printer.line(`Added member named ${name} with ID ${added.id} to cluster`);
     const listed = await client.members.list(limit);
-    // Behind a load balancer another member may have answered, one that is a moment behind.
+    // Behind a load balancer, the list may come from a member that has not applied the change yet.
     const members = listed.some(({ id }) => id === added.id) ? listed : [...listed, added];
     printSettings(printer, { id: added.id, name }, members);
     const startedCount = members.filter(({ clientURLs }) => clientURLs.length > 0).length;
-    // The new one counts from now on, and with a wrong URL it can neither start nor be removed.
-    if (startedCount <= members.length / 2 && printer.isErrorWatched) {
+    // The new member already counts toward quorum. If its URL is wrong, it can neither start nor be removed.
+    if (startedCount <= members.length / 2 && printer.isStderrTerminal) {
       printer.error(
-        `Nothing can be written until ${name} runs at ${peerUrl}. If that is wrong, restart a member once with --force-new-cluster.`,
+        `The cluster has no quorum until ${name} starts at ${peerUrl}. If that URL is wrong, restart one existing member once with --force-new-cluster.`,
       );
     }
     return ExitCode.Success;
   },
 };
 
-/** What an added member is to be started with. */
+/** Prints the environment variables that the new member needs to start. */
 function printSettings(printer: Printer, added: Added, members: readonly Member[]): void {
   const cluster = members.flatMap((member) =>
     member.peerURLs.map((url) => `${labelOf(member, members, added)}=${url}`),
@@ -132,8 +135,8 @@ interface Added {
 }
 
 /**
- * What a member is called in the list that the added one starts with. It may be any name, but each must have its own: two
- * of one name count as one member, and one that has not started has none. Then it is the id.
+ * Returns a member's label in ETCD_INITIAL_CLUSTER. Labels must be unique, because equal labels denote one
+ * member, so the ID is used if the name is empty or ambiguous.
  */
 function labelOf({ id, name }: Member, members: readonly Member[], added: Added): string {
   if (id === added.id) return added.name;
@@ -145,8 +148,8 @@ function labelOf({ id, name }: Member, members: readonly Member[], added: Added)
 const remove: Command = {
   name: "remove",
   usage: "ID",
-  summary: "remove a member for good; asks on a terminal",
-  flags: [{ name: "yes", kind: "boolean", help: "do not ask" }],
+  summary: "permanently remove a member; prompts for confirmation on a terminal",
+  flags: [{ name: "yes", kind: "boolean", help: "skip the confirmation prompt" }],
   style: "members",
   sync: true,
   run: async ({ words, flags, printer, confirm, connect }) => {
@@ -166,25 +169,25 @@ const remove: Command = {
       );
       throw wrongArguments(`${hints.join("")}Couldn't find a member in the cluster with an ID of ${id}.`);
     }
-    const ask = flags.has("yes") ? null : confirm();
-    if (ask !== null) {
-      const warning = await warnOfRemoval(session, members, named);
+    const prompt = flags.has("yes") ? null : confirm();
+    if (prompt !== null) {
+      const warning = await removalWarning(session, members, named);
       const who = `${id} (${named.name === "" ? "not started" : named.name})`;
-      if (!(await ask(`${warning}Remove member ${who} for good? [y/N] `))) {
+      if (!(await prompt(`${warning}Remove member ${who} permanently? [y/N] `))) {
         throw wrongArguments("nothing was removed");
       }
     }
     const hint =
       members.length === 2
-        ? " Of two members one alone decides nothing: if this one is lost for good, restart the other once with --force-new-cluster, which removes it."
+        ? " A two-member cluster needs both members for quorum. If this member is permanently lost, restart the other once with --force-new-cluster, which removes it."
         : "";
-    await changed(client.members.remove(id, { signal: ask === null ? signal : undefined }), printer, hint);
+    await changed(client.members.remove(id, { signal: prompt === null ? signal : undefined }), printer, hint);
     printer.line(`Removed member ${id} from cluster`);
-    if (members.length === 1 && printer.isErrorWatched) {
-      // Elsewhere the directory of a removed member is deleted next.
+    if (members.length === 1 && printer.isStderrTerminal) {
+      // Operators normally delete a removed member's data directory next.
       printer.error(
-        "It was the only member: keep its data directory, nothing else has the keys. To go on with them, start a copy " +
-          "that kvctl backup makes of it with --force-new-cluster.",
+        "This was the only member. Keep its data directory, which holds the only copy of the keys. To serve them again, " +
+          "run kvctl backup on it and start the backup with --force-new-cluster.",
       );
     }
     return ExitCode.Success;
@@ -194,7 +197,7 @@ const remove: Command = {
 const update: Command = {
   name: "update",
   usage: "ID PEERURLS",
-  summary: "replace the peer URLs of a member, separated by commas",
+  summary: "replace the peer URLs of a member with a comma-separated list",
   flags: [],
   style: "members",
   sync: true,
@@ -216,17 +219,20 @@ const update: Command = {
 
 export const member: CommandGroup = {
   name: "member",
-  summary: "list and change the members of the cluster",
+  summary: "manage cluster membership",
   commands: [list, add, remove, update],
 };
 
-/** A cluster without a leader may carry a change out later, and who adds a second member then may lose the majority. */
+/**
+ * Awaits a membership change, and warns on a terminal if its outcome is unknown. The cluster may apply it
+ * later, and adding another member in the meantime could lose quorum.
+ */
 async function changed<T>(change: Promise<T>, printer: Printer, hint: string = ""): Promise<T> {
   try {
     return await change;
   } catch (error) {
-    if (isOutcomeOpen(error) && printer.isErrorWatched) {
-      printer.error(`This may still be carried out. Look at kvctl member list before you ask again.${hint}`);
+    if (isOutcomeUnknown(error) && printer.isStderrTerminal) {
+      printer.error(`The change may still be applied. Check kvctl member list before you retry.${hint}`);
     }
     throw error;
   }

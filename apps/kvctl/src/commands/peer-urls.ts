@@ -1,11 +1,11 @@
-// What a peer URL may look like, in the words of the server, so that all servers
-// give the same answer.
+// Validates peer URLs locally, using the server's messages, so that errors are the same for every server
+// version.
 
 import type { Member } from "@kv/client";
 import { KvctlError } from "../errors.ts";
-import { isHere, OWN_MACHINE } from "../own-machine.ts";
+import { isLocalUrl, LOOPBACK_URL } from "../connection/is-local.ts";
 
-/** @throws {KvctlError} E_ARGUMENT for the first URL that no member could have */
+/** Throws E_ARGUMENT for the first invalid peer URL. */
 export function checkPeerUrls(urls: readonly string[]): void {
   for (const url of urls) {
     const reason = peerUrlProblem(url);
@@ -14,16 +14,16 @@ export function checkPeerUrls(urls: readonly string[]): void {
 }
 
 /**
- * A member that one at `url`, on another machine, would look for on its own machine, if all are such: a cluster that began
- * with the defaults is at localhost. Null: it finds one.
+ * Returns a member that a new member at `url` could not reach, or null. This applies if `url` is on another
+ * host and the cluster advertises only localhost, as it does by default.
  */
 export function unreachableFrom(url: string, members: readonly Member[]): Member | null {
   const known = members.flatMap(({ peerURLs }) => peerURLs);
-  // Gateways have none, and say themselves where members are added.
-  const isLost = known.length > 0 && known.every((peerUrl) => OWN_MACHINE.test(peerUrl));
-  // An address of this machine tells nothing when the cluster is elsewhere: many add a member where it is to run.
-  const isBeside = isHere(url) && members.some(({ clientURLs }) => clientURLs.some(isHere));
-  return isLost && !OWN_MACHINE.test(url) && !isBeside ? (members[0] ?? null) : null;
+  // Gateways have no peer URLs, and reject the request with their own explanation.
+  const isLost = known.length > 0 && known.every((peerUrl) => LOOPBACK_URL.test(peerUrl));
+  // A local `url` proves nothing if the cluster is remote: operators often run `member add` on the new host.
+  const isSameHost = isLocalUrl(url) && members.some(({ clientURLs }) => clientURLs.some(isLocalUrl));
+  return isLost && !LOOPBACK_URL.test(url) && !isSameHost ? (members[0] ?? null) : null;
 }
 
 function peerUrlProblem(url: string): string | null {

@@ -1,35 +1,35 @@
-// What a change of members does to the majority, as far as that can be seen from here: for people who are about to make
-// one. A cluster that has lost it can neither be written to nor take the change back.
+// Warns before a membership change that would lose quorum, based on which members are reachable from this
+// host. A cluster without quorum can neither accept writes nor undo the change.
 
 import type { Member } from "@kv/client";
-import { isDeadline } from "../failure.ts";
-import type { Session } from "../session.ts";
+import { isDeadline } from "../cli/format-error.ts";
+import type { Session } from "../connection/session.ts";
 
-/** A sentence for the question; empty when nothing speaks against removing `gone`. */
-export async function warnOfRemoval(
+/** Returns a warning to prepend to the removal prompt, or "" if removing `gone` looks safe. */
+export async function removalWarning(
   session: Session,
   members: readonly Member[],
   gone: Member,
 ): Promise<string> {
   const others = members.filter(({ id }) => id !== gone.id);
-  // A gateway has no peer URLs, and cannot be removed.
+  // A gateway has no peer URLs and cannot be removed.
   if (others.length === 0 && gone.peerURLs.length > 0) {
-    return "It is the only member: this ends the cluster. ";
+    return "This is the only member; removing it shuts down the cluster. ";
   }
-  const answering = await countAnswering(session, others);
-  if (answering === 0 || answering >= majorityOf(others.length)) return "";
-  const reached = `Only ${answering} of the ${others.length} other members can be reached from here`;
-  return `${reached}, and without a majority nothing can be written. `;
+  const reachable = await countReachable(session, others);
+  if (reachable === 0 || reachable >= majorityOf(others.length)) return "";
+  const reached = `Only ${reachable} of the ${others.length} other members can be reached from here`;
+  return `${reached}, so the cluster would lose quorum. `;
 }
 
-/** The same for adding one while another is away, which has to be removed first; empty when all answer. */
-export async function warnOfAddition(session: Session, members: readonly Member[]): Promise<string> {
-  const answering = await countAnswering(session, members);
-  const isKnown = answering > 0 && answering < members.length;
-  if (!isKnown || answering >= majorityOf(members.length + 1)) return "";
+/** Returns a warning if adding a member would lose quorum because another member is down, or "" otherwise. */
+export async function additionWarning(session: Session, members: readonly Member[]): Promise<string> {
+  const reachable = await countReachable(session, members);
+  const isKnown = reachable > 0 && reachable < members.length;
+  if (!isKnown || reachable >= majorityOf(members.length + 1)) return "";
   return (
-    `Only ${answering} of the ${members.length} members can be reached from here. With one more, nothing can be written ` +
-    "until that one runs: remove the one that is gone first. "
+    `Only ${reachable} of the ${members.length} members can be reached from here. Adding a member loses quorum ` +
+    "until it starts; remove the failed member first. "
   );
 }
 
@@ -38,13 +38,13 @@ function majorityOf(count: number): number {
 }
 
 /**
- * 0: nothing is known of the members. Somebody has led us to the cluster by a way of their own, or it took longer than
- * --total-timeout: a warning is no reason for a change to fail.
+ * Counts the reachable members. 0 means unknown: the cluster is reached indirectly, or --total-timeout
+ * expired. A failed probe must not fail the membership change.
  */
-async function countAnswering({ client, signal }: Session, members: readonly Member[]): Promise<number> {
-  const { askMembers } = await import("../member-health.ts");
+async function countReachable({ client, signal }: Session, members: readonly Member[]): Promise<number> {
+  const { probeMembers } = await import("./member-health.ts");
   try {
-    const healths = await askMembers(client, members, { signal, now: () => performance.now() });
+    const healths = await probeMembers(client, members, { signal, now: () => performance.now() });
     return healths.filter(({ state }) => state !== "unreachable").length;
   } catch (error) {
     if (isDeadline(error)) return 0;

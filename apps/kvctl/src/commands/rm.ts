@@ -1,7 +1,7 @@
-// `rm KEY`: removes a file or, if asked, a directory.
+// `rm` removes a key or, with --dir or --recursive, a directory. `rmdir` is `rm --dir`.
 
 import type { Node } from "@kv/client";
-import { ExitCode } from "../exit-codes.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 import { compareFlags, keyArgument } from "./arguments.ts";
 import type { Call, Command } from "./command.ts";
 
@@ -10,19 +10,17 @@ export const rm: Command = {
   usage: "KEY",
   summary: "remove a key",
   flags: [
-    { name: "dir", kind: "boolean", help: "also an empty directory" },
+    { name: "dir", kind: "boolean", help: "also remove an empty directory" },
     {
       name: "recursive",
       short: "r",
       kind: "boolean",
-      help: "also a directory with everything in it; asks on a terminal",
+      help: "remove a directory and its contents; prompts for confirmation on a terminal",
     },
-    { name: "yes", kind: "boolean", help: "do not ask" },
-    { name: "with-value", kind: "text", help: "only if this is the value" },
-    { name: "with-index", kind: "integer", help: "only if this is the modified index" },
+    { name: "yes", kind: "boolean", help: "skip the confirmation prompt" },
+    { name: "with-value", kind: "text", help: "remove only if the current value matches" },
+    { name: "with-index", kind: "integer", help: "remove only if the modified index matches" },
   ],
-  style: "keys",
-  sync: true,
   run: async (call) => {
     const key = keyArgument(call);
     const { prevValue, prevIndex } = compareFlags(call, { value: "with-value", index: "with-index" });
@@ -46,20 +44,38 @@ export const rm: Command = {
   },
 };
 
-/** Asks, on a terminal, before more than one key goes; a script is not asked, as with etcdctl. */
+export const rmdir: Command = {
+  name: "rmdir",
+  usage: "KEY",
+  summary: "remove an empty directory, or a key",
+  flags: [],
+  run: async (call) => {
+    const key = keyArgument(call);
+    await using session = await call.connect({ writes: true });
+    const result = await session.client.keys.delete(key, { dir: true, signal: session.signal });
+    if (!result.node.dir) call.printer.result(result, call.globals.output);
+    return ExitCode.Success;
+  },
+};
+
+/** Prompts on a terminal before removing a directory. As with etcdctl, scripts are never prompted. */
 async function isConfirmed(call: Call, key: string): Promise<boolean> {
   const confirm = call.confirm();
   if (confirm === null) return true;
   const { node, endpoint } = await read(call, key);
   if (!node.dir) return true;
   const count = countKeys(node) - 1;
-  // With the server, because a variable that was left over leads to another cluster. The root's own key is empty.
+  // Show the endpoint, because a stale environment variable may point to another cluster. The root's key is
+  // "".
   return confirm(
     `At ${endpoint}: Remove ${node.key === "" ? "/" : node.key} with ${count} ${count === 1 ? "key" : "keys"} in it? [y/N] `,
   );
 }
 
-/** In a session of its own: while the user thinks, the limits of the removal are not to run out. */
+/**
+ * Reads the subtree in a separate session, so that time spent at the prompt does not count against the
+ * removal.
+ */
 async function read({ connect }: Call, key: string): Promise<{ node: Node; endpoint: string }> {
   await using session = await connect({ lists: true });
   const { client, signal } = session;

@@ -4,23 +4,23 @@ import { posix } from "node:path";
 import { EtcdError } from "@kv/client";
 import type { Permissions } from "@kv/client";
 import { KvctlError } from "../errors.ts";
-import type { Flag } from "../flags.ts";
-import { shellWord } from "../shell-word.ts";
+import type { Flag } from "../cli/flags.ts";
+import { shellWord } from "../io/shell-quote.ts";
 import { authCommand, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "./command.ts";
 
 const PERMISSION_FLAGS: readonly Flag[] = [
-  { name: "path", kind: "texts", help: "key, or beginning of keys if it ends in *; may be repeated" },
-  { name: "read", kind: "boolean", help: "reading" },
-  { name: "write", kind: "boolean", help: "writing" },
-  { name: "readwrite", kind: "boolean", help: "both" },
-  { name: "rw", kind: "boolean", help: "the same as --readwrite" },
+  { name: "path", kind: "texts", help: "key, or key prefix followed by *; may be repeated" },
+  { name: "read", kind: "boolean", help: "read permission" },
+  { name: "write", kind: "boolean", help: "write permission" },
+  { name: "readwrite", kind: "boolean", help: "read and write permission" },
+  { name: "rw", kind: "boolean", help: "alias for --readwrite" },
 ];
 
 const add = authCommand({
   name: "add",
   usage: "NAME",
-  summary: "create a role that allows nothing",
+  summary: "create a role with no permissions",
   read: roleName,
   run: async ({ client, signal }, name) => {
     try {
@@ -36,7 +36,7 @@ const add = authCommand({
 const get = authCommand({
   name: "get",
   usage: "NAME",
-  summary: "print what a role allows",
+  summary: "print the permissions of a role",
   read: roleName,
   run: async ({ client, signal }, name) => {
     const { read, write } = (await client.auth.role(name, { signal })).permissions;
@@ -47,7 +47,7 @@ const get = authCommand({
 const list = authCommand({
   name: "list",
   usage: "",
-  summary: "print all roles",
+  summary: "list the roles",
   read: noArguments,
   run: async ({ client, signal }) => (await client.auth.roles({ signal })).map(({ name }) => name),
 });
@@ -66,15 +66,17 @@ const remove = authCommand({
 const grant = authCommand({
   name: "grant",
   usage: "NAME",
-  summary: "allow a role to read or write keys",
+  summary: "grant permissions to a role",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: true }),
   run: async ({ client, signal }, { name, permissions }, printer) => {
     await client.auth.grantPermissions(name, permissions, { signal });
     for (const pattern of pathsIn(permissions)) {
-      if (pattern.endsWith("*") || !printer.isErrorWatched) continue;
+      if (pattern.endsWith("*")) continue;
       const below = `${pattern.replace(/\/+$/, "")}/*`;
-      printer.error(`That is the key ${pattern} alone. What is below it has --path ${shellWord(below)}`);
+      printer.hint(
+        `This grants access to the key ${pattern} only. For the keys under it, use --path ${shellWord(below)}`,
+      );
     }
     return [`Role ${name} updated`];
   },
@@ -83,11 +85,12 @@ const grant = authCommand({
 const revoke = authCommand({
   name: "revoke",
   usage: "NAME",
-  summary: "allow a role no longer to read or write keys",
+  summary: "revoke permissions from a role",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: false }),
   run: async ({ client, signal }, { name, permissions }) => {
-    // etcd 2.1 takes any path, and gives guests `*`: what a role has can be taken from it.
+    // A role can hold a non-canonical path, because etcd 2.1 accepts any path and grants `*` to guests. Allow
+    // revoking such a path if the role has it.
     for (const path of pathsIn(permissions)) {
       if (path === canonical(path)) continue;
       const { read, write } = (await client.auth.role(name, { signal })).permissions;
@@ -100,7 +103,7 @@ const revoke = authCommand({
 
 export const role: CommandGroup = {
   name: "role",
-  summary: "list and change roles",
+  summary: "manage roles",
   commands: [add, get, list, remove, grant, revoke],
 };
 

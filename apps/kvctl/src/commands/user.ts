@@ -2,33 +2,33 @@
 
 import { EtcdError } from "@kv/client";
 import { KvctlError } from "../errors.ts";
-import type { Flag } from "../flags.ts";
-import type { Printer } from "../print.ts";
-import type { Session } from "../session.ts";
-import { readPassword } from "../standard-input.ts";
+import type { Flag } from "../cli/flags.ts";
+import type { Printer } from "../io/print.ts";
+import type { Session } from "../connection/session.ts";
+import { readPassword } from "../io/stdin.ts";
 import { authCommand, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "./command.ts";
 
 const ROLES_FLAG: Flag = {
   name: "roles",
   kind: "texts",
-  help: "names of roles, separated by commas; may be repeated",
+  help: "comma-separated role names; may be repeated",
 };
 
 const add = authCommand({
   name: "add",
   usage: "NAME[:PASSWORD]",
-  summary: "create a user; the password is asked for unless it is given",
+  summary: "create a user; prompts for the password if it is omitted",
   read: userName,
   run: async ({ client, signal }, word, printer) => {
     const colon = word.indexOf(":");
     const name = colon < 0 ? word : word.slice(0, colon);
-    // The same request would give a user that is there another password.
-    if (await isThere(client.auth.user(name, { signal }), name)) {
+    // The same request would change the password of an existing user.
+    if (await exists(client.auth.user(name, { signal }), name)) {
       throw new KvctlError("E_COMMAND", `User ${name} already exists`);
     }
-    const password = colon < 0 ? await askPassword(printer) : word.slice(colon + 1);
-    await client.auth.setPassword(name, password); // no total time any more: somebody may have typed through it
+    const password = colon < 0 ? await promptNewPassword(printer) : word.slice(colon + 1);
+    await client.auth.setPassword(name, password); // no signal: the prompt may outlast --total-timeout
     return [`User ${name} created`];
   },
 });
@@ -47,7 +47,7 @@ const get = authCommand({
 const list = authCommand({
   name: "list",
   usage: "",
-  summary: "print all users",
+  summary: "list the users",
   read: noArguments,
   run: async ({ client, signal }) => (await client.auth.users({ signal })).map(({ name }) => name),
 });
@@ -66,12 +66,12 @@ const remove = authCommand({
 const grant = authCommand({
   name: "grant",
   usage: "NAME",
-  summary: "give roles to a user",
+  summary: "grant roles to a user",
   flags: [ROLES_FLAG],
   read: rolesOfUser,
   run: async (session, { name, roles }) => {
     const { client, signal } = session;
-    await refuseMissing(session, roles);
+    await checkRolesExist(session, roles);
     await client.auth.grantRoles(name, roles, { signal });
     return [`User ${name} updated`];
   },
@@ -80,7 +80,7 @@ const grant = authCommand({
 const revoke = authCommand({
   name: "revoke",
   usage: "NAME",
-  summary: "take roles from a user",
+  summary: "revoke roles from a user",
   flags: [ROLES_FLAG],
   read: rolesOfUser,
   run: async ({ client, signal }, { name, roles }) => {
@@ -95,19 +95,19 @@ const passwd = authCommand({
   summary: "change the password of a user",
   read: userName,
   run: async ({ client, signal }, name, printer) => {
-    // Without a user the request would create one.
-    if (!(await isThere(client.auth.user(name, { signal }), name))) {
+    // If the user does not exist, the request would create it.
+    if (!(await exists(client.auth.user(name, { signal }), name))) {
       throw new KvctlError("E_COMMAND", `auth: User ${name} does not exist.`);
     }
-    const password = await askPassword(printer);
-    await client.auth.setPassword(name, password); // as in add
+    const password = await promptNewPassword(printer);
+    await client.auth.setPassword(name, password); // no signal: the prompt may outlast --total-timeout
     return ["Password updated"];
   },
 });
 
 export const user: CommandGroup = {
   name: "user",
-  summary: "list and change users",
+  summary: "manage users",
   commands: [add, get, list, remove, grant, revoke, passwd],
 };
 
@@ -121,17 +121,22 @@ function rolesOfUser(call: Call): { readonly name: string; readonly roles: reado
   return { name: userName(call), roles: [...new Set(roles.split(/\s*,\s*/))].filter((role) => role !== "") };
 }
 
-/** The server takes any name for a role, and from then on refuses to show the user that has it. */
-async function refuseMissing({ client, signal }: Session, names: readonly string[]): Promise<void> {
+/**
+ * Checks that the roles exist. The server would accept any name, and then fail every request to read that
+ * user.
+ */
+async function checkRolesExist({ client, signal }: Session, names: readonly string[]): Promise<void> {
   const roles = new Set((await client.auth.roles({ signal })).map(({ name }) => name));
   const missing = names.find((name) => !roles.has(name));
   if (missing !== undefined) throw new KvctlError("E_COMMAND", `auth: Role ${missing} does not exist.`);
 }
 
-/** Whether there is a user. One with a role that does not exist is refused with 404 too, but for that role. */
-async function isThere(asked: Promise<unknown>, name: string): Promise<boolean> {
+/**
+ * Reports whether the user exists. The server also returns 404 for an existing user with a nonexistent role.
+ */
+async function exists(lookup: Promise<unknown>, name: string): Promise<boolean> {
   try {
-    await asked;
+    await lookup;
     return true;
   } catch (error) {
     if (error instanceof EtcdError && error.message === `auth: User ${name} does not exist.`) return false;
@@ -140,8 +145,8 @@ async function isThere(asked: Promise<unknown>, name: string): Promise<boolean> 
   }
 }
 
-/** The server takes an empty one for no change, and says that all is well. */
-async function askPassword(printer: Printer): Promise<string> {
+/** Prompts for a password. Rejects an empty one, which the server would silently treat as no change. */
+async function promptNewPassword(printer: Printer): Promise<string> {
   const password = await readPassword("New password: ", printer);
   if (password === "") throw new KvctlError("E_ARGUMENT", "no password was given");
   return password;

@@ -1,8 +1,7 @@
-// `watch KEY`: prints the next change, or with --forever all changes.
+// `watch` prints the next event, or all events with --forever.
 
 import { argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { onOneLine } from "../one-line.ts";
+import { onOneLine } from "../io/escape.ts";
 import { keyArgument } from "./arguments.ts";
 import type { Call, Command } from "./command.ts";
 import { WATCH_FLAGS, isDirectoryEvent, watchedEvents } from "./watched-events.ts";
@@ -13,16 +12,14 @@ export const watch: Command = {
   usage: "KEY",
   summary: "wait for a change of a key and print it",
   flags: [
-    { name: "forever", short: "f", kind: "boolean", help: "go on until interrupted" },
-    { name: "count", kind: "integer", help: "end after this many changes (default: 1)" },
+    { name: "forever", short: "f", kind: "boolean", help: "keep watching until interrupted" },
+    { name: "count", kind: "integer", help: "exit after this many changes (default: 1)" },
     ...WATCH_FLAGS,
   ],
-  style: "keys",
-  sync: true,
   hasTable: true,
   run: async (call) => {
     const { flags, globals, printer } = call;
-    keyArgument(call); // before the headings
+    keyArgument(call); // validate before printing the headings
     const limit = countFlag(call);
     let count = 0;
     if (globals.table) printer.line(tableLine(HEADINGS));
@@ -35,11 +32,10 @@ export const watch: Command = {
       }
       if (++count === limit) break;
     }
-    return ExitCode.Success;
   },
 };
 
-/** How many changes to print; Infinity: all. */
+/** Returns the number of events to print, or Infinity with --forever. */
 function countFlag({ flags }: Call): number {
   const count = flags.integer("count") ?? (flags.has("forever") ? Number.POSITIVE_INFINITY : 1);
   if (count < 1) throw argumentError("--count must be at least 1");
@@ -47,7 +43,7 @@ function countFlag({ flags }: Call): number {
 }
 
 const HEADINGS = ["INDEX", "ACTION", "TYPE", "TTL", "KEY", "VALUE"];
-/** The rows to come are not known, so the columns are as wide as what is usual in them. */
+/** Fixed column widths for typical values, because future rows are unknown. */
 const WIDTHS = [10, 16, 4, 6, 30];
 
 function tableLine(cells: readonly string[]): string {
@@ -57,7 +53,7 @@ function tableLine(cells: readonly string[]): string {
     .trimEnd();
 }
 
-/** What is gone shows the value that it had. */
+/** Builds a table row. A deleted or expired key shows its previous value. */
 function rowOf(event: ChangeEvent): readonly string[] {
   const { action, node, prevNode } = event;
   const type = isDirectoryEvent(event) ? "dir" : "file";

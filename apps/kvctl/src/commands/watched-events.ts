@@ -1,36 +1,35 @@
-// What `watch` and `exec-watch` share: the events of a key until an interrupt.
+// The event stream shared by `watch` and `exec-watch`.
 
 import type { WatchEvent } from "@kv/client";
 import { argumentError } from "../errors.ts";
-import type { Flag } from "../flags.ts";
+import type { Flag } from "../cli/flags.ts";
 import { keyArgument } from "./arguments.ts";
 import type { Call } from "./command.ts";
 
-/** One change. */
 export type ChangeEvent = Extract<WatchEvent, { readonly type: "event" }>;
 
-/** Flags of both commands. */
 export const WATCH_FLAGS: readonly Flag[] = [
   {
     name: "after-index",
     kind: "integer",
-    help: "start with the first change behind this index; 0: from now on",
+    help: "start with the first change after this index; 0 starts now",
   },
-  { name: "recursive", short: "r", kind: "boolean", help: "also everything below the key" },
+  { name: "recursive", short: "r", kind: "boolean", help: "also watch all keys under KEY" },
   {
     name: "resume",
     kind: "boolean",
-    help: "outlive broken connections and members that hang, and say which changes the server has forgotten instead of ending there",
+    help: "keep watching after connection failures or unresponsive members, and warn instead of exiting if events were missed",
   },
 ];
 
-// Without --resume a broken watch is taken up once by whichever endpoint serves it; then the command fails.
+// Without --resume, a broken watch reconnects once, to any endpoint, before the command fails.
 const RECONNECT_LIMIT = 1;
 
 /**
- * The changes of the key that the call names; ends with an interrupt (SIGINT).
+ * Yields the events for the key argument until SIGINT.
  *
- * @throws {EtcdError} 401 if the history is too old, unless the call is to resume: scripts read the key again then
+ * @throws {EtcdError} 401 if the index was cleared and --resume is not set. Scripts rely on this to reread
+ *   the key.
  */
 export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, void, void> {
   const key = keyArgument(call);
@@ -42,20 +41,21 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
   process.once("SIGINT", onInterrupt);
   call.printer.neverBlock();
   try {
-    await using session = await call.connect({ leavesHanging: resumes, limitsDialing: !resumes });
+    await using session = await call.connect({ failsOver: resumes, limitsDialing: !resumes });
     const events = session.client.watch(key, {
       recursive: call.flags.has("recursive"),
       from: after > 0 ? after + 1 : undefined,
       reconnectLimit: resumes ? undefined : RECONNECT_LIMIT,
-      // As etcdctl: proxies like nginx keep the head of an answer until there is a change.
+      // No timeout, as in etcdctl: proxies such as nginx hold back the response headers until an event
+      // arrives.
       timeoutMs: resumes ? undefined : 0,
       signal: interrupt.signal,
     });
     for await (const event of events) {
       if (event.type === "event") yield event;
       else if (resumes) {
-        call.printer.error(
-          `Warning:  the server has forgotten the changes ${event.from} to ${event.through}`,
+        call.printer.warn(
+          `missed events ${event.from} to ${event.through}: they are no longer in the server's history`,
         );
       } else throw event.error;
     }
@@ -66,7 +66,7 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
   }
 }
 
-/** Whether the change is one of a directory. Older servers say so only of the node before. */
+/** Reports whether the event is for a directory. Older servers set `dir` only on `prevNode`. */
 export function isDirectoryEvent({ node, prevNode }: ChangeEvent): boolean {
   return node.dir || (node.value === null && prevNode?.dir === true);
 }

@@ -1,10 +1,9 @@
-// Completion for bash, from version 3.2 on: before 4.0, file names are offered also where nothing else fits.
+// Completion for bash 3.2 and later. Before 4.0, bash falls back to file names if there are no candidates.
 
 import { candidatesFunction } from "./candidates.ts";
-import type { Place } from "./places.ts";
+import type { CompletionContext } from "./spec.ts";
 
-/** The script, for bash to source. */
-export function bashScript(places: readonly Place[]): string {
+export function bashScript(places: readonly CompletionContext[]): string {
   return `# Completion of kvctl for bash: source <(kvctl completion bash)
 ${candidatesFunction(places)}
 

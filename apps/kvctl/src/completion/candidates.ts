@@ -1,14 +1,14 @@
-// The part that bash and zsh have in common: a function in the language of both.
+// Generates the shell functions that the bash and zsh scripts share.
 
-import { dashed } from "../flags.ts";
-import { flagNames, flagValue } from "./places.ts";
-import type { Place } from "./places.ts";
+import { dashed } from "../cli/flags.ts";
+import { flagNames, flagValue } from "./spec.ts";
+import type { CompletionContext } from "./spec.ts";
 
 /**
- * The function `_kvctl_candidates WORD…`. It prints what may stand in place of the last word, or behind the `=` if
- * that is `--flag=…`, and fails where that is the name of a file.
+ * Generates `_kvctl_candidates WORD…`. The function prints the completions of the last word, or of its value
+ * if it is `--flag=…`, and fails if a file name is expected.
  */
-export function candidatesFunction(places: readonly Place[]): string {
+export function candidatesFunction(places: readonly CompletionContext[]): string {
   return `# Sets value to what the flag $2 takes behind the words $1: words, or "file", or "any", or nothing.
 _kvctl_value() {
   set -- "$1" "\${2#-}"
@@ -48,31 +48,31 @@ ${places.flatMap(candidateCases).join("\n")}
 }`;
 }
 
-/** One line for each value that some flags of a place take. */
-function valueCases(place: Place): readonly string[] {
+/** Generates one `case` branch for each kind of flag value in a context. */
+function valueCases(place: CompletionContext): readonly string[] {
   const patterns = new Map<string, string[]>();
   for (const flag of place.flags) {
     const value = flagValue(flag);
     if (value === "none") continue;
     const text = typeof value === "string" ? value : value.join(" ");
-    const names = flagNames(flag).map((name) => `${behind(place)}|${name}"`);
+    const names = flagNames(flag).map((name) => `${prefixPattern(place)}|${name}"`);
     patterns.set(text, [...(patterns.get(text) ?? []), ...names]);
   }
   return [...patterns].map(([value, alternatives]) => `  ${alternatives.join("|")}) value="${value}" ;;`);
 }
 
-/** A line for the flags, one for file names and one for the words, where there are any. */
-function candidateCases(place: Place): readonly string[] {
+/** Generates the `case` branches for a context's flags, file names and words. */
+function candidateCases(place: CompletionContext): readonly string[] {
   const flags = place.flags.flatMap(flagNames).map(dashed);
   const words = place.words.map(({ name }) => name);
   return [
-    ...(flags.length > 0 ? [`  ${behind(place)}|-"*) echo "${flags.join(" ")}" ;;`] : []),
-    ...(place.takesFiles ? [`  ${behind(place)}|"*) return 1 ;;`] : []),
+    ...(flags.length > 0 ? [`  ${prefixPattern(place)}|-"*) echo "${flags.join(" ")}" ;;`] : []),
+    ...(place.takesFiles ? [`  ${prefixPattern(place)}|"*) return 1 ;;`] : []),
     ...(words.length > 0 ? [`  "${place.path}|"*) echo "${words.join(" ")}" ;;`] : []),
   ];
 }
 
-/** An open pattern for the words in front. Flags of a command may stand behind its arguments. */
-function behind({ path, isCommand }: Place): string {
+/** Returns an unterminated pattern for the preceding words. It allows arguments before a command's flags. */
+function prefixPattern({ path, isCommand }: CompletionContext): string {
   return `"${path}${isCommand ? '"*"' : ""}`;
 }

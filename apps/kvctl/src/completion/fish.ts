@@ -1,11 +1,10 @@
-// Completion for fish, which has a command for each candidate and completes the values of flags itself.
+// Completion for fish, which takes one `complete` command per candidate and handles flag values itself.
 
-import type { Flag } from "../flags.ts";
-import { flagNames, flagValue } from "./places.ts";
-import type { Place } from "./places.ts";
+import type { Flag } from "../cli/flags.ts";
+import { flagNames, flagValue } from "./spec.ts";
+import type { CompletionContext } from "./spec.ts";
 
-/** The script, for fish to source. */
-export function fishScript(places: readonly Place[]): string {
+export function fishScript(places: readonly CompletionContext[]): string {
   return `# Completion of kvctl for fish: kvctl completion fish | source
 ${atFunction(places)}
 
@@ -15,8 +14,8 @@ ${places.flatMap(completions).join("\n")}
 `;
 }
 
-/** The condition of all completions: that the words in front of the cursor lead to a place, without flags. */
-function atFunction(places: readonly Place[]): string {
+/** Generates `__kvctl_at`, which tests whether the non-flag words before the cursor match a context. */
+function atFunction(places: readonly CompletionContext[]): string {
   const withValue = (places[0]?.flags ?? []).filter((flag) => flagValue(flag) !== "none");
   const names = withValue.flatMap(flagNames).map((name) => `'|-${name}' '|--${name}'`);
   return `function __kvctl_at -a place
@@ -43,7 +42,7 @@ function atFunction(places: readonly Place[]): string {
 end`;
 }
 
-function completions({ path, isCommand, flags, words, takesFiles }: Place): readonly string[] {
+function completions({ path, isCommand, flags, words, takesFiles }: CompletionContext): readonly string[] {
   const start = `complete -c kvctl -n '__kvctl_at "${path}${isCommand ? "*" : ""}"'`;
   const inPlace = `complete -c kvctl -n '__kvctl_at "${path}"'`;
   return [
@@ -53,7 +52,10 @@ function completions({ path, isCommand, flags, words, takesFiles }: Place): read
   ];
 }
 
-/** Go has no groups of one-letter flags: they are what fish calls old options. */
+/**
+ * Generates the options for a flag. One-letter flags are declared as old-style options, since Go does not
+ * group them.
+ */
 function flagOptions(flag: Flag): string {
   const names = flagNames(flag).map((name) => (name.length === 1 ? `-o ${name}` : `-l ${name}`));
   return `${names.join(" ")}${valueOptions(flag)} -d '${quoted(flag.help)}'`;

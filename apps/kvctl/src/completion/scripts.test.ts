@@ -1,16 +1,16 @@
-// What the scripts say. What they do in their shells is in test/completion-shells.test.ts.
+// Checks the generated text. test/process/completion-shells.test.ts runs the scripts in real shells.
 
 import { expect, test } from "vitest";
-import { COMMANDS } from "./commands.ts";
-import { COMPLETION_SCRIPTS } from "./completion-scripts.ts";
-import { flagValue } from "./completion/places.ts";
-import { GLOBAL_FLAGS } from "./globals.ts";
+import { COMMANDS } from "../commands.ts";
+import { COMPLETION_SCRIPTS } from "./scripts.ts";
+import { flagValue } from "./spec.ts";
+import { GLOBAL_FLAGS } from "../cli/global-flags.ts";
 
 const COMPLETABLE = { globalFlags: GLOBAL_FLAGS, commands: COMMANDS };
 const LEAVES = COMMANDS.flatMap((command) => ("commands" in command ? command.commands : [command]));
 const FLAGS = [...GLOBAL_FLAGS, ...LEAVES.flatMap(({ flags }) => flags)];
 
-test.each(["bash", "zsh", "fish"] as const)("the script for %s knows each command and flag", (shell) => {
+test.each(["bash", "zsh", "fish"] as const)("the %s script contains every command and flag", (shell) => {
   const script = COMPLETION_SCRIPTS[shell](COMPLETABLE);
 
   for (const { name } of [...COMMANDS, ...LEAVES, ...FLAGS]) {
@@ -18,13 +18,13 @@ test.each(["bash", "zsh", "fish"] as const)("the script for %s knows each comman
   }
 });
 
-test("a flag whose name says that it takes a file or directory takes one", () => {
+test("flags ending in -file or -dir complete file names", () => {
   const named = FLAGS.filter(({ name }) => /-(?:file|dir)$/.test(name));
 
   for (const flag of named) expect([flag.name, flagValue(flag)]).toEqual([flag.name, "file"]);
 });
 
-test("fish gets quotes inside its quotes", () => {
+test("the fish script escapes quotes in descriptions", () => {
   const flag = { name: "f", kind: "boolean", help: "it's" } as const;
 
   expect(COMPLETION_SCRIPTS.fish({ globalFlags: [flag], commands: [] })).toContain(

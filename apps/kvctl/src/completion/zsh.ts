@@ -1,11 +1,10 @@
-// Completion for zsh. It starts zsh's completion where that has not been done, and may also lie in a directory of
-// fpath, as `_kvctl`: then the file as a whole is the function, called when kvctl is first completed.
+// Completion for zsh. If sourced, the script runs compinit when needed. It can also be installed in fpath as
+// `_kvctl`, in which case zsh runs the whole file as the function on first use.
 
 import { candidatesFunction } from "./candidates.ts";
-import type { Place } from "./places.ts";
+import type { CompletionContext } from "./spec.ts";
 
-/** The script, for zsh to source or to find in its fpath. */
-export function zshScript(places: readonly Place[]): string {
+export function zshScript(places: readonly CompletionContext[]): string {
   return `#compdef kvctl
 # Completion of kvctl for zsh: source <(kvctl completion zsh)
 ${candidatesFunction(places)}

@@ -1,27 +1,27 @@
-// The endpoints of a watch that outlives its servers. Members are replaced one after the other, and in the end none is left
-// of those that it began with: then there is nobody to ask for the others, so they are asked for in time.
+// Refreshes the endpoints of a long-running watch. If all members are replaced one by one, none of the
+// original endpoints remains to provide the new ones, so the client must sync periodically.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
-import { usableFromHere } from "./advertised.ts";
+import { usableFromHere } from "./usable-urls.ts";
 
-/** Less than it takes to put another machine in the place of one. */
+/** Shorter than the time it takes to replace a machine. */
 const INTERVAL_MS = 5 * 60_000;
 
-/** Has the client learn now and then which members there are, until the returned function is called. */
-export function renewEndpoints(client: Client): () => void {
-  const timer = setInterval(() => void learnMembers(client), INTERVAL_MS);
+/** Syncs the client's endpoints periodically until the returned function is called. */
+export function startAutoSync(client: Client): () => void {
+  const timer = setInterval(() => void syncMembers(client), INTERVAL_MS);
   timer.unref();
   return () => clearInterval(timer);
 }
 
-/** Nothing changes while they advertise something that cannot be used from here. */
-async function learnMembers(client: Client): Promise<void> {
+/** Syncs the endpoints, unless the members advertise URLs that are unusable from this host. */
+async function syncMembers(client: Client): Promise<void> {
   try {
     const advertised = (await client.members.list()).flatMap(({ clientURLs }) => clientURLs);
     if (usableFromHere(advertised, client.endpoints) === advertised) await client.sync();
   } catch (error) {
-    // Nobody answers at this moment. The watch goes on as it is, and the next time may do better.
+    // If the sync fails, keep the current endpoints and try again at the next interval.
     if (!(error instanceof ClientError || error instanceof EtcdError)) throw error;
   }
 }

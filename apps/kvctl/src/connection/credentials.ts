@@ -1,21 +1,20 @@
-// Who the user is, and the password from wherever it is given, or asked for.
+// Resolves the user name and password from flags, the environment, a file or a prompt.
 
-import { KvctlError } from "./errors.ts";
-import type { GlobalOptions } from "./globals.ts";
-import type { Printer } from "./print.ts";
-import { PASSWORD_PROMPT, readPassword } from "./standard-input.ts";
-import { decodeText, readOwnFile } from "./text-file.ts";
+import { KvctlError } from "../errors.ts";
+import type { GlobalOptions } from "../cli/global-flags.ts";
+import type { Printer } from "../io/print.ts";
+import { PASSWORD_PROMPT, readPassword } from "../io/stdin.ts";
+import { decodeText, readUserFile } from "../io/text-file.ts";
 
-/** What requests are sent with. */
 export interface Credentials {
   readonly username: string;
   readonly password: string;
 }
 
 /**
- * The user that the command line or the environment names; undefined without one.
+ * Returns the configured credentials, or undefined if no user is set.
  *
- * @throws {KvctlError} if there is no password to be had
+ * @throws {KvctlError} if the password cannot be read
  */
 export async function credentialsOf(
   globals: GlobalOptions,
@@ -24,7 +23,7 @@ export async function credentialsOf(
   const { username, password, passwordFile } = globals;
   if (username === null) {
     if (password !== null || passwordFile !== null) {
-      printer.error("Warning:  there is a password but no user: name one with -u or ETCDCTL_USERNAME");
+      printer.warn("the password is ignored because no user is set; use --username or ETCDCTL_USERNAME");
     }
     return undefined;
   }
@@ -35,9 +34,12 @@ export async function credentialsOf(
   return { username, password: await readPassword(PASSWORD_PROMPT, printer) };
 }
 
-/** Line ends and empty lines behind the password are none of it; blanks right behind it may be. */
+/**
+ * Reads a password file. Strips the final newline and any blank lines, but keeps trailing spaces in the
+ * password.
+ */
 function readPasswordFile(path: string): string {
-  const password = decodeText(readOwnFile(path), path).replace(/[\r\n]\s*$/, "");
-  if (password === "") throw new KvctlError("E_FILE", `Error:  ${path} is empty: there is no password in it`);
+  const password = decodeText(readUserFile(path), path).replace(/[\r\n]\s*$/, "");
+  if (password === "") throw new KvctlError("E_FILE", `Error:  password file ${path} is empty`);
   return password;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { proxyFor } from "./proxy.ts";
+import { proxyFor } from "./http-proxy.ts";
 
 const PROXY = "http://proxy.test:3128";
 
@@ -34,7 +34,7 @@ test.each([
   ["http://127.3.2.1:2379", "", true],
   ["http://0.0.0.0:2379", "", true],
   ["http://[::]:2379", "", true],
-])("%s with NO_PROXY=%s is direct: %s", (endpoint, noProxy, expected) => {
+])("%s with NO_PROXY=%s bypasses the proxy: %s", (endpoint, noProxy, expected) => {
   expect(isDirect(endpoint, noProxy)).toBe(expected);
 });
 
@@ -42,14 +42,16 @@ test.each([
   ["proxy.test:3128", "http://proxy.test:3128"],
   ["https://proxy.test", "https://proxy.test"],
   ["user:pass@proxy.test:1", "http://user:pass@proxy.test:1"],
-])("a proxy given as %s is %s", (given, url) => {
+])("resolves the proxy setting %s to %s", (given, url) => {
   expect(proxyFor("http://db.test:1", { HTTP_PROXY: given, NO_PROXY: "" })).toBe(url);
   expect(proxyFor("https://db.test:1", { HTTP_PROXY: given, NO_PROXY: "" })).toBeNull();
 });
 
-test("a proxy of another kind is an error, and not passed by", () => {
+test("rejects an unsupported proxy scheme instead of bypassing the proxy", () => {
   const settings = { HTTP_PROXY: "socks5://proxy.test:1", NO_PROXY: "" };
 
-  expect(() => proxyFor("http://db.test:1", settings)).toThrow("HTTP_PROXY must be an http proxy");
+  expect(() => proxyFor("http://db.test:1", settings)).toThrow(
+    "HTTP_PROXY must use the http or https scheme",
+  );
   expect(proxyFor("http://127.0.0.1:1", settings)).toBeNull();
 });

@@ -1,29 +1,29 @@
-// Which endpoints are asked through a proxy, by the rules of Go's programs and of curl.
+// Selects the HTTP proxy for an endpoint, following the rules of Go and curl.
 
-import { KvctlError } from "./errors.ts";
-import type { ProxySettings } from "./globals.ts";
-import { OWN_MACHINE } from "./own-machine.ts";
+import { KvctlError } from "../errors.ts";
+import type { ProxySettings } from "../cli/global-flags.ts";
+import { LOOPBACK_URL } from "./is-local.ts";
 
 /**
- * The URL of the proxy for an endpoint; null: it is asked directly. So is this machine, also as 0.0.0.0, which members may
- * advertise: behind a proxy that is the proxy's.
+ * Returns the proxy URL for an endpoint, or null to connect directly. Local addresses always bypass the
+ * proxy. That includes 0.0.0.0, which members may advertise and which the proxy would resolve to itself.
  *
- * @throws {KvctlError} E_USAGE for a proxy that speaks something else than HTTP
+ * @throws {KvctlError} E_USAGE if the proxy's scheme is not http or https
  */
 export function proxyFor(endpoint: string, settings: ProxySettings): string | null {
   const { protocol, hostname, port } = new URL(endpoint);
   const isTls = protocol === "https:";
   const proxy = isTls ? settings.HTTPS_PROXY : settings.HTTP_PROXY;
-  if (proxy === undefined || OWN_MACHINE.test(endpoint)) return null;
+  if (proxy === undefined || LOOPBACK_URL.test(endpoint)) return null;
   const host = hostname.replace(/^\[|\]$/g, "").toLowerCase();
   const target = { host, port: port === "" ? (isTls ? "443" : "80") : port };
   const exceptions = settings.NO_PROXY.split(/[\s,]+/).filter((text) => text !== "");
   if (exceptions.some((exception) => covers(exception.toLowerCase(), target))) return null;
-  // A proxy is most often given as host:port.
+  // Proxies are often given as host:port.
   const url = /^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`;
   if (/^https?:/i.test(url)) return url;
   const name = isTls ? "HTTPS_PROXY" : "HTTP_PROXY";
-  throw new KvctlError("E_USAGE", `${name} must be an http proxy, got one for ${url.split(":", 1)[0]}`);
+  throw new KvctlError("E_USAGE", `${name} must use the http or https scheme, got ${url.split(":", 1)[0]}`);
 }
 
 interface Target {
@@ -32,8 +32,9 @@ interface Target {
 }
 
 /**
- * Whether an entry of NO_PROXY means the target: `*`, an address, a network (`10.0.0.0/8`), a domain with all below it
- * (`example.com`) or only what is below it (`.example.com`, `*.example.com`); each but a network may have a port.
+ * Reports whether a NO_PROXY entry matches the target. An entry is `*`, an address, a network (`10.0.0.0/8`),
+ * a domain and its subdomains (`example.com`), or subdomains only (`.example.com`, `*.example.com`). All but
+ * networks may include a port.
  */
 function covers(exception: string, { host, port }: Target): boolean {
   if (exception === "*") return true;

@@ -5,7 +5,7 @@ import { Socket } from "node:net";
 import { expect, test, vi } from "vitest";
 import { HttpTransport } from "./http-transport.ts";
 
-test("it tells when a request is sent, also on a connection that is used again, and not without one", async () => {
+test("calls onSending on new and reused connections, but not if connecting fails", async () => {
   const server = createServer((_request, response) => response.end("ok")).listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = server.address();
@@ -30,13 +30,13 @@ test("it tells when a request is sent, also on a connection that is used again, 
   server.closeAllConnections();
   await once(server.close(), "close");
   await transport.close();
-  const refused = new HttpTransport(null, null).send({ ...request, endpoint });
+  const rejected = new HttpTransport(null, null).send({ ...request, endpoint });
 
-  await expect(refused).rejects.toMatchObject({ code: "ECONNREFUSED" });
+  await expect(rejected).rejects.toMatchObject({ code: "ECONNREFUSED" });
   expect([afterTwo, sentCount]).toEqual([2, 2]);
 });
 
-test("what is no TLS fails before anything was sent", async () => {
+test("does not call onSending if the TLS handshake fails", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = server.address();
@@ -44,7 +44,7 @@ test("what is no TLS fails before anything was sent", async () => {
   const transport = new HttpTransport(null, null);
   let isSent = false;
 
-  const refused = transport.send({
+  const rejected = transport.send({
     method: "PUT",
     endpoint: `https://127.0.0.1:${address.port}`,
     path: "/",
@@ -54,14 +54,14 @@ test("what is no TLS fails before anything was sent", async () => {
     onSending: () => (isSent = true),
   });
 
-  await expect(refused).rejects.toThrow("wrong version number");
+  await expect(rejected).rejects.toThrow("wrong version number");
   expect(isSent).toBe(false);
   await transport.close();
   server.closeAllConnections();
   await once(server.close(), "close");
 });
 
-test("a server that needs longer than a moment is reached by a name whose other address leads nowhere", async () => {
+test("reaches a slow server whose name also has an unreachable address", async () => {
   const server = createServer((_request, response) => response.end("ok")).listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = server.address();
@@ -72,11 +72,11 @@ test("a server that needs longer than a moment is reached by a name whose other 
   ];
   let lookupCount = 0;
   using lookup = vi.spyOn(dns, "lookup").mockImplementation((...parameters: readonly unknown[]) => {
-    const answer = parameters.at(-1) as (error: null, found: typeof addresses) => void;
+    const reply = parameters.at(-1) as (error: null, found: typeof addresses) => void;
     process.nextTick(() => {
-      answer(null, addresses);
+      reply(null, addresses);
       if (++lookupCount > 1) return;
-      // For who stands still meanwhile, the answer of a neighbour takes as long as that of another continent.
+      // Block the event loop, so that the local connection seems as slow as an intercontinental one.
       const sleeper = new Int32Array(new SharedArrayBuffer(4));
       Atomics.wait(sleeper, 0, 0, 1_000);
     });
@@ -103,12 +103,12 @@ test("a server that needs longer than a moment is reached by a name whose other 
 });
 
 test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
-  "a server is probed every half minute, also on a connection that is used again",
+  "sets a 30 s TCP keep-alive on new and reused connections",
   async () => {
     using setKeepAlive = vi.spyOn(Socket.prototype, "setKeepAlive");
-    const whileAsked: unknown[] = [];
+    const keepAliveCalls: unknown[] = [];
     const server = createServer((_request, response) => {
-      whileAsked.push(setKeepAlive.mock.lastCall);
+      keepAliveCalls.push(setKeepAlive.mock.lastCall);
       response.end();
     }).listen(0, "127.0.0.1");
     await once(server, "listening");
@@ -129,7 +129,7 @@ test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
       for await (const _ of body);
     }
 
-    expect(whileAsked).toEqual([
+    expect(keepAliveCalls).toEqual([
       [true, 30_000, 30_000, 9],
       [true, 30_000, 30_000, 9],
     ]);

@@ -1,38 +1,46 @@
-// The client's transport on Node's own HTTP client. Its default, undici, takes about ten times as long to
-// load as this, and a command line is judged by its start.
+// A client transport built on node:http. The default transport, undici, takes about ten times as long to
+// load, which would dominate kvctl's startup time.
 
 import type { Agent } from "node:http";
 import type { Socket } from "node:net";
-import { checkIdentity } from "@kv/client";
+import type { SecureContextOptions } from "node:tls";
+import { checkServerIdentity, normalizePem } from "@kv/client";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "@kv/client";
-import type { ProxySettings } from "./globals.ts";
-import { proxyFor } from "./proxy.ts";
-import { trustSystem } from "./system-authorities.ts";
+import type { ProxySettings } from "../cli/global-flags.ts";
+import { proxyFor } from "./http-proxy.ts";
+import { trustSystemCas } from "./system-ca.ts";
 
 /**
- * Silence after which a server is probed, and again and again: a watch learns so that its server's machine has been started anew.
- * An outage of less than five minutes ends none.
+ * The TCP keep-alive idle time and probe interval. Probes let a watch detect that the server's host has
+ * rebooted. With PROBES_MAX, a connection survives an outage of up to five minutes.
  */
 const PROBE_INTERVAL_MS = 30_000;
 const PROBES_MAX = 9;
 
-/** Older releases of Node take no interval and no number, and give a connection up ten seconds after its first probe. */
+/**
+ * The keep-alive idle time on older Node.js versions, which drop a connection ten seconds after the first
+ * probe.
+ */
 const FIRST_PROBE_MS = 290_000;
 
-/** For one address of several, and in a second round. A lost packet is sent again after a second. */
+/**
+ * Per-address connect timeouts for the first and second attempts. A lost SYN is retransmitted after one
+ * second.
+ */
 const ATTEMPT_MS = 500;
-const PATIENT_ATTEMPT_MS = 2_500;
+const RETRY_ATTEMPT_MS = 2_500;
 
-/** Sends requests over kept-alive connections. */
 export class HttpTransport implements Transport {
-  readonly tellsSending = true;
+  readonly reportsSending = true;
   readonly #tls: TlsOptions | null;
   readonly #proxy: ProxySettings | null;
   readonly #dialTimeoutMs: number;
-  /** By scheme and proxy, made when needed: loading TLS costs as much as all the rest. */
+  /** Agents by scheme and proxy. They are created lazily, because loading TLS doubles the startup cost. */
   readonly #agents = new Map<string, Agent>();
 
-  /** `dialTimeoutMs` is for requests that may wait without an end; 0: connecting takes as long as the system lets it. */
+  /**
+   * `dialTimeoutMs` limits connecting, for requests without a timeout of their own. 0 uses the OS default.
+   */
   constructor(tls: TlsOptions | null, proxy: ProxySettings | null, dialTimeoutMs: number = 0) {
     this.#tls = tls;
     this.#proxy = proxy;
@@ -40,27 +48,29 @@ export class HttpTransport implements Transport {
   }
 
   /**
-   * Node gives an address of a name that has several a moment, then it goes on to the next one and does not come back. A server
-   * on another continent would be out of reach by its name as soon as that has an address which leads nowhere, say of IPv6
-   * where there is none. So when all have failed, and one was given up, each gets time enough: nothing was sent yet.
+   * Sends a request, retrying with a longer connect timeout if necessary.
+   *
+   * If a name has several addresses, Node.js tries each one briefly and never returns to it. A distant server
+   * would be unreachable if its name also had a dead address, such as IPv6 on an IPv4-only network. The retry
+   * is safe because nothing has been sent.
    */
   async send(request: TransportRequest): Promise<TransportResponse> {
     try {
       return await this.#send(request, false);
     } catch (error) {
-      if (!hasGivenUp(error) || request.signal.aborted) throw error;
+      if (!hasAttemptTimedOut(error) || request.signal.aborted) throw error;
       return this.#send(request, true);
     }
   }
 
-  #send(request: TransportRequest, isPatient: boolean): Promise<TransportResponse> {
+  #send(request: TransportRequest, isRetry: boolean): Promise<TransportResponse> {
     const { endpoint, path, method, headers, body, signal, onSending } = request;
     return new Promise((resolve, reject) => {
       const isTls = endpoint.startsWith("https:");
       const module = isTls ? process.getBuiltinModule("node:https") : process.getBuiltinModule("node:http");
       const length = body === null ? {} : { "content-length": Buffer.byteLength(body) };
       const options = {
-        agent: this.#agentFor(endpoint, isTls, isPatient),
+        agent: this.#agentFor(endpoint, isTls, isRetry),
         method,
         headers: { ...headers, ...length },
         signal,
@@ -74,11 +84,12 @@ export class HttpTransport implements Transport {
       });
       sent.once("socket", (socket) => {
         if (socket.connecting && this.#dialTimeoutMs > 0) {
-          const giveUp = (): void => {
+          const abortDial = (): void => {
             if (socket.connecting) sent.destroy(dialTimeout(endpoint));
           };
-          // Behind a standstill of this process timers come first, and a connection that is there would count as none.
-          const atTimeout = (): void => void setImmediate(() => setImmediate(giveUp));
+          // After the process stalls, timers run before I/O. Wait for the poll phase, in case the socket has
+          // connected.
+          const atTimeout = (): void => void setImmediate(() => setImmediate(abortDial));
           const late = setTimeout(atTimeout, Math.min(this.#dialTimeoutMs, LONGEST_TIMER_MS));
           for (const event of ["connect", "close"]) socket.once(event, () => clearTimeout(late));
         }
@@ -86,7 +97,7 @@ export class HttpTransport implements Transport {
           probeWhenIdle(socket);
           onSending?.();
         };
-        // What is written before the connection is there waits in this process.
+        // Until the socket is connected, the request is only buffered in this process.
         if (isTls && !isSecured(socket)) socket.once("secureConnect", sending);
         else if (socket.connecting) socket.once("connect", sending);
         else sending();
@@ -101,24 +112,25 @@ export class HttpTransport implements Transport {
     return Promise.resolve();
   }
 
-  #agentFor(endpoint: string, isTls: boolean, isPatient: boolean): Agent {
+  #agentFor(endpoint: string, isTls: boolean, isRetry: boolean): Agent {
     const proxy = this.#proxy === null ? null : proxyFor(endpoint, this.#proxy);
-    const kind = `${isTls ? "tls" : "plain"} ${isPatient ? "patient" : ""} ${proxy ?? ""}`;
+    const kind = `${isTls ? "tls" : "plain"} ${isRetry ? "patient" : ""} ${proxy ?? ""}`;
     let agent = this.#agents.get(kind);
     if (agent === undefined) {
       const options = {
         keepAlive: true,
         keepAliveMsecs: FIRST_PROBE_MS,
-        autoSelectFamilyAttemptTimeout: isPatient ? PATIENT_ATTEMPT_MS : ATTEMPT_MS,
+        autoSelectFamilyAttemptTimeout: isRetry ? RETRY_ATTEMPT_MS : ATTEMPT_MS,
         ...(proxy === null ? {} : { proxyEnv: { HTTP_PROXY: proxy, HTTPS_PROXY: proxy } }),
       };
       if (isTls) {
-        // Not by the endpoints that were named: one with http may lead to members that advertise https.
-        if (this.#tls?.ca === undefined) trustSystem();
+        // Decide here rather than from the configured endpoints: an http endpoint may advertise https
+        // members.
+        if (this.#tls?.ca === undefined) trustSystemCas();
         const { Agent: TlsAgent } = process.getBuiltinModule("node:https");
         agent = new TlsAgent({
           ...options,
-          checkServerIdentity: checkIdentity,
+          checkServerIdentity,
           ...(this.#tls === null ? {} : secureContextOptions(this.#tls)),
         });
       } else agent = new (process.getBuiltinModule("node:http").Agent)(options);
@@ -128,24 +140,24 @@ export class HttpTransport implements Transport {
   }
 }
 
-/** Node takes a longer one for a millisecond. */
+/** Node.js treats a longer delay as 1 ms. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
-/** The errors of all addresses of a name come together. */
-function hasGivenUp(error: unknown): boolean {
+/** Reports whether any address of a multi-address name timed out. */
+function hasAttemptTimedOut(error: unknown): boolean {
   return (
     error instanceof AggregateError &&
     error.errors.some((one) => one instanceof Error && Reflect.get(one, "code") === "ETIMEDOUT")
   );
 }
 
-/** As the system words it, which takes two minutes. */
+/** Creates the error that the OS would report after its own two-minute connect timeout. */
 function dialTimeout(endpoint: string): Error {
   const message = `connect ETIMEDOUT ${endpoint.replace(/^.*:\/\//, "")}`;
   return Object.assign(new Error(message), { code: "ETIMEDOUT", syscall: "connect" });
 }
 
-/** A socket, as newer releases of Node have it. */
+/** The socket API of newer Node.js versions, which accept a probe interval and count. */
 interface Probing {
   readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
 }
@@ -155,26 +167,16 @@ function probeWhenIdle(socket: Probing): void {
     socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
-/** Whether the handshake is over, as on a connection that is used again. */
+/** Reports whether the TLS handshake is complete, as it is on a reused connection. */
 function isSecured(socket: Socket): boolean {
   return "getCipher" in socket && !("secureConnecting" in socket && socket.secureConnecting === true);
 }
 
-/** As node:tls takes them. An authority that another one has signed counts by itself, as with etcdctl. */
-export function secureContextOptions({ ca, cert, key }: TlsOptions): {
-  ca?: Buffer;
-  allowPartialTrustChain?: boolean;
-  cert?: Buffer;
-  key?: Buffer;
-} {
+/** Converts TLS options for node:tls. As in etcdctl, an intermediate CA is accepted as a trust anchor. */
+export function secureContextOptions({ ca, cert, key }: TlsOptions): SecureContextOptions {
   return {
-    ...(ca === undefined ? {} : { ca: withLineEnds(ca), allowPartialTrustChain: true }),
-    ...(cert === undefined ? {} : { cert: withLineEnds(cert) }),
+    ...(ca === undefined ? {} : { ca: Buffer.from(normalizePem(ca)), allowPartialTrustChain: true }),
+    ...(cert === undefined ? {} : { cert: Buffer.from(normalizePem(cert)) }),
     ...(key === undefined ? {} : { key: Buffer.from(key) }),
   };
-}
-
-/** `cat` joins files that lack their last line end, as Vault's do, and OpenSSL reads no further than to that place. */
-function withLineEnds(pem: string | Uint8Array): Buffer {
-  return Buffer.from(Buffer.from(pem).toString().replaceAll("----------BEGIN", "-----\n-----BEGIN"));
 }

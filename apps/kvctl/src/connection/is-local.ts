@@ -1,18 +1,21 @@
-// Which URLs name the machine that kvctl runs on.
+// Detects URLs that refer to the local host.
 
 import { hostname, networkInterfaces } from "node:os";
 
-/** Leads whoever uses it to the machine that they are on, also 0.0.0.0, where servers listen. */
-export const OWN_MACHINE = /^https?:\/\/(?:localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\])(?::|$)/i;
+/** Matches loopback and wildcard URLs, which always refer to the caller's own host. */
+export const LOOPBACK_URL = /^https?:\/\/(?:localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\])(?::|$)/i;
 
-/** Whether the URL names this machine, by any of its names. Several members on one may well know each other by others. */
-export function isHere(url: string): boolean {
-  if (OWN_MACHINE.test(url)) return true;
+/** Reports whether `url` refers to this host by loopback address, host name or interface address. */
+export function isLocalUrl(url: string): boolean {
+  if (LOOPBACK_URL.test(url)) return true;
   const host = URL.parse(url)?.hostname.replace(/^\[|\]$/g, "");
   return host === hostname().toLowerCase() || ownAddresses().includes(host ?? "");
 }
 
-/** Empty where the system does not tell: in a unit without AF_NETLINK, or with no file descriptor left. */
+/**
+ * Returns the interface addresses, or none if the call fails (a systemd unit without AF_NETLINK, or no free
+ * descriptors).
+ */
 function ownAddresses(): readonly string[] {
   try {
     return Object.values(networkInterfaces()).flatMap((known) => (known ?? []).map(({ address }) => address));

@@ -1,78 +1,76 @@
-// A command's connection to the cluster: certificates read, password known, endpoints synchronised.
-// Loaded only by commands that talk to a server.
+// Opens a command's connection to the cluster: reads the TLS files, applies credentials and syncs the
+// endpoints. Only commands that contact a server load this file.
 
 import { constants } from "node:buffer";
 import { Client, ClientError, EtcdError, parseEndpoint } from "@kv/client";
 import type { TlsOptions } from "@kv/client";
-import { usableFromHere } from "./advertised.ts";
+import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
-import { KvctlError } from "./errors.ts";
-import { ExitCode } from "./exit-codes.ts";
-import { describeFailure, isConnectionFailure, isDeadline } from "./failure.ts";
-import type { FailureStyle } from "./failure.ts";
-import type { GlobalOptions } from "./globals.ts";
+import { KvctlError, messageOf } from "../errors.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import {
+  describeFailure,
+  isClosedByTlsServer,
+  isConnectionFailure,
+  isDeadline,
+} from "../cli/format-error.ts";
+import type { FailureStyle } from "../cli/format-error.ts";
+import type { GlobalOptions } from "../cli/global-flags.ts";
 import { HttpTransport, secureContextOptions } from "./http-transport.ts";
-import type { Printer } from "./print.ts";
-import { renewEndpoints } from "./renewed-endpoints.ts";
-import { trustSystem } from "./system-authorities.ts";
-import { readOwnFile } from "./text-file.ts";
+import type { Printer } from "../io/print.ts";
+import { startAutoSync } from "./auto-sync.ts";
+import { trustSystemCas } from "./system-ca.ts";
+import { readUserFile } from "../io/text-file.ts";
+import type { ConnectOptions } from "../commands/command.ts";
 
-/** Leaves a write time of the 5 s that a command has by default. */
+/** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
 
-/** An open client and the time that is left. */
+/** An open client and the command's deadline. */
 export interface Session extends AsyncDisposable {
   readonly client: Client;
-  /** Aborted when --total-timeout is over. Not for watches. */
+  /** Aborted when --total-timeout expires. Watches do not use it. */
   readonly signal: AbortSignal | undefined;
-  /** Whether the endpoints are those that the members advertise. */
+  /** Whether the endpoints are the members' advertised URLs. */
   readonly isAdvertised: boolean;
 }
 
-/** What {@link openSession} needs. */
-export interface SessionOptions {
+export interface SessionOptions extends ConnectOptions {
   readonly globals: GlobalOptions;
   readonly printer: Printer;
   readonly style: FailureStyle;
   readonly credentials: Credentials | undefined;
-  /** Whether an endpoint that hangs is left for another one, instead of waited for, and members that come later are found. */
-  readonly leavesHanging: boolean;
-  /** Whether --timeout is for connecting alone, because answers may take for ever. */
-  readonly limitsDialing?: boolean;
-  /** Whether answers may be long in the making. */
-  readonly lists?: boolean;
-  /** Whether something is to be changed. */
-  readonly writes?: boolean;
-  /** Called before each request that is no read. */
+  /** Called before each request other than GET or HEAD. */
   readonly onChange?: () => void;
-  /** Whether to synchronise, unless the user forbids it. */
+  /** Whether to sync the endpoints, unless --no-sync is set. */
   readonly sync: boolean;
 }
 
 /**
  * Connects to the cluster.
  *
- * @throws {KvctlError} for bad files, and if no endpoint can be reached
- * @throws what the client throws
+ * @throws {KvctlError} if a TLS file is invalid or no endpoint is reachable
+ * @throws any error of the client
  */
 export async function openSession(options: SessionOptions): Promise<Session> {
-  const { globals, printer, style, credentials, sync, leavesHanging } = options;
-  const { limitsDialing = false, lists = false, writes = false } = options;
+  const { globals, printer, credentials, sync } = options;
+  const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
   const transport = openTransport(globals, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
   const signal = deadline(totalTimeoutMs);
   const { discoverySrv } = globals;
-  const discovered = discoverySrv === null ? null : await discover(discoverySrv, signal);
+  const discovered =
+    discoverySrv === null ? null : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, signal);
   const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
-      endpointOrder: discovered === null ? "random" : "given", // by the priority in DNS
+      endpointOrder: discovered === null ? "random" : "given", // SRV priority order
       timeoutMs,
-      timeoutCovers: "head", // as etcdctl: a large answer may take as long as it comes
-      rounds: 1, // as etcdctl, whose list of failures has a line for each endpoint
-      // As etcdctl one endpoint after the other, each for as long as --timeout.
-      patienceMs: leavesHanging ? undefined : 0,
-      // Whoever lists or exports a million keys wants them all: as much as fits into one text.
+      timeoutCovers: "head", // as in etcdctl, reading the body has no timeout
+      rounds: 1, // as in etcdctl, which reports one failure per endpoint
+      // Like etcdctl, try the endpoints in turn, each for the full --timeout.
+      probeAfterMs: failsOver ? undefined : 0,
+      // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
       transport,
       credentials,
@@ -84,53 +82,46 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   let client = clientOf(discovered ?? globals.endpoints);
   let isAdvertised = false;
   if (sync && globals.sync) {
-    const asked = client.endpoints;
-    await synchronise(client, { globals, printer, style, signal });
-    const usable = usableFromHere(client.endpoints, asked);
-    isAdvertised = usable !== asked;
-    // The former one has nothing of its own to close: both send by one transport.
+    const configured = client.endpoints;
+    await syncEndpoints(client, options, signal);
+    const usable = usableFromHere(client.endpoints, configured);
+    isAdvertised = usable !== configured;
+    // The previous client needs no closing, because both share the transport.
     if (usable !== client.endpoints) client = clientOf(usable);
   }
-  // A member that has lost the others, or whose disk hangs, lets a write wait until its time is over; and that must not be sent a
-  // second time. Where none is found, the write says why.
+  // Prefer a member that has a leader. A partitioned member, or one with a hung disk, would hold the write
+  // until the timeout, and the write cannot be retried safely. If none is found, the write reports the error.
   if (writes && client.endpoints.length > 1)
     await client.chooseEndpoint({ timeoutMs: Math.min(globals.timeoutMs || Infinity, LEADER_SEARCH_MAX_MS) });
   if (globals.debug) printer.error(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);
-  const stopRenewing = leavesHanging && isAdvertised ? renewEndpoints(client) : null;
+  const stopAutoSync = failsOver && isAdvertised ? startAutoSync(client) : null;
   const close = (): Promise<void> => {
-    stopRenewing?.();
+    stopAutoSync?.();
     return client.close();
   };
   return { client, signal, isAdvertised, [Symbol.asyncDispose]: close };
 }
 
 /**
- * What requests are sent with: certificates and proxy as the user names them.
+ * Creates the transport with the configured TLS files and proxy.
  *
- * @throws {KvctlError} for bad files
+ * @throws {KvctlError} if a TLS file is invalid
  */
 export function openTransport(globals: GlobalOptions, dialTimeoutMs: number = 0): HttpTransport {
   return new HttpTransport(readTlsFiles(globals), globals.proxy, dialTimeoutMs);
 }
 
-/** Aborted when the time is over; undefined without a limit, or with one that Node's timers do not reach (24.8 days). */
+/** Returns a timeout signal, or undefined if `afterMs` is 0 or exceeds Node.js's timer range (24.8 days). */
 function deadline(afterMs: number): AbortSignal | undefined {
   const wholeMs = Math.ceil(afterMs);
   return wholeMs === 0 || wholeMs >= 2 ** 31 ? undefined : AbortSignal.timeout(wholeMs);
 }
 
-async function discover(domain: string, signal: AbortSignal | undefined): Promise<readonly string[]> {
-  const { discoverEndpoints } = await import("./srv.ts");
-  return discoverEndpoints(domain, signal);
-}
-
-async function synchronise(
+async function syncEndpoints(
   client: Client,
-  options: Pick<SessionOptions, "globals" | "printer" | "style"> & {
-    readonly signal: AbortSignal | undefined;
-  },
+  { globals, printer, style }: SessionOptions,
+  signal: AbortSignal | undefined,
 ): Promise<void> {
-  const { globals, printer, style, signal } = options;
   if (globals.debug) printer.error(`start to sync cluster using endpoints(${client.endpoints.join(",")})`);
   try {
     await client.sync({ signal, timeoutMs: globals.timeoutMs });
@@ -142,7 +133,10 @@ async function synchronise(
         `Error:  ${cause.message}`;
       throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.ServerError, cause });
     }
-    // Many endpoints that are silent outlast --total-timeout, too. 4 would tell a script that there is no such key.
+    // etcdctl treats a rejected certificate as a server error (4), not as a connection failure (2).
+    if (globals.certFile !== null && isClosedByTlsServer(cause)) throw cause;
+    // Many unresponsive endpoints can exhaust --total-timeout. Exit with 2, because scripts read 4 as "key
+    // not found".
     if (style === "keys" && (isConnectionFailure(cause) || isDeadline(cause))) {
       const message = describeFailure(cause, style).text.replace(/\n$/, "");
       throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.NoConnection, cause });
@@ -153,39 +147,42 @@ async function synchronise(
 }
 
 /**
- * Makes an endpoint that answers the first to be asked. Who gives a server minutes for a listing would else wait as long
- * for one that hangs.
+ * Moves a responsive endpoint to the front. Otherwise a recursive read would spend its long timeout on a hung
+ * server.
  *
- * @throws {ClientError} when none answers within `timeoutMs`; then the session is closed
+ * @throws {ClientError} if no endpoint responds within `timeoutMs`; the session is then closed
  */
-export async function leaveSilent({ client, signal }: Session, timeoutMs: number): Promise<void> {
+export async function selectResponsiveEndpoint(
+  { client, signal }: Session,
+  timeoutMs: number,
+): Promise<void> {
   if (client.endpoints.length < 2) return;
   try {
     await client.version({ signal, timeoutMs });
   } catch (error) {
-    // Any answer will do, also that of a proxy which knows nothing but keys.
+    // Any response will do, including an error from a proxy that serves only the keys API.
     if (error instanceof EtcdError || (error instanceof ClientError && !isConnectionFailure(error))) return;
     await client.close();
     throw error;
   }
 }
 
-/** Where servers are, for who speaks to them without a client. */
+/** Connection settings for callers that do not use the v2 client. */
 export interface DialOptions {
   /** URLs without a path. */
   readonly endpoints: readonly string[];
-  /** As node:tls takes them; null without any. */
+  /** Options for node:tls, or null if no TLS files are set. */
   readonly tls: ReturnType<typeof secureContextOptions> | null;
 }
 
 /**
- * Endpoints and certificates as the user names them.
+ * Returns the configured endpoints and TLS options.
  *
- * @throws {KvctlError} for bad files
+ * @throws {KvctlError} if a TLS file is invalid
  */
 export function dialOptions(globals: GlobalOptions): DialOptions {
   const tls = readTlsFiles(globals);
-  if (globals.caFile === null && globals.endpoints.some((url) => /^https:/i.test(url))) trustSystem();
+  if (globals.caFile === null && globals.endpoints.some((url) => /^https:/i.test(url))) trustSystemCas();
   return {
     endpoints: globals.endpoints.map(parseEndpoint),
     tls: tls === null ? null : secureContextOptions(tls),
@@ -204,15 +201,14 @@ function readTlsFiles(globals: GlobalOptions): TlsOptions | null {
     process.getBuiltinModule("node:tls").createSecureContext(secureContextOptions(tls));
   } catch (cause) {
     const files = [caFile, certFile, keyFile].filter((file) => file !== null).join(", ");
-    const reason = cause instanceof Error ? cause.message : String(cause);
     const help = Buffer.from(tls.key ?? "").includes("ENCRYPTED")
-      ? ": the key has a password; `openssl pkey -in OLD -out NEW` writes it without"
+      ? ": the private key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"
       : "";
-    throw new KvctlError("E_FILE", `Error:  ${files}: ${reason}${help}`, { cause });
+    throw new KvctlError("E_FILE", `Error:  ${files}: ${messageOf(cause)}${help}`, { cause });
   }
   return tls;
 }
 
 function readTlsFile(path: string | null): Uint8Array | undefined {
-  return path === null ? undefined : readOwnFile(path);
+  return path === null ? undefined : readUserFile(path);
 }

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { srvEndpoints } from "./srv.ts";
 import type { ResolveSrv } from "./srv.ts";
 
-test("the client services of the domain become endpoints, https first", async () => {
+test("turns SRV records into endpoints, https first", async () => {
   const records: Record<string, { name: string; port: number }[]> = {
     "_etcd-client-ssl._tcp.example.test": [{ name: "s1.example.test", port: 2379 }],
     "_etcd-client._tcp.example.test": [{ name: "p1.example.test.", port: 4001 }],
@@ -23,17 +23,17 @@ const resolvePlainOnly: ResolveSrv = async (name) => {
 
 const resolveNothing: ResolveSrv = (name) => Promise.reject(new Error(`querySrv ENOTFOUND ${name}`));
 
-test("a domain of which neither service can be looked up has no endpoints, and no others are asked", async () => {
+test("fails without a fallback if both lookups fail", async () => {
   await expect(srvEndpoints("gone.test", resolveNothing)).rejects.toMatchObject({
     code: "E_COMMAND",
     exitCode: 1,
     message:
-      "Error:  no endpoints of gone.test: Error: querySrv ENOTFOUND _etcd-client-ssl._tcp.gone.test; " +
+      "Error:  SRV discovery failed for gone.test: Error: querySrv ENOTFOUND _etcd-client-ssl._tcp.gone.test; " +
       "Error: querySrv ENOTFOUND _etcd-client._tcp.gone.test",
   });
 });
 
-test("a service that cannot be looked up lists nothing", async () => {
+test("ignores a single failed lookup", async () => {
   expect(await srvEndpoints("example.test", resolvePlainOnly)).toEqual(["http://p1:1"]);
 });
 
@@ -47,7 +47,7 @@ const resolveTwo: ResolveSrv = (name) =>
         ],
   );
 
-test("a smaller priority comes first, and a lone dot is no host", async () => {
+test('sorts by priority and skips the target "."', async () => {
   expect(await srvEndpoints("example.test", resolveTwo)).toEqual([
     "http://first.test:1",
     "http://second.test:1",
@@ -56,12 +56,12 @@ test("a smaller priority comes first, and a lone dot is no host", async () => {
 
 const resolveRoot: ResolveSrv = () => Promise.resolve([{ name: "", port: 0, priority: 0, weight: 0 }]);
 
-test("a domain that offers neither service has no endpoints", async () => {
+test("fails if the domain offers neither service", async () => {
   await expect(srvEndpoints("example.test", resolveRoot)).rejects.toMatchObject({ code: "E_COMMAND" });
 });
 
 const resolveUnreadable: ResolveSrv = (name) => Promise.reject(new Error(`querySrv EBADRESP ${name}`));
 
-test("an answer that Node.js does not read comes with what helps", async () => {
-  await expect(srvEndpoints("example.test", resolveUnreadable)).rejects.toThrow("names: use --endpoints");
+test("adds a hint if Node.js cannot parse the DNS response", async () => {
+  await expect(srvEndpoints("example.test", resolveUnreadable)).rejects.toThrow("names; use --endpoints");
 });

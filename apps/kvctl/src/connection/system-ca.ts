@@ -1,10 +1,10 @@
-// Whom this machine trusts. Node.js by itself knows only the authorities that came with it.
+// Loads the system trust store. By default, Node.js trusts only its bundled CAs.
 
 /**
- * From now on connections for which no authority is named trust those of the system too, as etcdctl's do. Reading them takes
- * a tenth of a second. Node.js before 22.19 cannot do that while it runs.
+ * Adds the system CAs to the defaults for connections without a CA file, as etcdctl does. This takes about
+ * 100 ms, and does nothing before Node.js 22.19.
  */
-export function trustSystem(): void {
+export function trustSystemCas(): void {
   const tls = process.getBuiltinModule("node:tls");
   if (typeof tls.setDefaultCACertificates !== "function") return;
   const all = new Set([...tls.getCACertificates("default"), ...tls.getCACertificates("system")]);

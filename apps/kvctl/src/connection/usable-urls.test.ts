@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
-import { usableFromHere } from "./advertised.ts";
+import { usableFromHere } from "./usable-urls.ts";
 
 const ELSEWHERE = ["http://192.0.2.1:2379"];
 const HERE = [`http://${hostname().toLowerCase()}:1`];
@@ -9,15 +9,20 @@ const PROXY = ["https://etcd.test"];
 const OWN = ["http://localhost:1", "http://127.0.0.1", "http://0.0.0.0:1", "http://[::1]:1", "http://[::]:1"];
 
 test.each([
-  ["members that are reached elsewhere mean themselves by localhost", OWN, ELSEWHERE, ELSEWHERE],
-  ["one of them may say where it is", [...OWN, "http://b:2379"], ELSEWHERE, ["http://b:2379"]],
-  ["those on this machine are where they say", OWN, HERE, OWN],
-  ["and so are those that localhost led to", OWN, ["http://localhost:4001", "http://localhost:1"], OWN],
-  ["those behind a tunnel do not say where its other end is", OWN, TUNNEL, TUNNEL],
-  ["nor does one of them that can be reached from there", [...OWN, "http://b:2379"], TUNNEL, TUNNEL],
-  ["names and addresses of others are used", ["http://b:2379"], ELSEWHERE, ["http://b:2379"]],
-  ["those behind a proxy that speaks TLS for them are asked through it", ["http://b:2379"], PROXY, PROXY],
-  ["who asked for https is not led to http", ["http://b:4001", "https://b:2379"], PROXY, ["https://b:2379"]],
-])("%s", (_what, advertised, asked, usable) => {
-  expect(usableFromHere(advertised, asked)).toEqual(usable);
+  ["ignores loopback URLs of remote members", OWN, ELSEWHERE, ELSEWHERE],
+  ["keeps the routable URL among loopback URLs", [...OWN, "http://b:2379"], ELSEWHERE, ["http://b:2379"]],
+  ["keeps loopback URLs of members on this host", OWN, HERE, OWN],
+  [
+    "keeps loopback URLs if a configured port matches",
+    OWN,
+    ["http://localhost:4001", "http://localhost:1"],
+    OWN,
+  ],
+  ["keeps using a tunnel", OWN, TUNNEL, TUNNEL],
+  ["keeps using a tunnel even if one URL is routable", [...OWN, "http://b:2379"], TUNNEL, TUNNEL],
+  ["uses routable URLs", ["http://b:2379"], ELSEWHERE, ["http://b:2379"]],
+  ["keeps using a TLS-terminating proxy", ["http://b:2379"], PROXY, PROXY],
+  ["does not downgrade from https to http", ["http://b:4001", "https://b:2379"], PROXY, ["https://b:2379"]],
+])("%s", (_what, advertised, configured, usable) => {
+  expect(usableFromHere(advertised, configured)).toEqual(usable);
 });

@@ -8,7 +8,7 @@ import { readV3Database } from "./v3-database.ts";
 
 const PAGE_BYTES = 4_096;
 
-/** The database that 3.4.23 has written, without the log beside it. */
+/** Extracts only the database from a directory recorded from etcd 3.4.23. */
 function recordedDatabase(directory: string, recording = "v3423-v2only"): string {
   execFileSync("tar", [
     "xzf",
@@ -21,7 +21,7 @@ function recordedDatabase(directory: string, recording = "v3423-v2only"): string
   return join(directory, "data/member/snap/db");
 }
 
-/** A page of a leaf or, with page numbers as values, of a branch. */
+/** Builds a leaf page, or a branch page if the values are page IDs. */
 function page(
   id: number,
   flags: 1 | 2,
@@ -51,14 +51,14 @@ function page(
   return bytes;
 }
 
-/** The value of a bucket that has pages of its own. */
+/** Builds the value of a non-inline bucket. */
 function bucket(root: number): Buffer {
   const value = Buffer.alloc(16);
   value.writeBigUInt64LE(BigInt(root));
   return value;
 }
 
-test("what etcd 3 has written about its cluster is read", () => {
+test("reads cluster metadata written by etcd 3", () => {
   using directory = temporaryDirectory();
 
   expect(readV3Database(recordedDatabase(directory.path))).toEqual({
@@ -77,7 +77,7 @@ test("what etcd 3 has written about its cluster is read", () => {
   });
 });
 
-test("buckets and keys are found behind pages that lead on", () => {
+test("finds buckets and keys under branch pages", () => {
   using directory = temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const names = ["a", "b", "c", "d"];
@@ -96,7 +96,7 @@ test("buckets and keys are found behind pages that lead on", () => {
     ]),
     ...names.map((name, i) => page(5 + i, 2, [[`in ${name}`, Buffer.from(name)]])),
   ];
-  // Both metas of the recording are sound; the newer one gets another root, and a checksum.
+  // Both recorded meta pages are valid. Give the newer one a new root and checksum.
   const metas = readFileSync(path).subarray(0, 2 * PAGE_BYTES);
   const newest =
     metas.readBigUInt64LE(16 + 48) > metas.readBigUInt64LE(PAGE_BYTES + 16 + 48) ? 0 : PAGE_BYTES;
@@ -114,22 +114,22 @@ test("buckets and keys are found behind pages that lead on", () => {
   expect(readBolt(path, (open) => [...open("e"), ...open("")])).toEqual([]);
 });
 
-test("a meta page that is broken is left for the other, and two are an error", () => {
+test("falls back to the other meta page, and fails if both are corrupt", () => {
   using directory = temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const bytes = readFileSync(path);
 
   for (const offset of [0, PAGE_BYTES]) {
-    const damaged = Buffer.from(bytes);
-    damaged[offset + 40]! ^= 1;
-    writeFileSync(path, damaged);
+    const corrupted = Buffer.from(bytes);
+    corrupted[offset + 40]! ^= 1;
+    writeFileSync(path, corrupted);
     expect(readV3Database(path).consistentIndex).toBeGreaterThan(0);
   }
   writeFileSync(path, Buffer.alloc(3 * PAGE_BYTES));
-  expect(() => readV3Database(path)).toThrow("it is no database of etcd 3, or its beginning is damaged");
+  expect(() => readV3Database(path)).toThrow("not an etcd 3 database, or its meta pages are corrupt");
 });
 
-test("half a copy is no endless tree and no wrong answer", () => {
+test("a truncated file yields the correct result or a BoltError", () => {
   using directory = temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const { length } = readFileSync(path);

@@ -1,11 +1,12 @@
-// Reads a bbolt file, the database of etcd 3, as far as somebody needs it who looks for a few keys: a tree of pages,
-// of which only those on the way to a key are read. Nothing is locked, so a server may be writing to the file: what was
-// read counts only if the root has not changed meanwhile, because pages are used again.
+// A minimal reader for bbolt, etcd 3's database format. It reads only the pages on the path to a key.
+//
+// It takes no lock, so a server may be writing and reusing pages. A result is valid only if the transaction
+// ID did not change during the read.
 //
 //   page     id 8 | flags 2 | count 2 | overflow 4 | elements…       all little-endian
 //   meta     magic 4 | version 4 | page size 4 | flags 4 | root 8 | sequence 8 | free list 8 | pages 8 | txid 8 | checksum 8
 //   branch   position 4 | key size 4 | page 8
-//   leaf     flags 4 | position 4 | key size 4 | value size 4         position: from the element itself
+//   leaf     flags 4 | position 4 | key size 4 | value size 4         position is relative to the element
 
 import { closeSync, openSync, readSync } from "node:fs";
 
@@ -16,24 +17,26 @@ const META_BYTES = 64;
 const ELEMENT_BYTES = 16;
 const BRANCH = 0x01;
 const LEAF = 0x02;
-/** Of a leaf element: its value is a bucket. */
+/** The leaf element flag that marks its value as a bucket. */
 const BUCKET = 0x01;
-/** A bucket's value begins with its root and a sequence; a small bucket has its only page behind them. */
+/**
+ * A bucket value starts with its root page ID and a sequence number. An inline bucket's page follows them.
+ */
 const BUCKET_HEAD_BYTES = 16;
 
 const PAGE_SIZES = [4_096, 8_192, 16_384, 32_768, 65_536, 1_024, 2_048];
-/** A tree of this many levels would hold more than any disk. */
+/** No real tree is this deep, so reaching this depth indicates a cycle. */
 const MAX_DEPTH = 32;
-/** One page with what belongs to it; etcd's values are much smaller. */
+/** The limit for a page and its overflow pages. etcd's values are much smaller. */
 const MAX_PAGE_BYTES = 64 * 1024 * 1024;
 const MAX_ATTEMPTS = 20;
 
-/** The file is no database, or damaged. */
+/** The file is not a bbolt database, or is corrupt. */
 export class BoltError extends Error {
   override readonly name = "BoltError";
 }
 
-/** Keys and values of one bucket; those that are buckets themselves are left out. */
+/** The key-value pairs of a bucket, excluding nested buckets. */
 export type BoltBucket = Iterable<readonly [key: Buffer, value: Buffer]>;
 
 interface Meta {
@@ -43,11 +46,11 @@ interface Meta {
 }
 
 /**
- * Lets `read` look into the buckets of a database, all as of one moment. `read` may be called more than once, and must
- * not keep what it is lent.
+ * Calls `read` with a consistent view of the database's buckets. `read` may be called more than once and must
+ * not retain the buckets.
  *
  * @throws {BoltError}
- * @throws the system's error when the file cannot be read
+ * @throws the system error if the file cannot be read
  */
 export function readBolt<T>(path: string, read: (bucket: (name: string) => BoltBucket) => T): T {
   const file = openSync(path, "r");
@@ -57,16 +60,16 @@ export function readBolt<T>(path: string, read: (bucket: (name: string) => BoltB
       const result = attemptTo(() =>
         read((name) => bucketNamed(new Pages(file, meta.pageBytes), meta, name)),
       );
-      // A transaction later the pages may have been used again; then errors say nothing either.
+      // A later transaction may have reused pages, which makes both results and errors meaningless.
       if (readMeta(file).transaction === meta.transaction) return result();
-      if (attempt === MAX_ATTEMPTS) throw new BoltError("it changes faster than it can be read");
+      if (attempt === MAX_ATTEMPTS) throw new BoltError("the database kept changing while it was read");
     }
   } finally {
     closeSync(file);
   }
 }
 
-/** Carries out `action`, and leaves it to the caller whether its error counts. */
+/** Runs `action` and returns a function that yields its result or rethrows its error. */
 function attemptTo<T>(action: () => T): () => T {
   try {
     const result = action();
@@ -78,14 +81,14 @@ function attemptTo<T>(action: () => T): () => T {
   }
 }
 
-/** The newer of the two that is whole: a writer replaces the older one. */
+/** Returns the newer valid meta page. Writers always overwrite the older one. */
 function readMeta(file: number): Meta {
   const first = metaAt(file, 0);
   const sizes = first === null ? PAGE_SIZES : [first.pageBytes];
   const second = sizes.map((size) => metaAt(file, size)).find((meta) => meta !== null) ?? null;
   const newest =
     first === null || (second !== null && second.transaction > first.transaction) ? second : first;
-  if (newest === null) throw new BoltError("it is no database of etcd 3, or its beginning is damaged");
+  if (newest === null) throw new BoltError("not an etcd 3 database, or its meta pages are corrupt");
   return newest;
 }
 
@@ -102,14 +105,14 @@ function metaAt(file: number, offset: number): Meta | null {
   };
 }
 
-/** FNV-1a of 64 bits. */
+/** Computes the 64-bit FNV-1a hash. */
 function fnv1a(bytes: Uint8Array): bigint {
   let hash = 0xcbf29ce484222325n;
   for (const byte of bytes) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
   return hash;
 }
 
-/** The pages of one file. */
+/** Reads pages by ID. */
 class Pages {
   readonly #file: number;
   readonly #pageBytes: number;
@@ -122,7 +125,7 @@ class Pages {
   at(id: number): Buffer {
     const head = this.#read(id, PAGE_HEAD_BYTES);
     const sizeBytes = (1 + head.readUInt32LE(12)) * this.#pageBytes;
-    if (Number(head.readBigUInt64LE(0)) !== id || sizeBytes > MAX_PAGE_BYTES) throw damaged(id);
+    if (Number(head.readBigUInt64LE(0)) !== id || sizeBytes > MAX_PAGE_BYTES) throw corruptPage(id);
     return this.#read(id, sizeBytes);
   }
 
@@ -130,22 +133,22 @@ class Pages {
     const bytes = Buffer.allocUnsafe(sizeBytes);
     const offset = id * this.#pageBytes;
     if (!Number.isSafeInteger(offset) || readSync(this.#file, bytes, 0, sizeBytes, offset) < sizeBytes) {
-      throw new BoltError(`it ends before page ${id}: it was not copied whole`);
+      throw new BoltError(`the file is truncated before page ${id}`);
     }
     return bytes;
   }
 }
 
-/** Empty when there is no bucket of that name. */
+/** Returns the named bucket, or an empty one if it does not exist. */
 function bucketNamed(pages: Pages, { root }: Meta, name: string): BoltBucket {
   const value = bucketValue(pages, pages.at(root), Buffer.from(name));
   if (value === null) return [];
-  if (value.length < BUCKET_HEAD_BYTES) throw new BoltError(`the bucket ${name} is damaged`);
+  if (value.length < BUCKET_HEAD_BYTES) throw new BoltError(`the bucket ${name} is corrupt`);
   const ownRoot = Number(value.readBigUInt64LE(0));
   return itemsOf(pages, ownRoot === 0 ? value.subarray(BUCKET_HEAD_BYTES) : pages.at(ownRoot));
 }
 
-/** Goes down to the one leaf where a bucket of that name can be. */
+/** Descends to the leaf that would hold the bucket, and returns its value or null. */
 function bucketValue(pages: Pages, root: Buffer, name: Buffer): Buffer | null {
   let page = root;
   for (let depth = 0; depth < MAX_DEPTH; depth++) {
@@ -157,11 +160,11 @@ function bucketValue(pages: Pages, root: Buffer, name: Buffer): Buffer | null {
     if (next === undefined) return null;
     page = pages.at(next.page);
   }
-  throw new BoltError("its tree has no end");
+  throw new BoltError("the page tree is cyclic or too deep");
 }
 
 function* itemsOf(pages: Pages, page: Buffer, depth = 0): Generator<readonly [Buffer, Buffer], void, void> {
-  if (depth === MAX_DEPTH) throw new BoltError("its tree has no end");
+  if (depth === MAX_DEPTH) throw new BoltError("the page tree is cyclic or too deep");
   const hasPages = isBranch(page);
   for (const { key, value, flags, page: id } of elementsOf(page)) {
     if (hasPages) yield* itemsOf(pages, pages.at(id), depth + 1);
@@ -171,10 +174,10 @@ function* itemsOf(pages: Pages, page: Buffer, depth = 0): Generator<readonly [Bu
 
 interface Element {
   readonly key: Buffer;
-  /** Of a leaf. */
+  /** Set for leaf elements. */
   readonly value: Buffer;
   readonly flags: number;
-  /** Of a branch: where it goes on. */
+  /** The child page ID, set for branch elements. */
   readonly page: number;
 }
 
@@ -185,7 +188,7 @@ function* elementsOf(page: Buffer): Generator<Element, void, void> {
   const count = page.readUInt16LE(10);
   for (let i = 0; i < count; i++) {
     const start = PAGE_HEAD_BYTES + i * ELEMENT_BYTES;
-    if (start + ELEMENT_BYTES > page.length) throw damaged(page);
+    if (start + ELEMENT_BYTES > page.length) throw corruptPage(page);
     if (hasPages) {
       const keyStart = start + page.readUInt32LE(start);
       const key = partOf(page, keyStart, page.readUInt32LE(start + 4));
@@ -201,18 +204,18 @@ function* elementsOf(page: Buffer): Generator<Element, void, void> {
 }
 
 function isBranch(page: Buffer): boolean {
-  if (page.length < PAGE_HEAD_BYTES) throw damaged(page);
+  if (page.length < PAGE_HEAD_BYTES) throw corruptPage(page);
   const flags = page.readUInt16LE(8);
-  if (flags !== BRANCH && flags !== LEAF) throw damaged(page);
+  if (flags !== BRANCH && flags !== LEAF) throw corruptPage(page);
   return flags === BRANCH;
 }
 
 function partOf(page: Buffer, start: number, length: number): Buffer {
-  if (start + length > page.length) throw damaged(page);
+  if (start + length > page.length) throw corruptPage(page);
   return page.subarray(start, start + length);
 }
 
-function damaged(page: Buffer | number): BoltError {
+function corruptPage(page: Buffer | number): BoltError {
   const id = typeof page === "number" ? page : page.length < 8 ? "?" : page.readBigUInt64LE(0);
-  return new BoltError(`page ${id} is damaged`);
+  return new BoltError(`page ${id} is corrupt`);
 }

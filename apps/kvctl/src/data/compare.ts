@@ -1,40 +1,41 @@
-// Whether several directories are those of members of one cluster that agree: the same entries give the same keys,
-// byte for byte, so the states are compared at the newest entry that all of them have. Who is too far behind is left out.
+// Checks that several data directories belong to one cluster and are consistent. The same entries produce
+// identical keys, so the stores are compared at the highest index that all have applied. Members that lag too
+// far are skipped.
 
 import { createHash } from "node:crypto";
 import type { Store, WalkedNode } from "@kv/store";
 import { formatTimestamp } from "@kv/store";
-import { counted } from "./counted.ts";
+import { pluralize } from "./pluralize.ts";
 import { readMember } from "./read-member.ts";
-import type { MemberPlace } from "./place.ts";
+import type { MemberPaths } from "./locate.ts";
 import type { Report } from "./report.ts";
 
-/** Keys that differ are named up to this number. */
+/** The maximum number of differing keys to list. */
 const KEYS_NAMED = 10;
 
-/** What `data inspect` says about several directories. */
+/** The result of comparing several directories. */
 export interface Comparison {
   readonly fits: boolean;
-  /** Why they are not those of one cluster. */
+  /** The reasons why the directories cannot belong to one cluster. */
   readonly reasons: readonly string[];
-  /** The entry at which the keys were compared; null when there was none that two have. */
+  /** The raft index at which the keys were compared, or null if no two directories share one. */
   readonly raftIndex: number | null;
-  /** Directories whose keys are those of the first one, which is among them. */
+  /** The first compared directory and those that match it. */
   readonly equal: readonly string[];
-  /** The others, with paths of the store that differ from the first one's, not all of them. */
+  /** The directories that differ from the first, each with a sample of the differing store paths. */
   readonly different: readonly { readonly directory: string; readonly paths: readonly string[] }[];
-  /** Committed entries that a member lacks and another has. */
+  /** The number of committed entries by which each lagging member trails. */
   readonly behind: readonly { readonly directory: string; readonly entryCount: number }[];
 }
 
 interface Member {
-  readonly place: MemberPlace;
+  readonly place: MemberPaths;
   readonly report: Report;
 }
 
-/** Reads the members once more, one or two at a time. */
+/** Compares the members. Rereads their files, keeping at most two stores in memory. */
 export async function compare(members: readonly Member[]): Promise<Comparison> {
-  const reasons = strangers(members);
+  const reasons = mismatches(members);
   const none = { raftIndex: null, equal: [], different: [], behind: [] };
   const applied = members.map(({ report }) => report.keys.raftIndex);
   if (reasons.length > 0 || members.length < 2) return { fits: reasons.length === 0, reasons, ...none };
@@ -42,13 +43,13 @@ export async function compare(members: readonly Member[]): Promise<Comparison> {
   const behind = members
     .map(({ place, report }) => ({ directory: place.directory, entryCount: last - report.keys.raftIndex }))
     .filter(({ entryCount }) => entryCount > 0);
-  const near = nearOnes(members);
+  const near = comparableMembers(members);
   if (near.length < 2) return { fits: true, reasons, ...none, behind };
 
   const raftIndex = Math.min(...near.map(({ report }) => report.keys.raftIndex));
   const digests: string[] = [];
   for (const member of near) digests.push((await digestAt(member, raftIndex)) ?? "");
-  // A server that runs may have gone on from there.
+  // A running server may have purged the files for that index.
   if (digests.includes("")) return { fits: true, reasons, ...none, behind };
   const equal: string[] = [];
   const different: { directory: string; paths: readonly string[] }[] = [];
@@ -60,7 +61,7 @@ export async function compare(members: readonly Member[]): Promise<Comparison> {
   return { fits: different.length === 0, reasons, raftIndex, equal, different, behind };
 }
 
-/** The comparison for people. */
+/** Formats a comparison as text. */
 export function comparisonLines({
   reasons,
   raftIndex,
@@ -72,11 +73,11 @@ export function comparisonLines({
   const compared = [...equal, ...different.map(({ directory }) => directory)];
   return [
     ...behind.map(({ directory, entryCount }) => {
-      const tooFar = raftIndex === null || compared.includes(directory) ? "" : ", too far to be compared";
-      return `${directory} is ${counted(entryCount, "committed entry", "committed entries")} behind${tooFar}`;
+      const tooFar = raftIndex === null || compared.includes(directory) ? "" : ", too far to compare";
+      return `${directory} is ${pluralize(entryCount, "committed entry", "committed entries")} behind${tooFar}`;
     }),
     ...(raftIndex === null
-      ? ["the keys cannot be compared: there is no entry that all of them can be taken back to"]
+      ? ["the keys cannot be compared: the directories have no raft index in common"]
       : []),
     ...(equal.length > 1 ? [`same keys at entry ${raftIndex}: ${equal.join(", ")}`] : []),
     ...different.map(({ directory, paths }) => {
@@ -85,31 +86,31 @@ export function comparisonLines({
   ];
 }
 
-function strangers(members: readonly Member[]): readonly string[] {
+function mismatches(members: readonly Member[]): readonly string[] {
   const reasons: string[] = [];
   const clusters = new Set(members.map(({ report }) => report.clusterId));
   if (clusters.size > 1) reasons.push(`DIFFERENT clusters: ${[...clusters].join(", ")}`);
   for (const { report } of members) {
-    const twins = members.filter((other) => other.report.memberId === report.memberId);
-    if (twins[0]?.report !== report || twins.length === 1) continue;
-    const directories = twins.map(({ place }) => place.directory).join(", ");
-    reasons.push(`SAME member ${report.memberId}: ${directories}; at most one of them may be started`);
+    const duplicates = members.filter((other) => other.report.memberId === report.memberId);
+    if (duplicates[0]?.report !== report || duplicates.length === 1) continue;
+    const directories = duplicates.map(({ place }) => place.directory).join(", ");
+    reasons.push(`SAME member ${report.memberId}: ${directories}; start at most one of them`);
   }
   return reasons;
 }
 
 /**
- * Those that have come as far as the newest snapshot of all. An older one would not do: a difference may be in the snapshots alone, and
- * the log gives the same keys everywhere.
+ * Returns the members that have reached the newest snapshot of any member. Comparing at an older index would
+ * miss a difference that exists only in a snapshot, since replaying the WAL gives the same keys everywhere.
  */
-function nearOnes(members: readonly Member[]): readonly Member[] {
+function comparableMembers(members: readonly Member[]): readonly Member[] {
   const newest = members.map(
     ({ report }) => report.snapshots.find(({ problem }) => problem === null)?.index ?? 0,
   );
   return members.filter(({ report }) => report.keys.raftIndex >= Math.max(...newest));
 }
 
-/** Null when the state cannot be taken back to that entry. */
+/** Hashes the store at `raftIndex`. Returns null if that state cannot be reconstructed. */
 async function digestAt({ place }: Member, raftIndex: number): Promise<string | null> {
   const { state } = await readMember(place, raftIndex);
   if (state.index !== raftIndex) return null;
@@ -129,7 +130,7 @@ async function differences(one: Member, other: Member, raftIndex: number): Promi
   return paths;
 }
 
-/** Paths of nodes that only one of them has, or that are not the same in both. */
+/** Yields the paths that exist in only one store or differ between them. */
 function* differentPaths(left: Store, right: Store): Generator<string, void, void> {
   const known = new Map([...left.walk("/")].map((node) => [node.path, textOf(node)]));
   for (const node of right.walk("/")) {

@@ -6,8 +6,8 @@ import { kvctl, request, temporaryDirectory, traceOf, writeMember } from "./data
 
 const SEGMENT = "0000000000000000-0000000000000000.wal";
 
-/** Damages the entry that holds `text`; the place of its record, as `--at` wants it. */
-async function damage(dataDir: string, text: string): Promise<string> {
+/** Corrupts the entry that contains `text`, and returns its position in `--at` format. */
+async function corruptEntry(dataDir: string, text: string): Promise<string> {
   const file = join(dataDir, "member/wal", SEGMENT);
   const bytes = readFileSync(file);
   bytes[bytes.indexOf(text)]! ^= 1;
@@ -18,36 +18,36 @@ async function damage(dataDir: string, text: string): Promise<string> {
 
 const REQUESTS = ["first", "second", "third"].map((value, i) => request("PUT", `/1/${i}`, value));
 
-test("a lone member is cut where inspect says; what is lost is listed, and kept", async () => {
+test("cuts a single member's WAL at the reported position, listing and saving the discarded entries", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS);
-  const at = await damage(path, "second");
-  const damaged = readFileSync(join(path, "member/wal", SEGMENT));
+  const at = await corruptEntry(path, "second");
+  const corrupted = readFileSync(join(path, "member/wal", SEGMENT));
 
   const { exitCode, stdout, stderr } = await kvctl("data", "cut", path, "--at", at);
 
   expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: "" });
   expect(stdout.split("\n").map((line) => line.split("\t").at(-1))).toEqual([
-    "lost, as far as it can be told:",
+    "discarded entries (as far as they are readable):",
     "PUT /1/1 (6 bytes)",
     "PUT /1/2 (5 bytes)",
-    "cut: the log is good up to entry 2; what was taken out is in",
+    "cut: the WAL is valid up to entry 2; the removed data is saved in",
     `  ${path}/member/wal/${SEGMENT}.cut.broken`,
     "",
   ]);
-  expect(readFileSync(join(path, "member/wal", `${SEGMENT}.cut.broken`)).equals(damaged)).toBe(true);
+  expect(readFileSync(join(path, "member/wal", `${SEGMENT}.cut.broken`)).equals(corrupted)).toBe(true);
   expect((await kvctl("export", "--data-dir", path)).stdout).toContain('"value":"first"');
   expect((await kvctl("data", "inspect", path)).exitCode).toBe(0);
   const again = await kvctl("data", "cut", path, "--at", at);
-  expect(again.stderr).toContain("the log is good, there is nothing to cut");
+  expect(again.stderr).toContain("the WAL is valid; nothing to cut");
 });
 
-test.runIf(process.geteuid?.() === 0)("a log that root cuts goes on belonging to its server", async () => {
+test.runIf(process.geteuid?.() === 0)("preserves the WAL's owner when run as root", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS);
-  const at = await damage(path, "second");
+  const at = await corruptEntry(path, "second");
   const file = join(path, "member/wal", SEGMENT);
   chownSync(file, 65_534, 65_534);
 
@@ -56,67 +56,69 @@ test.runIf(process.geteuid?.() === 0)("a log that root cuts goes on belonging to
   expect(statSync(file)).toMatchObject({ uid: 65_534, gid: 65_534 });
 });
 
-test("a member of a cluster is cut only when nobody else is left", async () => {
+test("requires --alone if the cluster has other members", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS, { members: ["a", "b"] });
-  const at = await damage(path, "third");
+  const at = await corruptEntry(path, "third");
   const before = traceOf(path);
 
-  const refused = await kvctl("data", "cut", path, "--at", at);
+  const rejected = await kvctl("data", "cut", path, "--at", at);
   const after = traceOf(path);
   const forced = await kvctl("data", "cut", path, "--at", at, "--alone");
 
-  expect(refused).toMatchObject({ exitCode: 1, stdout: "" });
-  expect(refused.stderr).toMatch(/it has other members: b: remove this one, .* --alone/);
+  expect(rejected).toMatchObject({ exitCode: 1, stdout: "" });
+  expect(rejected.stderr).toMatch(/the cluster has other members: b: remove this member, .* --alone/);
   expect(after).toEqual(before);
   expect(forced.exitCode).toBe(0);
-  expect(forced.stdout).toMatch(/\nstart it with --force-new-cluster, once\n$/);
+  expect(forced.stdout).toMatch(/\nstart the member once with --force-new-cluster\n$/);
 });
 
-test("a member that was alone in front of the damage, and is not any more, is no lone one", async () => {
+test("counts members that were added after the corrupt record", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS, { members: ["a", "b"] });
-  const at = await damage(path, "http://b:1");
+  const at = await corruptEntry(path, "http://b:1");
 
   const { stdout } = await kvctl("data", "inspect", path);
   const { stderr } = await kvctl("data", "cut", path, "--at", at);
 
-  expect(stdout).toContain("while other members are healthy: remove this one");
-  expect(stderr).toMatch(/it has other members: 0*b: remove this one, .* --alone/);
+  expect(stdout).toContain("if the other members are healthy: remove this member");
+  expect(stderr).toMatch(/the cluster has other members: 0*b: remove this member, .* --alone/);
 });
 
-test("a member that was added to a lone one is none, also in front of its own entry", async () => {
+test("counts the existing member if the corruption precedes this member's own addition", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS, { id: "b", members: ["a", "b"] });
-  await damage(path, "http://b:1");
+  await corruptEntry(path, "http://b:1");
 
   const { stdout } = await kvctl("data", "inspect", path);
 
-  expect(stdout).toContain("while other members are healthy: remove this one");
+  expect(stdout).toContain("if the other members are healthy: remove this member");
 });
 
-test("damage before any member is known needs --alone too", async () => {
+test("requires --alone if the corruption precedes all membership entries", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS);
-  const at = await damage(path, "peerURLs");
+  const at = await corruptEntry(path, "peerURLs");
 
-  expect((await kvctl("data", "cut", path, "--at", at)).stderr).toContain("its members cannot be told");
+  expect((await kvctl("data", "cut", path, "--at", at)).stderr).toContain(
+    "cannot determine the cluster's members",
+  );
 });
 
 test.each([
-  [[], "--at SEGMENT:OFFSET required; the damage begins at 0:"],
+  [[], "--at SEGMENT:OFFSET required; the corruption begins at 0:"],
   [["--at", "0"], "--at SEGMENT:OFFSET required"],
-  [["--at", "7:1"], "there is no segment 7"],
+  [["--at", "7:1"], "no segment 7"],
   [["--at", "0:1"], "nothing was changed"],
-])("with %j nothing is changed", async (words, message) => {
+])("changes nothing with %j", async (words, message) => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS);
-  await damage(path, "second");
+  await corruptEntry(path, "second");
   const before = traceOf(path);
 
   const { exitCode, stdout, stderr } = await kvctl("data", "cut", path, ...words);
@@ -126,17 +128,17 @@ test.each([
   expect(traceOf(path)).toEqual(before);
 });
 
-test("nothing is cut under a server, and looking at it takes no lock", async () => {
+test("does not cut a locked directory, which inspect can still read", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, REQUESTS);
-  const at = await damage(path, "second");
+  const at = await corruptEntry(path, "second");
   const lock = await lockDirectory(join(path, "member/wal"), nodeFileSystem);
   try {
     const cut = await kvctl("data", "cut", path, "--at", at);
     const inspected = await kvctl("data", "inspect", path);
 
-    expect(cut.stderr).toBe(`Error:  ${path}: a server runs on it: stop that first\n`);
+    expect(cut.stderr).toBe(`Error:  ${path}: in use by a running server; stop it first\n`);
     expect(inspected.exitCode).toBe(5);
     expect(readdirSync(join(path, "member/wal"))).toEqual([SEGMENT]);
   } finally {

@@ -1,12 +1,12 @@
-// Why there is nothing to tell about a directory. One line, and a status of its own for each kind.
+// Errors that prevent any report on a data directory. Each kind has its own exit code.
 
 import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 
 /**
- * - `unreadable` the system refuses to read it, or the disk fails
- * - `no-data` there is no member in it
- * - `incomplete` parts are missing: it was not copied whole, or the log is elsewhere
+ * - `unreadable`: permission was denied, the disk failed, or the data requires a newer release.
+ * - `no-data`: the directory contains no member data.
+ * - `incomplete`: files are missing, because the copy is partial or the WAL is elsewhere.
  */
 export type DataErrorKind = "unreadable" | "no-data" | "incomplete";
 
@@ -16,10 +16,10 @@ export const STATUS_OF: Readonly<Record<DataErrorKind, ExitCode>> = {
   incomplete: ExitCode.Incomplete,
 };
 
-/** The message names the directory, the reason and, where there is one, the cure. */
+/** An error whose message gives the directory, the reason and possibly a hint. */
 export class DataError extends KvctlError {
   readonly kind: DataErrorKind;
-  /** The message without the directory in front. */
+  /** The message without the directory prefix. */
   readonly reason: string;
 
   constructor(kind: DataErrorKind, directory: string, reason: string, cause?: unknown) {

@@ -1,5 +1,5 @@
-// kvctl on directories of its own: the recorded ones of real servers, unpacked for one test. KV_FIXTURES names the
-// folder of the recordings when they are not where the repository has them.
+// Test helpers that run kvctl on synthetic data directories or ones recorded from real servers. KV_FIXTURES
+// overrides the location of the recordings.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { ConfChangeType, EntryType } from "@kv/raft";
 import { encodeConfChange, parseNodeId } from "@kv/raft/codec";
 import { nodeFileSystem, pathsOf, Wal } from "@kv/wal";
-import { Printer } from "../print.ts";
+import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 
 const RECORDINGS = join(
@@ -24,14 +24,14 @@ export interface RecordedNode {
   readonly nodes?: readonly RecordedNode[];
 }
 
-/** What a real server answered. */
+/** The recorded responses of a real server. */
 export interface RecordedState {
   readonly headers: Readonly<Record<string, string>>;
   readonly body: { readonly node: RecordedNode };
   readonly members: readonly { readonly id: string; readonly name: string }[];
 }
 
-/** An `expected.json`, as far as it is used here. */
+/** The fields of `expected.json` that these tests use. */
 export interface Expected {
   readonly name?: string;
   readonly starts?: boolean;
@@ -42,7 +42,7 @@ export interface Expected {
 
 export const RECORDED: readonly string[] = readdirSync(RECORDINGS);
 
-/** A recorded directory, packed. */
+/** Returns the path of a recording's archive. */
 export function recordingArchive(recording: string): string {
   return join(RECORDINGS, recording, "data.tar.gz");
 }
@@ -52,7 +52,9 @@ export function expectedOf(recording: string): Expected {
   return expected;
 }
 
-/** First and last entry in the dump of a log, up to damage; null when there is none of that member. */
+/**
+ * Returns the first and last index in a recorded WAL dump, up to any corruption, or null if there is no dump.
+ */
 export function dumpedIndexes(
   recording: string,
   member: string,
@@ -62,9 +64,9 @@ export function dumpedIndexes(
   if (file === undefined) return null;
   const segments: readonly { records: readonly DumpedRecord[] }[] = JSON.parse(readFileSync(file, "utf8"));
   const records = segments.flatMap((segment) => segment.records);
-  const damage = records.findIndex(({ crcOK }) => crcOK === false);
+  const corruption = records.findIndex(({ crcOK }) => crcOK === false);
   const entries = records
-    .slice(0, damage < 0 ? records.length : damage)
+    .slice(0, corruption < 0 ? records.length : corruption)
     .filter(({ type }) => type === "entry");
   const indexes = entries.map(({ value }) => Number(value?.Index));
   return { firstIndex: indexes[0] ?? 0, lastIndex: indexes.at(-1) ?? 0 };
@@ -76,7 +78,7 @@ interface DumpedRecord {
   readonly value?: { readonly Index?: number };
 }
 
-/** A directory that goes with the test; with a recording, that one is in `data`. */
+/** Creates a disposable directory. If `recording` is given, it is extracted into `data`. */
 export function temporaryDirectory(recording?: string): { readonly path: string } & Disposable {
   const path = mkdtempSync(join(tmpdir(), "kvctl-data-"));
   if (recording !== undefined) {
@@ -85,7 +87,7 @@ export function temporaryDirectory(recording?: string): { readonly path: string 
   return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-/** A request of the v2 API as an entry has it; what is left out counts as zero. */
+/** Encodes a v2 request as entry data. Omitted fields decode as zero. */
 export function request(method: string, path: string, value = ""): Uint8Array {
   const fields = [method, path, value].map((text, i) => {
     const bytes = Buffer.from(text);
@@ -96,8 +98,8 @@ export function request(method: string, path: string, value = ""): Uint8Array {
 }
 
 /**
- * Writes a member with these entries, of which the first one adds the member itself; the last `openCount` are not
- * known to be committed.
+ * Writes a WAL that adds the members and then contains `requests`. The last `openCount` entries are not
+ * marked as committed.
  */
 export async function writeMember(
   dataDir: string,
@@ -116,13 +118,13 @@ export async function writeMember(
     const change = { id: `${i + 1}`, type: ConfChangeType.AddNode, nodeId: parseNodeId(member), context };
     return { type: EntryType.ConfChange, data: encodeConfChange(change) };
   });
-  const asked = requests.map((data) => ({ type: EntryType.Normal, data }));
-  const entries = [...added, ...asked].map((entry, i) => ({ ...entry, term: 1, index: i + 1 }));
+  const normal = requests.map((data) => ({ type: EntryType.Normal, data }));
+  const entries = [...added, ...normal].map((entry, i) => ({ ...entry, term: 1, index: i + 1 }));
   const commit = entries.length - openCount;
   await wal.save({ term: 1, vote: nodeId, commit }, entries, false);
 }
 
-/** Names, sizes and times of everything below a directory: equal as long as nobody writes. */
+/** Returns the names, sizes and timestamps of all files under `directory`, to detect writes. */
 export function traceOf(directory: string): readonly string[] {
   return readdirSync(directory, { recursive: true, encoding: "utf8" })
     .toSorted()
@@ -138,8 +140,8 @@ export async function kvctl(
 ): Promise<{ readonly exitCode: number; readonly stdout: string; readonly stderr: string }> {
   const text = { stdout: "", stderr: "" };
   const printer = new Printer({
-    stdout: { write: (piece) => void (text.stdout += piece) },
-    stderr: { write: (piece) => void (text.stderr += piece) },
+    stdout: { write: (chunk) => void (text.stdout += chunk) },
+    stderr: { write: (chunk) => void (text.stderr += chunk) },
   });
   const exitCode = await runProgram(argv, { printer, confirm: () => null, environment: {} });
   return { exitCode, ...text };

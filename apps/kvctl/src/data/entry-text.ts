@@ -1,24 +1,24 @@
-// What an entry of the log asks for, in a few words and without a value.
+// Formats one-line summaries of WAL entries. Values are never shown.
 
 import { summarize } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import type { FramePosition } from "@kv/wal";
-import { onOneLine } from "../one-line.ts";
+import { onOneLine } from "../io/escape.ts";
 
-/** Index, term, place and what it asks for, with tabs between; `mark` stands in front of the last. */
+/** Formats the index, term, position and summary, separated by tabs. `mark` prefixes the summary. */
 export function lineOf(entry: Entry, at: FramePosition, mark = ""): string {
-  return `${entry.index}\t${entry.term}\t${shortPlace(at)}\t${mark}${wordsOf(entry)}`;
+  return `${entry.index}\t${entry.term}\t${formatPosition(at)}\t${mark}${wordsOf(entry)}`;
 }
 
-/** A place by the number of its segment, as `data cut --at` takes it: `0:3147`. */
-export function shortPlace({ segment, offset }: FramePosition): string {
+/** Formats a position as `data cut --at` expects it: the segment number and offset, such as `0:3147`. */
+export function formatPosition({ segment, offset }: FramePosition): string {
   return `${Number.parseInt(segment.slice(0, 16), 16)}:${offset}`;
 }
 
 function wordsOf(entry: Entry): string {
   const summary = summarize(entry);
-  if (summary.kind === "empty") return "a leader's first entry";
-  if (summary.kind === "v3") return "a request of the v3 API";
+  if (summary.kind === "empty") return "empty entry (new leader)";
+  if (summary.kind === "v3") return "v3 request";
   if (summary.kind === "membership") {
     return `${summary.change} member ${summary.memberId} ${summary.peerUrls.join(",")}`.trimEnd();
   }

@@ -1,20 +1,20 @@
-// `export --data-dir DIR [KEY]`: the lines that a server on this directory would give to `export`, without one.
+// `export --data-dir` prints the lines that `export` would get from a server started on that directory.
 
 import { cleanPath, EtcdError } from "@kv/store";
 import type { Store, WalkedNode } from "@kv/store";
 import type { Call } from "../commands/command.ts";
 import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { formatEntry } from "../subtree.ts";
-import { counted } from "./counted.ts";
-import { ManyLines } from "./many-lines.ts";
-import { findMember } from "./place.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { formatEntry } from "../dump/format.ts";
+import { pluralize } from "./pluralize.ts";
+import { LineBuffer } from "./line-buffer.ts";
+import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 import type { MemberData } from "./read-member.ts";
 import { isIncomplete } from "./report.ts";
 
 const NANOS_PER_SECOND = 1_000_000_000n;
-/** Where clients' keys are in the store. */
+/** The store path that holds client keys. */
 const NAMESPACE = "/1";
 
 export async function exportDirectory({ words, flags, printer }: Call): Promise<ExitCode> {
@@ -24,17 +24,16 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
   });
   const before = flags.integer("before") ?? null;
   const data = await readMember(place, before === null ? Infinity : before - 1);
-  if (before !== null) refuseAnotherTime(data, before);
+  if (before !== null) checkStateIndex(data, before);
   const { store } = data.state;
   const now = BigInt(Date.now()) * 1_000_000n;
   const root = (NAMESPACE + cleanPath(`/${key}`)).replace(/\/$/, "");
   const count = countAt(store, root);
-  store.deleteExpired(now); // as a server does right after its start
+  store.deleteExpired(now); // as a server does on startup
   const expiredCount = count - countAt(store, root);
-  for (const text of notesOn(data, { expiredCount, isPast: before !== null }))
-    printer.error(`Warning:  ${text}`);
+  for (const text of notesOn(data, { expiredCount, isPast: before !== null })) printer.warn(text);
 
-  const lines = new ManyLines(printer);
+  const lines = new LineBuffer(printer);
   let hiddenCount = 0;
   for (const node of nodesAt(store, root)) {
     if (node.isHidden && !flags.has("hidden")) {
@@ -48,20 +47,20 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
     };
     lines.add(formatEntry(entry));
     if (entry.value !== node.value) {
-      printer.error(
-        `Warning:  ${node.path.slice(NAMESPACE.length)}: holds bytes that are no text, which are lost here`,
+      printer.warn(
+        `${node.path.slice(NAMESPACE.length)}: contains non-UTF-8 bytes, which are exported as U+FFFD`,
       );
     }
   }
   lines.end();
   if (hiddenCount > 0)
-    printer.error(
-      `Warning:  ${counted(hiddenCount, "hidden key")} left out, directories included: --hidden prints them`,
+    printer.warn(
+      `${pluralize(hiddenCount, "hidden key")} omitted (including directories); use --hidden to export them`,
     );
-  // Who exports everything may take it for a backup, and restore into a server that asks nobody.
+  // A full export may be mistaken for a backup and restored into a cluster without authentication.
   if (root === NAMESPACE && store.peek("/2/enabled") === "true") {
-    printer.error(
-      "Warning:  users guard these keys, and no export has users or roles: switch authentication on where you import them",
+    printer.warn(
+      "authentication is enabled, but exports omit users and roles; enable authentication on the target cluster",
     );
   }
   if (data.log.error === null && data.stateProblem === null) return ExitCode.Success;
@@ -79,57 +78,56 @@ function* nodesAt(store: Store, root: string): Generator<WalkedNode, void, void>
   }
 }
 
-/** How many keys there are of those that are asked for. They also end with a directory above them. */
+/**
+ * Counts the nodes under `root`. Counting before and after expiry also catches keys whose ancestor expired.
+ */
 function countAt(store: Store, root: string): number {
   let count = 0;
   try {
     for (const _ of store.walk(root)) count++;
   } catch (error) {
-    if (!(error instanceof EtcdError)) throw error; // there is no such key, which is told behind the warnings
+    if (!(error instanceof EtcdError)) throw error; // a missing key is reported after the warnings
   }
   return count;
 }
 
-/** Other keys than those of that time would be taken for them. */
-function refuseAnotherTime({ log, state }: MemberData, before: number): void {
+/** Throws unless the state is exactly the one that --before requested. */
+function checkStateIndex({ log, state }: MemberData, before: number): void {
   if (state.index === before - 1) return;
   const reason =
     log.error === null && log.lastIndex < before
-      ? `the log ends with entry ${log.lastIndex}`
-      : "this member does not have what was before it any more";
+      ? `the WAL ends at entry ${log.lastIndex}`
+      : "this member no longer has the state before that entry";
   throw new KvctlError("E_ARGUMENT", `Error:  --before ${before}: ${reason}`);
 }
 
-/** What may surprise about the lines. */
 function notesOn(
   { log, state, stateProblem, v3 }: MemberData,
   { expiredCount, isPast }: { readonly expiredCount: number; readonly isPast: boolean },
 ): readonly string[] {
-  const damage = log.error?.message ?? stateProblem;
+  const corruption = log.error?.message ?? stateProblem;
   const openCount = log.lastIndex - state.index;
   return [
-    ...(damage === null ? [] : [`the keys are those of entry ${state.index}: ${damage}`]),
-    ...(openCount <= 0 || damage !== null || isPast
+    ...(corruption === null ? [] : [`exporting the state at entry ${state.index}: ${corruption}`]),
+    ...(openCount <= 0 || corruption !== null || isPast
       ? []
       : [
-          `${counted(openCount, "entry", "entries")} at the end of the log ${openCount === 1 ? "is" : "are"} left out: nothing says that the cluster has agreed`,
+          `${pluralize(openCount, "entry", "entries")} at the end of the WAL omitted: not known to be committed`,
         ]),
-    // A move to gateways leaves the keys of v2 as they were, and who looks for what was deleted since takes them for the last ones.
+    // A migration to v3 leaves the v2 keys in place, so they could be mistaken for current data.
     ...(log.hasPadding && v3?.hasKeys === true
-      ? [
-          "these are the keys of etcd's v2 API: after 'gateway to-v3' they are old ones, and its v3 API has the present ones",
-        ]
+      ? ["exporting v2 keys only; after 'gateway to-v3' they are stale, and the current keys are in v3"]
       : []),
     ...(state.revisedAt === null
       ? []
       : [
-          `at its upgrade etcd 3.5 has left out earlier updates of directories, and may have lost other writes by that: these are the keys that it serves, and --before ${state.revisedAt} has those that 3.4 would`,
+          `the upgrade to etcd 3.5 skipped earlier directory updates and may have lost other writes; this export matches what 3.5 serves, and --before ${state.revisedAt} exports what 3.4 would serve`,
         ]),
-    ...(expiredCount === 0 ? [] : [`${counted(expiredCount, "key")} left out whose TTL is over`]),
+    ...(expiredCount === 0 ? [] : [`${pluralize(expiredCount, "expired key")} omitted`]),
   ];
 }
 
-/** Rounded up, as servers do. */
-function secondsUntil(expiration: bigint, now: bigint): number {
+/** Returns the remaining TTL, rounded up as a server does. */
+export function secondsUntil(expiration: bigint, now: bigint): number {
   return Number((expiration - now + NANOS_PER_SECOND - 1n) / NANOS_PER_SECOND);
 }

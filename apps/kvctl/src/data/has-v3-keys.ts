@@ -1,10 +1,13 @@
-// Whether a member of etcd 3 has keys that no backup of its log holds. After a move to gateways those are the present ones.
+// Detects v3 keys, which `backup` does not copy. After a migration to v3 they are the current data.
 
 import { DataError } from "./data-error.ts";
-import { findMember } from "./place.ts";
+import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 
-/** For a member with a v3 database; also where that cannot be told. Not for a directory that kvd has taken over: nobody writes its database any more. */
+/**
+ * Reports whether a member that has a v3 database may have keys in it. Returns true if that cannot be
+ * determined, and false if kvd has taken over the directory, because the database is then stale.
+ */
 export async function mayHaveV3Keys(dataDir: string, walDir: string): Promise<boolean> {
   try {
     const place = await findMember(dataDir, walDir);

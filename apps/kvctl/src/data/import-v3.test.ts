@@ -7,7 +7,7 @@ import { afterEach, expect, test } from "vitest";
 import { kvctl, temporaryDirectory } from "./data.test.support.ts";
 import { v3KeysOf } from "./import-v3.ts";
 
-interface Asked {
+interface SeenRequest {
   readonly path: string;
   readonly token: string | null;
   readonly body: Readonly<Record<string, unknown>>;
@@ -22,30 +22,30 @@ afterEach(() => {
 });
 
 /**
- * A gateway that answers as etcd 3.4 does; `refuse`: instead of writing keys, or those that `isRefused` by number. A text is a
- * proxy's.
+ * Starts a fake etcd 3.4 JSON gateway. It fails the puts that `isRejected` selects by number with
+ * `rejection`; a string simulates a proxy's error page.
  */
 async function gateway(
-  refuse: object | string | null = null,
-  isRefused: (put: number) => boolean = () => true,
-): Promise<{ readonly url: string; readonly asked: Asked[] }> {
-  const asked: Asked[] = [];
+  rejection: object | string | null = null,
+  isRejected: (put: number) => boolean = () => true,
+): Promise<{ readonly url: string; readonly requests: SeenRequest[] }> {
+  const requests: SeenRequest[] = [];
   const server = createServer((incoming, response) => {
     const chunks: Buffer[] = [];
     incoming.on("data", (chunk: Buffer) => chunks.push(chunk));
     incoming.on("end", () => {
       const path = incoming.url ?? "";
       const body = JSON.parse(Buffer.concat(chunks).toString());
-      asked.push({ path, token: incoming.headers.authorization ?? null, body });
-      const puts = asked.filter((one) => one.path === "/v3/kv/put").length;
-      const refused = path === "/v3/kv/put" && isRefused(puts) ? refuse : null;
-      if (refused !== null) response.statusCode = typeof refused === "string" ? 502 : 400;
-      const answer = {
+      requests.push({ path, token: incoming.headers.authorization ?? null, body });
+      const puts = requests.filter((one) => one.path === "/v3/kv/put").length;
+      const rejected = path === "/v3/kv/put" && isRejected(puts) ? rejection : null;
+      if (rejected !== null) response.statusCode = typeof rejected === "string" ? 502 : 400;
+      const reply = {
         "/v3/lease/grant": { ID: "77", TTL: "60" },
         "/v3/auth/authenticate": { token: "t.1" },
       }[path];
       response.end(
-        typeof refused === "string" ? refused : JSON.stringify(answer ?? refused ?? { header: {} }),
+        typeof rejected === "string" ? rejected : JSON.stringify(reply ?? rejected ?? { header: {} }),
       );
     });
   }).listen(0, "127.0.0.1");
@@ -54,7 +54,7 @@ async function gateway(
   const address = server.address();
   if (address === null || typeof address === "string")
     throw new Error("the server does not listen on a port");
-  return { url: `http://127.0.0.1:${address.port}`, asked };
+  return { url: `http://127.0.0.1:${address.port}`, requests };
 }
 
 function base64(text: string): string {
@@ -70,7 +70,7 @@ async function importInto(url: string, lines: readonly object[], ...words: reado
   return await kvctl("--endpoints", url, ...flags, "import", "--v3", "--file", file, ...rest);
 }
 
-test("each file becomes a key at its path, with the shortest TTL of all directories above", () => {
+test("maps each key to its path, with the shortest TTL among its ancestors", () => {
   const entries = [
     { key: "", value: null, ttl: null },
     { key: "/d", value: null, ttl: 50 },
@@ -87,8 +87,8 @@ test("each file becomes a key at its path, with the shortest TTL of all director
   ]);
 });
 
-test("keys, values and leases reach the gateway, as the user who is named", async () => {
-  const { url, asked } = await gateway();
+test("sends keys, values and leases as the given user", async () => {
+  const { url, requests } = await gateway();
   const lines = [
     { key: "", dir: true },
     { key: "/ключ", value: "ä", ttl: 60 },
@@ -100,9 +100,9 @@ test("keys, values and leases reach the gateway, as the user who is named", asyn
   expect(result).toEqual({
     exitCode: 0,
     stdout: "",
-    stderr: "imported 2 of 2 keys; 1 directory left out, which etcd 3 does not have\n",
+    stderr: "imported 2 of 2 keys; 1 directory skipped (v3 has no directories)\n",
   });
-  expect(asked).toEqual([
+  expect(requests).toEqual([
     { path: "/v3/auth/authenticate", token: null, body: { name: "root", password: "secret" } },
     { path: "/v3/lease/grant", token: "t.1", body: { TTL: 60 } },
     { path: "/v3/kv/put", token: "t.1", body: { key: base64("/ключ"), value: base64("ä"), lease: "77" } },
@@ -110,8 +110,8 @@ test("keys, values and leases reach the gateway, as the user who is named", asyn
   ]);
 });
 
-test("names that are not UTF-8 stay apart, as `export --data-dir` writes them", async () => {
-  const { url, asked } = await gateway();
+test("keeps non-UTF-8 key names from `export --data-dir` distinct", async () => {
+  const { url, requests } = await gateway();
   const names = ["/M\xfcller", "/M\xf6ller"].map((name) => Buffer.from(name, "latin1"));
   const lines = [
     { key: "/M\udcfcller", value: "1" },
@@ -120,22 +120,22 @@ test("names that are not UTF-8 stay apart, as `export --data-dir` writes them", 
 
   await importInto(url, lines, "-c", "1");
 
-  expect(asked.map(({ body }) => body["key"])).toEqual(names.map((name) => name.toString("base64")));
+  expect(requests.map(({ body }) => body["key"])).toEqual(names.map((name) => name.toString("base64")));
 });
 
-test("a key without a slash in front is taken as it is, and that is said", async () => {
-  const { url, asked } = await gateway();
+test("keeps a KEY without a leading slash, and warns", async () => {
+  const { url, requests } = await gateway();
   const lines = [{ key: "/a", value: "1" }];
 
   const bare = await importInto(url, lines, "config");
   const usual = await importInto(url, lines, "/config");
 
-  expect(asked.map(({ body }) => body["key"])).toEqual([base64("config/a"), base64("/config/a")]);
+  expect(requests.map(({ body }) => body["key"])).toEqual([base64("config/a"), base64("/config/a")]);
   expect(bare.stderr).toMatch(/^Warning: {2}the keys begin with config, not with \/config: /);
   expect(usual.stderr).toBe("imported 1 of 1 keys\n");
 });
 
-test("an endpoint that cannot do it is left for the next one", async () => {
+test("fails over to the next endpoint", async () => {
   const away = await gateway();
   servers.pop()?.close();
   const unavailable = await gateway({ error: "etcdserver: no leader", code: 14 });
@@ -146,7 +146,7 @@ test("an endpoint that cannot do it is left for the next one", async () => {
   const none = await importInto(`${away.url},${unavailable.url}`, lines);
 
   expect(all.exitCode).toBe(0);
-  expect(good.asked).toHaveLength(1);
+  expect(good.requests).toHaveLength(1);
   expect(none.exitCode).toBe(4);
   expect(none.stderr).toMatch(
     /^imported 0 of 1 keys\nError: .*ECONNREFUSED.*; .*: etcdserver: no leader \(\/a\)\n$/,
@@ -156,9 +156,10 @@ test("an endpoint that cannot do it is left for the next one", async () => {
 test.each([
   ["without a leader", { error: "etcdserver: no leader", code: 14 }],
   ["in which a member stops", { error: "grpc: the client connection is closing", code: 1 }],
+  ["in which etcd 3.4 times out", { error: "context deadline exceeded", code: 2 }],
   ["without a member behind a proxy", "<html>502 Bad Gateway</html>"],
-])("a moment %s does not end what has begun", async (_what, refuse) => {
-  const { url, asked } = await gateway(refuse, (put) => put === 2);
+])("retries after a brief period %s", async (_what, rejection) => {
+  const { url, requests } = await gateway(rejection, (put) => put === 2);
   const lines = [
     { key: "/a", value: "1" },
     { key: "/b", value: "2" },
@@ -167,12 +168,12 @@ test.each([
   const { exitCode, stderr } = await importInto(url, lines, "-c", "1");
 
   expect([exitCode, stderr]).toEqual([0, "imported 2 of 2 keys\n"]);
-  expect(asked).toHaveLength(3);
+  expect(requests).toHaveLength(3);
 });
 
-test("a member that was started anew, and does not know the user any more, is told who it is", async () => {
-  const refuse = { error: "etcdserver: invalid auth token", code: 16 };
-  const { url, asked } = await gateway(refuse, (put) => put === 2);
+test("authenticates again if a restarted member rejects the token", async () => {
+  const rejection = { error: "etcdserver: invalid auth token", code: 16 };
+  const { url, requests } = await gateway(rejection, (put) => put === 2);
   const lines = [
     { key: "/a", value: "1" },
     { key: "/b", value: "2" },
@@ -182,18 +183,20 @@ test("a member that was started anew, and does not know the user any more, is to
 
   expect([exitCode, stderr]).toEqual([0, "imported 2 of 2 keys\n"]);
   const [login, put] = ["/v3/auth/authenticate null", "/v3/kv/put t.1"];
-  expect(asked.map(({ path, token }) => `${path} ${token}`)).toEqual([login, put, put, login, put]);
+  expect(requests.map(({ path, token }) => `${path} ${token}`)).toEqual([login, put, put, login, put]);
 });
 
-test("what the server refuses is said in its words, and what is no etcd 3 is named", async () => {
-  const refusing = await gateway({ error: "etcdserver: request is too large", code: 3 });
+test("reports server errors verbatim and rejects invalid arguments", async () => {
+  const rejecting = await gateway({ error: "etcdserver: request is too large", code: 3 });
   const lines = [{ key: "/a", value: "1" }];
 
-  const refused = await importInto(refusing.url, lines);
-  const single = await importInto(refusing.url, [{ key: "", value: "1" }]);
+  const rejected = await importInto(rejecting.url, lines);
+  const single = await importInto(rejecting.url, [{ key: "", value: "1" }]);
 
-  expect(refused.exitCode).toBe(4);
-  expect(refused.stderr).toContain(`Error:  ${refusing.url}: etcdserver: request is too large (/a)\n`);
-  expect(single.stderr).toBe("Error:  the lines are those of a single key: name it\n");
-  expect((await kvctl("import", "--v3", "--snap", "x")).stderr).toBe("Error:  --snap goes without --v3\n");
+  expect(rejected.exitCode).toBe(4);
+  expect(rejected.stderr).toContain(`Error:  ${rejecting.url}: etcdserver: request is too large (/a)\n`);
+  expect(single.stderr).toBe("Error:  the input is an export of a single key; specify KEY\n");
+  expect((await kvctl("import", "--v3", "--snap", "x")).stderr).toBe(
+    "Error:  --snap cannot be used with --v3\n",
+  );
 });

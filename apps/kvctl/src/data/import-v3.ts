@@ -1,23 +1,22 @@
-// `import --v3 [KEY]`: the lines of `export` become keys of the v3 API. Those have no directories: the files keep their
-// paths, and a directory's TTL goes to what is in it.
+// `import --v3` writes an export as v3 keys. v3 has no directories, so keys keep their full paths and inherit
+// the TTLs of their directories.
 
 import type { Call } from "../commands/command.ts";
 import { argumentError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import { Progress } from "../progress.ts";
-import type { Entry } from "../subtree.ts";
-import { IMPORT_PATIENCE_MS, insisting } from "../write-entries.ts";
-import { counted } from "./counted.ts";
-import { V3Gateway } from "./v3-gateway.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { Progress } from "../io/progress.ts";
+import type { Entry } from "../dump/format.ts";
+import { createRetrier, forEachConcurrently } from "../dump/bulk.ts";
+import { pluralize } from "./pluralize.ts";
+import { V3JsonClient } from "./v3-json-client.ts";
 
-/** A key as it is to be written. */
 interface V3Key {
   readonly key: string;
   readonly value: string;
   readonly ttl: number | null;
 }
 
-/** `concurrency`: how many keys are written at a time. */
+/** Writes the entries with up to `concurrency` requests in flight. */
 export async function importIntoV3(
   { words, globals, printer, credentials }: Call,
   entries: readonly Entry[],
@@ -25,38 +24,26 @@ export async function importIntoV3(
 ): Promise<ExitCode> {
   const root = (words[0] ?? "").replace(/\/+$/, "");
   const keys = v3KeysOf(entries, root);
-  if (keys.some(({ key }) => key === "")) throw argumentError("the lines are those of a single key: name it");
-  // To v2 both are the same key. In v3 somebody may want the one without a slash.
+  if (keys.some(({ key }) => key === ""))
+    throw argumentError("the input is an export of a single key; specify KEY");
+  // v2 adds a missing slash, but v3 does not, and a key without one may be intended.
   if (root !== "" && !root.startsWith("/")) {
-    const effect = "gateways without --gateway-prefix do not show them";
-    printer.error(`Warning:  the keys begin with ${root}, not with /${root}: ${effect}`);
+    const effect = "gateways without --gateway-prefix will not serve them";
+    printer.warn(`the keys begin with ${root}, not with /${root}: ${effect}`);
   }
-  const { dialOptions, openTransport } = await import("../session.ts");
+  const { dialOptions, openTransport } = await import("../connection/session.ts");
   const { endpoints } = dialOptions(globals);
-  const gateway = new V3Gateway(openTransport(globals), { endpoints, timeoutMs: globals.timeoutMs });
+  const gateway = new V3JsonClient(openTransport(globals), { endpoints, timeoutMs: globals.timeoutMs });
   const progress = new Progress(printer);
   let count = 0;
   try {
     const user = await credentials();
     if (user !== undefined) await gateway.logIn(user);
-    const insist = insisting(IMPORT_PATIENCE_MS);
-    const rest = keys.values(); // shared by all workers, so each key is written by one of them
-    let hasFailed = false;
-    const work = async (): Promise<void> => {
-      for (const { key, value, ttl } of rest) {
-        if (hasFailed) return;
-        try {
-          await insist(() => gateway.put(key, value, ttl));
-        } catch (error) {
-          hasFailed = true;
-          throw error;
-        }
-        progress.show(`${++count} of ${keys.length} ...`);
-      }
-    };
-    const workers = Array.from({ length: concurrency }, work);
-    await Promise.allSettled(workers); // all of them have ended before the count is told
-    await Promise.all(workers);
+    const retry = createRetrier();
+    await forEachConcurrently(keys, concurrency, async ({ key, value, ttl }) => {
+      await retry(() => gateway.put(key, value, ttl));
+      progress.show(`${++count} of ${keys.length} ...`);
+    });
     return ExitCode.Success;
   } finally {
     progress.end();
@@ -65,12 +52,12 @@ export async function importIntoV3(
     const others =
       directoryCount === 0
         ? ""
-        : `; ${counted(directoryCount, "directory", "directories")} left out, which etcd 3 does not have`;
+        : `; ${pluralize(directoryCount, "directory", "directories")} skipped (v3 has no directories)`;
     printer.error(`imported ${count} of ${keys.length} keys${others}`);
   }
 }
 
-/** The files, each with the shortest TTL on its way. */
+/** Returns the non-directory entries, each with the shortest TTL of itself and its ancestors. */
 export function v3KeysOf(entries: readonly Entry[], root: string): readonly V3Key[] {
   const directoryTtls = new Map<string, number>();
   const keys: V3Key[] = [];

@@ -4,14 +4,18 @@ import { expect, test } from "vitest";
 import { EMPTY_CONF_STATE } from "@kv/raft";
 import { pathsOf, reopenStorage } from "@kv/wal";
 import { kvctl, request, temporaryDirectory, writeMember } from "./data.test.support.ts";
-import { findMember } from "./place.ts";
+import { STATUS_OF } from "./data-error.ts";
+import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
+import { REPLACE } from "./report.ts";
+
+const EMPTY_DIRECTORY_ADVICE = "empty its data directory";
 
 const DIFFERENT = 6;
 const [A, B, C] = ["a", "b", "c"];
 const CLUSTER = { members: [A, B, C] };
 
-test("a person reads a few lines, with damage, what it costs and what helps", async () => {
+test("reports corruption, the entries it loses and how to recover", async () => {
   using directory = temporaryDirectory("v238-crc-flip");
   const path = join(directory.path, "data");
 
@@ -25,14 +29,14 @@ snapshots  none
 log        entries 1 to 23 in 1 segment, committed up to 23, term 2
 keys       15 keys, 8 directories, 2 with a TTL, at index 22
 DAMAGED    wal: crc mismatch: the crc is 08ba645c, the record says e9fe9f48; this is not the end of an unfinished write: a valid frame follows at offset 3236 (0000000000000000-0000000000000000.wal at offset 3147)
-           lost with it: 24 entries, 24 to 47
-           to keep all up to entry 23: kvctl data cut ${path} --at 0:3147
-           restore a backup only if that goes further: inspect it as well
-verdict    damaged: no server starts on it
+           lost after it: 24 entries, 24 to 47
+           to keep the data up to entry 23: kvctl data cut ${path} --at 0:3147
+           restore a backup only if it is more recent; inspect it to compare
+verdict    damaged: a server cannot start from this directory
 `);
 });
 
-test("where the log is elsewhere, the command to cut it says so", async () => {
+test("includes --wal-dir in the suggested cut command", async () => {
   using directory = temporaryDirectory("v238-crc-flip");
   const [path, log] = [join(directory.path, "data"), join(directory.path, "log")];
   renameSync(join(path, "member/wal"), log);
@@ -43,9 +47,9 @@ test("where the log is elsewhere, the command to cut it says so", async () => {
 });
 
 test.each([
-  ["is empty, as on a card that has lost what it had acknowledged", 0],
-  ["has lost its beginning", 40],
-])("a lone member whose log %s is not emptied: its newest snapshot is left", async (_what, offset) => {
+  ["is empty, as after lost writes on an SD card", 0],
+  ["has corrupt metadata", 40],
+])("suggests exporting the snapshot of a single member whose WAL %s", async (_what, offset) => {
   using directory = temporaryDirectory("v238-snapshots");
   const path = join(directory.path, "data");
   const wal = join(path, "member/wal", readdirSync(join(path, "member/wal"))[0]!);
@@ -57,13 +61,15 @@ test.each([
   const { stderr } = await kvctl("data", "cut", path, "--at", "0:12");
 
   expect(stdout).toContain(`up to entry 1010: kvctl export --without-log --hidden --data-dir ${path}\n`);
-  expect(stdout + stderr).not.toContain("empty its directory");
+  // Replacing the only member would lose its data. The second assertion keeps the first one meaningful.
+  expect(stdout + stderr).not.toContain(EMPTY_DIRECTORY_ADVICE);
+  expect(REPLACE).toContain(EMPTY_DIRECTORY_ADVICE);
 });
 
 test.each([
-  ["a lone one starts without them; restore", [A]],
-  ["while other members are healthy: remove", [A, B]],
-])("a last segment that is empty is told: %s", async (advice, members) => {
+  ["a single-member cluster starts without them; restore", [A]],
+  ["if the other members are healthy: remove", [A, B]],
+])("reports an empty last segment with the advice: %s", async (advice, members) => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, [request("PUT", "/1/x", "1")], { members });
@@ -74,27 +80,29 @@ test.each([
 
   expect(exitCode).toBe(8);
   expect(stdout).toContain(
-    `INCOMPLETE ${segment} has lost its records: entries behind ${members.length + 1} may be missing\n`,
+    `INCOMPLETE ${segment} has lost its records: entries after ${members.length + 1} may be missing\n`,
   );
   expect(stdout).toContain(advice);
 });
 
-test("a last segment that is empty takes no more with it than what is behind the newest snapshot", async () => {
+test("a backup recovers the newest snapshot if the last segment is empty", async () => {
   using directory = temporaryDirectory("v238-snapshots");
   const [path, copy] = [join(directory.path, "data"), join(directory.path, "copy")];
   const { stdout: keys } = await kvctl("export", "--data-dir", path, "/load");
-  // Begun before the snapshot of entry 1010, so that nothing in front of it is needed.
+  // This segment starts before the snapshot at index 1010, so earlier segments are not needed.
   writeFileSync(join(path, "member/wal/0000000000000001-00000000000003e8.wal"), "");
 
   const { stdout } = await kvctl("data", "inspect", path);
   const { exitCode } = await kvctl("backup", "--data-dir", path, "--backup-dir", copy);
 
-  expect(stdout).toContain("to keep all up to entry 1010: restore what kvctl backup makes of this one\n");
+  expect(stdout).toContain(
+    "to keep the data up to entry 1010: run kvctl backup on this directory and restore that backup\n",
+  );
   expect(exitCode).toBe(0);
   expect((await kvctl("export", "--data-dir", copy, "/load")).stdout).toBe(keys);
 });
 
-test("members that agree have the same keys at the newest entry of all", async () => {
+test("reports consistent members as equal at their last common index", async () => {
   using directory = temporaryDirectory("v238-three-members");
   const paths = ["n1", "n2", "n3"].map((name) => join(directory.path, "data", name));
 
@@ -111,7 +119,7 @@ test("members that agree have the same keys at the newest entry of all", async (
   });
 });
 
-test("a member that is behind is compared where it is, and a key that differs is named", async () => {
+test("compares at the lagging member's index and names a differing key", async () => {
   using directory = temporaryDirectory();
   const [one = "", two = "", three = ""] = [A, B, C].map((name) => join(directory.path, name));
   const requests = [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1"), request("PUT", "/1/z", "1")];
@@ -130,7 +138,7 @@ test("a member that is behind is compared where it is, and a key that differs is
   ]);
 });
 
-test("members are compared by their newest snapshots, without one that ends before those", async () => {
+test("compares at the newest snapshot, skipping a member that has not reached it", async () => {
   using directory = temporaryDirectory();
   const [one = "", two = "", three = ""] = [A, B, C].map((name) => join(directory.path, name));
   const requests = [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1")];
@@ -148,7 +156,7 @@ test("members are compared by their newest snapshots, without one that ends befo
   const { exitCode, stdout } = await kvctl("data", "inspect", three, one, two);
 
   expect(stdout.split("\n").slice(-3)).toEqual([
-    `${three} is 1 committed entry behind, too far to be compared`,
+    `${three} is 1 committed entry behind, too far to compare`,
     `DIFFERENT at entry 5: ${two} and ${one}, at /1/x`,
     "",
   ]);
@@ -156,23 +164,23 @@ test("members are compared by their newest snapshots, without one that ends befo
   expect((await kvctl("data", "inspect", one, three)).stdout).toContain("the keys cannot be compared");
 });
 
-test("strangers and twins do not fit together", async () => {
+test("rejects directories from different clusters and duplicates of one member", async () => {
   using directory = temporaryDirectory("v238-basic");
-  const [own, stranger] = [join(directory.path, "own"), join(directory.path, "data")];
+  const [own, foreign] = [join(directory.path, "own"), join(directory.path, "data")];
   await writeMember(own, []);
 
-  const strangers = await kvctl("data", "inspect", own, stranger);
-  const twins = await kvctl("data", "inspect", own, own);
+  const mismatches = await kvctl("data", "inspect", own, foreign);
+  const duplicates = await kvctl("data", "inspect", own, own);
   const withNothing = await kvctl("data", "inspect", own, join(directory.path, "nothing"));
 
-  expect(strangers.exitCode).toBe(DIFFERENT);
-  expect(strangers.stdout).toContain("DIFFERENT clusters: c, 5e9009d684e07c95\n");
-  expect(twins.exitCode).toBe(DIFFERENT);
-  expect(twins.stdout).toContain(`SAME member a: ${own}, ${own}; at most one of them may be started\n`);
+  expect(mismatches.exitCode).toBe(DIFFERENT);
+  expect(mismatches.stdout).toContain("DIFFERENT clusters: c, 5e9009d684e07c95\n");
+  expect(duplicates.exitCode).toBe(DIFFERENT);
+  expect(duplicates.stdout).toContain(`SAME member a: ${own}, ${own}; start at most one of them\n`);
   expect(withNothing.exitCode).toBe(7);
 });
 
-test("what a cluster has not agreed on is no key yet; who is alone has agreed", async () => {
+test("omits uncommitted entries, except in a single-member cluster", async () => {
   using directory = temporaryDirectory();
   const requests = [request("PUT", "/1/x", "1"), request("PUT", "/1/y", "1")];
   const [alone, member] = [join(directory.path, "alone"), join(directory.path, "member")];
@@ -188,10 +196,10 @@ test("what a cluster has not agreed on is no key yet; who is alone has agreed", 
     stderr: "",
   });
   expect(agreed.stdout).toBe('{"key":"","dir":true}\n{"key":"/x","value":"1"}\n');
-  expect(agreed.stderr).toMatch(/^Warning: {2}1 entry at the end of the log is left out: /);
+  expect(agreed.stderr).toMatch(/^Warning: {2}1 entry at the end of the WAL omitted: /);
 });
 
-test("a backup has the last write, of which the log did not say yet that the cluster had agreed", async () => {
+test("a backup includes a last write that was not yet marked as committed", async () => {
   using directory = temporaryDirectory();
   const [member, copy] = [join(directory.path, "member"), join(directory.path, "copy")];
   await writeMember(member, [request("PUT", "/1/x", "1")], { ...CLUSTER, openCount: 1 });
@@ -202,7 +210,7 @@ test("a backup has the last write, of which the log did not say yet that the clu
   expect(exported).toEqual({ exitCode: 0, stdout: '{"key":"","value":"1"}\n', stderr: "" });
 });
 
-test("export gives hidden keys on request, one key, and the server's words when there is none", async () => {
+test("export supports --hidden and single keys, and reports a missing key as the server would", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   await writeMember(path, [request("PUT", "/1/d/_h", "1"), request("PUT", "/1/d/x", "2")]);
@@ -218,10 +226,10 @@ test("export gives hidden keys on request, one key, and the server's words when 
     stderr: "Error:  100: Key not found (/0) [3]\n",
   });
   expect((await run("--quorum")).exitCode).toBe(1);
-  expect((await kvctl("export", "--hidden")).stderr).toContain("--hidden and --wal-dir go with --data-dir");
+  expect((await kvctl("export", "--hidden")).stderr).toContain("--hidden and --wal-dir require --data-dir");
 });
 
-test("the log is listed with places and without values, also behind damage", async () => {
+test("--log lists entries with positions and without values, including those after corruption", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   const requests = [request("PUT", "/1/x", "secret"), request("QGET", "/1/x"), request("DELETE", "/1/x")];
@@ -232,7 +240,7 @@ test("the log is listed with places and without values, also behind damage", asy
   const bytes = readFileSync(wal);
   bytes[bytes.indexOf("secret")]! ^= 1;
   writeFileSync(wal, bytes);
-  const damaged = await kvctl("-o", "json", "data", "inspect", "--log", path);
+  const corrupted = await kvctl("-o", "json", "data", "inspect", "--log", path);
 
   expect(whole.exitCode).toBe(0);
   expect(whole.stdout.split("\n").map((line) => line.split("\t").toSpliced(2, 1))).toEqual([
@@ -242,8 +250,8 @@ test("the log is listed with places and without values, also behind damage", asy
     ["4", "1", "DELETE /1/x"],
     [""],
   ]);
-  expect(damaged.exitCode).toBe(5);
-  const lines = damaged.stdout
+  expect(corrupted.exitCode).toBe(5);
+  const lines = corrupted.stdout
     .trimEnd()
     .split("\n")
     .map((line) => JSON.parse(line));
@@ -256,7 +264,7 @@ test("the log is listed with places and without values, also behind damage", asy
   expect(lines[1]).toMatchObject({ method: "PUT", path: "/1/x", valueBytes: 6, expiration: null, term: 1 });
 });
 
-test("a deleted key is there as it was before an entry, also where newer snapshots know later ones", async () => {
+test("--before recovers a deleted key despite newer snapshots", async () => {
   using directory = temporaryDirectory("v238-snapshots");
   const path = join(directory.path, "data");
   const key = "/load/b/k005";
@@ -273,15 +281,15 @@ test("a deleted key is there as it was before an entry, also where newer snapsho
     stderr: "",
   });
   expect((await valueBefore(510)).stderr).toMatch(/^Error: {2}100: Key not found/);
-  expect((await valueBefore(99_999)).stderr).toMatch("--before 99999: the log ends with entry ");
+  expect((await valueBefore(99_999)).stderr).toMatch("--before 99999: the WAL ends at entry ");
 });
 
-test("an export from etcd 3 says that keys may have moved", async () => {
-  expect(await warningsAt("v3423-mixed-v3")).toContain("after 'gateway to-v3' they are old ones");
-  expect(await warningsAt("v238-snapshots")).not.toContain("v3 API");
+test("warns that v2 keys exported from etcd 3 may be stale", async () => {
+  expect(await warningsAt("v3423-mixed-v3")).toContain("after 'gateway to-v3' they are stale");
+  expect(await warningsAt("v238-snapshots")).not.toContain("to-v3");
 });
 
-test("what a member has no longer is not replaced by something later", async () => {
+test("--before fails if the requested state was purged", async () => {
   using directory = temporaryDirectory("v2013-purged-wal");
 
   const { exitCode, stdout, stderr } = await kvctl(
@@ -293,10 +301,10 @@ test("what a member has no longer is not replaced by something later", async () 
   );
 
   expect([exitCode, stdout]).toEqual([1, ""]);
-  expect(stderr).toContain("--before 9: this member does not have what was before it any more");
+  expect(stderr).toContain("--before 9: this member no longer has the state before that entry");
 });
 
-test("keys whose TTL is over are counted where somebody asks for them", async () => {
+test("counts expired keys only within the exported subtree", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
   const until2001 = Buffer.from([0x48, 0x80, 0x80, 0x90, 0xbb, 0xba, 0xd6, 0xad, 0xf0, 0x0d]);
@@ -307,17 +315,17 @@ test("keys whose TTL is over are counted where somebody asks for them", async ()
   const warningsOf = async (key: string) => (await kvctl("export", "--data-dir", path, key)).stderr;
 
   expect(await warningsOf("/config")).toBe("");
-  expect(await warningsOf("/services")).toBe("Warning:  1 key left out whose TTL is over\n");
-  expect(await warningsOf("/session/z")).toMatch(/^Warning: {2}1 key left out whose TTL is over\n/);
+  expect(await warningsOf("/services")).toBe("Warning:  1 expired key omitted\n");
+  expect(await warningsOf("/session/z")).toMatch(/^Warning: {2}1 expired key omitted\n/);
 });
 
-/** What an export of a recording says beside the keys. */
+/** Returns the stderr output of exporting a recording. */
 async function warningsAt(recording: string): Promise<string> {
   using directory = temporaryDirectory(recording);
   return (await kvctl("export", "--data-dir", join(directory.path, "data"))).stderr;
 }
 
-/** The advice for a directory after one bit of a file in it was turned. */
+/** Flips one bit in `file` and returns the advice for the first problem. */
 async function adviceAfter(path: string, file: string, offset: number): Promise<string> {
   const bytes = readFileSync(join(path, file));
   bytes[offset]! ^= 1;
@@ -328,45 +336,47 @@ async function adviceAfter(path: string, file: string, offset: number): Promise<
 
 const SEGMENT = "member/wal/0000000000000000-0000000000000000.wal";
 
-test("a database that etcd 3 has left beside the log of kvd does not put a backup of last night first", async () => {
+test("recommends a cut before a backup if kvd has taken over an etcd 3 directory", async () => {
   using directory = temporaryDirectory("v238-basic");
-  using former = temporaryDirectory("v3423-v2only");
+  using previous = temporaryDirectory("v3423-v2only");
   const path = join(directory.path, "data");
   mkdirSync(join(path, "member/snap"), { recursive: true });
-  copyFileSync(join(former.path, "data/member/snap/db"), join(path, "member/snap/db"));
+  copyFileSync(join(previous.path, "data/member/snap/db"), join(path, "member/snap/db"));
 
-  expect(await adviceAfter(path, SEGMENT, 3_200)).toMatch(/^to keep all up to entry \d+: kvctl data cut /);
-});
-
-test("a lone member that has lost whose log it is does not count as another one", async () => {
-  using directory = temporaryDirectory("v238-basic");
-
-  expect(await adviceAfter(join(directory.path, "data"), SEGMENT, 40)).toContain(
-    "of a lone one: restore a backup",
+  expect(await adviceAfter(path, SEGMENT, 3_200)).toMatch(
+    /^to keep the data up to entry \d+: kvctl data cut /,
   );
 });
 
-test("damage in front of where a member was forced to go on alone leaves it a lone one", async () => {
+test("treats a single member with corrupt WAL metadata as a single-member cluster", async () => {
+  using directory = temporaryDirectory("v238-basic");
+
+  expect(await adviceAfter(join(directory.path, "data"), SEGMENT, 40)).toContain(
+    "for a single-member cluster: restore a backup",
+  );
+});
+
+test("accounts for --force-new-cluster entries after the corruption", async () => {
   using directory = temporaryDirectory("v238-members-force-new");
 
   const advice = await adviceAfter(join(directory.path, "data"), SEGMENT, 1_954);
 
-  expect(advice).toMatch(/^to keep all up to entry 16: kvctl data cut .* --alone; /);
+  expect(advice).toMatch(/^to keep the data up to entry 16: kvctl data cut .* --alone; /);
 });
 
-test("a member that joined by a snapshot, and has lost that, is not taken for a lone one", async () => {
+test("does not assume a single-member cluster if a joined member's snapshot is corrupt", async () => {
   using directory = temporaryDirectory("v238-joined-by-snapshot");
   const path = join(directory.path, "data/B");
 
   const advice = await adviceAfter(path, "member/snap/0000000000000002-00000000000014b1.snap", 5_000);
 
   expect(advice).toMatch(
-    /^while other members are healthy: remove this one.*; of a lone one: restore a backup/,
+    /^if the other members are healthy: remove this member.*; for a single-member cluster: restore a backup/,
   );
   expect(advice).not.toContain("data cut");
 });
 
-test("damage in a segment that no server reads any more is a note, and loses no entry", async () => {
+test("reports corruption in an obsolete segment as a note", async () => {
   using directory = temporaryDirectory("v2013-purged-wal");
   const path = join(directory.path, "data");
   const wal = join(path, "member/wal");
@@ -379,26 +389,43 @@ test("damage in a segment that no server reads any more is a note, and loses no 
   const listed = await kvctl("data", "inspect", "--log", path);
 
   expect(inspected.exitCode).toBe(0);
-  expect(inspected.stdout).toMatch(/^note .*no server reads that segment any more$/m);
+  expect(inspected.stdout).toMatch(/^note .*that segment is no longer needed$/m);
   expect(listed.exitCode).toBe(0);
-  expect(listed.stderr).toMatch(/^Warning: .*no server reads that segment any more\n$/);
+  expect(listed.stderr).toMatch(/^Warning: .*that segment is no longer needed\n$/);
   expect(listed.stdout).not.toContain("LOST");
   expect(listed.stdout).toMatch(/^658\t/m);
 });
 
-test("who was just added, and does not know it yet, is not told to leave its cluster", async () => {
+test("does not tell a newly added member to use --force-new-cluster unconditionally", async () => {
   using directory = temporaryDirectory();
   await writeMember(directory.path, [request("PUT", "/1/x", "1")], { id: B, members: [A] });
 
   const { stdout } = await kvctl("data", "inspect", directory.path);
 
   expect(stdout).toMatch(
-    /a backup starts with --force-new-cluster, once\n +a member that was just added starts without/,
+    /start it once with --force-new-cluster\n +if this member was just added, start it normally/,
   );
 });
 
-test("a mistake in the command line is told before anything is read", async () => {
-  expect((await kvctl("data", "inspect")).stderr).toBe("Error:  a data directory required\n");
+test("reports usage errors before reading any files", async () => {
+  expect((await kvctl("data", "inspect")).stderr).toBe("Error:  data directory required\n");
   expect((await kvctl("data", "inspect", "--log", "/a", "/b")).exitCode).toBe(1);
-  expect((await kvctl("data", "cut")).stderr).toBe("Error:  one data directory required\n");
+  expect((await kvctl("data", "cut")).stderr).toBe("Error:  exactly one data directory required\n");
+});
+
+test("offline commands require a newer release if the cluster version is 100 or above", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "data");
+  await writeMember(path, [request("PUT", "/0/version", "100.1.0"), request("PUT", "/1/x", "1")]);
+
+  for (const words of [
+    ["data", "inspect"],
+    ["data", "cut", "--at", "0:12"],
+    ["export", "--data-dir"],
+  ]) {
+    const { exitCode, stdout, stderr } = await kvctl(...words, path);
+
+    expect({ exitCode, stdout }).toEqual({ exitCode: STATUS_OF.unreadable, stdout: "" });
+    expect(stderr).toContain("requires a newer kvd");
+  }
 });

@@ -1,33 +1,33 @@
-// `data inspect DIR...`: a report on each directory, and whether they fit together.
+// `data inspect` reports on each directory and checks that they are consistent with each other.
 
 import type { Call } from "../commands/command.ts";
-import { ExitCode } from "../exit-codes.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 import { compare, comparisonLines } from "./compare.ts";
 import type { Comparison } from "./compare.ts";
 import { DataError, STATUS_OF } from "./data-error.ts";
 import type { DataErrorKind } from "./data-error.ts";
-import { findMember } from "./place.ts";
-import type { MemberPlace } from "./place.ts";
+import { findMember } from "./locate.ts";
+import type { MemberPaths } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 import { reportOn } from "./report.ts";
 import type { Report } from "./report.ts";
 import { reportLines } from "./report-text.ts";
 
-/** A directory about which there is no more to say. */
+/** The result for a directory that could not be inspected. */
 interface NoReport {
   readonly directory: string;
   readonly status: DataErrorKind;
   readonly reason: string;
 }
 
-/** What `-o json` prints. */
+/** The output of `-o json`. */
 interface Inspection {
   readonly directories: readonly (Report | NoReport)[];
-  /** Null for one directory. */
+  /** Null if only one directory was given. */
   readonly comparison: Comparison | null;
 }
 
-/** The worst first. */
+/** Exit codes by decreasing severity. */
 const STATUSES: readonly ExitCode[] = [
   ExitCode.Unreadable,
   ExitCode.NoData,
@@ -37,12 +37,12 @@ const STATUSES: readonly ExitCode[] = [
   ExitCode.NotForEtcd36,
 ];
 
-/** One member at a time is in memory. */
+/** Inspects the directories in turn, so that only one store is in memory at a time. */
 export async function inspectDirectories({ words, flags, globals, printer }: Call): Promise<ExitCode> {
   printer.outliveReader();
   const isJson = globals.output === "json";
   const directories: (Report | NoReport)[] = [];
-  const members: { readonly place: MemberPlace; readonly report: Report }[] = [];
+  const members: { readonly place: MemberPaths; readonly report: Report }[] = [];
   for (const directory of words) {
     try {
       const place = await findMember(directory, flags.text("wal-dir") ?? "");

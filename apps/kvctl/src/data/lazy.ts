@@ -1,15 +1,15 @@
-// All that works on files of members, as one file of the bundle: loaded by the commands that need it. Were there more
-// such files, what they share with run.js would be another two to load at every start. For the same reason nothing here
-// imports session.ts but by `import()`.
+// The single lazily loaded entry point for all code that reads data directories. With several entry points,
+// the bundler would split the code that they share with run.js into two more chunks to load on every run. For
+// the same reason, these modules import session.ts only with `import()`.
 
 export { cutDirectory } from "./cut.ts";
 export { exportDirectory } from "./export.ts";
 export { importIntoV3 } from "./import-v3.ts";
 export { inspectDirectories } from "./inspect.ts";
 export { listLog } from "./list-log.ts";
-export { whyNoLog } from "./place.ts";
-export { mayHaveV3Keys } from "./v3-keys-apart.ts";
-export { clearV2 } from "../moving/clear-v2.ts";
-export { moveToV2 } from "../moving/to-v2.ts";
-export { moveToV3 } from "../moving/to-v3.ts";
+export { missingWalReason } from "./locate.ts";
+export { mayHaveV3Keys } from "./has-v3-keys.ts";
+export { clearV2 } from "../migration/clear-v2.ts";
+export { moveToV2 } from "../migration/to-v2.ts";
+export { moveToV3 } from "../migration/to-v3.ts";
 export { backUp, nodeFileSystem, pathsOf, WalError } from "@kv/wal";

@@ -1,11 +1,10 @@
-// Lines by the million: written some at a time, because each write is a call to the system.
+// Batches output lines, to avoid one system call per line for large outputs.
 
-import type { Printer } from "../print.ts";
+import type { Printer } from "../io/print.ts";
 
 const WRITE_CHARS = 64 * 1024;
 
-/** Collects lines for standard output. `end` writes the rest. */
-export class ManyLines {
+export class LineBuffer {
   readonly #printer: Printer;
   #lines: string[] = [];
   #chars = 0;

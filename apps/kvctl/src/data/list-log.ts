@@ -1,28 +1,28 @@
-// `data inspect --log DIR`: every entry where it stands, with what it asks for but without values.
+// `data inspect --log` lists each WAL entry with its position and a summary, without values.
 
 import { summarize } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import { formatTimestamp } from "@kv/store";
-import { nodeFileSystem, readRemains, scanLog } from "@kv/wal";
+import { nodeFileSystem, readAfterCorruption, scanLog } from "@kv/wal";
 import type { FramePosition, SnapshotPosition } from "@kv/wal";
 import { readSnapshots } from "@kv/wal/snap";
 import type { Call } from "../commands/command.ts";
-import { ExitCode } from "../exit-codes.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 import { lineOf } from "./entry-text.ts";
-import { ManyLines } from "./many-lines.ts";
-import { findMember } from "./place.ts";
-import type { MemberPlace } from "./place.ts";
+import { LineBuffer } from "./line-buffer.ts";
+import { findMember } from "./locate.ts";
+import type { MemberPaths } from "./locate.ts";
 
-/** What `-o json` prints for an entry, one a line: fields are added, never renamed. */
+/** One line of `-o json` output. Fields may be added but never renamed. */
 interface ListedEntry {
   readonly index: number;
   readonly term: number;
   readonly segment: string;
   readonly offset: number;
-  /** Whether it stands behind damage, where no server reads it. */
+  /** Whether the entry follows a corrupt record, so that no server would read it. */
   readonly isLost: boolean;
   readonly kind: "empty" | "request" | "membership" | "v3";
-  /** Of a request: `PUT`, `POST`, `DELETE`, `QGET`, `SYNC`. */
+  /** For requests: `PUT`, `POST`, `DELETE`, `QGET` or `SYNC`. */
   readonly method?: string;
   readonly path?: string;
   readonly valueBytes?: number;
@@ -35,7 +35,7 @@ export async function listLog({ words, flags, globals, printer }: Call): Promise
   const [directory = ""] = words;
   const place = await findMember(directory, flags.text("wal-dir") ?? "");
   const { wal } = place;
-  const lines = new ManyLines(printer);
+  const lines = new LineBuffer(printer);
   const print = (entry: Entry, at: FramePosition, isLost: boolean): void => {
     if (globals.output === "json") lines.add(JSON.stringify(listed(entry, at, isLost)));
     else lines.add(lineOf(entry, at, isLost ? "LOST " : ""));
@@ -44,19 +44,19 @@ export async function listLog({ words, flags, globals, printer }: Call): Promise
   const from = await startOf(place);
   const { error, oldError } = await scanLog(wal, { at: from, fileSystem: nodeFileSystem, visitor });
   lines.end();
-  if (oldError !== null)
-    printer.error(`Warning:  ${oldError.message}; no server reads that segment any more`);
+  if (oldError !== null) printer.error(`Warning:  ${oldError.message}; that segment is no longer needed`);
   if (error === null) return ExitCode.Success;
   printer.error(`Error:  ${error.message}`);
   if (error.at !== null) {
-    for await (const { entry, at } of readRemains(wal, error.at, nodeFileSystem)) print(entry, at, true);
+    for await (const { entry, at } of readAfterCorruption(wal, error.at, nodeFileSystem))
+      print(entry, at, true);
   }
   lines.end();
   return ExitCode.Unhealthy;
 }
 
-/** Where a server begins to read: the newest snapshot that is whole. */
-async function startOf({ snap }: MemberPlace): Promise<SnapshotPosition> {
+/** Returns the position of the newest valid snapshot, where a server starts reading the WAL. */
+async function startOf({ snap }: MemberPaths): Promise<SnapshotPosition> {
   for await (const { snapshot } of readSnapshots(snap, nodeFileSystem))
     if (snapshot !== null) return snapshot.meta;
   return { index: 0, term: 0 };

@@ -1,4 +1,4 @@
-// What is no whole member gets one line, and a status for its kind.
+// Missing or incomplete member data produces a one-line error and a specific exit code.
 
 import { mkdirSync, readdirSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,40 +10,40 @@ const NO_DATA = 7;
 const INCOMPLETE = 8;
 
 test.each<[string, (path: string) => void, number, RegExp]>([
-  ["nothing at all", (path) => rmSync(path, { recursive: true }), NO_DATA, /there is no such directory$/],
-  ["an empty directory", (path) => empty(path), NO_DATA, /it is empty$/],
+  ["a missing directory", (path) => rmSync(path, { recursive: true }), NO_DATA, /no such directory$/],
+  ["an empty directory", (path) => empty(path), NO_DATA, /the directory is empty$/],
   [
-    "something else",
+    "an unrelated directory",
     (path) => (empty(path), mkdirSync(join(path, "lib"))),
     NO_DATA,
-    /there is no member in it/,
+    /not a data directory/,
   ],
   [
-    "the directory of a service, which has that of the member in it",
+    "the parent of a data directory",
     (path) => (empty(path), mkdirSync(join(path, "default/member"), { recursive: true })),
     NO_DATA,
-    /there is a member in .*\/default$/,
+    /found member data in .*\/default$/,
   ],
   [
     "a file",
     (path) => (rmSync(path, { recursive: true }), writeFileSync(path, "")),
     NO_DATA,
-    /it is a file, not a directory$/,
+    /: not a directory$/,
   ],
   [
-    "a member without a log",
+    "a member without a WAL",
     (path) => rmSync(join(path, "member/wal"), { recursive: true }),
     INCOMPLETE,
-    /there are snapshots but no log: .*--wal-dir/,
+    /found snapshots but no WAL: .*--wal-dir/,
   ],
   [
-    "a log that begins behind the snapshot",
+    "a WAL that starts after the snapshot",
     (path) => (rmSync(segmentOf(path, 0)), rmSync(segmentOf(path, 0))),
     INCOMPLETE,
     /no segment starts at or before/,
   ],
   [
-    "a log with a hole",
+    "a WAL with a missing segment",
     (path) => {
       for (const name of readdirSync(join(path, "member/snap"))) rmSync(join(path, "member/snap", name));
       rmSync(segmentOf(path, 1));
@@ -51,7 +51,7 @@ test.each<[string, (path: string) => void, number, RegExp]>([
     INCOMPLETE,
     /does not follow/,
   ],
-])("%s", async (_name, prepare, status, message) => {
+])("reports %s", async (_name, prepare, status, message) => {
   using directory = temporaryDirectory("v2013-snapshots");
   const path = join(directory.path, "data");
   prepare(path);
@@ -67,34 +67,39 @@ test.each<[string, (path: string) => void, number, RegExp]>([
   }
 });
 
-test("where the log is lost, the keys of the last snapshot can be had", async () => {
+test("--without-log exports the last snapshot if the WAL is lost", async () => {
   using directory = temporaryDirectory("v238-snapshots");
   const path = join(directory.path, "data");
   rmSync(join(path, "member/wal"), { recursive: true });
 
-  const refused = await kvctl("export", "--data-dir", path);
+  const rejected = await kvctl("export", "--data-dir", path);
   const exported = await kvctl("export", "--data-dir", path, "--without-log");
 
-  expect(refused).toMatchObject({ exitCode: INCOMPLETE, stdout: "" });
+  expect(rejected).toMatchObject({ exitCode: INCOMPLETE, stdout: "" });
   expect(exported.exitCode).toBe(INCOMPLETE);
-  expect(exported.stderr).toMatch(/^Warning: {2}the keys are those of entry 1010: /);
+  expect(exported.stderr).toMatch(/^Warning: {2}exporting the state at entry 1010: /);
   expect(exported.stdout).toContain('"key":"/load');
 });
 
-test.runIf(process.geteuid?.() === 0)("files of another user name both", async () => {
-  using directory = temporaryDirectory("v238-basic");
-  const path = join(directory.path, "data");
-  process.seteuid?.(65_534);
-  try {
-    const { exitCode, stdout, stderr } = await kvctl("data", "inspect", path);
-    expect({ exitCode, stdout }).toEqual({ exitCode: UNREADABLE, stdout: "" });
-    expect(stderr).toMatch(/^Error: {2}.*permission denied: .* belongs to user 0, and this is user 65534\n$/);
-  } finally {
-    process.seteuid?.(0);
-  }
-});
+test.runIf(process.geteuid?.() === 0)(
+  "a permission error names the owner's uid and the current uid",
+  async () => {
+    using directory = temporaryDirectory("v238-basic");
+    const path = join(directory.path, "data");
+    process.seteuid?.(65_534);
+    try {
+      const { exitCode, stdout, stderr } = await kvctl("data", "inspect", path);
+      expect({ exitCode, stdout }).toEqual({ exitCode: UNREADABLE, stdout: "" });
+      expect(stderr).toMatch(
+        /^Error: {2}.*permission denied: .* is owned by uid 0, but kvctl runs as uid 65534\n$/,
+      );
+    } finally {
+      process.seteuid?.(0);
+    }
+  },
+);
 
-test("without a whole snapshot a log that begins later says so", async () => {
+test("reports a purged WAL that has no valid snapshot", async () => {
   using directory = temporaryDirectory("v2013-purged-wal");
   const path = join(directory.path, "data");
   for (const name of readdirSync(join(path, "member/snap")))
@@ -104,21 +109,21 @@ test("without a whole snapshot a log that begins later says so", async () => {
 
   expect(exitCode).toBe(5);
   expect(stdout).toMatch(/^log +entries 367 to 658 in 5 segments/m);
-  expect(stdout).toContain("DAMAGED    no snapshot is whole, and the log begins at entry 367\n");
+  expect(stdout).toContain("DAMAGED    no snapshot is valid, and the WAL begins at entry 367\n");
 });
 
-test("a copy that ended too early is told apart from an unfinished write", async () => {
+test("distinguishes a truncated copy from a torn write", async () => {
   using directory = temporaryDirectory("v238-snapshots");
   const path = join(directory.path, "data");
-  truncateSync(segmentOf(path, 0), 60_000); // in front of the snapshot's record
+  truncateSync(segmentOf(path, 0), 60_000); // before the snapshot record
 
   const { exitCode, stdout } = await kvctl("data", "inspect", path);
 
   expect(exitCode).toBe(INCOMPLETE);
-  expect(stdout).toContain("INCOMPLETE the log knows nothing of the snapshot 1010");
+  expect(stdout).toContain("INCOMPLETE the WAL has no record of snapshot 1010");
 });
 
-test("the member directory itself and a log elsewhere are found", async () => {
+test("accepts the member subdirectory and a separate WAL directory", async () => {
   using directory = temporaryDirectory("v238-snapshots");
   const path = join(directory.path, "data");
   const { stdout } = await kvctl("data", "inspect", path);

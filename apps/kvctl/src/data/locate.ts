@@ -1,36 +1,36 @@
-// Where the parts of a member are below a directory that somebody names.
+// Locates a member's WAL, snapshots and v3 database in a data directory.
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { detectDataDir, nodeFileSystem, pathsOf, WalError } from "@kv/wal";
-import { systemReason } from "../text-file.ts";
+import { systemReason } from "../io/text-file.ts";
 import { DataError } from "./data-error.ts";
 
-/** The directories of one member. */
-export interface MemberPlace {
-  /** As it was named. */
+export interface MemberPaths {
+  /** The data directory as the user gave it. */
   readonly directory: string;
   readonly wal: string;
-  /** As it was named; empty: the log is in the directory. */
+  /** The --wal-dir value, or "" if the WAL is in the data directory. */
   readonly walDir: string;
   readonly snap: string;
   readonly v3Database: string;
-  /** Whether etcd 2.0.0 or 2.0.1 has laid it out, and no later version has moved it. */
+  /** Whether the directory still has the layout of etcd 2.0.0 and 2.0.1. */
   readonly isOldLayout: boolean;
 }
 
 /**
- * @param options `isLogOptional`: snapshots will do where there is no log.
- * @throws {DataError} when no member is there, or its directories may not be read
+ * Locates the member's files. If `isLogOptional` is set, snapshots without a WAL are accepted.
+ *
+ * @throws {DataError} if the directory has no member data or is unreadable
  */
 export async function findMember(
   directory: string,
   walDir: string,
   { isLogOptional = false }: { readonly isLogOptional?: boolean } = {},
-): Promise<MemberPlace> {
+): Promise<MemberPaths> {
   const names = namesIn(directory, directory);
-  if (names.length === 0) throw new DataError("no-data", directory, "it is empty");
-  // Who names `member` means the directory above.
+  if (names.length === 0) throw new DataError("no-data", directory, "the directory is empty");
+  // If the user passed the `member` subdirectory, use its parent.
   const isInside = basename(resolve(directory)) === "member" && names.includes("snap");
   const dataDir = isInside ? dirname(resolve(directory)) : directory;
   const kind = await detectDataDir(dataDir, nodeFileSystem, { walDir }).catch((cause: unknown) => {
@@ -42,9 +42,10 @@ export async function findMember(
       cause,
     );
   });
-  if (kind === "proxy") throw new DataError("no-data", directory, "it is that of a proxy, which has no keys");
+  if (kind === "proxy")
+    throw new DataError("no-data", directory, "this is a proxy's directory, which contains no keys");
   if (kind === "empty") {
-    const reason = "there is no member in it: a data directory has `member` in it";
+    const reason = "not a data directory: it has no `member` subdirectory";
     throw new DataError("no-data", directory, reason + hintBelow(dataDir));
   }
   const paths = pathsOf(dataDir, { walDir });
@@ -62,45 +63,45 @@ export async function findMember(
   return place;
 }
 
-/** Why there is nothing to read in the log directory of a member; null when there is. */
-export function whyNoLog(dataDir: string, wal: string): string | null {
+/** Returns the reason why the WAL directory has no readable WAL, or null if it has one. */
+export function missingWalReason(dataDir: string, wal: string): string | null {
   try {
-    // It stays, empty, when the log moves to a disk of its own.
+    // The directory remains, empty, after the WAL is moved to a dedicated disk.
     if (readdirSync(wal).some((name) => name.endsWith(".wal"))) return null;
-    return `${wal}: there is no log in it; is it elsewhere (--wal-dir)?`;
+    return `${wal}: no WAL files found; if the WAL is elsewhere, set --wal-dir`;
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : null;
-    if (code !== "ENOENT") return `${wal}: ${systemReason(cause)}${cureOf(code, wal)}`;
+    if (code !== "ENOENT") return `${wal}: ${systemReason(cause)}${hintOf(code, wal)}`;
     const isElsewhere = existsSync(join(dataDir, "member"));
-    const hint = isElsewhere ? ": the log is elsewhere (--wal-dir)" : hintBelow(dataDir);
-    return `${wal}: there is no such directory${hint}`;
+    const hint = isElsewhere ? "; if the WAL is elsewhere, set --wal-dir" : hintBelow(dataDir);
+    return `${wal}: no such directory${hint}`;
   }
 }
 
-/** A service keeps its member one level below its directory: `/var/lib/kvd/default`. */
+/** Suggests data directories one level down, where a service keeps them (`/var/lib/kvd/default`). */
 function hintBelow(directory: string): string {
   try {
     const found = readdirSync(resolve(directory)).filter((name) =>
       existsSync(join(directory, name, "member")),
     );
     const places = found.map((name) => join(directory, name));
-    return places.length === 0 ? "" : `; there is a member in ${places.join(", ")}`;
+    return places.length === 0 ? "" : `; found member data in ${places.join(", ")}`;
   } catch {
-    return ""; // there is nothing to look into
+    return ""; // the directory is missing or unreadable
   }
 }
 
-function requireLog({ directory, wal, snap }: MemberPlace, walDir: string, isOptional: boolean): void {
+function requireLog({ directory, wal, snap }: MemberPaths, walDir: string, isOptional: boolean): void {
   const hasSnapshots = existsSync(snap) && namesIn(directory, snap).some((name) => name.endsWith(".snap"));
   if (existsSync(wal) && namesIn(directory, wal).some((name) => name.endsWith(".wal"))) return;
   if (isOptional && hasSnapshots) return;
-  if (walDir !== "") throw new DataError("incomplete", directory, `there is no log in ${walDir}`);
-  const missing = hasSnapshots ? "there are snapshots but no log" : "there is no log in it";
-  const reason = `${missing}: it was not copied whole, or the log is elsewhere (--wal-dir)`;
+  if (walDir !== "") throw new DataError("incomplete", directory, `no WAL files in ${walDir}`);
+  const missing = hasSnapshots ? "found snapshots but no WAL" : "no WAL files found";
+  const reason = `${missing}: the copy is incomplete, or the WAL is elsewhere (--wal-dir)`;
   throw new DataError("incomplete", directory, reason);
 }
 
-/** The names in `path`, a part of `directory`. */
+/** Lists `path`, attributing errors to the data directory `directory`. */
 function namesIn(directory: string, path: string): readonly string[] {
   try {
     return readdirSync(path);
@@ -109,26 +110,25 @@ function namesIn(directory: string, path: string): readonly string[] {
   }
 }
 
-/** What the system says about `path`, a part of `directory`, and what helps. */
+/** Converts a system error on `path`, inside `directory`, to a DataError with a hint. */
 export function unreadable(directory: string, path: string, cause: unknown): DataError {
   const code = cause instanceof Error && "code" in cause ? cause.code : null;
   if (path === directory) {
-    if (code === "ENOENT") return new DataError("no-data", directory, "there is no such directory", cause);
-    if (code === "ENOTDIR")
-      return new DataError("no-data", directory, "it is a file, not a directory", cause);
+    if (code === "ENOENT") return new DataError("no-data", directory, "no such directory", cause);
+    if (code === "ENOTDIR") return new DataError("no-data", directory, "not a directory", cause);
   }
   const where = path === directory ? "" : `${relative(directory, path)}: `;
-  return new DataError("unreadable", directory, `${where}${systemReason(cause)}${cureOf(code, path)}`, cause);
+  return new DataError("unreadable", directory, `${where}${systemReason(cause)}${hintOf(code, path)}`, cause);
 }
 
-function cureOf(code: unknown, path: string): string {
+function hintOf(code: unknown, path: string): string {
   return code === "EACCES" || code === "EPERM" ? ownerHint(path, "it") : "";
 }
 
-/** Who could: the owner of the path, or of the first directory above it that may be looked at. */
+/** Names the owner of `path`, or of its nearest accessible ancestor. */
 function ownerHint(path: string, name: string): string {
   try {
-    return `: ${name} belongs to user ${statSync(path).uid}, and this is user ${process.geteuid?.()}`;
+    return `: ${name} is owned by uid ${statSync(path).uid}, but kvctl runs as uid ${process.geteuid?.()}`;
   } catch {
     const parent = dirname(resolve(path));
     return parent === path ? "" : ownerHint(parent, parent);

@@ -1,19 +1,19 @@
-// One member's data as its files have them, read the way a server reads them at its start, but changing nothing and
-// taking no lock: a server may run on them.
+// Loads a member's state from disk as a server does on startup. It writes nothing and takes no lock, so a
+// server may be running on the directory.
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { EntryType } from "@kv/raft";
 import type { Entry } from "@kv/raft";
-import { StoredState } from "@kv/server/stored";
+import { isNewerKvdRequired, StoredState } from "@kv/server/stored";
 import { nodeFileSystem, scanLog, WalError } from "@kv/wal";
 import type { LogScan } from "@kv/wal";
 import { readSnapshots } from "@kv/wal/snap";
 import { BoltError } from "./bolt.ts";
-import type { DataError } from "./data-error.ts";
+import { DataError } from "./data-error.ts";
 import { UpgradeCheck } from "./upgrade-check.ts";
-import { unreadable } from "./place.ts";
-import type { MemberPlace } from "./place.ts";
+import { unreadable } from "./locate.ts";
+import type { MemberPaths } from "./locate.ts";
 import { readV3Database } from "./v3-database.ts";
 import type { V3Database } from "./v3-database.ts";
 
@@ -21,45 +21,46 @@ import type { V3Database } from "./v3-database.ts";
 export interface FoundSnapshot {
   readonly file: string;
   readonly sizeBytes: number;
-  /** Of the snapshot; 0 when it is damaged. */
+  /** The snapshot's index, or 0 if the file is corrupt. */
   readonly index: number;
   readonly term: number;
-  /** Null when it is whole. */
+  /** Why the file is corrupt, or null if it is valid. */
   readonly problem: string | null;
   readonly isOwn: boolean;
 }
 
-/** All that was read. */
+/** Everything that was read from a data directory. */
 export interface MemberData {
-  readonly place: MemberPlace;
+  readonly place: MemberPaths;
   /** Newest first. */
   readonly snapshots: readonly FoundSnapshot[];
-  /** What a server would start from; null without one. */
+  /** The snapshot that a server would start from, or null. */
   readonly base: FoundSnapshot | null;
   readonly log: LogScan;
-  /** With everything applied that is known to be committed. */
+  /** The state after applying all entries that are known to be committed. */
   readonly state: StoredState;
-  /** What stopped the state from going further although the log does; null when nothing did. */
+  /** The error that stopped entries from being applied, or null. */
   readonly stateProblem: string | null;
-  /** Null when etcd 3 has not used the directory. */
+  /** Null if etcd 3 has not used the directory. */
   readonly v3: V3Database | null;
   readonly v3Problem: string | null;
-  /** Null when etcd 3 has not used the directory. */
+  /** Null if etcd 3 has not used the directory. */
   readonly upgrade: UpgradeCheck | null;
 }
 
-/** A server that removes or writes files while they are read makes a read fail, but hardly twice. */
+/** A running server can fail a read by writing or purging files, but rarely twice in a row. */
 const ATTEMPTS_MAX = 3;
 const BEGINNING = { index: 0, term: 0 };
 
 /**
- * `until`: the state is that of this entry, if the files go back so far; default: the last one that is committed.
- * `isEtcd35`: whether `state.revisedAt` is expected to be set; where that is wrong, all is read twice.
+ * Reads a member, applying entries up to index `until` (default: all committed entries) if its files reach
+ * back that far. `isEtcd35` predicts whether `state.revisedAt` will be set; a wrong prediction costs a second
+ * pass.
  *
- * @throws {DataError} when a file cannot be read
+ * @throws {DataError} if a file cannot be read
  */
 export async function readMember(
-  place: MemberPlace,
+  place: MemberPaths,
   until: number = Infinity,
   { isEtcd35 }: { readonly isEtcd35: boolean } = { isEtcd35: false },
 ): Promise<MemberData> {
@@ -78,8 +79,8 @@ export async function readMember(
   }
 }
 
-/** Names and sizes: what a server changes while it runs. */
-function filesOf({ wal, snap }: MemberPlace): string {
+/** Returns the names and sizes of the files, to detect changes by a running server. */
+function filesOf({ wal, snap }: MemberPaths): string {
   return [wal, snap]
     .flatMap((directory) =>
       existsSync(directory) ? readdirSync(directory).map((name) => join(directory, name)) : [],
@@ -90,7 +91,7 @@ function filesOf({ wal, snap }: MemberPlace): string {
 }
 
 async function readOnce(
-  place: MemberPlace,
+  place: MemberPaths,
   until: number,
   release: { readonly isEtcd35: boolean },
 ): Promise<MemberData> {
@@ -103,6 +104,8 @@ async function readOnce(
       action();
     } catch (error) {
       if (!(error instanceof Error)) throw error;
+      // This is not corruption: advice to cut, restore or replace the member would destroy good data.
+      if (isNewerKvdRequired(error)) throw new DataError("unreadable", place.directory, error.message, error);
       stateProblem = `${what} cannot be applied: ${error.message}`;
     }
   };
@@ -122,7 +125,8 @@ async function readOnce(
     upgrade?.noteSnapshot(state.store);
   }
 
-  // Between the two: a server that runs is at no earlier place in the log, and at none before its snapshot.
+  // Read the database after the snapshots and before the WAL, so that a running server's index lies between
+  // the two.
   const v3 = v3Of(place);
 
   const apply = (entry: Entry): void => {
@@ -142,11 +146,12 @@ async function readOnce(
   for (const entry of log.open) {
     const isCommitted = entry.index <= log.hardState.commit;
     upgrade?.noteEntry(entry);
-    // The first members are agreed on before there is a log.
+    // The initial membership entries are committed by definition.
     isFounding &&= entry.type === EntryType.ConfChange;
-    // Who is alone agrees with himself: at the next start all of the log is committed.
+    // A single voter commits its whole log on the next start.
     const isAlone = state.voters.length === 1 && state.voters[0] === self;
-    // A backup can only become a cluster of its own. That keeps writes, which may have been acknowledged, up to such a change.
+    // A backup always starts a new cluster, which keeps possibly acknowledged writes up to the first
+    // uncommitted membership change.
     hasOpenChange ||= !isCommitted && entry.type === EntryType.ConfChange;
     const isBackup = !hasOpenChange && self !== undefined && !state.hasKnown(self);
     if (isFounding || isAlone || isBackup || isCommitted) apply(entry);
@@ -154,7 +159,7 @@ async function readOnce(
   return { place, snapshots, base, log, state, stateProblem, upgrade, ...v3 };
 }
 
-function v3Of({ directory, v3Database }: MemberPlace): Pick<MemberData, "v3" | "v3Problem"> {
+function v3Of({ directory, v3Database }: MemberPaths): Pick<MemberData, "v3" | "v3Problem"> {
   if (!existsSync(v3Database)) return { v3: null, v3Problem: null };
   try {
     return { v3: readV3Database(v3Database), v3Problem: null };
@@ -164,8 +169,8 @@ function v3Of({ directory, v3Database }: MemberPlace): Pick<MemberData, "v3" | "
   }
 }
 
-/** In the words of the system, which stand at the end of the chain. */
-function asUnreadable({ directory, wal }: MemberPlace, error: WalError): DataError {
+/** Converts a WAL error to a DataError, using the system error at the end of the cause chain. */
+function asUnreadable({ directory, wal }: MemberPaths, error: WalError): DataError {
   let cause: unknown = error;
   while (cause instanceof Error && cause.cause !== undefined) cause = cause.cause;
   const path = cause instanceof Error && "path" in cause ? String(cause.path) : wal;

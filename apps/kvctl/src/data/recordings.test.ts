@@ -1,5 +1,5 @@
-// Every recorded directory (etcd 2.0.0, 2.0.13, 2.3.8, 3.4.23): what inspect and export say without a server is what
-// the server had answered, and nothing is touched.
+// Checks that inspect and export agree with the recorded server responses for every recorded directory (etcd
+// 2.0.0, 2.0.13, 2.3.8 and 3.4.23), and that they modify nothing.
 
 import { existsSync, readdirSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -14,10 +14,10 @@ import {
 } from "./data.test.support.ts";
 import type { RecordedNode, RecordedState } from "./data.test.support.ts";
 
-// Three of the recordings hold segments of 64 MB, which a busy machine takes its time to unpack.
+// Three recordings contain 64 MB segments, which are slow to extract under load.
 const LARGE_LOG = { timeout: 120_000 };
 
-/** What is wrong with the recordings that are damaged, by the codes of their problems. */
+/** The expected problem codes of the corrupt recordings. */
 const PROBLEMS: Readonly<Record<string, readonly string[]>> = {
   "v238-corrupt-snap": ["SNAPSHOT"],
   "v238-crc-flip": ["E_CRC"],
@@ -26,7 +26,7 @@ const PROBLEMS: Readonly<Record<string, readonly string[]>> = {
   "v238-backup": ["BACKUP"],
   "v2013-backup": ["BACKUP"],
 };
-/** The copies of these have lost nothing, so they hold what the original does. */
+/** Maps recordings that lost no data to the recordings that they were derived from. */
 const ORIGINALS: Readonly<Record<string, string>> = {
   "v238-corrupt-snap": "v238-snapshots",
   "v238-stray-files": "v238-basic",
@@ -38,7 +38,7 @@ const ORIGINALS: Readonly<Record<string, string>> = {
 const members = RECORDED.filter((name) => expectedOf(name).proxyClusterFile === undefined);
 
 test.each(members)(
-  "inspect and export say of %s what its server said, and touch nothing",
+  "inspect and export of %s match the recorded server and modify nothing",
   LARGE_LOG,
   async (recording) => {
     using directory = temporaryDirectory(recording);
@@ -67,14 +67,14 @@ async function expectReport(recording: string, path: string): Promise<void> {
   const { headers } = before;
   expect(report.members).toEqual(before.members.map((member) => ({ ...member, isLearner: false })));
   expect(report.keys).toMatchObject({ etcdIndex: Number(headers["X-Etcd-Index"]), ...countsOf(before) });
-  if (codes[0] === "BACKUP") return; // has ids of its own
+  if (codes[0] === "BACKUP") return; // a backup has new IDs
   expect(report.clusterId).toBe(headers["X-Etcd-Cluster-Id"]);
   expect(before.members.map(({ id }) => id)).toContain(report.memberId);
 }
 
 async function expectExport(recording: string, path: string): Promise<void> {
   const { afterRestart } = expectedOf(recording);
-  // The removed member does not start any more.
+  // The removed member can no longer start.
   if (afterRestart === undefined || path.endsWith("m1")) return;
   const { exitCode, stdout } = await kvctl("export", "--data-dir", path);
 
@@ -86,18 +86,18 @@ async function expectExport(recording: string, path: string): Promise<void> {
   expect(lines.map(withoutSeconds)).toEqual([...linesOf(stateAfter(afterRestart).body.node)]);
 }
 
-test("the directory of a proxy has a status of its own", async () => {
+test("exits with 7 for a proxy's directory", async () => {
   using directory = temporaryDirectory("v238-proxy-dir");
   const path = join(directory.path, "data");
 
   expect(await kvctl("data", "inspect", path)).toEqual({
     exitCode: 7,
     stdout: "",
-    stderr: `Error:  ${path}: it is that of a proxy, which has no keys\n`,
+    stderr: `Error:  ${path}: this is a proxy's directory, which contains no keys\n`,
   });
 });
 
-/** `data` itself, or what is in it when several members were recorded together. */
+/** Returns `path`, or its subdirectories if the recording contains several members. */
 function memberDirectories(path: string): readonly string[] {
   if (existsSync(join(path, "member")) || existsSync(join(path, "wal"))) return [path];
   return readdirSync(path).map((name) => join(path, name));
@@ -108,14 +108,17 @@ function statusOf(recording: string): number {
   return recording.startsWith("v3423") ? 9 : 0;
 }
 
-/** Of 2.3.8 where it was tried, else of the newest that was. */
+/** Returns the state recorded with 2.3.8 if there is one, or else with the newest version. */
 function stateAfter(afterRestart: Readonly<Record<string, RecordedState>>): RecordedState {
   const state = afterRestart["2.3.8"] ?? Object.values(afterRestart).at(-1);
   if (state === undefined) throw new Error("nothing recorded");
   return state;
 }
 
-/** The lines of export for a recorded answer; seconds that are left depend on the day. */
+/**
+ * Converts a recorded response to export lines. Remaining TTLs depend on the date, so only their presence is
+ * kept.
+ */
 function* linesOf({ key = "", value, dir, ttl, nodes = [] }: RecordedNode): Generator<object, void, void> {
   yield { key, ...(dir === true ? { dir } : { value }), hasTtl: ttl !== undefined };
   for (const node of nodes) yield* linesOf(node);
@@ -135,11 +138,11 @@ async function warningsOf({ path }: { readonly path: string }, ...more: string[]
   return (await kvctl("export", "--data-dir", join(path, "data"), ...more)).stderr;
 }
 
-test("an export says what it leaves out: hidden keys, and of everything the users", async () => {
+test("export warns about omitted hidden keys and users", async () => {
   using basic = temporaryDirectory("v238-basic");
   using guarded = temporaryDirectory("v238-auth");
 
-  expect(await warningsOf(basic)).toMatch(/hidden keys? left out/);
+  expect(await warningsOf(basic)).toMatch(/hidden keys? omitted/);
   expect(await warningsOf(basic, "--hidden")).not.toMatch(/hidden|users/);
-  expect(await warningsOf(guarded)).toContain("no export has users or roles");
+  expect(await warningsOf(guarded)).toContain("exports omit users and roles");
 });

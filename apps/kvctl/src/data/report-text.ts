@@ -1,13 +1,13 @@
-// A report for people: one subject a line, and only what there is.
+// Formats a `data inspect` report as text, with one subject per line.
 
-import { counted } from "./counted.ts";
+import { pluralize } from "./pluralize.ts";
 import type { Problem, Report } from "./report.ts";
 
 const SUBJECT_WIDTH = 11;
-/** More snapshots than a server keeps by default are counted only. */
+/** Snapshots beyond a server's default retention are only counted. */
 const SNAPSHOTS_SHOWN = 6;
 
-/** The lines of a report. */
+/** Returns the lines of the text report. */
 export function reportLines(report: Report): readonly string[] {
   const { members, snapshots, log, keys, v3, etcd36, problems } = report;
   const names = members.map(
@@ -15,7 +15,7 @@ export function reportLines(report: Report): readonly string[] {
   );
   const indexes = snapshots
     .slice(0, SNAPSHOTS_SHOWN)
-    .map(({ index, problem }) => (problem === null ? index : "damaged"));
+    .map(({ index, problem }) => (problem === null ? index : "corrupt"));
   const more = snapshots.length > SNAPSHOTS_SHOWN ? ` and ${snapshots.length - SNAPSHOTS_SHOWN} more` : "";
   return [
     line("member", `${whose(report)}, written by ${report.writtenBy}${version(report)}`),
@@ -41,13 +41,13 @@ function version({ clusterVersion }: Report): string {
 
 function logText({ firstIndex, lastIndex, committed, term, segments }: Report["log"]): string {
   const range = firstIndex === 0 ? "no entries" : `entries ${firstIndex} to ${lastIndex}`;
-  return `${range} in ${counted(segments.length, "segment")}, committed up to ${committed}, term ${term}`;
+  return `${range} in ${pluralize(segments.length, "segment")}, committed up to ${committed}, term ${term}`;
 }
 
 function keysText({ count, directories, hidden, withTtl, etcdIndex }: Report["keys"]): string {
   const parts = [
-    counted(count, "key"),
-    counted(directories, "directory", "directories"),
+    pluralize(count, "key"),
+    pluralize(directories, "directory", "directories"),
     ...(hidden === 0 ? [] : [`${hidden} hidden`]),
     ...(withTtl === 0 ? [] : [`${withTtl} with a TTL`]),
   ];
@@ -59,8 +59,8 @@ function problemLines({ severity, message, at, behind, advice }: Problem): reado
   const lines = [line(subject, message)];
   if (behind !== null && at !== null) {
     const { entryCount, firstIndex, lastIndex } = behind;
-    const entries = `${counted(entryCount, "entry", "entries")}, ${firstIndex} to ${lastIndex}`;
-    lines.push(line("", entryCount === 0 ? "no entry can be told behind it" : `lost with it: ${entries}`));
+    const entries = `${pluralize(entryCount, "entry", "entries")}, ${firstIndex} to ${lastIndex}`;
+    lines.push(line("", entryCount === 0 ? "no readable entries follow it" : `lost after it: ${entries}`));
   }
   return [...lines, ...advice.map((text) => line("", text))];
 }
@@ -75,8 +75,8 @@ function etcd36Lines({ starts, reasons }: NonNullable<Report["etcd36"]>): readon
 function verdict({ status }: Report): string {
   if (status === "good") return "good";
   return status === "damaged"
-    ? "damaged: no server starts on it"
-    : "incomplete: parts of the member are missing";
+    ? "damaged: a server cannot start from this directory"
+    : "incomplete: files are missing";
 }
 
 function line(subject: string, text: string): string {

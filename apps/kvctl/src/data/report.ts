@@ -1,24 +1,30 @@
-// What `data inspect` has to say about one directory, as `-o json` prints it: fields are added, never renamed.
+// Builds the `data inspect` report for one directory. This is the `-o json` schema, so fields may be added
+// but never renamed.
 
 import type { NodeId } from "@kv/raft";
 import type { WalError } from "@kv/wal";
-import { shortPlace } from "./entry-text.ts";
+import { formatPosition } from "./entry-text.ts";
 import type { MemberData } from "./read-member.ts";
-import { shellWord } from "../shell-word.ts";
-import { isOfEtcd3, othersBehind, remainsOf } from "./remains.ts";
-import type { Remains } from "./remains.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import { isWrittenByEtcd3, otherMembersAfter, entriesAfter } from "./after-corruption.ts";
+import type { EntryRange } from "./after-corruption.ts";
 
-/** One thing that is wrong. */
+/** A problem found in the directory. */
 export interface Problem {
-  /** `damaged`: what a server refuses. `incomplete`: files are missing. `warning`: it starts all the same. */
+  /**
+   * `damaged`: a server cannot start. `incomplete`: files are missing. `warning`: the data is still readable.
+   */
   readonly severity: "damaged" | "incomplete" | "warning";
-  /** Of @kv/wal (`E_CRC`, …), or `SNAPSHOT`, `STATE`, `V3_DATABASE`, `REMOVED`, `BACKUP`, `UNFINISHED_WRITE`, `LOST_END`. */
+  /**
+   * A @kv/wal code such as `E_CRC`, or `SNAPSHOT`, `STATE`, `V3_DATABASE`, `REMOVED`, `BACKUP`,
+   * `UNFINISHED_WRITE` or `LOST_END`.
+   */
   readonly code: string;
   readonly message: string;
-  /** Where, for `data cut --at SEGMENT:OFFSET`; null when it is no place in the log. */
+  /** The WAL position for `data cut --at`, or null if the problem has none. */
   readonly at: { readonly segment: string; readonly offset: number } | null;
-  /** Entries behind the place that no snapshot has, as far as they can be told. */
-  readonly behind: Remains | null;
+  /** The decodable entries after `at` that no snapshot covers. */
+  readonly behind: EntryRange | null;
   readonly advice: readonly string[];
 }
 
@@ -31,7 +37,7 @@ export interface ReportedMember {
   readonly isLearner: boolean;
 }
 
-/** One directory. */
+/** The report for one directory. */
 export interface Report {
   readonly directory: string;
   readonly status: "good" | "damaged" | "incomplete";
@@ -51,35 +57,35 @@ export interface Report {
   }[];
   readonly log: {
     readonly segments: MemberData["log"]["segments"];
-    /** Of the entries that are on the disk; 0 when there are none. */
+    /** The first index on disk, or 0 if there are no entries. */
     readonly firstIndex: number;
     readonly lastIndex: number;
-    /** A lone member has agreed to all that it has. */
+    /** The commit index. In a single-member cluster, all entries count as committed. */
     readonly committed: number;
     readonly term: number;
     readonly vote: string;
   };
-  /** Of the v2 API, as of the last entry that is known to be committed. */
+  /** Statistics of the v2 store at the last entry that is known to be committed. */
   readonly keys: {
     readonly raftIndex: number;
     readonly etcdIndex: number;
-    /** Without directories and hidden keys. */
+    /** Excludes directories and hidden keys. */
     readonly count: number;
     readonly directories: number;
     readonly hidden: number;
     readonly withTtl: number;
   };
-  /** Null when etcd 3 has not used the directory. */
+  /** Null if etcd 3 has not used the directory. */
   readonly v3: { readonly consistentIndex: number } | null;
-  /** Null when etcd 3 has not used the directory. */
+  /** Null if etcd 3 has not used the directory. */
   readonly etcd36: { readonly starts: boolean; readonly reasons: readonly string[] } | null;
   readonly problems: readonly Problem[];
 }
 
-/** Looks for what is behind damage, too. */
+/** Builds the report. If the WAL is corrupt, this also scans the entries after the corruption. */
 export async function reportOn(data: MemberData): Promise<Report> {
   const { place, snapshots, log, state, v3 } = data;
-  // Once kvd or etcd 2 has gone on from it, a database is only left over.
+  // Once kvd or etcd 2 has written to the WAL, the v3 database is stale.
   const upgrade = log.hasPadding ? data.upgrade : null;
   const problems = await problemsOf(data);
   const self = log.metadata?.nodeId ?? null;
@@ -116,14 +122,14 @@ function worstOf(problems: readonly Problem[]): Report["status"] {
   return problems.some(({ severity }) => severity === "incomplete") ? "incomplete" : "good";
 }
 
-/** A log of kv without a snapshot and without a clean stop is one of etcd 2 to the last byte. */
+/** Identifies the writer. Without a snapshot or a clean shutdown, kv's WAL is byte-identical to etcd 2's. */
 function writerOf({ place, log, snapshots }: MemberData): Report["writtenBy"] {
   if (place.isOldLayout) return "etcd 2.0.0";
   if (log.hasPadding) return "etcd 3";
   return log.isClosed || snapshots[0]?.isOwn === true ? "kv" : "etcd 2 or kv";
 }
 
-/** Etcd 3.5 writes names to its own database alone. */
+/** Returns the members, preferring the v3 database because etcd 3.5 stores their names only there. */
 function membersOf({ state, v3, log }: MemberData): readonly ReportedMember[] {
   if (v3 !== null && log.hasPadding && v3.members.length > 0) return v3.members;
   return state.members.map(({ id, name, peerUrls, clientUrls }) => {
@@ -143,7 +149,7 @@ function keysOf({ state }: MemberData): Report["keys"] {
   return { raftIndex: state.index, etcdIndex: state.store.index, ...keys };
 }
 
-const COPY_AGAIN = "copy the directory again, with the member stopped";
+const COPY_AGAIN = "stop the member and copy the directory again";
 
 async function problemsOf(data: MemberData): Promise<readonly Problem[]> {
   const { snapshots, base, log, state, stateProblem } = data;
@@ -160,32 +166,39 @@ async function problemsOf(data: MemberData): Promise<readonly Problem[]> {
     add(
       "damaged",
       "SNAPSHOT",
-      `no snapshot is whole, and the log begins at entry ${first}`,
+      `no snapshot is valid, and the WAL begins at entry ${first}`,
       adviceFor(data, null),
     );
   } else if (log.error !== null) problems.push(await logProblem(data, log.error));
   else if (!log.hasSnapshotRecord && base !== null) {
-    const message = `the log knows nothing of the snapshot ${base.index}: the files are not of one moment`;
+    const message = `the WAL has no record of snapshot ${base.index}: the files are from different points in time`;
     add("incomplete", "E_NO_SNAPSHOT", message, [
-      ...(data.place.walDir === "" ? [] : ["is the disk of --wal-dir mounted? If not, nothing is lost"]),
-      ...(log.hasPadding ? ["if etcd was killed just then, start it once more, and stop it"] : []),
+      ...(data.place.walDir === ""
+        ? []
+        : ["check that the --wal-dir volume is mounted; if it is not, no data is lost"]),
+      ...(log.hasPadding
+        ? ["if etcd was killed while writing the snapshot, start it again and stop it cleanly"]
+        : []),
       COPY_AGAIN,
-      "if there is nothing to copy any more, restore what kvctl backup makes of this one",
+      "if the original is gone, run kvctl backup on this directory and restore that backup",
     ]);
   }
   for (const { file, problem } of snapshots) {
     const used = base === null ? "" : `; ${base.file} is used`;
-    if (problem !== null) add("warning", "SNAPSHOT", `${file} is damaged (${problem})${used}`);
+    if (problem !== null) add("warning", "SNAPSHOT", `${file} is corrupt (${problem})${used}`);
   }
   if (stateProblem !== null && log.error === null)
     add("damaged", "STATE", stateProblem, adviceFor(data, null));
   if (log.oldError !== null) {
-    add("warning", log.oldError.code, `${log.oldError.message}; no server reads that segment any more`);
+    add("warning", log.oldError.code, `${log.oldError.message}; that segment is no longer needed`);
   }
   if (log.lostEnd !== null && log.error === null) {
-    const message = `${log.lostEnd} has lost its records: entries behind ${log.lastIndex} may be missing`;
-    const rest = othersIn(data).length > 0 ? REPLACE : `a lone one starts without them; ${RESTORE_IF_NEWER}`;
-    // Without the record of its snapshot it does not start, and what to do was said.
+    const message = `${log.lostEnd} has lost its records: entries after ${log.lastIndex} may be missing`;
+    const rest =
+      othersIn(data).length > 0
+        ? REPLACE
+        : `a single-member cluster starts without them; ${RESTORE_IF_NEWER}`;
+    // If the snapshot record is missing too, the member cannot start, and that problem carries the advice.
     add(
       "incomplete",
       "LOST_END",
@@ -195,8 +208,8 @@ async function problemsOf(data: MemberData): Promise<readonly Problem[]> {
   }
   if (log.torn !== null) {
     const { segment, offset, isZero } = log.torn;
-    const end = `${segment} ends in an unfinished write at ${offset}, which kvd cuts off at its next start`;
-    const message = isZero ? `${end}; etcd 2 refuses to start on it` : end;
+    const end = `${segment} ends in a torn write at offset ${offset}, which kvd truncates at its next start`;
+    const message = isZero ? `${end}; etcd 2 cannot start from it` : end;
     const at = { segment, offset };
     problems.push({ severity: "warning", code: "UNFINISHED_WRITE", message, at, behind: null, advice: [] });
   }
@@ -204,18 +217,19 @@ async function problemsOf(data: MemberData): Promise<readonly Problem[]> {
   const self = log.metadata?.nodeId;
   if (log.error !== null || self === undefined) return problems;
   if (state.isRemoved(self)) {
-    add("warning", "REMOVED", "this member has been removed from its cluster, and does not start any more");
+    add("warning", "REMOVED", "this member was removed from its cluster and can no longer start");
   } else if (state.voters.length > 0 && !knows(data, self)) {
-    // Both have an id that the log does not name, and the flag would part the second from its cluster.
-    add("warning", "BACKUP", "its log does not name it as a member", [
-      "a backup starts with --force-new-cluster, once",
-      "a member that was just added starts without, and gets the rest from the others",
+    // A backup and a newly added member look alike, and --force-new-cluster would split the latter from its
+    // cluster.
+    add("warning", "BACKUP", "this member's ID is not in the membership recorded in its WAL", [
+      "if this is a backup, start it once with --force-new-cluster",
+      "if this member was just added, start it normally; it catches up from the leader",
     ]);
   }
   return problems;
 }
 
-/** Of the log, the snapshot and the database of etcd 3, which must be of one moment. */
+/** Checks that the WAL, the snapshot and the v3 database are from the same point in time. */
 function databaseProblems({ place, base, log, v3, v3Problem }: MemberData): readonly Problem[] {
   const common = { code: "V3_DATABASE", at: null, behind: null };
   if (v3Problem !== null) {
@@ -225,7 +239,7 @@ function databaseProblems({ place, base, log, v3, v3Problem }: MemberData): read
   const index = v3?.consistentIndex ?? 0;
   if (index >= from && index <= log.lastIndex) return [];
   const found = v3 === null ? "is missing" : `is at entry ${index}`;
-  const message = `member/snap/db ${found}, and the log goes from ${from} to ${log.lastIndex}: they are not of one moment`;
+  const message = `member/snap/db ${found}, and the WAL covers ${from} to ${log.lastIndex}: the files are from different points in time`;
   return [{ ...common, severity: "incomplete", message, advice: [COPY_AGAIN] }];
 }
 
@@ -233,47 +247,52 @@ function knows({ state, v3 }: MemberData, self: NodeId): boolean {
   return state.members.some(({ id }) => id === self) || v3?.members.some(({ id }) => id === self) === true;
 }
 
-/** Whether files of the log are missing, as opposed to damaged. */
+/** Reports whether WAL files are missing rather than corrupt. */
 export function isIncomplete({ code, at }: WalError): boolean {
   return at === null && (code === "E_NO_SEGMENT" || code === "E_GAP");
 }
 
 async function logProblem(data: MemberData, error: WalError): Promise<Problem> {
   const { code, message, at } = error;
-  const behind = at === null ? null : await remainsOf(data.place.wal, at, data.base?.index ?? 0);
+  const behind = at === null ? null : await entriesAfter(data.place.wal, at, data.base?.index ?? 0);
   const severity = isIncomplete(error) ? "incomplete" : "damaged";
   const before = othersIn(data);
-  const others = at === null ? before : await othersBehind(data, at, before);
+  const others = at === null ? before : await otherMembersAfter(data, at, before);
   return { severity, code, message, at, behind, advice: adviceFor(data, at, others) };
 }
 
 /**
- * Who votes beside this member. In front of its own entry, the log of a member that was added to a lone one names only that one.
- * A log that has lost its beginning does not say whose it is.
+ * Returns the other voters. Before its own addition, a new member's WAL lists only the existing members. If
+ * the WAL's metadata is lost, a sole voter is assumed to be this member.
  */
 function othersIn({ state, log }: MemberData): readonly NodeId[] {
   const self = log.metadata?.nodeId ?? (state.voters.length === 1 ? state.voters[0] : undefined);
   return state.voters.filter((id) => id !== self);
 }
 
-const REPLACE = "while other members are healthy: remove this one, empty its directory, and add it anew";
+/** The advice for a corrupt member of a larger cluster. */
+export const REPLACE =
+  "if the other members are healthy: remove this member, empty its data directory, and add it again";
 const RESTORE = "restore a backup, if there is one";
-const RESTORE_IF_NEWER = "restore a backup only if that goes further: inspect it as well";
+const RESTORE_IF_NEWER = "restore a backup only if it is more recent; inspect it to compare";
 
-/** What to do, the best first. `others`: as they are behind the damage, as far as it can be told. */
+/**
+ * Returns recovery options, best first. `others` is the best estimate of the membership after the corruption.
+ */
 function adviceFor(
   data: MemberData,
   at: Problem["at"],
   others: readonly string[] = othersIn(data),
 ): readonly string[] {
   const { place, snapshots, base, state, log, v3 } = data;
-  // The beginning of the log is gone, and no snapshot is whole: it may be anybody's, and a cut would leave no key.
+  // The start of the WAL is lost and no snapshot is valid, so the membership is unknown and a cut would leave
+  // no keys.
   if (state.voters.length === 0) {
     const isPartMissing = snapshots.length === 0 && /^E_(?:GAP|NO_SEGMENT)$/.test(log.error?.code ?? "");
     return [
-      ...(isPartMissing ? ["is the disk of the data directory mounted? If not, nothing is lost"] : []),
+      ...(isPartMissing ? ["check that the data volume is mounted; if it is not, no data is lost"] : []),
       REPLACE,
-      ...(others.length > 0 ? [] : [`of a lone one: ${RESTORE}`]),
+      ...(others.length > 0 ? [] : [`for a single-member cluster: ${RESTORE}`]),
     ];
   }
   const isAlone = others.length === 0;
@@ -282,30 +301,33 @@ function adviceFor(
   const walDir = place.walDir === "" ? "" : ` --wal-dir ${shellWord(place.walDir)}`;
   if (isAlone && self === undefined && base !== null && (v3 === null || base.isOwn)) {
     return [
-      `all but users and roles, up to entry ${base.index}: kvctl export --without-log --hidden --data-dir ${directory}`,
+      `to export keys (without users and roles) up to entry ${base.index}: kvctl export --without-log --hidden --data-dir ${directory}`,
       RESTORE_IF_NEWER,
     ];
   }
-  // The last segment has lost its records, and an earlier one says whose log it is.
+  // The last segment has lost its records, but an earlier one identifies the member.
   if (isAlone && base !== null && log.error?.code === "E_METADATA" && at === null) {
     return [
-      `to keep all up to entry ${base.index}: restore what kvctl backup makes of this one`,
+      `to keep the data up to entry ${base.index}: run kvctl backup on this directory and restore that backup`,
       RESTORE_IF_NEWER,
     ];
   }
-  if (isOfEtcd3(data)) {
-    return [isAlone ? RESTORE : REPLACE, `keys of the v2 API: kvctl export --data-dir ${directory}${walDir}`];
+  if (isWrittenByEtcd3(data)) {
+    return [
+      isAlone ? RESTORE : REPLACE,
+      `to export the v2 keys: kvctl export --data-dir ${directory}${walDir}`,
+    ];
   }
   const advice = [isAlone ? RESTORE : REPLACE];
-  // Without its beginning nothing of a log would be left.
+  // If the WAL's metadata is lost, a cut would leave nothing.
   if (at === null || self === undefined) return advice;
-  // Who was removed behind the damage is a member again after the cut.
+  // A cut restores members that were removed after the corruption.
   const alone = othersIn(data).length > 0 || !isAlone ? " --alone" : "";
-  const cut = `kvctl data cut ${directory}${walDir} --at ${shortPlace(at)}${alone}`;
-  // Damage that stops a start costs what came behind the newest snapshot at most, and a backup of last night costs the day.
+  const cut = `kvctl data cut ${directory}${walDir} --at ${formatPosition(at)}${alone}`;
+  // A cut loses at most the entries since the newest snapshot, whereas a nightly backup can lose a day.
   if (isAlone && log.lastIndex > 0) {
     return [
-      `to keep all up to entry ${log.lastIndex}: ${cut}`, // at the end, where it can be copied
+      `to keep the data up to entry ${log.lastIndex}: ${cut}`, // the command comes last, for easy copying
       RESTORE_IF_NEWER,
     ];
   }

@@ -7,7 +7,7 @@ import { kvctl, recordingArchive, request, temporaryDirectory, writeMember } fro
 const ALLOWED = [request("PUT", "/0/members/a/attributes", "{}"), request("PUT", "/0/version", "3.5.0")];
 const NOT_FOR_ETCD_36 = 9;
 
-/** What is said about a member with these entries, and a database that ends at entry 24. */
+/** Returns the etcd 3.6 verdict for a member with these entries and a database at index 24. */
 async function verdictOn(requests: readonly Uint8Array[]): Promise<{ exitCode: number; etcd36: unknown }> {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
@@ -28,7 +28,7 @@ async function verdictOn(requests: readonly Uint8Array[]): Promise<{ exitCode: n
   return { exitCode, etcd36: JSON.parse(stdout).directories[0].etcd36 };
 }
 
-/** Frames as etcd 3 writes them: filled up to eight bytes, which the length says in its top byte. */
+/** Pads frames to eight bytes and records the padding in the length's top byte, as etcd 3 does. */
 function padFrames(dataDir: string): void {
   const wal = join(dataDir, "member/wal", "0000000000000000-0000000000000000.wal");
   const bytes = readFileSync(wal);
@@ -43,11 +43,11 @@ function padFrames(dataDir: string): void {
   writeFileSync(wal, Buffer.concat(frames));
 }
 
-test("what members write about themselves does not keep etcd 3.6 from starting", async () => {
+test("allows member attributes and the cluster version", async () => {
   expect(await verdictOn(ALLOWED)).toEqual({ exitCode: 0, etcd36: { starts: true, reasons: [] } });
 });
 
-test("any other v2 request does, and who may have written it is said", async () => {
+test("reports all other v2 requests and their likely source", async () => {
   const requests = ["QGET", "QGET", "SYNC", "DELETE"].map((method) => request(method, "/1/x"));
 
   expect(await verdictOn([...requests, request("PUT", "/0/members/a/raftAttributes")])).toEqual({
@@ -55,30 +55,30 @@ test("any other v2 request does, and who may have written it is said", async () 
     etcd36: {
       starts: false,
       reasons: [
-        "the log holds 2 v2 requests QGET between 26 and 27, written by reads with quorum, and health probes (GET /health)",
-        "the log holds 1 v2 request SYNC at 28, written by the leader, as long as there is a v2 key with a TTL",
-        "the log holds 1 v2 request DELETE at 29",
-        "the log holds 1 v2 request PUT at 30",
+        "the WAL contains 2 v2 requests QGET between 26 and 27, written by quorum reads and health probes (GET /health)",
+        "the WAL contains 1 v2 request SYNC at 28, written by the leader while any v2 key has a TTL",
+        "the WAL contains 1 v2 request DELETE at 29",
+        "the WAL contains 1 v2 request PUT at 30",
       ],
     },
   });
 });
 
-test("v2 keys in the snapshot are counted, and a database that is damaged or missing is named", async () => {
+test("reports v2 keys in the snapshot, and a corrupt or missing database", async () => {
   using directory = temporaryDirectory("v3423-v2only");
   const path = join(directory.path, "data");
 
   const { exitCode, stdout } = await kvctl("data", "inspect", path);
   writeFileSync(join(path, "member/snap/db"), "no database");
-  const damaged = await kvctl("data", "inspect", path);
+  const corrupted = await kvctl("data", "inspect", path);
 
   rmSync(join(path, "member/snap/db"));
   const missing = await kvctl("data", "inspect", path);
 
   expect(missing.exitCode).toBe(8);
-  expect(missing.stdout).toContain("member/snap/db is missing, and the log goes from 202 to 288");
+  expect(missing.stdout).toContain("member/snap/db is missing, and the WAL covers 202 to 288");
   expect(exitCode).toBe(NOT_FOR_ETCD_36);
-  expect(stdout).toContain("the snapshot 202 holds 68 v2 keys, directories included\n");
-  expect(damaged.exitCode).toBe(5);
-  expect(damaged.stdout).toContain("member/snap/db cannot be used: it is no database of etcd 3");
+  expect(stdout).toContain("snapshot 202 contains 68 v2 keys, directories included\n");
+  expect(corrupted.exitCode).toBe(5);
+  expect(corrupted.stdout).toContain("member/snap/db cannot be used: not an etcd 3 database");
 });

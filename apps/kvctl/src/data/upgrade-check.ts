@@ -1,41 +1,40 @@
-// Whether etcd 3.6 would start on a directory. It refuses v2 data in the snapshot that it starts from and v2 requests
-// in the log behind it, whoever wrote them; what members write about themselves is allowed.
+// Predicts whether etcd 3.6 would start from a directory. etcd 3.6 rejects v2 data in its startup snapshot
+// and v2 requests in the WAL after it, except for member attributes and the cluster version.
 
 import { summarize } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import type { Store, WalkedNode } from "@kv/store";
-import { counted } from "./counted.ts";
+import { pluralize } from "./pluralize.ts";
 import type { MemberData } from "./read-member.ts";
 
-/** What members write about themselves, and the version of the cluster. */
+/** The v2 paths that etcd 3.6 accepts: member attributes and the cluster version. */
 const ALLOWED_PATH = /^\/0\/(?:members\/[0-9a-f]+\/attributes|version)$/;
 
-/** Who makes requests that nobody remembers having made. */
+/** The sources of v2 requests that operators do not knowingly send. */
 const WRITERS: Readonly<Record<string, string>> = {
-  QGET: "reads with quorum, and health probes (GET /health)",
-  SYNC: "the leader, as long as there is a v2 key with a TTL",
+  QGET: "quorum reads and health probes (GET /health)",
+  SYNC: "the leader while any v2 key has a TTL",
 };
 
-/** Some v2 requests in the log. */
 export interface FoundRequests {
   readonly method: string;
   readonly count: number;
-  /** Of the entries. */
+  /** The raft index of the first such request. */
   readonly firstIndex: number;
   readonly lastIndex: number;
 }
 
-/** Gathers while a member is read, and judges then. */
+/** Collects v2 usage while a member is read, and then reports what would block etcd 3.6. */
 export class UpgradeCheck {
   #keyCount = 0;
   #hasUsers = false;
   readonly #requests = new Map<string, FoundRequests>();
 
-  /** The store as the snapshot has it. */
+  /** Records the v2 data in the store, which must hold exactly the snapshot's state. */
   noteSnapshot(store: Store): void {
     for (const node of store.walk("/")) {
       if (isUserKey(node)) this.#keyCount++;
-      // Below /2 etcd keeps users and roles of the v2 API; the directories for them may stay.
+      // etcd stores v2 users and roles under /2. Their empty directories are allowed.
       if (!node.isHidden && /^\/2\/[^/]+\/./.test(node.path)) this.#hasUsers = true;
     }
   }
@@ -49,17 +48,17 @@ export class UpgradeCheck {
     this.#requests.set(method, { method, count: count + 1, firstIndex, lastIndex: entry.index });
   }
 
-  /** Why etcd 3.6 would not start; none when it would. */
+  /** Returns the reasons why etcd 3.6 would not start, or none if it would. */
   reasons({ base, log, v3, v3Problem }: MemberData): readonly string[] {
     const reasons: string[] = [];
     if (v3 === null) reasons.push(`member/snap/db cannot be used: ${v3Problem ?? "it is missing"}`);
-    const damage = log.error ?? log.oldError;
-    if (damage !== null) reasons.push(`the log is damaged: ${damage.message}`);
+    const corruption = log.error ?? log.oldError;
+    if (corruption !== null) reasons.push(`the WAL is corrupt: ${corruption.message}`);
     if (this.#keyCount > 0)
       reasons.push(
-        `the snapshot ${base?.index} holds ${counted(this.#keyCount, "v2 key")}, directories included`,
+        `snapshot ${base?.index} contains ${pluralize(this.#keyCount, "v2 key")}, directories included`,
       );
-    if (this.#hasUsers) reasons.push(`the snapshot ${base?.index} holds users or roles of the v2 API`);
+    if (this.#hasUsers) reasons.push(`snapshot ${base?.index} contains v2 users or roles`);
     if (v3 !== null && base !== null && v3.consistentIndex < base.index) {
       reasons.push(`member/snap/db ends at ${v3.consistentIndex}, before the snapshot ${base.index}`);
     }
@@ -67,13 +66,13 @@ export class UpgradeCheck {
       const where = firstIndex === lastIndex ? `at ${firstIndex}` : `between ${firstIndex} and ${lastIndex}`;
       const writer = WRITERS[method];
       const who = writer === undefined ? "" : `, written by ${writer}`;
-      reasons.push(`the log holds ${counted(count, "v2 request")} ${method} ${where}${who}`);
+      reasons.push(`the WAL contains ${pluralize(count, "v2 request")} ${method} ${where}${who}`);
     }
     return reasons;
   }
 }
 
-/** Everything visible below /1, empty directories too. */
+/** Matches all non-hidden nodes under /1, including empty directories. */
 function isUserKey({ path, isHidden }: WalkedNode): boolean {
   return !isHidden && path.startsWith("/1/");
 }

@@ -1,10 +1,10 @@
-// What etcd 3 keeps about its cluster in its own database, `member/snap/db`.
+// Reads cluster metadata from etcd 3's backend database, `member/snap/db`.
 
 import { BoltError, readBolt } from "./bolt.ts";
 
-/** A member as etcd 3 knows it. */
+/** A member as recorded in the v3 database. */
 export interface V3Member {
-  /** Hexadecimal, as everywhere. */
+  /** The member ID in hexadecimal. */
   readonly id: string;
   readonly name: string;
   readonly peerURLs: readonly string[];
@@ -12,20 +12,22 @@ export interface V3Member {
   readonly isLearner: boolean;
 }
 
-/** What is read of the database. */
+/** The metadata read from the database. */
 export interface V3Database {
-  /** Everything up to this entry of the log is in it; 0 when it has none yet. */
+  /** The index of the last entry applied to the database, or 0. */
   readonly consistentIndex: number;
   readonly members: readonly V3Member[];
-  /** `3.5.0`; null when it does not say, as before 3.5. */
+  /** The cluster version, such as `3.5.0`, or null if it is not recorded. */
   readonly clusterVersion: string | null;
-  /** Somebody has written through the v3 API, as gateways do. */
+  /** Whether any key was written through the v3 API, for example by a gateway. */
   readonly hasKeys: boolean;
 }
 
 /**
- * @throws {BoltError} when the file is damaged or none of etcd's
- * @throws the system's error when it cannot be read
+ * Reads the metadata from the database at `path`.
+ *
+ * @throws {BoltError} if the file is corrupt or is not an etcd database
+ * @throws the system error if the file cannot be read
  */
 export function readV3Database(path: string): V3Database {
   return readBolt(path, (bucket) => ({
@@ -39,7 +41,7 @@ export function readV3Database(path: string): V3Database {
 function numberIn(bucket: Iterable<readonly [Buffer, Buffer]>, name: string): bigint {
   const value = valueOf(bucket, name);
   if (value === null) return 0n;
-  if (value.length !== 8) throw new BoltError(`its ${name} is damaged`);
+  if (value.length !== 8) throw new BoltError(`${name} is corrupt`);
   return value.readBigUInt64BE(0);
 }
 
@@ -50,7 +52,7 @@ function valueOf(bucket: Iterable<readonly [Buffer, Buffer]>, name: string): Buf
 
 function memberOf(id: string, json: string): V3Member {
   const fields = parseObject(json);
-  if (fields === null) throw new BoltError(`its member ${id} is damaged`);
+  if (fields === null) throw new BoltError(`member ${id} is corrupt`);
   return {
     id,
     name: typeof fields["name"] === "string" ? fields["name"] : "",
@@ -60,7 +62,8 @@ function memberOf(id: string, json: string): V3Member {
   };
 }
 
-function parseObject(json: string): Readonly<Record<string, unknown>> | null {
+/** Returns null unless `json` is an object. */
+export function parseObject(json: string): Readonly<Record<string, unknown>> | null {
   try {
     const value: unknown = JSON.parse(json);
     return typeof value === "object" && value !== null ? { ...value } : null;

@@ -1,20 +1,24 @@
-// Writes keys into an etcd 3 by its JSON gateway: one POST for each, over the HTTP that kvctl speaks anyway. gRPC would
-// take a library, HTTP/2 and the schemas of etcd.
+// Writes keys to etcd 3 through its JSON gateway, one POST per key. This reuses kvctl's HTTP transport
+// instead of requiring gRPC, HTTP/2 and etcd's schemas.
 
 import { textToBytes } from "@kv/store";
-import type { Credentials } from "../credentials.ts";
-import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
-import type { HttpTransport } from "../http-transport.ts";
+import type { Credentials } from "../connection/credentials.ts";
+import { KvctlError, failure } from "../errors.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import type { HttpTransport } from "../connection/http-transport.ts";
+import { parseObject } from "./v3-database.ts";
 
-/** A lease serves the keys of the same TTL that are written within this time. */
+/** Keys with the same TTL that are written within this window share a lease. */
 const LEASE_SHARED_MS = 500;
 /**
- * What gRPC answers when another member may do better: `Canceled`, by one that stops, `DeadlineExceeded` and
+ * gRPC codes that justify trying another member: `Canceled` (the member is stopping), `DeadlineExceeded` and
  * `Unavailable`.
  */
-const PASSING: ReadonlySet<unknown> = new Set([1, 4, 14]);
-/** What it answers to a token that it does not know. */
+const TRANSIENT_CODES: ReadonlySet<unknown> = new Set([1, 4, 14]);
+/** Transient errors that arrive with another status. etcd 3.4 reports a deadline or a cancellation as `Unknown`. */
+const TRANSIENT_MESSAGE =
+  /context deadline exceeded|(context|request) cancell?ed|not capable|not supported for learner|too many requests|proposal dropped/;
+/** The gRPC code for an invalid auth token. */
 const UNAUTHENTICATED = 16;
 const LOGIN_PATH = "/v3/auth/authenticate";
 
@@ -23,19 +27,19 @@ interface Lease {
   readonly grantedAtMs: number;
 }
 
-/** An open connection to a cluster of etcd 3. */
-export class V3Gateway {
+/** A minimal etcd 3 client with failover between endpoints. */
+export class V3JsonClient {
   readonly #transport: HttpTransport;
   readonly #endpoints: readonly string[];
   readonly #timeoutMs: number;
-  /** Of the one that has answered last. */
+  /** The index of the endpoint that responded last. */
   #current = 0;
   #user: Credentials | null = null;
   #token: string | null = null;
   #renewal: Promise<void> | null = null;
   readonly #leases = new Map<number, Lease>();
 
-  /** `endpoints`: URLs without a path. The transport is closed with this. */
+  /** `endpoints` are URLs without a path. The client takes ownership of the transport. */
   constructor(
     transport: HttpTransport,
     options: { readonly endpoints: readonly string[]; readonly timeoutMs: number },
@@ -45,14 +49,14 @@ export class V3Gateway {
     this.#timeoutMs = options.timeoutMs;
   }
 
-  /** Sends the requests that follow as this user. */
+  /** Authenticates, and sends subsequent requests as `user`. */
   async logIn(user: Credentials): Promise<void> {
     const { token } = await this.#post(LOGIN_PATH, { name: user.username, password: user.password });
     this.#token = String(token);
     this.#user = user;
   }
 
-  /** Writes a key; `ttl`: seconds to live, null for ever. */
+  /** Writes a key. `ttl` is in seconds, or null for no expiry. */
   async put(key: string, value: string, ttl: number | null): Promise<void> {
     try {
       const lease = ttl === null ? {} : { lease: await this.#leaseOf(ttl) };
@@ -71,36 +75,36 @@ export class V3Gateway {
     const known = this.#leases.get(ttl);
     const now = performance.now();
     if (known !== undefined && now - known.grantedAtMs < LEASE_SHARED_MS) return known.id;
-    const id = this.#post("/v3/lease/grant", { TTL: ttl }).then((answer) => String(answer["ID"]));
+    const id = this.#post("/v3/lease/grant", { TTL: ttl }).then((reply) => String(reply["ID"]));
     this.#leases.set(ttl, { id, grantedAtMs: now });
     return id;
   }
 
-  /** Writing twice changes nothing, so what has failed at one endpoint is sent to the next. */
+  /** Sends a request, failing over to the next endpoint on errors. Repeating these requests is harmless. */
   async #post(path: string, body: object): Promise<Readonly<Record<string, unknown>>> {
     const reasons: string[] = [];
     for (let i = 0; i < this.#endpoints.length; i++) {
       const number = (this.#current + i) % this.#endpoints.length;
       const endpoint = this.#endpoints[number] ?? "";
-      const answer = await this.#postTo(endpoint, path, JSON.stringify(body));
-      if (typeof answer !== "string") {
+      const reply = await this.#postTo(endpoint, path, JSON.stringify(body));
+      if (typeof reply !== "string") {
         this.#current = number;
-        return answer;
+        return reply;
       }
-      reasons.push(`${endpoint}: ${answer}`);
+      reasons.push(`${endpoint}: ${reply}`);
     }
-    throw new KvctlError("E_AWAY", `Error:  no endpoint could do it: ${reasons.join("; ")}`, {
+    throw new KvctlError("E_AWAY", `Error:  all endpoints failed: ${reasons.join("; ")}`, {
       exitCode: ExitCode.ServerError,
     });
   }
 
-  /** The answer, or why another endpoint is to be asked. */
+  /** Returns the response, or the reason for trying another endpoint. */
   async #postTo(
     endpoint: string,
     path: string,
     body: string,
   ): Promise<Readonly<Record<string, unknown>> | string> {
-    const token = path === LOGIN_PATH ? null : this.#token; // a wrong one is refused there, too
+    const token = path === LOGIN_PATH ? null : this.#token; // etcd rejects a stale token even on login
     const headers = {
       "content-type": "application/json",
       ...(token === null ? {} : { authorization: token }),
@@ -115,44 +119,41 @@ export class V3Gateway {
       for await (const chunk of response.body) text += decoder.decode(chunk, { stream: true });
     } catch (error) {
       if (!(error instanceof Error)) throw error;
-      return signal.aborted ? `no answer within ${this.#timeoutMs} ms` : error.message;
+      return signal.aborted ? `no response within ${this.#timeoutMs} ms` : error.message;
     }
-    const answer = parseObject(text);
-    if (status === 200 && answer !== null) return answer;
-    if (answer !== null && PASSING.has(answer["code"])) return reasonIn(answer);
-    if (answer?.["code"] === UNAUTHENTICATED && path !== LOGIN_PATH) {
+    const reply = parseObject(text);
+    if (status === 200 && reply !== null) return reply;
+    if (reply !== null && (TRANSIENT_CODES.has(reply["code"]) || TRANSIENT_MESSAGE.test(reasonIn(reply))))
+      return reasonIn(reply);
+    if (reply?.["code"] === UNAUTHENTICATED && path !== LOGIN_PATH) {
       await this.#renewToken(token);
-      return reasonIn(answer);
+      return reasonIn(reply);
     }
-    if (answer === null && status >= 500) return `status ${status}`; // a proxy that reaches no member
-    const reason = answer === null ? `status ${status}: it has no v3 API for JSON (/v3)` : reasonIn(answer);
-    throw new KvctlError("E_COMMAND", `Error:  ${endpoint}: ${reason}`, { exitCode: ExitCode.ServerError });
+    if (reply === null && status >= 500) return `status ${status}`; // a proxy without a healthy backend
+    const reason =
+      reply === null
+        ? `status ${status}: the endpoint does not serve the v3 JSON API (/v3)`
+        : reasonIn(reply);
+    throw failure(`${endpoint}: ${reason}`);
   }
 
-  /** A member keeps tokens in memory: one that was started anew refuses them. Some end after minutes. */
-  async #renewToken(refused: string | null): Promise<void> {
-    if (this.#user === null || refused !== this.#token) return; // there is another one already
+  /**
+   * Renews a rejected token. Members keep tokens in memory and lose them on restart, and tokens can expire
+   * within minutes.
+   */
+  async #renewToken(rejected: string | null): Promise<void> {
+    if (this.#user === null || rejected !== this.#token) return; // another request has already renewed it
     this.#renewal ??= this.logIn(this.#user).finally(() => (this.#renewal = null));
     await this.#renewal;
   }
 }
 
-/** Of an answer of the gateway that is an error. */
 function reasonIn({ error, message }: Readonly<Record<string, unknown>>): string {
   const reason = error ?? message;
-  return typeof reason === "string" ? reason : "an error without a reason";
+  return typeof reason === "string" ? reason : "unknown error";
 }
 
-/** Of the bytes that a text stands for: names that are not UTF-8 must not become one and the same. */
+/** Encodes the raw bytes that `text` represents, so that non-UTF-8 key names stay distinct. */
 function base64(text: string): string {
   return Buffer.from(textToBytes(text)).toString("base64");
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> | null {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? { ...value } : null;
-  } catch {
-    return null;
-  }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseDump } from "./snapshot-04.ts";
+import { parseDump } from "./etcd04.ts";
 
 const NEVER = "0001-01-01T00:00:00Z";
 const NOW_MS = Date.parse("2015-01-01T00:00:00Z");
@@ -16,7 +16,7 @@ function parse(children: Readonly<Record<string, object>>, hidden: readonly stri
   return parseDump(JSON.stringify({ Root: directory(children) }), { hidden, nowMs: NOW_MS });
 }
 
-test("files, directories and empty directories are found at all levels", () => {
+test("reads keys and directories at all levels, including empty ones", () => {
   expect(parse({ a: file("1"), d: directory({ "b c": file(""), empty: directory({}) }) })).toEqual([
     { key: "/a", value: "1", ttl: null },
     { key: "/d", value: null, ttl: null },
@@ -25,7 +25,7 @@ test("files, directories and empty directories are found at all levels", () => {
   ]);
 });
 
-test("a TTL counts from now and is at least five minutes, also when it is over", () => {
+test("computes TTLs from now, with a minimum of five minutes even for expired keys", () => {
   expect(
     parse({
       long: file("1", "2015-01-01T01:00:00.5+00:00"),
@@ -39,7 +39,7 @@ test("a TTL counts from now and is at least five minutes, also when it is over",
   ]);
 });
 
-test("hidden keys are left out unless they are asked for", () => {
+test("omits hidden keys unless they are requested", () => {
   const tree = {
     _etcd: directory({ machines: directory({ m: file("1") }) }),
     _other: file("2"),
@@ -57,15 +57,15 @@ test("hidden keys are left out unless they are asked for", () => {
 });
 
 test.each([
-  ["", "it is no JSON"],
-  ["{", "it is no JSON"],
-  ["[]", "it has no Root"],
-  ["{}", "it has no Root"],
-  ['{"Root":{"Children":{"a":1}}}', "/a is no node"],
+  ["", "invalid JSON"],
+  ["{", "invalid JSON"],
+  ["[]", 'missing "Root"'],
+  ["{}", 'missing "Root"'],
+  ['{"Root":{"Children":{"a":1}}}', "/a is not a node"],
   ['{"Root":{"Children":{"a":{"Children":null}}}}', "/a has no value"],
-  ['{"Root":{"Children":{"a":{"Value":"","ExpireTime":"soon"}}}}', "/a has no usable ExpireTime"],
-])("%j is refused instead of taken for an empty dump", (text, problem) => {
+  ['{"Root":{"Children":{"a":{"Value":"","ExpireTime":"soon"}}}}', "/a has an invalid ExpireTime"],
+])("rejects %j instead of treating it as empty", (text, problem) => {
   const read = (): unknown => parseDump(text, { hidden: [], nowMs: NOW_MS });
 
-  expect(read).toThrow(`this is no dump of etcd 0.4: ${problem}`);
+  expect(read).toThrow(`invalid etcd 0.4 snapshot: ${problem}`);
 });

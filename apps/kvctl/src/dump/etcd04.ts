@@ -1,33 +1,32 @@
-// The dump of an etcd 0.4 (`GET /v2/migration/snapshot`) as entries. The store's tree is in it as JSON: a
-// directory has Children, a file has none.
+// Parses an etcd 0.4 snapshot (`GET /v2/migration/snapshot`). It contains the store's tree as JSON, in which
+// only directories have `Children`.
 
-import { KvctlError } from "./errors.ts";
-import type { Entry } from "./subtree.ts";
+import { KvctlError } from "../errors.ts";
+import type { Entry } from "./format.ts";
 
-/** What a key that was about to expire is given at least: the dump may have lain around. As etcdctl. */
+/** The minimum TTL of an imported key, as in etcdctl, because the snapshot may be old. */
 const MINIMUM_TTL_SECONDS = 300;
 
-/** How to read a dump. */
 export interface DumpOptions {
-  /** Hidden keys to read all the same, with everything below them. */
+  /** Hidden keys to include, with their descendants. */
   readonly hidden: readonly string[];
-  /** Unix milliseconds. */
+  /** The current Unix time in milliseconds. */
   readonly nowMs: number;
 }
 
 /**
- * The entries of a dump, a directory before what is in it.
+ * Returns the snapshot's entries, with each directory before its contents.
  *
- * @throws {KvctlError} E_FILE, also where etcdctl takes a broken file for an empty one
+ * @throws {KvctlError} E_FILE for an invalid file, including ones that etcdctl treats as empty
  */
 export function parseDump(text: string, options: DumpOptions): readonly Entry[] {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
   } catch (cause) {
-    throw notADump("it is no JSON", cause);
+    throw notADump("invalid JSON", cause);
   }
-  if (!isRecord(parsed) || !isRecord(parsed["Root"])) throw notADump("it has no Root");
+  if (!isRecord(parsed) || !isRecord(parsed["Root"])) throw notADump('missing "Root"');
   return [...entriesBelow(parsed["Root"], "", options)];
 }
 
@@ -41,7 +40,7 @@ function* entriesBelow(
   for (const [name, child] of Object.entries(children)) {
     const key = `${path}/${name}`;
     if (name.startsWith("_") && !options.hidden.some((wanted) => isAtOrBelow(key, wanted))) continue;
-    if (!isRecord(child)) throw notADump(`${key} is no node`);
+    if (!isRecord(child)) throw notADump(`${key} is not a node`);
     const { Value: value, Children: grandchildren } = child;
     const ttl = ttlOf(child["ExpireTime"], key, options.nowMs);
     if (isRecord(grandchildren)) {
@@ -52,12 +51,12 @@ function* entriesBelow(
   }
 }
 
-/** Seconds to live; null for the year 1, which stands for "never". */
+/** Returns the TTL in seconds, or null for Go's zero time (year 1), which means no expiry. */
 function ttlOf(expireTime: unknown, key: string, nowMs: number): number | null {
   if (expireTime === undefined || (typeof expireTime === "string" && expireTime.startsWith("0001-")))
     return null;
   const expiresMs = typeof expireTime === "string" ? Date.parse(expireTime) : Number.NaN;
-  if (Number.isNaN(expiresMs)) throw notADump(`${key} has no usable ExpireTime`);
+  if (Number.isNaN(expiresMs)) throw notADump(`${key} has an invalid ExpireTime`);
   return Math.max(MINIMUM_TTL_SECONDS, Math.ceil((expiresMs - nowMs) / 1_000));
 }
 
@@ -71,5 +70,5 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 function notADump(problem: string, cause?: unknown): KvctlError {
-  return new KvctlError("E_FILE", `this is no dump of etcd 0.4: ${problem}`, { cause });
+  return new KvctlError("E_FILE", `invalid etcd 0.4 snapshot: ${problem}`, { cause });
 }

@@ -1,32 +1,50 @@
-// A subtree as a list of entries: what `export` writes as JSON lines, `import` reads and `diff` compares.
-// Keys are relative to the subtree's own, so that it can be put elsewhere.
+// The export format: a subtree as a list of entries, one JSON object per line. Keys are relative to the
+// subtree's root, so that an import can relocate them.
 
 import type { Client, Node } from "@kv/client";
-import { KvctlError } from "./errors.ts";
+import { KvctlError } from "../errors.ts";
+import type { JsonPath } from "./json-scanner.ts";
 
-/** What a server prints for bytes that are not UTF-8. */
+/** The character that servers return in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
-/** One key. A directory comes before what is in it. */
+/** A key or directory. A directory precedes its contents. */
 export interface Entry {
-  /** From the key of the subtree on: empty for that key itself, else with a slash in front. */
+  /** The path relative to the subtree's root: "" for the root itself, otherwise with a leading slash. */
   readonly key: string;
   /** Null for a directory. */
   readonly value: string | null;
-  /** Seconds left; null without a TTL. */
+  /** The remaining TTL in seconds, or null. */
   readonly ttl: number | null;
 }
 
-/** How to read a subtree. */
+export interface NodeSource {
+  /** Returns the line, counted from 1, of the value at `path` within the node. May be slow. */
+  readonly lineOf: (path: JsonPath) => number;
+  readonly onUnknownField?: (name: string, lineOf: () => number) => void;
+}
+
+/** The fields of an exported line and of a node in a server response. */
+export const NODE_FIELDS: ReadonlySet<string> = new Set([
+  "key",
+  "value",
+  "dir",
+  "ttl",
+  "expiration",
+  "nodes",
+  "createdIndex",
+  "modifiedIndex",
+]);
+
 export interface ReadSubtreeOptions {
   readonly quorum: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
 /**
- * The entries below a key, and its own, by key. Hidden keys are not listed by the server and are left out.
+ * Reads a key and its descendants, sorted by key. Hidden keys are omitted, because servers do not list them.
  *
- * @throws what the client throws
+ * @throws any error of the client
  */
 export async function readSubtree(
   client: Client,
@@ -47,71 +65,62 @@ function* entriesOf(node: Node, rootLength: number): Generator<Entry> {
 }
 
 /**
- * At least one: a key whose time is over is listed until a leader removes it, without `ttl` at first, then with a negative
- * one. An import would make it permanent, or refuse all.
+ * Returns the TTL, at least 1. An expired key is listed until the leader deletes it, first without `ttl` and
+ * then with a negative one, which an import would treat as permanent or reject.
  */
 function secondsLeft({ expiration, ttl }: Node): number | null {
   return expiration === null ? ttl : Math.max(1, ttl ?? 1);
 }
 
-/** One line of JSON: `key`, then `value` or `dir`, and `ttl` if there is one. */
+/** Formats an entry as one JSON line with `key`, then `value` or `dir`, then `ttl` if set. */
 export function formatEntry({ key, value, ttl }: Entry): string {
   const content = value === null ? { dir: true } : { value };
   return JSON.stringify({ key, ...content, ...(ttl === null ? {} : { ttl }) });
 }
 
 /**
- * The reverse of {@link formatEntry}.
+ * Yields the entry for an exported object or a server response node, followed by those of its `nodes`.
  *
- * @throws {KvctlError} E_ARGUMENT that names the line, counted from 1
+ * @throws {KvctlError} E_ARGUMENT with the line number
  */
-export function parseEntry(line: string, lineNumber: number): Entry {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(line);
-  } catch {
-    parsed = null; // no object either
-  }
-  const [entry, ...others] = parseNode(parsed, lineNumber);
-  if (entry !== undefined && others.length === 0) return entry;
-  throw lineError(lineNumber, "more than one key");
-}
-
-/**
- * A key as `export` or a server writes it, with what is in its `nodes`, a directory before that.
- *
- * @throws {KvctlError} E_ARGUMENT that names the line, counted from 1
- */
-export function* parseNode(parsed: unknown, lineNumber: number): Generator<Entry, void, void> {
-  const fail = (problem: string): KvctlError => lineError(lineNumber, problem);
+export function* parseNode(
+  parsed: unknown,
+  source: NodeSource,
+  path: JsonPath = [],
+): Generator<Entry, void, void> {
+  const fail = (problem: string): KvctlError => lineError(source.lineOf(path), problem);
   if (typeof parsed !== "object" || parsed === null) throw fail("not a JSON object");
+  for (const name of Object.keys(parsed)) {
+    if (!NODE_FIELDS.has(name)) source.onUnknownField?.(name, () => source.lineOf([...path, name]));
+  }
   const { key: given, value, dir, ttl, expiration, nodes }: Readonly<Record<string, unknown>> = { ...parsed };
   const children = nodes ?? [];
   if (!Array.isArray(children)) throw fail('"nodes" must be an array');
-  // A server's root has no key.
+  // The root node in a server response has no key.
   const key = given ?? (dir === true && Array.isArray(nodes) ? "" : null);
   if (typeof key !== "string" || !/^(?:\/.*)?$/s.test(key))
     throw fail('"key" must be empty or begin with a slash');
-  // The server would take them for ways out of the subtree.
-  if (/\/\.\.?(?:\/|$)/.test(key)) throw fail('"key" must not have . or .. between its slashes');
+  // The server would resolve these segments, which could escape the subtree.
+  if (/\/\.\.?(?:\/|$)/.test(key)) throw fail('"key" must not contain . or .. segments');
   yield { key, value: contentOf(value, dir, fail), ttl: ttlOf(ttl, expiration, fail) };
-  for (const child of children) yield* parseNode(child, lineNumber);
+  for (const [i, child] of children.entries()) yield* parseNode(child, source, [...path, "nodes", i]);
 }
 
-/** Null for a directory, which some write with an empty value. */
+/** Returns the value, or null for a directory. Some tools write directories with an empty value. */
 function contentOf(value: unknown, dir: unknown, fail: (problem: string) => KvctlError): string | null {
   if (dir === true && (value === undefined || value === null || value === "")) return null;
   if ((dir === undefined || dir === null || dir === false) && typeof value === "string") return value;
   throw fail('either "value" must be a string or "dir" must be true');
 }
 
-/** What was over when it was listed gets a second, as in an export. */
+/** Returns the TTL. As in an export, an expired key gets one second. */
 function ttlOf(ttl: unknown, expiration: unknown, fail: (problem: string) => KvctlError): number | null {
   if (ttl === undefined || ttl === null) return typeof expiration === "string" ? 1 : null;
   if (typeof ttl === "number" && Number.isInteger(ttl) && ttl !== 0) return Math.max(1, ttl);
   throw fail('"ttl" must be a positive integer');
 }
 
-function lineError(lineNumber: number, problem: string): KvctlError {
+/** Creates an input error for a line number, counted from 1. */
+export function lineError(lineNumber: number, problem: string): KvctlError {
   return new KvctlError("E_ARGUMENT", `Error:  line ${lineNumber}: ${problem}`);
 }

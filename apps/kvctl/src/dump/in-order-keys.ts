@@ -1,11 +1,12 @@
-// POST names a key by the index of its cluster. Imported into one with a lower index, such names lie in its future.
+// Detects in-order keys that are ahead of the target cluster. POST names a key after the current index, so
+// imported names can sort after, and collide with, future keys.
 
-import type { Entry } from "./subtree.ts";
+import type { Entry } from "./format.ts";
 
-/** Twenty digits; with fewer zeros in front it is rather a time that a program has chosen. */
+/** Matches a 20-digit name. One with fewer leading zeros is more likely an application's timestamp. */
 const QUEUE_NAME = /\/0{8}(\d{12})$/;
 
-/** What to tell who has written `entries` below `root`, up to `index`; null: nothing. */
+/** Returns a warning if an in-order key among `entries` is named after an index above `index`, or null. */
 export function queueWarning(entries: readonly Entry[], root: string, index: number): string | null {
   let newest: { readonly key: string; readonly index: number } | null = null;
   for (const { key, value } of entries) {
@@ -14,6 +15,6 @@ export function queueWarning(entries: readonly Entry[], root: string, index: num
     if (named > (newest?.index ?? index)) newest = { key, index: named };
   }
   if (newest === null) return null;
-  const what = `${root.replace(/\/+$/, "")}${newest.key} is named as an item of a queue, and this cluster is at index ${index}`;
-  return `Warning:  ${what}: what POST adds beside it sorts before it by name, and fails when it comes to that name. If it is a queue, let it run empty first`;
+  const what = `${root.replace(/\/+$/, "")}${newest.key} looks like an in-order key with an index above this cluster's (${index})`;
+  return `Warning:  ${what}: new in-order keys will sort before it and may collide with it. If this is a queue, drain it before migrating`;
 }

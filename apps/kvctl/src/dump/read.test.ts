@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { parseEntries } from "./read-entries.ts";
+import { parseEntries } from "./read.ts";
 
 const A = { key: "/a", value: "1", ttl: null };
 const D = { key: "/d", value: null, ttl: 60 };
 
-describe("what people have instead of the lines of an export", () => {
+describe("accepted input formats", () => {
   test.each([
-    ["the lines", '{"key":"/a","value":"1"}\n\n{"key":"/d","dir":true,"ttl":60}\r\n'],
+    ["JSON lines", '{"key":"/a","value":"1"}\n\n{"key":"/d","dir":true,"ttl":60}\r\n'],
     ["an array", '[{"key":"/a","value":"1"},{"key":"/d","dir":true,"ttl":60}]'],
     [
       "an array over several lines",
@@ -16,19 +16,19 @@ describe("what people have instead of the lines of an export", () => {
       "objects over several lines",
       '{\n  "key": "/a",\n  "value": "1"\n}\n{\n  "key": "/d",\n  "dir": true,\n  "ttl": 60\n}\n',
     ],
-    ["line ends of an old Mac", '{"key":"/a","value":"1"}\r{"key":"/d","dir":true,"ttl":60}\r'],
+    ["CR line endings", '{"key":"/a","value":"1"}\r{"key":"/d","dir":true,"ttl":60}\r'],
     ["dir: false", '{"key":"/a","value":"1","dir":false,"ttl":null}\n{"key":"/d","dir":true,"ttl":60}'],
-  ])("%s", (_name, text) => {
+  ])("parses %s", (_name, text) => {
     expect(parseEntries(text)).toEqual([A, D]);
   });
 
-  test("an export behind the question for a password", () => {
+  test("skips a password prompt before an export", () => {
     const line = '{"key":"/a","value":"1"}\n';
 
     expect([parseEntries(`Password: \n${line}`), parseEntries(`Password: ${line}`)]).toEqual([[A], [A]]);
   });
 
-  test("what was over but still listed has a second", () => {
+  test("gives expired keys a TTL of one second", () => {
     const over = { value: "1", expiration: "2020-01-01T00:00:00Z" };
     const lines = [
       { key: "/now", ...over },
@@ -41,15 +41,15 @@ describe("what people have instead of the lines of an export", () => {
     expect(ttls).toEqual([1, 1, 1]);
   });
 
-  test("the answer to a recursive GET, a directory before what is in it", () => {
+  test("parses a recursive GET response, with directories before their contents", () => {
     const at = { createdIndex: 3, modifiedIndex: 3 };
     const nodes = [
       { key: "/d", dir: true, ttl: 60, nodes: [{ key: "/d/x", value: "", ...at }], ...at },
       { key: "/a", value: "1", ...at },
     ];
-    const answer = JSON.stringify({ action: "get", node: { dir: true, nodes } });
+    const reply = JSON.stringify({ action: "get", node: { dir: true, nodes } });
 
-    expect(parseEntries(answer)).toEqual([
+    expect(parseEntries(reply)).toEqual([
       { key: "", value: null, ttl: null },
       D,
       { key: "/d/x", value: "", ttl: null },
@@ -58,29 +58,51 @@ describe("what people have instead of the lines of an export", () => {
   });
 });
 
-test("of a key that comes twice, as in two exports in one file, the last line counts", () => {
+test("warns once about each unknown field, and not about the fields of a server response", () => {
+  const warnings: string[] = [];
+  const items = [
+    { key: "/a", value: "1", createdIndex: 1, modifiedIndex: 1 },
+    { key: "/b", value: "1", TTL: 5 },
+    { key: "/c", value: "1", TTL: 5, owner: "ann" },
+  ];
+
+  parseEntries(`[\n${items.map((item) => JSON.stringify(item)).join(",\n")}\n]`, (text) =>
+    warnings.push(text),
+  );
+
+  expect(warnings).toEqual([
+    'line 3: ignoring unknown field "TTL" (did you mean "ttl"?)',
+    'line 4: ignoring unknown field "owner"',
+  ]);
+});
+
+test("uses the last occurrence of a duplicate key", () => {
   const lines = '{"key":"/a","value":"old"}\n{"key":"/d","dir":true,"ttl":60}\n{"key":"/a","value":"1"}';
 
   expect(parseEntries(lines)).toEqual([A, D]);
 });
 
-test("the answer to a recursive GET may have more keys than a call has room for arguments", () => {
+test("parses a response with more nodes than a call can take as arguments", () => {
   const nodes = Array.from({ length: 200_000 }, (_, at) => ({ key: `/${at}`, value: "" }));
 
   expect(parseEntries(JSON.stringify({ node: { dir: true, nodes } }))).toHaveLength(200_001);
 });
 
 test.each([
-  ['{"key":"/a","value":"1"}\n{"key":"/b"', "line 2: not a JSON object"],
-  ['{"key":"/a",\n"value":\n}', "line 1: not a JSON object"],
-  ["key,value\n/a,1", "line 1: not a JSON object"],
+  ['{"key":"/a","value":"1"}\n{"key":"/b"', "line 2, column 12: invalid JSON: unexpected end of input"],
+  ['{"key":"/a",\n"value":\n}', "line 3, column 1: invalid JSON in the value that starts at line 1"],
+  ['[\r\n{"key":"/a","value":"1"},\r\n]', "line 3, column 1: invalid JSON"],
+  ['{"key":"/a","value":"1"} x', "line 1, column 26: invalid JSON"],
+  ["key,value\n/a,1", "line 1, column 1: invalid JSON"],
+  ['[\n{"key":"/a","value":"1"},\n{"key":"b","value":"1"}]', 'line 3: "key"'],
+  ['\n{"node":{"dir":true,"nodes":[\n{"key":"/a","value":"1"},\n{"key":"/b"}\n]}}', "line 4: either"],
   ["[1]", "line 1: not a JSON object"],
   [
     '{"errorCode":100,"message":"Key not found","cause":"/a","index":3}',
-    "this is no key but the error of a server: Key not found",
+    "expected a key, found a server error response: Key not found",
   ],
   ['{"Root":{"Children":{}}}', "--snap"],
   ['{"key":"/a","dir":true,"nodes":{}}', '"nodes" must be an array'],
-])("%j is refused", (text, problem) => {
+])("rejects %j", (text, problem) => {
   expect(() => parseEntries(text)).toThrow(problem);
 });

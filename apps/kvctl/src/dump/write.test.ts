@@ -1,20 +1,20 @@
 import { Client } from "@kv/client";
 import type { Transport } from "@kv/client";
 import { expect, test } from "vitest";
-import { writeEntries } from "./write-entries.ts";
+import { writeEntries } from "./write.ts";
 
-test("what guests may write goes without a password, and a directory that is closed to them is tried once", async () => {
-  const asked: string[] = [];
+test("writes as guest where allowed, and tries each denied directory only once", async () => {
+  const requests: string[] = [];
   const transport: Transport = {
     send: async ({ path, headers }) => {
       const who = "authorization" in headers ? "root" : "guest";
-      asked.push(`${who} ${path.replace("/v2/keys", "")}`);
+      requests.push(`${who} ${path.replace("/v2/keys", "")}`);
       const isAllowed = who === "root" || path.includes("/open/");
-      const answer = isAllowed
+      const reply = isAllowed
         ? { action: "set", node: { key: "/a", value: "v", createdIndex: 1, modifiedIndex: 1 } }
         : { errorCode: 110, message: "The request requires user authentication", index: 0 };
       const body = (async function* () {
-        yield Buffer.from(JSON.stringify(answer));
+        yield Buffer.from(JSON.stringify(reply));
       })();
       return { status: isAllowed ? 200 : 401, header: () => "1", body };
     },
@@ -26,17 +26,17 @@ test("what guests may write goes without a password, and a directory that is clo
 
   await writeEntries(root, entries, { root: "", concurrency: 1, guest, onWritten: () => {} });
 
-  expect(asked).toEqual(["guest /closed/1", "root /closed/1", "guest /open/1", "root /closed/2"]);
+  expect(requests).toEqual(["guest /closed/1", "root /closed/1", "guest /open/1", "root /closed/2"]);
 });
 
 const done = (node: object) => [200, { action: "get", node: { key: "/d", ...node } }] as const;
 
 test.each([
-  ["is left alone", null, { node: { dir: true } }, 0],
+  ["is not updated if neither side has a TTL", null, { node: { dir: true } }, 0],
   ["loses its TTL", null, { node: { dir: true, ttl: 9, expiration: "2100-01-01T00:00:00Z" } }, 1],
   ["gets a TTL", 600, { node: { dir: true } }, 1],
-  ["is updated by who may not read it", null, { errorCode: 110, message: "no", index: 0 }, 1],
-])("a directory that is there %s", async (_, ttl, read, updateCount) => {
+  ["is updated if the user cannot read it", null, { errorCode: 110, message: "no", index: 0 }, 1],
+])("an existing directory %s", async (_, ttl, read, updateCount) => {
   const updates: string[] = [];
   const transport: Transport = {
     send: async (request) => {
@@ -46,9 +46,9 @@ test.each([
       const ofWrite = isUpdate
         ? done({ dir: true })
         : ([403, { errorCode: 102, message: "no", index: 0 }] as const);
-      const [status, answer] = request.method === "GET" ? ofRead : ofWrite;
+      const [status, reply] = request.method === "GET" ? ofRead : ofWrite;
       const body = (async function* () {
-        yield Buffer.from(JSON.stringify(answer));
+        yield Buffer.from(JSON.stringify(reply));
       })();
       return { status, header: () => "1", body };
     },

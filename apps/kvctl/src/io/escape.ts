@@ -1,14 +1,17 @@
-// Text that does nothing to a terminal.
+// Escapes control characters, so that untrusted text cannot control the terminal.
 
-/** Control characters as JSON writes them, but those in `allowed`. */
+/** Replaces control characters with JSON-style escapes, except those in `allowed`. */
 export function escapeControls(text: string, allowed: string): string {
-  return text.replaceAll(/\p{Cc}/gu, (character) => {
-    if (allowed.includes(character)) return character;
-    return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  });
+  return text.replaceAll(/\p{Cc}/gu, (control) =>
+    allowed.includes(control) ? control : unicodeEscape(control),
+  );
 }
 
-/** The same for text that has to stay on its line. */
+export function unicodeEscape(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+}
+
+/** Escapes all control characters, including newlines. */
 export function onOneLine(text: string): string {
   return escapeControls(text, "");
 }

@@ -24,7 +24,7 @@ describe("simple", () => {
     ["a value", result({}), "v"],
     ["a removed value", result({ action: "delete", node: GONE, prevNode: OLD }), "PrevNode.Value: old"],
     [
-      "an empty line for a compared removal",
+      "an empty line for a compare-and-delete",
       result({ action: "compareAndDelete", node: GONE, prevNode: OLD }),
       "",
     ],
@@ -35,13 +35,13 @@ describe("simple", () => {
 });
 
 describe("extended", () => {
-  test("prints the fields, an empty line and the value", () => {
+  test("prints the fields, a blank line and the value", () => {
     expect(formatResult(result({ prevNode: OLD, node: { ...FILE, ttl: 9 } }), "extended")).toBe(
       "Key: /c/a\nCreated-Index: 14\nModified-Index: 15\nPrevNode.Value: old\nTTL: 9\nIndex: 15\n\nv",
     );
   });
 
-  test("has neither after a removal", () => {
+  test("omits the blank line and the value after a delete", () => {
     expect(formatResult(result({ action: "delete", node: GONE, prevNode: OLD }), "extended")).toBe(
       "Key: /c/a\nCreated-Index: 14\nModified-Index: 15\nPrevNode.Value: old\nTTL: 0\nIndex: 15",
     );
@@ -49,14 +49,14 @@ describe("extended", () => {
 });
 
 describe("json", () => {
-  test("prints the members in etcdctl's order, absent ones as null", () => {
+  test("prints the fields in etcdctl's order, with null for absent ones", () => {
     expect(formatResult(result({ prevNode: OLD }), "json")).toBe(
       '{"action":"set","node":{"key":"/c/a","value":"v","nodes":null,"createdIndex":14,"modifiedIndex":15},' +
         '"prevNode":{"key":"/c/a","value":"old","nodes":null,"createdIndex":14,"modifiedIndex":14}}',
     );
   });
 
-  test("prints a directory with its children and TTL, and the value of a removed node as empty", () => {
+  test("prints a directory with its children and TTL, and a missing value as empty", () => {
     const node = { ...GONE, dir: true, nodes: [FILE], ttl: 5, expiration: "2026-01-02T03:04:05Z" };
 
     expect(JSON.parse(formatResult(result({ node }), "json"))).toEqual({
@@ -75,7 +75,7 @@ describe("json", () => {
     });
   });
 
-  test("escapes what HTML and JavaScript would read as their own", () => {
+  test("escapes characters that are special in HTML and JavaScript", () => {
     const text = formatResult(result({ node: { ...FILE, value: "<&>\u2028" } }), "json");
 
     expect(text).toContain(String.raw`"value":"\u003c\u0026\u003e\u2028"`);
@@ -95,6 +95,6 @@ test.each([
     { method: "PUT", endpoint: "http://h:1", path: "/v2/keys/a", body: "value=v+w" },
     'curl -X PUT http://h:1/v2/keys/a -d "value=v+w"',
   ],
-])("request %j is shown as %s", (request, text) => {
+])("formats request %j as %s", (request, text) => {
   expect(formatCurl(request)).toBe(text);
 });

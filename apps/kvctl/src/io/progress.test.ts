@@ -10,7 +10,7 @@ function onTerminal(isTerminal: boolean): { progress: Progress; written: string[
   return { progress, written, clock };
 }
 
-test("a line is written over by the next, and taken away at the end", () => {
+test("overwrites the line on each update and erases it at the end", () => {
   const { progress, written, clock } = onTerminal(true);
 
   progress.show("imported 1000 of 2000");
@@ -28,7 +28,7 @@ test("a line is written over by the next, and taken away at the end", () => {
   ]);
 });
 
-test("nothing is written where nobody watches, or when nothing was shown", () => {
+test("writes nothing without a terminal or without updates", () => {
   const { progress, written } = onTerminal(false);
   const unused = onTerminal(true);
 

@@ -1,34 +1,33 @@
-// How far a long command is, on a line of its own that is written over: for people who wait, and only on a terminal.
+// A progress indicator for long-running commands.
 
 import type { Printer } from "./print.ts";
 
-/** The line is written at most this often. */
 const INTERVAL_MS = 100;
 
-/** One line on standard error that counts up. Nothing is written unless standard error is a terminal. */
-export class Progress {
+/** A line on stderr that is updated in place. It writes nothing unless stderr is a terminal. */
+export class Progress implements Disposable {
   readonly #printer: Printer;
   readonly #now: () => number;
   #shownAtMs = Number.NEGATIVE_INFINITY;
   #width = 0;
 
-  /** `now`: monotonic milliseconds. */
+  /** `now` returns monotonic milliseconds. */
   constructor(printer: Printer, now: () => number = () => performance.now()) {
     this.#printer = printer;
     this.#now = now;
   }
 
-  /** Shows `text`, unless something was shown just now. */
+  /** Shows `text`, unless the last update was too recent. */
   show(text: string): void {
     const now = this.#now();
     if (now - this.#shownAtMs < INTERVAL_MS) return;
     this.#shownAtMs = now;
-    // Asked second: it is a question to the system.
-    if (!this.#printer.isErrorWatched) return;
+    // Check this after the rate limit, because it needs a system call.
+    if (!this.#printer.isStderrTerminal) return;
     this.#write(text);
   }
 
-  /** Takes the line away, so that what follows stands alone. */
+  /** Erases the line. */
   end(): void {
     if (this.#width === 0) return;
     this.#write("");
@@ -36,7 +35,11 @@ export class Progress {
     this.#width = 0;
   }
 
-  // Blanks over the rest of what was there: that works on any terminal.
+  [Symbol.dispose](): void {
+    this.end();
+  }
+
+  // Pads with spaces to erase the previous text, which works on any terminal.
   #write(text: string): void {
     this.#printer.errorText(`\r${text.padEnd(this.#width)}`);
     this.#width = text.length;

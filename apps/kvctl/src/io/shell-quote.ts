@@ -1,6 +1,6 @@
-// Commands that people copy into a shell.
+// Quotes arguments in suggested shell commands.
 
-/** A text as one word of a shell. */
+/** Quotes `text` as a single shell word if necessary. */
 export function shellWord(text: string): string {
   return /^[\w/.:@%+=,-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }

@@ -1,22 +1,22 @@
 import { expect, test } from "vitest";
-import { InputBytes, readValue } from "./standard-input.ts";
+import { InputBytes, readValue } from "./stdin.ts";
 
 async function* input(...chunks: readonly Uint8Array[]): AsyncGenerator<Buffer> {
   for (const chunk of chunks) yield Buffer.from(chunk);
 }
 
-test("a value is read to the end, byte for byte, with its final newline", async () => {
+test("reads a value to EOF byte for byte, including the final newline", async () => {
   expect([...(await readValue(input(Uint8Array.of(0xff, 0), Uint8Array.of(0x0a))))]).toEqual([0xff, 0, 0x0a]);
 });
 
-test("empty input is a missing value", async () => {
+test("rejects empty input as a missing value", async () => {
   await expect(readValue(input())).rejects.toMatchObject({
     code: "E_ARGUMENT",
     message: "Error:  value required",
   });
 });
 
-test("input that no server would take is given up early", async () => {
+test("rejects input that exceeds the server's size limit", async () => {
   const mebibyte = new Uint8Array(1024 * 1024);
 
   await expect(readValue(input(...Array.from({ length: 11 }, () => mebibyte)))).rejects.toMatchObject({
@@ -31,7 +31,7 @@ async function linesOf(...chunks: readonly Uint8Array[]): Promise<string[]> {
   return lines;
 }
 
-test("lines end at line feeds alone, wherever the chunks end", async () => {
+test("splits lines only at line feeds, across chunk boundaries", async () => {
   const bytes = Buffer.from("ключ\u2028\r\n\nlast");
 
   const lines = await linesOf(bytes.subarray(0, 3), bytes.subarray(3));
@@ -39,7 +39,7 @@ test("lines end at line feeds alone, wherever the chunks end", async () => {
   expect(lines).toEqual(["ключ\u2028\r", "", "last"]);
 });
 
-test("a value stands behind a password, byte for byte", async () => {
+test("reads a binary value after a password line", async () => {
   const bytes = new InputBytes(() =>
     input(Buffer.from("pass"), Buffer.from("word\nval"), Uint8Array.of(0xff, 0x0a)),
   );
@@ -54,13 +54,13 @@ test("a value stands behind a password, byte for byte", async () => {
 test.each([
   ["utf-16le", [0xff, 0xfe, 0x0a, 0x01, 0x0a, 0x00]],
   ["utf-16be", [0xfe, 0xff, 0x01, 0x0a, 0x00, 0x0a]],
-])("in %s half a character is no line feed", async (_name, bytes) => {
+])("does not mistake half of a %s character for a line feed", async (_name, bytes) => {
   const line = await new InputBytes(() => input(Uint8Array.from(bytes))).line();
 
   expect(line).toHaveLength(4);
 });
 
-test("input that cannot be read is a failure with its reason", async () => {
+test("reports the reason for a read error", async () => {
   const cause = Object.assign(new Error("EISDIR: illegal operation on a directory, read"), {
     code: "EISDIR",
   });
@@ -70,6 +70,6 @@ test("input that cannot be read is a failure with its reason", async () => {
 
   await expect(bytes.line()).rejects.toMatchObject({
     code: "E_FILE",
-    message: "Error:  standard input cannot be read: is a directory",
+    message: "Error:  cannot read standard input: is a directory",
   });
 });

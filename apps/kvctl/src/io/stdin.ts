@@ -1,35 +1,37 @@
-// What is read from standard input: passwords, values that are not given as arguments, exported lines, and answers.
-// Several of them may stand in it one behind the other, as in `printf 'password\nvalue' | kvctl -u root set /a`.
+// Reads passwords, values, exports and confirmations from stdin. One stream may contain several of them in
+// sequence, as in `printf 'password\nvalue' | kvctl -u root set /a`.
 
-import { KvctlError, argumentError } from "./errors.ts";
+import { KvctlError, argumentError } from "../errors.ts";
 import type { Printer } from "./print.ts";
 import { decodeText, systemReason, utf16Of } from "./text-file.ts";
 
-// The server refuses a longer form.
+// The server rejects larger form bodies.
 const VALUE_LIMIT_BYTES = 10 * 1024 * 1024;
 const LINE_FEED = 0x0a;
 
-/** Bytes that are read from the front, by one reader after the other. */
+/** A buffered byte stream that several consumers read in turn. */
 export class InputBytes {
   readonly #open: () => AsyncIterable<unknown>;
   #chunks: AsyncIterator<unknown> | null = null;
   #ahead: Buffer = Buffer.alloc(0);
-  /** Whether somebody wants to read keys from it, as an export has them: the first one is no password. */
+  /**
+   * Whether the command expects an export on this stream, whose first line must not be taken for a password.
+   */
   hasKeys = false;
 
-  /** `open` is called when something is read first. */
+  /** `open` is called on the first read. */
   constructor(open: () => AsyncIterable<unknown>) {
     this.#open = open;
   }
 
-  /** Everything that nobody has read yet, piece by piece. */
+  /** Yields all remaining chunks. */
   async *rest(): AsyncGenerator<Buffer, void, void> {
     const ahead = this.#take();
     if (ahead.length > 0) yield ahead;
     for (let chunk = await this.#next(); chunk !== null; chunk = await this.#next()) yield chunk;
   }
 
-  /** The next line without its end, also the last one without one; null behind it. */
+  /** Returns the next line without its terminator, or null at EOF. The last line may be unterminated. */
   async line(): Promise<Buffer | null> {
     let bytes = this.#take();
     for (;;) {
@@ -52,24 +54,23 @@ export class InputBytes {
 
   async #next(): Promise<Buffer | null> {
     try {
-      // Not a loop over it: that would close it at its end, and somebody else may want the rest.
+      // Avoid `for await`, which would close the stream before the next consumer reads from it.
       this.#chunks ??= this.#open()[Symbol.asyncIterator]();
       const { value, done } = await this.#chunks.next();
       if (done === true) return null;
-      if (!Buffer.isBuffer(value)) throw new TypeError("standard input gives bytes");
+      if (!Buffer.isBuffer(value)) throw new TypeError("expected bytes from standard input");
       return value;
     } catch (cause) {
       if (cause instanceof TypeError) throw cause;
-      const message = `Error:  standard input cannot be read: ${systemReason(cause)}`;
+      const message = `Error:  cannot read standard input: ${systemReason(cause)}`;
       throw new KvctlError("E_FILE", message, { cause });
     }
   }
 }
 
-/** Standard input, for all who read from it. */
 export const standardInput: InputBytes = new InputBytes(() => process.stdin);
 
-/** Where the first line of `bytes` ends and the next one begins; in UTF-16 a line feed has two bytes. */
+/** Finds the end of the first line and the start of the next. In UTF-16, a line feed takes two bytes. */
 function lineEnd(bytes: Buffer): { readonly at: number; readonly next: number } | null {
   const encoding = utf16Of(bytes);
   if (encoding === null) {
@@ -84,15 +85,15 @@ function lineEnd(bytes: Buffer): { readonly at: number; readonly next: number } 
 }
 
 /**
- * Standard input to its end, byte for byte.
+ * Reads the raw bytes of a value from stdin until EOF.
  *
- * @throws {KvctlError} E_ARGUMENT if it is empty or too long for a value
+ * @throws {KvctlError} E_ARGUMENT if the input is empty or too long
  */
 export async function readValue(input: AsyncIterable<unknown> = standardInput.rest()): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   let length = 0;
   for await (const chunk of input) {
-    if (!Buffer.isBuffer(chunk)) throw new TypeError("standard input gives bytes");
+    if (!Buffer.isBuffer(chunk)) throw new TypeError("expected bytes from standard input");
     length += chunk.length;
     if (length > VALUE_LIMIT_BYTES) throw argumentError(`value is longer than ${VALUE_LIMIT_BYTES} bytes`);
     chunks.push(chunk);
@@ -101,16 +102,15 @@ export async function readValue(input: AsyncIterable<unknown> = standardInput.re
   return Buffer.concat(chunks, length);
 }
 
-/** An object or an array, perhaps over several lines. */
+/** Matches the first line of a JSON object or array. */
 const BEGINNING_OF_KEYS = /^\s*(?:\{\s*(?:"|$)|\[\s*(?:\{|$))/;
 
-/** Asks for the password of the user who is named. */
 export const PASSWORD_PROMPT = "Password: ";
 
 /**
- * One line of standard input, not echoed on a terminal; empty at its end.
+ * Reads a password line from stdin, without echo on a terminal. Returns "" if piped input is at EOF.
  *
- * @throws {KvctlError} E_ARGUMENT when somebody at a terminal ends it instead
+ * @throws {KvctlError} E_ARGUMENT if the user cancels the prompt on a terminal
  */
 export async function readPassword(prompt: string, printer: Pick<Printer, "question">): Promise<string> {
   if (process.stdin.isTTY) {
@@ -118,24 +118,25 @@ export async function readPassword(prompt: string, printer: Pick<Printer, "quest
   }
   printer.question(prompt, { isTyped: false });
   const line = await standardInput.line();
+  printer.question("\n", { isTyped: false });
   const text = line === null ? "" : decodeText(line, "the password").replace(/\r+$/, "");
-  // As in `kvctl export /a | kvctl -u root import /b`.
+  // This happens with `kvctl export /a | kvctl -u root import /b`.
   if (standardInput.hasKeys && BEGINNING_OF_KEYS.test(text)) {
     throw argumentError(
-      "no password: standard input has keys only. Use --password-file or ETCDCTL_PASSWORD, or put it in front of them",
+      "no password: standard input contains only keys. Use --password-file or ETCDCTL_PASSWORD, or put the password on the first line",
     );
   }
   return text;
 }
 
-/** Lines that were typed or pasted ahead of their question. */
+/** Lines that were typed or pasted before their prompt. */
 const typedAhead: string[] = [];
 
 async function readFromTerminal(prompt: string, show: (text: string) => void): Promise<string> {
   const { createInterface } = await import("node:readline");
   const { promise, resolve, reject } = Promise.withResolvers<string | null>();
-  // With no output the terminal's line editor echoes nothing. The prompt comes second: what is typed at once,
-  // or pasted, must not be seen either.
+  // Without an output stream, readline echoes nothing. Create it before showing the prompt, so that
+  // immediately typed or pasted input is hidden too.
   const lines = createInterface({ input: process.stdin, terminal: true });
   let isInterrupted = false;
   lines.on("line", (line) => {
@@ -147,27 +148,27 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
     resolve(null);
   });
   lines.once("close", () => resolve(null));
-  process.stdin.once("error", reject); // the terminal is gone
+  process.stdin.once("error", reject); // the terminal was closed
   if (typedAhead.length > 0) resolve(null);
   show(prompt);
   try {
     await promise;
   } catch (cause) {
-    throw argumentError(`no password: ${systemReason(cause)}`);
+    throw argumentError(`cannot read the password: ${systemReason(cause)}`);
   } finally {
     show("\n");
-    lines.close(); // the echo is back from here on
+    lines.close(); // restores echo
     process.stdin.off("error", reject);
     process.stdin.unref();
   }
-  // Ends the process, unless the command has a use for interrupts.
+  // This kills the process, unless the command handles SIGINT.
   if (isInterrupted) process.kill(process.pid, "SIGINT");
   const line = typedAhead.shift();
   if (line === undefined || isInterrupted) throw argumentError("no password was given");
   return line;
 }
 
-/** Asks on the terminal that standard error is; only y and yes are a yes; the end of input and an interrupt are a no. */
+/** Prompts on stderr. Only "y" and "yes" confirm; EOF and Ctrl-C decline. */
 export async function confirmOnTerminal(question: string): Promise<boolean> {
   const { createInterface } = await import("node:readline/promises");
   const lines = createInterface({ input: process.stdin, output: process.stderr });

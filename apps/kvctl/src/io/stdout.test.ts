@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { KvctlError } from "./errors.ts";
-import { StandardStream, streamApart } from "./standard-stream.ts";
+import type { KvctlError } from "../errors.ts";
+import { StandardStream, openPrivateStream } from "./stdout.ts";
 
 let directory: string;
 beforeEach(() => {
@@ -18,7 +18,7 @@ const never = (): never => {
   throw new Error("not expected");
 };
 
-test("text is in the file when write returns", async () => {
+test("writes synchronously to a file", async () => {
   const path = join(directory, "out");
   const fd = openSync(path, "w");
   const stream = new StandardStream({ fd, openStream: never, onReaderGone: never, onFailure: never });
@@ -33,9 +33,9 @@ test("text is in the file when write returns", async () => {
 });
 
 test.each([
-  ["a descriptor that cannot be written to", "r", /^Error: {2}what there is to say cannot be written: EBADF/],
-  ["a full disk", null, /^Error: {2}what there is to say cannot be written: ENOSPC/],
-])("%s is an error of its own", (_what, flag, message) => {
+  ["a descriptor that cannot be written to", "r", /^Error: {2}cannot write output: EBADF/],
+  ["a full disk", null, /^Error: {2}cannot write output: ENOSPC/],
+])("reports %s as E_FILE", (_what, flag, message) => {
   const fd = flag === null ? openSync("/dev/full", "w") : openSync("/dev/null", flag);
   const failures: KvctlError[] = [];
   const onFailure = (error: KvctlError): void => void failures.push(error);
@@ -60,7 +60,7 @@ describe("on a pipe", () => {
   });
   afterEach(() => closeSync(writer));
 
-  test("what does not fit is left to Node's stream, in order, and nothing is lost", async () => {
+  test("passes overflow to the Node.js stream, in order and without loss", async () => {
     const rest = new PassThrough({ highWaterMark: 1 });
     const stream = new StandardStream({
       fd: writer,
@@ -76,14 +76,14 @@ describe("on a pipe", () => {
     await stream.written();
     rest.end();
 
-    const room = Buffer.alloc(text.length);
-    const atOnce = room.subarray(0, readSync(reader, room));
-    expect(atOnce.length).toBeLessThan(text.length); // else the pipe was large enough
-    expect(Buffer.concat([atOnce, await later]).toString()).toBe(`${text}end\n`);
+    const scratch = Buffer.alloc(text.length);
+    const immediate = scratch.subarray(0, readSync(reader, scratch));
+    expect(immediate.length).toBeLessThan(text.length); // the pipe must have overflowed
+    expect(Buffer.concat([immediate, await later]).toString()).toBe(`${text}end\n`);
     closeSync(reader);
   });
 
-  test("a reader that has gone is told of", () => {
+  test("reports a closed reader", () => {
     let gone = 0;
     closeSync(reader);
     const stream = new StandardStream({
@@ -96,7 +96,7 @@ describe("on a pipe", () => {
     expect(gone).toBe(1);
   });
 
-  test("nothing is written at once any more when nothing may block", async () => {
+  test("uses only the stream after neverBlock", async () => {
     const rest = new PassThrough();
     const stream = new StandardStream({
       fd: writer,
@@ -113,9 +113,9 @@ describe("on a pipe", () => {
     closeSync(reader);
   });
 
-  test("others who write to it still wait for its reader", async () => {
+  test("leaves the shared descriptor in blocking mode", async () => {
     const shared = openSync(join(directory, "pipe"), constants.O_WRONLY);
-    const stream = streamApart(shared, never);
+    const stream = openPrivateStream(shared, never);
 
     await new Promise((resolve) => stream.write("a", resolve));
 
@@ -129,15 +129,15 @@ describe("on a pipe", () => {
     closeSync(reader);
   });
 
-  test("what is no pipe has the stream that is given", () => {
+  test("uses the given stream if the descriptor is not a pipe", () => {
     const file = openSync(join(directory, "out"), "w");
     const given = new PassThrough();
-    expect(streamApart(file, () => given)).toBe(given);
+    expect(openPrivateStream(file, () => given)).toBe(given);
     closeSync(file);
     closeSync(reader);
   });
 
-  test.each(["EPIPE", "ECONNRESET"])("a reader that goes while it is waited for is told of: %s", (code) => {
+  test.each(["EPIPE", "ECONNRESET"])("reports a reader that closes during a pending write: %s", (code) => {
     let gone = 0;
     const rest = new PassThrough();
     const stream = new StandardStream({

@@ -1,25 +1,23 @@
-// Standard output or standard error, written at once. Node's own streams take 4 to 9 ms to load, and with nothing
-// left to be written the program can end where its work does.
+// Writes synchronously to stdout or stderr. Node.js's streams take 4 to 9 ms to load, and synchronous writes
+// let the program exit as soon as its work is done.
 
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { KvctlError } from "./errors.ts";
+import { KvctlError, codeOf, messageOf } from "../errors.ts";
 
-/** A pipe whose other end is closed; a socket, too, when the reader left without reading all of it. */
+/** The errors for a closed pipe, and for a socket whose reader left unread data. */
 const READER_GONE: ReadonlySet<unknown> = new Set(["EPIPE", "ECONNRESET"]);
 
-/** What a {@link StandardStream} needs. */
 export interface StandardStreamOptions {
   readonly fd: number;
-  /** Node's stream on it, for a reader that has to be waited for. */
+  /** Opens a Node.js stream on the descriptor, for non-blocking writes. */
   readonly openStream: () => Writable;
-  /** Called when nobody reads any more; what is written is lost from then on. */
+  /** Called when the reader has closed its end. Later output is lost. */
   readonly onReaderGone: () => void;
-  /** What else can fail: a full disk, a descriptor that is closed. Called once for each time. */
+  /** Called for each other write error, such as a full disk or a closed descriptor. */
   readonly onFailure: (error: KvctlError) => void;
 }
 
-/** Writes text to a file descriptor. */
 export class StandardStream {
   readonly #options: StandardStreamOptions;
   #stream: Writable | null = null;
@@ -33,12 +31,12 @@ export class StandardStream {
     else this.#stream.write(text);
   }
 
-  /** From now on a reader that does not read holds up nothing but the text. */
+  /** Makes later writes non-blocking, so that a stalled reader does not stall the program. */
   neverBlock(): void {
     this.#stream ??= this.#options.openStream().on("error", (error) => this.#fail(error));
   }
 
-  /** Resolves when all is written, or failed. */
+  /** Resolves when all pending writes have completed or failed. */
   async written(): Promise<void> {
     const stream = this.#stream;
     if (stream !== null) await new Promise<void>((resolve) => stream.write("", () => resolve()));
@@ -49,49 +47,44 @@ export class StandardStream {
     try {
       while (rest.length > 0) rest = rest.subarray(writeSync(this.#options.fd, rest));
     } catch (cause) {
-      if (errorCode(cause) !== "EAGAIN") {
+      if (codeOf(cause) !== "EAGAIN") {
         this.#fail(cause);
         return;
       }
-      // The descriptor is shared with somebody who does not want to be blocked by it.
+      // Another process that shares the descriptor has made it non-blocking.
       this.neverBlock();
       this.#stream?.write(rest);
     }
   }
 
   #fail(cause: unknown): void {
-    if (READER_GONE.has(errorCode(cause))) {
+    if (READER_GONE.has(codeOf(cause))) {
       this.#options.onReaderGone();
       return;
     }
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    const message = `Error:  what there is to say cannot be written: ${reason}`;
+    const message = `Error:  cannot write output: ${messageOf(cause)}`;
     this.#options.onFailure(new KvctlError("E_FILE", message, { cause }));
   }
 }
 
 /**
- * Node's stream on a descriptor, for `openStream`; `shared` makes that of what is no pipe.
+ * Opens a stream for `openStream`, using `shared` for anything but a pipe.
  *
- * A stream has writes fail where they would wait, and that mode belongs to what was opened: a service that the same script
- * has started would lose lines, or end. So a pipe is opened once more.
+ * A stream sets O_NONBLOCK on the open file description, which could make a service started by the same
+ * script lose output or crash. A pipe is therefore reopened.
  */
-export function streamApart(fd: number, shared: () => Writable): Writable {
-  const own = openApart(fd);
+export function openPrivateStream(fd: number, shared: () => Writable): Writable {
+  const own = reopenPipe(fd);
   if (own === null) return shared();
   const { Socket } = process.getBuiltinModule("node:net");
   return new Socket({ fd: own, readable: false, writable: true });
 }
 
-function openApart(fd: number): number | null {
+function reopenPipe(fd: number): number | null {
   try {
     if (!fstatSync(fd).isFIFO()) return null;
     return openSync(`/proc/self/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK);
   } catch {
-    return null; // a pipe of another user, or one that nobody reads; a system without /proc
+    return null; // another user's pipe, no reader, or no /proc
   }
-}
-
-function errorCode(cause: unknown): unknown {
-  return cause instanceof Error && "code" in cause ? cause.code : null;
 }

@@ -9,18 +9,18 @@ test.each([
   [{ TERM: "xterm", NO_COLOR: "1", FORCE_COLOR: "1" }, false, true],
   [{ TERM: "dumb", FORCE_COLOR: "1" }, false, false],
   [{}, false, false],
-])("%j: colours %j, screen %j", (environment, colors, screen) => {
+])("%j has colors: %j, cursor movement: %j", (environment, colors, screen) => {
   expect(hasColors(environment)).toBe(colors);
   expect(isScreen(environment)).toBe(screen);
 });
 
-test.each(["/dev/null", "/dev/zero", import.meta.filename])("%s is no terminal", (path) => {
+test.each(["/dev/null", "/dev/zero", import.meta.filename])("%s is not a terminal", (path) => {
   const fd = openSync(path, "r");
   expect(isTerminal(fd)).toBe(false);
   closeSync(fd);
 });
 
-test("what is not open is no terminal", () => {
+test("a closed descriptor is not a terminal", () => {
   const fd = openSync("/dev/null", "r");
   closeSync(fd);
   expect(isTerminal(fd)).toBe(false);

@@ -1,26 +1,28 @@
-// Whether a person sits at the other end, and what they see there.
+// Detects terminals and their capabilities.
 
 import { fstatSync } from "node:fs";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Whether the file descriptor is a terminal. */
 export function isTerminal(fd: number): boolean {
   try {
-    // Asked first, because loading node:tty takes as long as all of kvctl's start.
+    // Check this first, because loading node:tty takes as long as the rest of kvctl's startup.
     if (!fstatSync(fd).isCharacterDevice()) return false;
   } catch {
-    return false; // closed
+    return false; // the descriptor is closed
   }
   return process.getBuiltinModule("node:tty").isatty(fd);
 }
 
-/** Whether a terminal is to have colours (no-color.org). Node's own answer gives FORCE_COLOR the last word. */
+/**
+ * Reports whether to use colors on a terminal (no-color.org). Unlike in Node.js, NO_COLOR overrides
+ * FORCE_COLOR.
+ */
 export function hasColors({ NO_COLOR: noColor = "", TERM: term = "" }: Environment): boolean {
   return noColor === "" && term !== "" && term !== "dumb";
 }
 
-/** Whether the cursor of a terminal can be moved. */
+/** Reports whether the terminal supports cursor movement. */
 export function isScreen({ TERM: term = "" }: Environment): boolean {
   return term !== "" && term !== "dumb";
 }

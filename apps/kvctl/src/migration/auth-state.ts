@@ -1,18 +1,25 @@
-// Who asks for users: gateways from v3, or the v2 API. Where the keys go, somebody must still ask.
+// Determines whether authentication is enabled on the gateways and in the v2 API. A migration must not
+// disable it.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
-import type { V3Picture } from "@kv/gateway/moving";
+import type { V3Snapshot } from "@kv/gateway/migration";
 
-/** It is there without having been made. */
+/** The role that exists without being created. */
 export const BUILT_IN_ROLE = "root";
 
-/** Whether gateways do. After a way back those of v2 may have changed since: v3 would give back what was taken from them. */
-export function asksForUsers({ servesV2, nodes }: V3Picture): boolean {
+/**
+ * Reports whether gateways enforce the users stored in v3. After a rollback those users are stale, and using
+ * them could restore revoked permissions.
+ */
+export function isAuthEnabled({ servesV2, nodes }: V3Snapshot): boolean {
   return !servesV2 && nodes.get("/2/enabled")?.value === "true";
 }
 
-/** A server without users, or without the v2 API, is asked for its keys next, and says so itself. */
+/**
+ * Reports whether v2 authentication is enabled. Returns false if the server lacks that API; reading the keys
+ * reports it later.
+ */
 export async function isAuthOn({ auth }: Client): Promise<boolean> {
   try {
     return await auth.isEnabled();

@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { catchUp } from "./catch-up.ts";
 
-/** The steps that were copied while v3 had these indexes, and how long the rest will take under the hold. */
-async function behind(
+/** Simulates v3 advancing through `indexes`. Returns the copy rounds and the estimated hold duration. */
+async function simulate(
   indexes: readonly number[],
   changeMs: number,
 ): Promise<{ steps: string[]; restMs: number }> {
@@ -23,21 +23,21 @@ async function behind(
   return { steps, restMs: Math.round(restMs) };
 }
 
-test("requests are held for little of what clients have changed in the meantime", async () => {
-  expect(await behind([90_000, 93_000, 93_100], 1)).toStrictEqual({
+test("copies until only a small backlog remains for the hold", async () => {
+  expect(await simulate([90_000, 93_000, 93_100], 1)).toStrictEqual({
     steps: ["0 to 90000", "90000 to 93000"],
     restMs: 100,
   });
 });
 
-test("few changes are not left to the hold where each takes long", async () => {
-  expect(await behind([85, 100, 102], 200)).toStrictEqual({ steps: ["0 to 85", "85 to 100"], restMs: 400 });
+test("runs another round if a few changes are slow to copy", async () => {
+  expect(await simulate([85, 100, 102], 200)).toStrictEqual({ steps: ["0 to 85", "85 to 100"], restMs: 400 });
 });
 
-test("nothing is copied where nothing has changed", async () => {
-  expect(await behind([0], 1)).toStrictEqual({ steps: [], restMs: 0 });
+test("copies nothing if nothing changed", async () => {
+  expect(await simulate([0], 1)).toStrictEqual({ steps: [], restMs: 0 });
 });
 
-test("who changes keys faster than they are copied is not run after for ever", async () => {
-  expect(await behind([5_000, 10_000], 4)).toStrictEqual({ steps: ["0 to 5000"], restMs: 20_000 });
+test("stops if clients write faster than changes are copied", async () => {
+  expect(await simulate([5_000, 10_000], 4)).toStrictEqual({ steps: ["0 to 5000"], restMs: 20_000 });
 });

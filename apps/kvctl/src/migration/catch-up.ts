@@ -1,19 +1,18 @@
-// What clients go on changing while everything is copied, which can take hours. Gateways hold requests only for the last of
-// it, and refuse them after seconds.
+// Copies the changes that clients make during the initial copy, which can take hours. Gateways hold requests
+// only for the final round, and reject them after a few seconds.
 
-/** A rest that takes so long is copied well within that time. */
+/** Catch-up stops once the backlog can be copied in this time, well before gateways reject held requests. */
 const SHORT_MS = 500;
 
-/** How far copying has come. */
 export interface CaughtUp<T> {
   readonly copied: T;
-  /** How long the rest will take, by the last round. */
+  /** The estimated time to copy the remaining backlog, based on the last round. */
   readonly restMs: number;
 }
 
 /**
- * Copies what has come since `copied`, then what has come meanwhile, until the rest is short or gets no less. The number of
- * changes alone says little: each may cost etcd a password's hash.
+ * Copies changes in rounds until the backlog is small or stops shrinking. The backlog is measured in copy
+ * time, not in changes, because etcd may have to hash a password for each one.
  */
 export async function catchUp<T extends { readonly index: number }>(
   copied: T,
@@ -26,7 +25,7 @@ export async function catchUp<T extends { readonly index: number }>(
     const count = found.index - last.index;
     if (count <= 0) return { copied: last, restMs: 0 };
     if (round !== null) {
-      // Not more than the last round: many changes may be those of the same keys.
+      // Cap the estimate at the last round's duration, since many changes may affect the same keys.
       const restMs = round.ms * Math.min(1, count / round.count);
       if (restMs <= SHORT_MS || count >= round.count) return { copied: last, restMs };
     }

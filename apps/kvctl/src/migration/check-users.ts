@@ -1,83 +1,90 @@
-// Users do not come back to v2, which takes no passwords that are hashed already. Before `to-v2` switches, those of both sides are
-// compared: v2 may have old ones, or none but a root and guests who may do everything.
+// Compares the v2 users with the gateways' before `to-v2` switches. Users cannot be copied back, because v2
+// does not accept hashed passwords, so v2 may have stale users or only root and an unrestricted guest role.
 
 import { EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
-import type { V3Picture } from "@kv/gateway/moving";
+import type { V3Snapshot } from "@kv/gateway/migration";
 import type { Call } from "../commands/command.ts";
 import { INDEX_KEY } from "./index-key.ts";
-import { failure } from "./sides.ts";
-import { asksForUsers, BUILT_IN_ROLE, isAuthOn } from "./users.ts";
+import { failure } from "../errors.ts";
+import { isAuthEnabled, BUILT_IN_ROLE, isAuthOn } from "./auth-state.ts";
 
-/** What each `user NAME` and `role NAME` may do, as a text that is the same for the same rights. */
-type Rights = ReadonlyMap<string, string>;
+/** Maps `user NAME` and `role NAME` to a canonical encoding of their permissions. */
+type Permissions = ReadonlyMap<string, string>;
 
 const STORED = /^\/2\/(user|role)s\/(.+)$/s;
 
 /**
- * Resolves with a warning; null: v2 asks nobody, or gateways have had no users of their own.
+ * Checks the users and returns a warning, or null if v2 has no authentication or the gateways never had their
+ * own users.
  *
- * @throws {KvctlError} when other people would get in than at gateways, or nobody can tell
+ * @throws {KvctlError} if v2 would grant different access than the gateways, or the users cannot be compared
  */
-export async function checkUsers(found: V3Picture, client: Client, { flags }: Call): Promise<string | null> {
+export async function checkUsers(found: V3Snapshot, client: Client, { flags }: Call): Promise<string | null> {
   if (!(await isAuthOn(client))) {
-    if (!asksForUsers(found)) return null;
-    const effect = "whoever reaches one could read and write all keys";
-    const cure = "make their users and roles there, guest included, and switch authentication on";
-    throw failure(`nothing was switched: gateways ask for users, and v2 does not, so ${effect}: ${cure}`);
+    if (!isAuthEnabled(found)) return null;
+    const effect = "any client of a gateway could read and write all keys";
+    const hint = "create the same users and roles in v2, including guest, and enable authentication there";
+    throw failure(
+      `nothing was switched: authentication is enabled on the gateways but not in v2, so ${effect}: ${hint}`,
+    );
   }
-  if (!found.isMoved && !asksForUsers(found)) return null;
-  const doubt = await doubtOf(found, client);
-  if (doubt !== null && !flags.has("other-users"))
-    throw failure(`nothing was switched: ${doubt}. --other-users goes on with the users of v2 as they are`);
-  return "Warning:  users, passwords and roles are from now on those that v2 has: passwords cannot be compared";
+  if (!found.isMoved && !isAuthEnabled(found)) return null;
+  const caveat = await usersMismatch(found, client);
+  if (caveat !== null && !flags.has("other-users"))
+    throw failure(
+      `nothing was switched: ${caveat}. To proceed with the existing v2 users, add --other-users`,
+    );
+  return "Warning:  the v2 users, passwords and roles apply from now on; passwords cannot be compared";
 }
 
-/** Why v2 may let in other people, and what to do about it; null: all that can be compared is the same. */
-async function doubtOf(found: V3Picture, client: Client): Promise<string | null> {
-  if (!asksForUsers(found)) return "v2 asks for users, and gateways do not";
-  const there = await rightsInV2(client);
-  if (there === null) return "v2 shows its users only to root, so they cannot be compared: add -u root";
+/** Describes how v2's users differ and how to fix that, or returns null if everything comparable matches. */
+async function usersMismatch(found: V3Snapshot, client: Client): Promise<string | null> {
+  if (!isAuthEnabled(found)) return "authentication is enabled in v2 but not on the gateways";
+  const there = await permissionsInV2(client);
+  if (there === null) return "only root can list the v2 users for comparison; add -u root";
   const here = new Map<string, string>();
   const written: string[] = [];
   for (const { path, value, revision } of found.nodes.values()) {
     const [, kind, name] = STORED.exec(path) ?? [];
     if (value === null || kind === undefined || (kind === "role" && name === BUILT_IN_ROLE)) continue;
-    here.set(`${kind} ${name}`, storedRights(value, found));
+    here.set(`${kind} ${name}`, storedPermissions(value, found));
     if (kind === "user" && revision > found.switchedAt) written.push(`${kind} ${name}`);
   }
   const names = [...new Set([...here.keys(), ...there.keys()])].toSorted();
   const others = names.filter((name) => here.get(name) !== there.get(name));
-  const doubts: string[] = [];
+  const mismatches: string[] = [];
   if (others.length > 0)
-    doubts.push(`v2 has other rights than gateways for ${others.join(", ")}: make them the same there`);
-  if (written.length > 0)
-    doubts.push(
-      `passwords cannot be compared, and may be new for ${written.toSorted().join(", ")}: set them there first`,
+    mismatches.push(
+      `permissions differ between v2 and the gateways for ${others.join(", ")}: update them in v2`,
     );
-  return doubts.length === 0 ? null : doubts.join("; ");
+  if (written.length > 0)
+    mismatches.push(
+      `passwords cannot be compared, and may have changed for ${written.toSorted().join(", ")}: set them in v2 first`,
+    );
+  return mismatches.length === 0 ? null : mismatches.join("; ");
 }
 
-/** null for somebody whom v2 does not tell them. */
-async function rightsInV2({ auth }: Client): Promise<Rights | null> {
-  const rights = new Map<string, string>();
+/** Returns v2's permissions, or null if the current user may not list them. */
+async function permissionsInV2({ auth }: Client): Promise<Permissions | null> {
+  const byName = new Map<string, string>();
   try {
-    for (const { name, roles } of await auth.users()) rights.set(`user ${name}`, textOf({ roles }));
+    for (const { name, roles } of await auth.users()) byName.set(`user ${name}`, textOf({ roles }));
     for (const { name, permissions } of await auth.roles())
-      if (name !== BUILT_IN_ROLE) rights.set(`role ${name}`, textOf(permissions));
+      if (name !== BUILT_IN_ROLE) byName.set(`role ${name}`, textOf(permissions));
   } catch (error) {
     if (error instanceof EtcdError && error.status === 401) return null;
     throw error;
   }
-  return rights;
+  return byName;
 }
 
-/** Of a user or role as the store has it. One that v3 software has damaged is like none of v2. */
-function storedRights(json: string, { nodes }: V3Picture): string {
+/** Encodes a stored user or role. A record that a v3 client has corrupted matches nothing in v2. */
+function storedPermissions(json: string, { nodes }: V3Snapshot): string {
   try {
     const stored: unknown = JSON.parse(json);
     const held = fieldOf(stored, "roles");
-    // A user keeps the name of a role that was removed, and v2's list leaves that out.
+    // A user keeps the names of removed roles, but v2 omits them from its listing.
     const roles = Array.isArray(held)
       ? held.filter((role) => role === BUILT_IN_ROLE || nodes.has(`/2/roles/${role}`))
       : [];
@@ -98,7 +105,7 @@ function fieldOf(value: unknown, name: string): unknown {
 }
 
 function textOf({ roles, read, write }: Partial<Record<"roles" | "read" | "write", unknown>>): string {
-  // A `to-v2` that was killed has left guests its own key.
+  // Ignore the guest permission that a killed `to-v2` may have left behind.
   const lists = [roles, read, write].map((list) =>
     Array.isArray(list)
       ? list

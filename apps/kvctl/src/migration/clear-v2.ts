@@ -1,84 +1,84 @@
-// `gateway clear-v2`: removes what the v2 API still holds when gateways serve v3. etcd 3.6 does not start with it.
+// `gateway clear-v2` deletes the remaining v2 data once gateways serve v3. etcd 3.6 does not start while v2
+// data exists.
 
 import type { Client } from "@kv/client";
 import type { Call } from "../commands/command.ts";
-import type { ExitCode } from "../exit-codes.ts";
-import type { Printer } from "../print.ts";
-import { refuseToClear, servesMoved } from "./losses.ts";
-import type { Both } from "./losses.ts";
-import { refuseNoGateway, refuseUnnamedPrefix } from "./prefixes.ts";
-import { failure, namesOf, removeNodes, sizeOf, withSides } from "./sides.ts";
-import type { Sides } from "./sides.ts";
-import { BUILT_IN_ROLE } from "./users.ts";
+import type { Printer } from "../io/print.ts";
+import { checkSafeToClear, servesMigrated } from "./safety-checks.ts";
+import type { Snapshots } from "./safety-checks.ts";
+import { checkGatewayRunning, checkPrefixGiven } from "./check-prefix.ts";
+import { failure } from "../errors.ts";
+import { removeNodes, sizeOf, warnIfAny, withConnections } from "./connections.ts";
+import type { Connections } from "./connections.ts";
+import { BUILT_IN_ROLE } from "./auth-state.ts";
 import { KEYS_ROOT, requireV2 } from "./v2-tree.ts";
 import type { V2Node, V2Reader, V2Tree } from "./v2-tree.ts";
 
-export function clearV2(call: Call): Promise<ExitCode> {
-  return withSides(call, async (sides) => {
-    await requireV2(sides.client);
-    const move = await sides.v3.begin(); // nobody takes them back meanwhile
+export function clearV2(call: Call): Promise<void> {
+  return withConnections(call, async (connections) => {
+    await requireV2(connections.client);
+    const migration = await connections.v3.begin(); // prevents a concurrent rollback
     try {
-      await clear(call, sides);
+      await clear(call, connections);
     } finally {
-      await move[Symbol.asyncDispose]();
+      await migration[Symbol.asyncDispose]();
     }
   });
 }
 
-async function clear(call: Call, sides: Sides): Promise<void> {
+async function clear(call: Call, connections: Connections): Promise<void> {
   const { printer, flags, confirm } = call;
-  const { client, v2 } = sides;
-  let both = await readIfSafe(call, sides);
-  warnOfLoss(both, v2, printer);
-  const ask = flags.has("yes") ? null : confirm();
-  if (ask !== null) {
-    // With the server, as `rm --recursive` does: a variable that was left over leads to another cluster.
+  const { client, v2 } = connections;
+  let snapshots = await readIfSafe(call, connections);
+  warnOfLoss(snapshots, v2, printer);
+  const prompt = flags.has("yes") ? null : confirm();
+  if (prompt !== null) {
+    // Show the endpoint, because a stale environment variable may point to another cluster.
     const where = client.endpoints[0] ?? "";
-    if (!(await ask(`At ${where}: Remove ${allOf(both.tree)}? [y/N] `))) throw failure("nothing was removed");
-    const { index } = both.tree;
-    both = await readIfSafe(call, sides); // the question may have stood for hours
-    if (both.tree.index !== index) warnOfLoss(both, v2, printer);
+    if (!(await prompt(`At ${where}: Remove ${allOf(snapshots.tree)}? [y/N] `)))
+      throw failure("nothing was removed");
+    const { index } = snapshots.tree;
+    snapshots = await readIfSafe(call, connections); // the prompt may have been open for hours
+    if (snapshots.tree.index !== index) warnOfLoss(snapshots, v2, printer);
   }
-  await removeNodes(client, keysIn(both.tree));
+  await removeNodes(client, keysIn(snapshots.tree));
   await removeUsers(client);
-  printer.line(`removed ${allOf(both.tree)}`);
-  if (!v2.seesAll) printer.error("Warning:  hidden keys may be left: --data-dir finds them");
+  printer.line(`removed ${allOf(snapshots.tree)}`);
+  if (!v2.includesHidden) printer.warn("hidden keys may remain; use --data-dir to remove them");
 }
 
-/** @throws {KvctlError} while somebody may need v2 */
-async function readIfSafe(call: Call, { v2, v3 }: Sides): Promise<Both> {
+/** Reads both sides. Throws if v2 may still be needed. */
+async function readIfSafe(call: Call, { v2, v3 }: Connections): Promise<Snapshots> {
   const found = await v3.read();
-  refuseUnnamedPrefix(found, call);
-  if (!servesMoved(found)) throw failure("gateways do not serve v3: to-v3 comes first");
-  refuseNoGateway(found, call, "nothing was removed");
-  const both = { tree: await v2.read(), found };
-  if (!call.flags.has("discard")) refuseToClear(both);
-  return both;
+  checkPrefixGiven(found, call);
+  if (!servesMigrated(found)) throw failure("gateways do not serve v3; run to-v3 first");
+  checkGatewayRunning(found, call, "nothing was removed");
+  const snapshots = { tree: await v2.read(), found };
+  if (!call.flags.has("discard")) checkSafeToClear(snapshots);
+  return snapshots;
 }
 
-function warnOfLoss({ tree, found }: Both, { seesAll }: V2Reader, printer: Printer): void {
+function warnOfLoss({ tree, found }: Snapshots, { includesHidden }: V2Reader, printer: Printer): void {
   const { switchedAt, nodes: served } = found;
   const keys = keysIn(tree);
-  // A program that was forgotten when the others went to gateways still writes here, and nobody else has that.
+  // A client that was never moved to a gateway may still write here, and v2 has the only copy.
   const own = keys.filter(({ path, value }) => value !== null && !served.has(path));
-  if (own.length > 0) {
-    const names = namesOf({ gone: own, changed: [] });
-    printer.error(`Warning:  only v2 has ${names}: removed from v3, or never moved there`);
-  }
-  // v3 has them as they came, so it was v2 where somebody has written since.
+  warnIfAny(printer, own, (names) => `only v2 has ${names}: deleted from v3, or never migrated`);
+  // These keys are unchanged in v3, so the difference comes from a write to v2.
   const changed = keys.filter(({ path, value }) => {
     const copy = served.get(path);
     if (value === null || copy === undefined || copy.value === null || copy.revision > switchedAt)
       return false;
-    return value !== (seesAll ? copy.value : copy.value.toWellFormed());
+    return value !== (includesHidden ? copy.value : copy.value.toWellFormed());
   });
-  if (changed.length > 0) {
-    const names = namesOf({ gone: [], changed });
-    printer.error(`Warning:  v2 has other values of ${names}: written there since the move, and not in v3`);
-  }
-  if (found.isListed && !seesAll) {
-    const loss = "hidden keys in these directories go, too, and have never come to v3";
-    printer.error(`Warning:  ${loss}: --data-dir names them`);
+  warnIfAny(
+    printer,
+    changed,
+    (names) => `v2 has different values for ${names}: written to v2 after the migration, and missing from v3`,
+  );
+  if (found.isListed && !includesHidden) {
+    const loss = "hidden keys in these directories were never migrated to v3 and will also be removed";
+    printer.warn(`${loss}; use --data-dir to list them`);
   }
 }
 

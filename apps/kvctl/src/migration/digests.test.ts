@@ -3,10 +3,10 @@ import { digestsOf, isMissingIn } from "./digests.ts";
 
 const file = (path: string, value: string | null) => ({ path, value, expiration: null });
 const many = (count: number) => Array.from({ length: count }, (_, i) => file(`/1/${i}`, `${i}`));
-const of = (files: ReturnType<typeof many>, seesAll = true) =>
-  digestsOf(new Map(files.map((one) => [one.path, one])), { seesAll });
+const of = (files: ReturnType<typeof many>, includesHidden = true) =>
+  digestsOf(new Map(files.map((one) => [one.path, one])), { includesHidden });
 
-test.each([0, 1, 2, 1_000])("each of %i files is found, and none with another value or name", (count) => {
+test.each([0, 1, 2, 1_000])("matches each of %i keys, but not with another value or name", (count) => {
   const digests = of(many(count));
 
   expect(many(count).filter((one) => isMissingIn(digests, one))).toEqual([]);
@@ -14,7 +14,7 @@ test.each([0, 1, 2, 1_000])("each of %i files is found, and none with another va
   expect(isMissingIn(digests, file("/1/", "00"))).toBe(true);
 });
 
-test("those of a listing say nothing of hidden keys, and take bytes as it has shown them", () => {
+test("digests of a listing ignore hidden keys and compare bytes as listed", () => {
   const digests = of([file("/1/a", "\ufffd")], false);
 
   expect(isMissingIn(digests, file("/1/_hidden", "1"))).toBe(false);
@@ -22,7 +22,7 @@ test("those of a listing say nothing of hidden keys, and take bytes as it has sh
   expect(isMissingIn(of([]), file("/1/_hidden", "1"))).toBe(true);
 });
 
-test("of too many files there are none, and they say nothing", () => {
+test("omits the digests if there are too many keys", () => {
   const digests = of(many(100_001));
 
   expect(digests).toHaveLength(0);

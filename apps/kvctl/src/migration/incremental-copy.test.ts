@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import { Trail } from "./trail.ts";
+import { IncrementalCopy } from "./incremental-copy.ts";
 
-test("a step that has failed is done again before the next one, and no other is", async () => {
+test("repeats only the failed step before the next one", async () => {
   const steps: string[] = [];
-  const trail = new Trail("a", async (from, to) => {
+  const incremental = new IncrementalCopy("a", async (from, to) => {
     if (steps.push(from + to) === 2) throw new Error("cut off");
   });
 
-  await trail.follow("b");
-  await expect(trail.follow("c")).rejects.toThrow("cut off");
-  await trail.follow("d");
+  await incremental.follow("b");
+  await expect(incremental.follow("c")).rejects.toThrow("cut off");
+  await incremental.follow("d");
 
   expect(steps).toEqual(["ab", "bc", "bc", "cd"]);
 });

@@ -1,12 +1,12 @@
-// A copy that follows its source from one state to the next. A step that has failed is done in part, and only that step knows
-// which keys it has touched: it is done again before the next one.
+// Advances a copy from one source state to the next. A failed step may be partly applied, and only that step
+// knows which keys it touched, so it is repeated before the next one.
 
-export class Trail<State> {
+export class IncrementalCopy<State> {
   #reached: State;
   #begun: State | null = null;
   readonly #step: (from: State, to: State) => Promise<void>;
 
-  /** `step` may be repeated. */
+  /** `step` must be idempotent. */
   constructor(reached: State, step: (from: State, to: State) => Promise<void>) {
     this.#reached = reached;
     this.#step = step;

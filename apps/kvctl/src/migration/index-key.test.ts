@@ -1,14 +1,14 @@
 import { Client } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import { expect, test } from "vitest";
-import { Printer } from "../print.ts";
-import { Progress } from "../progress.ts";
+import { Printer } from "../io/print.ts";
+import { Progress } from "../io/progress.ts";
 import { IndexKey } from "./index-key.ts";
 
 const sink = { write: () => {}, isTerminal: () => false };
 const progress = new Progress(new Printer({ stdout: sink, stderr: sink }));
 
-test("the index grows without a password for each step, and guests have the rights of before when it is over", async () => {
+test("raises the index without authenticated writes, and restores the guest role afterwards", async () => {
   await using server = await startTestServer();
   const credentials = { username: "root", password: "pw" };
   await server.client.auth.setPassword("root", "pw");
@@ -36,7 +36,7 @@ test("the index grows without a password for each step, and guests have the righ
   expect((await client.auth.role("guest")).permissions).toStrictEqual({ read: ["/web"], write: [] });
 });
 
-test("a server that has gone does not hide why the move has failed", async () => {
+test("does not mask the original error if the server is unreachable during cleanup", async () => {
   const server = await startTestServer();
   await server.client.auth.setPassword("root", "pw");
   await server.client.auth.enable();
@@ -47,11 +47,11 @@ test("a server that has gone does not hide why the move has failed", async () =>
     patienceMs: 0,
   });
 
-  const move = async (): Promise<void> => {
+  const migration = async (): Promise<void> => {
     await using _ = await IndexKey.open({ client, guest: client });
     await server[Symbol.asyncDispose]();
     await client.keys.get("/");
   };
 
-  await expect(move()).rejects.toMatchObject({ name: "ClientError" });
+  await expect(migration()).rejects.toMatchObject({ name: "ClientError" });
 });

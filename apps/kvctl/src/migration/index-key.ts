@@ -1,26 +1,27 @@
-// v2's index grows by writes alone, and the way back may need millions of them. For each request with a password etcd computes
-// a hash, 50 ms of a processor: a day's worth of them for what takes minutes without. So where v2 asks for users, guests may
-// write this one key meanwhile.
+// Raises the v2 index for a rollback, which can take millions of writes. etcd spends 50 ms of CPU hashing the
+// password of each authenticated request, turning minutes into a day, so guests are temporarily allowed to
+// write one key.
 
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
-import type { Progress } from "../progress.ts";
-import { IMPORT_PATIENCE_MS, insisting } from "../write-entries.ts";
-import { isAuthOn } from "./users.ts";
+import type { Progress } from "../io/progress.ts";
+import { createRetrier } from "../dump/bulk.ts";
+import { isAuthOn } from "./auth-state.ts";
+import type { Connections } from "./connections.ts";
 
-/** Written and removed to let the index grow. */
+/** The scratch key that is written to raise the index, and then deleted. */
 export const INDEX_KEY = "/_kvctl-index";
 
-const RIGHT = { read: [], write: [INDEX_KEY] };
+const PERMISSION = { read: [], write: [INDEX_KEY] };
 
 const GUEST = "guest";
 
 const CONCURRENCY = 10;
 
-/** Gateways may hold requests meanwhile. */
+/** Short, because gateways may be holding requests. */
 const REVOKE_TIMEOUT_MS = 3_000;
 
-/** Lets the index of v2 grow; when it is disposed of guests have the rights of before. */
+/** Raises the v2 index. Disposing of it restores the guest role's permissions. */
 export class IndexKey implements AsyncDisposable {
   readonly #client: Client;
   readonly #guest: Client;
@@ -32,17 +33,12 @@ export class IndexKey implements AsyncDisposable {
     this.#isOpened = isOpened;
   }
 
-  /** `guest` reaches the same servers without a password. */
-  static async open({
-    client,
-    guest,
-  }: {
-    readonly client: Client;
-    readonly guest: Client;
-  }): Promise<IndexKey> {
+  /** Grants the temporary permission. `guest` is an unauthenticated client for the same servers. */
+  static async open({ client, guest }: Pick<Connections, "client" | "guest">): Promise<IndexKey> {
     const isOpened = await isAuthOn(client);
-    // Refused where guests have it already; and to who is not root, or where the role was removed: then each step costs a hash.
-    if (isOpened) await ignoringRefusal(client.auth.grantPermissions(GUEST, RIGHT));
+    // This fails if guests already have the permission, the user is not root, or the role was removed. In the
+    // last two cases, the writes fall back to authentication.
+    if (isOpened) await client.auth.grantPermissions(GUEST, PERMISSION).catch(ignoreEtcdError);
     return new IndexKey(client, guest, isOpened);
   }
 
@@ -52,8 +48,7 @@ export class IndexKey implements AsyncDisposable {
   ): Promise<void> {
     if (from >= to) return;
     let index = from;
-    // An election in the middle of hours does not end the move.
-    const insist = insisting(IMPORT_PATIENCE_MS);
+    const retry = createRetrier();
     const step = async (): Promise<void> => {
       const reached = await this.#write();
       index = Math.max(index, reached);
@@ -62,7 +57,7 @@ export class IndexKey implements AsyncDisposable {
     const work = async (): Promise<void> => {
       for (;;) {
         if (index >= to) return;
-        await insist(step);
+        await retry(step);
       }
     };
     await Promise.all(Array.from({ length: CONCURRENCY }, work));
@@ -72,10 +67,10 @@ export class IndexKey implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.#isOpened) return;
     try {
-      // Also what a move that was killed has left.
-      await this.#client.auth.revokePermissions(GUEST, RIGHT, { timeoutMs: REVOKE_TIMEOUT_MS });
+      // This also revokes a permission left by a killed migration.
+      await this.#client.auth.revokePermissions(GUEST, PERMISSION, { timeoutMs: REVOKE_TIMEOUT_MS });
     } catch (error) {
-      // Out of reach, most often because that has ended the move: its own failure is what has to be told.
+      // An unreachable server has probably failed the migration too. Do not mask that error.
       if (!(error instanceof EtcdError || error instanceof ClientError)) throw error;
     }
   }
@@ -90,10 +85,6 @@ export class IndexKey implements AsyncDisposable {
   }
 }
 
-async function ignoringRefusal(asked: Promise<unknown>): Promise<void> {
-  try {
-    await asked;
-  } catch (error) {
-    if (!(error instanceof EtcdError)) throw error;
-  }
+function ignoreEtcdError(error: unknown): void {
+  if (!(error instanceof EtcdError)) throw error;
 }

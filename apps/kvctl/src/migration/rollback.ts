@@ -1,50 +1,53 @@
-// What a move to v3 has written there before gateways were switched. If it fails, that has to go again: at the next try a key
-// that v2 has lost meanwhile would be taken for one of v3 software, and come back.
+// Tracks the keys that `to-v3` writes before the switch, so that they can be removed if it fails. Otherwise
+// the next attempt would treat a key since deleted from v2 as a v3 client's key, and resurrect it.
 
-import type { V3Keys, V3Node, V3Picture, WriteOptions } from "@kv/gateway/moving";
-import { servesMoved } from "./losses.ts";
+import type { V3Keys, V3Node, V3Snapshot, WriteOptions } from "@kv/gateway/migration";
+import { servesMigrated } from "./safety-checks.ts";
 
-export class Copies {
-  #before: V3Picture | null = null;
-  /** When they were written. What has another revision is somebody else's, even with the same value. */
+export class CopyRollback {
+  #before: V3Snapshot | null = null;
+  /**
+   * The revisions of this migration's writes. A key at another revision belongs to another writer, even if
+   * its value is equal.
+   */
   readonly #revisions = new Set<number>();
 
-  /** `before`: as v3 is when the first of them is written. */
-  begin(before: V3Picture): void {
+  /** Records the state of v3 before the first write. */
+  begin(before: V3Snapshot): void {
     this.#before = before;
   }
 
-  /** Tells of the revision of a change. */
   add(revision: number): void {
     this.#revisions.add(revision);
   }
 
   /**
-   * Removes what is still as it was written, unless it belongs to an earlier move that gateways serve. To be called when the
-   * move has ended: clients of gateways that were started too early, and v3 software, may write the same keys by then.
+   * Removes the copies that are unchanged, unless gateways serve them from an earlier migration. Call it
+   * after the migration has ended; by then v3 clients or prematurely started gateways may be writing the same
+   * keys.
    *
-   * @throws {GatewayError} E_ETCD; E_MOVE when somebody else moves keys, or writes one just now
+   * @throws {GatewayError} E_ETCD, or E_MOVE if another migration or a concurrent write interferes
    */
   async remove(v3: V3Keys, onWritten: WriteOptions["onWritten"]): Promise<void> {
     const before = this.#before;
-    if (before === null || this.#revisions.size === 0 || servesMoved(before)) return;
-    await using move = await v3.begin();
+    if (before === null || this.#revisions.size === 0 || servesMigrated(before)) return;
+    await using migration = await v3.begin();
     const found = await v3.read();
-    // The switch may have succeeded although its answer was lost.
+    // The switch may have succeeded even though its response was lost.
     if (found.switchedAt !== before.switchedAt) return;
     const isOwn = ({ path, revision, isImplied }: V3Node): boolean =>
-      this.#revisions.has(revision) && isImplied !== true && !isOfOthers(path, before);
-    await v3.remove([...found.nodes.values()].filter(isOwn), { move, onWritten });
+      this.#revisions.has(revision) && isImplied !== true && !isFromV3Client(path, before);
+    await v3.remove([...found.nodes.values()].filter(isOwn), { move: migration, onWritten });
   }
 }
 
-/** Whether v3 software has had a key there. */
-function isOfOthers(path: string, before: V3Picture): boolean {
+/** Reports whether a v3 client had written this key before the migration. */
+function isFromV3Client(path: string, before: V3Snapshot): boolean {
   const old = before.nodes.get(path);
   return old !== undefined && !isCopied(old, before);
 }
 
-/** Whether a node is in v3 because everything was copied when gateways went back to v2. */
-export function isCopied({ revision }: V3Node, { isMoved, servesV2, switchedAt }: V3Picture): boolean {
+/** Reports whether a node is left over in v3 from before a rollback to v2. */
+export function isCopied({ revision }: V3Node, { isMoved, servesV2, switchedAt }: V3Snapshot): boolean {
   return isMoved && servesV2 && revision <= switchedAt;
 }

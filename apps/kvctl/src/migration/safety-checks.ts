@@ -1,236 +1,271 @@
-// What a move refuses because something would be lost. Most of it follows from a second run: one side is old or cleared by then,
-// and programs have gone on with the other.
+// Checks that stop a migration from losing data. Most guard against a second run, when one side is stale or
+// cleared and clients have moved to the other.
 
-import type { Difference, MovedNode, NodeMap, V3Picture } from "@kv/gateway/moving";
+import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/migration";
 import { isMissingIn } from "./digests.ts";
 import { INDEX_KEY } from "./index-key.ts";
-import { failure, namesOf, unixNanos } from "./sides.ts";
-import { asksForUsers } from "./users.ts";
-import { isListed, KEYS_ROOT } from "./v2-tree.ts";
+import { failure } from "../errors.ts";
+import { listKeys, unixNanos } from "./connections.ts";
+import { isAuthEnabled } from "./auth-state.ts";
+import { isListable, isListed, KEYS_ROOT } from "./v2-tree.ts";
 import type { V2Tree } from "./v2-tree.ts";
 
-/** The two sides before a copy. */
-export interface Both {
+/** The state of both sides before a copy. */
+export interface Snapshots {
   readonly tree: V2Tree;
-  readonly found: V3Picture;
+  readonly found: V3Snapshot;
 }
 
-const WHICH_COUNTS =
-  "If programs use v3, the move is done; if they have stayed with v2, --overwrite copies that over it";
+const OVERWRITE_HINT =
+  "If clients use v3, the migration is complete. If they still use v2, add --overwrite to replace v3 with v2";
 
-const SAVE = "'kvctl export --data-dir DIR --hidden KEY' saves a key that is text";
+const EXPORT_HINT = "save text values with 'kvctl export --data-dir DIR --hidden KEY'";
 
-/** Whether clients of gateways have had the keys of a move to themselves. */
-export function servesMoved({ isMoved, servesV2 }: V3Picture): boolean {
+/** Reports whether gateways serve migrated keys from v3. */
+export function servesMigrated({ isMoved, servesV2 }: V3Snapshot): boolean {
   return isMoved && !servesV2;
 }
 
-/** What gateways have written would be lost. */
-export function refuseNewer(found: V3Picture): void {
-  if (!servesMoved(found)) return;
+/** Throws if gateways have written keys since the migration, which the copy would overwrite. */
+export function checkNoNewerV3Keys(found: V3Snapshot): void {
+  if (!servesMigrated(found)) return;
   const { nodes, switchedAt } = found;
   const newer = [...nodes.values()].filter((node) => node.revision > switchedAt && node.isImplied !== true);
-  if (newer.length === 0) return;
-  const names = namesOf({ gone: newer, changed: [] });
-  throw failure(`gateways serve v3 already, and ${names} came since. ${WHICH_COUNTS}`);
-}
-
-/** What they have removed would come back. `moved`: v3 at the switch; null: etcd has forgotten it. */
-export function refuseRemoved(
-  { changed }: Difference,
-  { tree, found, moved }: Both & { readonly moved: NodeMap | null },
-): void {
-  if (!servesMoved(found)) return;
-  const now = unixNanos();
-  const mayHaveCome = (path: string): boolean => {
-    if (moved === null) return !found.isListed || (isListed(path) && path.isWellFormed());
-    const old = moved.get(path);
-    if (old !== undefined) return old.expiration === null || old.expiration > now;
-    // The last switch may have been one with `--from`, when it had gone already.
-    const node = tree.nodes.get(path);
-    const isNoted = found.v2Index !== null && found.v2Digests.length > 0;
-    return isNoted && node !== undefined && isLastingFile(node) && isListed(path) && path.isWellFormed();
-  };
-  // A way back that has failed has written to v2, too, and v3 may have had that at any time.
-  const mayBeOld = (path: string): boolean =>
-    found.backFrom !== null || (!isWrittenSince(path, { tree, found }) && mayHaveCome(path));
-  const removed = changed.filter(({ path }) => !found.nodes.has(path) && mayBeOld(path));
-  if (removed.length === 0) return;
-  const what = `${namesOf({ gone: removed, changed: [] })} ${moved === null || found.backFrom !== null ? "may have gone" : "went"} since`;
-  throw failure(`gateways serve v3 already, and ${what}. ${WHICH_COUNTS}`);
+  failIfMigrated(newer, (names) => `${names} changed after the migration`);
 }
 
 /**
- * Values that v2 had at its move would replace those that v3 has got since, and that a move with `--from` makes look old. Digests
- * do not count here: an upgrade to 3.5 may have set a value of v2 back.
+ * Throws if the copy would resurrect deleted keys. `moved` is v3 at the switch, or null if that revision was
+ * compacted.
  */
-export function refuseOlder({ changed }: Difference, { tree, found }: Both): void {
-  if (!servesMoved(found) || found.v2Index === null || found.backFrom !== null) return;
-  const older = changed.filter((node) => {
-    const served = found.nodes.get(node.path)?.value ?? null;
-    const isOther = isFileOfClients(node) && served !== null && served !== node.value;
-    return isOther && !hasStayed(node, found) && !hasLaterIndex(node.path, { tree, found });
-  });
-  if (older.length === 0) return;
-  const names = namesOf({ gone: [], changed: older });
-  throw failure(`gateways serve v3 already, and may have newer values of ${names}. ${WHICH_COUNTS}`);
+export function checkNoV3Deletes(
+  { changed }: Difference,
+  { tree, found, moved }: Snapshots & { readonly moved: NodeMap | null },
+): void {
+  if (!servesMigrated(found)) return;
+  const now = unixNanos();
+  const mayHaveMigrated = (path: string): boolean => {
+    if (moved === null) return !found.isListed || isListable(path);
+    const old = moved.get(path);
+    if (old !== undefined) return old.expiration === null || old.expiration > now;
+    // The last switch may have used `--from`, after this key was already deleted.
+    const node = tree.nodes.get(path);
+    const isNoted = found.v2Index !== null && found.v2Digests.length > 0;
+    return isNoted && node !== undefined && isPermanentKey(node) && isListable(path);
+  };
+  // A failed rollback also wrote to v2, and v3 may have had those keys at any time.
+  const mayBeOld = (path: string): boolean =>
+    found.rollbackRevision !== null || (!isWrittenSince(path, { tree, found }) && mayHaveMigrated(path));
+  const removed = changed.filter(({ path }) => !found.nodes.has(path) && mayBeOld(path));
+  const verb = moved === null || found.rollbackRevision !== null ? "may have deleted" : "deleted";
+  failIfMigrated(removed, (names) => `clients ${verb} ${names} after the migration`);
 }
 
-/** Programs have gone on with v2, as after a `to-v3` that was only a rehearsal. v2 keeps no old values. */
-export function refuseWrittenToV2({ gone, changed }: Difference, both: Both): void {
-  const what = lossOfV2([...gone, ...changed], both);
+/**
+ * Throws if stale v2 values would replace newer v3 values, which a later `--from` migration makes look old.
+ * Digests are ignored here, because an upgrade to etcd 3.5 may have reverted a v2 value.
+ */
+export function checkNoStaleV2Values({ changed }: Difference, { tree, found }: Snapshots): void {
+  if (!servesMigrated(found) || found.v2Index === null || found.rollbackRevision !== null) return;
+  const older = changed.filter((node) => {
+    const served = found.nodes.get(node.path)?.value ?? null;
+    const isOther = isClientKey(node) && served !== null && served !== node.value;
+    return isOther && !isOnlyInV2(node, found) && !hasLaterIndex(node.path, { tree, found });
+  });
+  failIfMigrated(older, (names) => `may have newer values for ${names}`);
+}
+
+/**
+ * Throws if clients kept writing to v2, for example after a trial run of `to-v3`. v2 keeps no history to
+ * recover from.
+ */
+export function checkNoV2Writes({ gone, changed }: Difference, snapshots: Snapshots): void {
+  const what = lossOfV2([...gone, ...changed], snapshots);
   if (what === null) return;
   throw failure(
-    `nothing was copied: ${what}. If programs have stayed with v2, it is v3 that is old: do not go back. Else ${SAVE}, and --overwrite accepts the loss`,
+    `nothing was copied: ${what}. If clients still use v2, v3 is stale: do not roll back. Otherwise ${EXPORT_HINT}, then add --overwrite to accept the loss`,
   );
 }
 
-/** The same for who clears v2: a program that was forgotten would lose the only copy of what it has written. */
-export function refuseToClear({ tree, found }: Both): void {
+/** Throws if clearing v2 would delete the only copy of any key. */
+export function checkSafeToClear({ tree, found }: Snapshots): void {
   const nodes = [...tree.nodes.values()];
   const written = lossOfV2(nodes, { tree, found });
-  const reasons = written === null ? [] : [`${written}: let what writes them use a gateway; ${SAVE}`];
-  const unlisted = nodes.filter((node) => isLastingFile(node) && hasStayed(node, found));
+  const reasons =
+    written === null ? [] : [`${written}: point the writing clients at a gateway, and ${EXPORT_HINT}`];
+  const unlisted = nodes.filter((node) => isPermanentKey(node) && isOnlyInV2(node, found));
   if (unlisted.length > 0) {
-    const names = namesOf({ gone: unlisted, changed: [] });
-    const cure = "to-v2 and then to-v3, both with --data-dir, take along what no listing shows";
-    reasons.push(`only v2 has the values of ${names}: ${cure}`);
+    const names = listKeys(unlisted);
+    const hint =
+      "to migrate hidden keys and non-UTF-8 values, run to-v2 and then to-v3, both with --data-dir";
+    reasons.push(`only v2 has the values of ${names}: ${hint}`);
   }
   if (reasons.length === 0) return;
-  throw failure(`nothing was removed: ${reasons.join("; ")}. --discard accepts the loss`);
+  throw failure(`nothing was removed: ${reasons.join("; ")}. To accept the loss, add --discard`);
 }
 
-/** Whether the listing by which the keys have come could not show a value, and no client of a gateway has replaced it since. */
-function hasStayed({ path, value }: MovedNode, found: V3Picture): boolean {
+/**
+ * Reports whether the migration's listing omitted or garbled this value, and no gateway client has replaced
+ * it since.
+ */
+function isOnlyInV2({ path, value }: MigrationNode, found: V3Snapshot): boolean {
   if (!found.isListed || (isListed(path) && value?.isWellFormed() === true)) return false;
   const copy = found.nodes.get(path);
   return copy === undefined || (copy.revision <= found.switchedAt && copy.value !== value);
 }
 
-/** Names those of `nodes` that have a value in v2 which is newer than the move, and not in v3; null: none has. */
-function lossOfV2(nodes: readonly MovedNode[], { tree, found }: Both): string | null {
-  const { backFrom } = found;
+/** Describes the `nodes` whose v2 value is newer than the migration and missing from v3, or returns null. */
+function lossOfV2(nodes: readonly MigrationNode[], { tree, found }: Snapshots): string | null {
+  const { rollbackRevision } = found;
   const isUnknown = found.v2Digests.length === 0 && tree.index < (found.v2Index ?? 0);
   const lost = nodes.filter(({ path }) => {
     const [value, served] = [tree.nodes.get(path)?.value ?? null, found.nodes.get(path)];
-    if (!isFileOfClients({ path, value }) || value === served?.value) return false;
-    // A way back that has failed leaves values which clients of gateways have replaced since.
-    const isOldCopy = backFrom !== null && served !== undefined && served.revision > backFrom;
+    if (!isClientKey({ path, value }) || value === served?.value) return false;
+    // A failed rollback leaves values in v2 that gateway clients have since replaced.
+    const isOldCopy = rollbackRevision !== null && served !== undefined && served.revision > rollbackRevision;
     return !isOldCopy && (isUnknown || isWrittenSince(path, { tree, found }));
   });
   if (lost.length === 0) return null;
-  const by = backFrom === null ? "" : " by a program, or by a to-v2 that has failed";
+  const by = rollbackRevision === null ? "" : " by a client or by a failed to-v2";
   const isSure = lost.every(({ path }) => hasLaterIndex(path, { tree, found }));
-  const doubt = isSure ? "" : ", or older ones, as its index has gone back by a restore or an upgrade to 3.5";
-  return `v2 would lose ${namesOf({ gone: lost, changed: [] })}, written there since the move${by}${doubt}`;
+  const caveat = isSure ? "" : " (or earlier: a restore or an upgrade to etcd 3.5 has lowered the v2 index)";
+  return `v2 would lose ${listKeys(lost)}, written to v2 after the migration${by}${caveat}`;
 }
 
 /**
- * Files that the way back adds to v2 although no client of a gateway has written them. v2 keeps no trace of a removal but its
- * index, so they cannot be told from those that v3 software had before the move.
+ * Returns the keys that a rollback adds to v2 although no gateway client wrote them. A v2 delete leaves no
+ * trace but the index, so deleted keys cannot be distinguished from keys that v3 clients wrote before the
+ * migration.
  */
-export function revivedBy({ changed }: Difference, { tree, found }: Both): readonly MovedNode[] {
+export function revivedBy({ changed }: Difference, { tree, found }: Snapshots): readonly MigrationNode[] {
   const isUntouched = found.v2Index === null || tree.index <= found.v2Index;
-  if (isUntouched || ![...tree.nodes.values()].some(isFileOfClients)) return []; // or cleared: all come back
+  // if v2 was cleared, all keys are expected to return
+  if (isUntouched || ![...tree.nodes.values()].some(isClientKey)) return [];
   return changed.filter((node) => {
     const { path } = node;
     const isOld = (found.nodes.get(path)?.revision ?? 0) <= found.switchedAt;
-    return isOld && isFileOfClients(node) && isListed(path) && !tree.nodes.has(path);
+    return isOld && isClientKey(node) && isListed(path) && !tree.nodes.has(path);
   });
 }
 
-/** A side without any file was cleared, or restored from a snapshot of the other: the copies are all that is left. */
-export function refuseEmpty({ gone }: Difference, source: NodeMap, from: "v2" | "v3"): void {
-  const lost = gone.filter(isFileOfClients);
-  if (lost.length === 0 || [...source.values()].some(isFileOfClients)) return;
-  const effect = `${from === "v2" ? "v3" : "v2"} would lose ${namesOf({ gone: lost, changed: [] })}`;
-  throw failure(`nothing was copied: ${from} has no keys, and ${effect}: --overwrite accepts that`);
+/**
+ * Throws if the source has no keys. It was probably cleared or restored from a snapshot, so the target has
+ * the only copy.
+ */
+export function checkSourceNotEmpty({ gone }: Difference, source: NodeMap, from: "v2" | "v3"): void {
+  const lost = gone.filter(isClientKey);
+  if (lost.length === 0 || [...source.values()].some(isClientKey)) return;
+  const effect = `${from === "v2" ? "v3" : "v2"} would lose ${listKeys(lost)}`;
+  throw failure(
+    `nothing was copied: ${from} has no keys, and ${effect}. To accept the loss, add --overwrite`,
+  );
 }
 
-/** The same where a program has written a few keys there since. What has a TTL goes in any case, and does not count. */
-export function refuseMostlyEmpty(difference: Difference, target: NodeMap, from: "v2" | "v3"): void {
+/**
+ * Throws if the target would lose most of its permanent keys. This catches a cleared source that has gained a
+ * few keys since.
+ */
+export function checkNoMassDelete(difference: Difference, target: NodeMap, from: "v2" | "v3"): void {
   const lost = mostOf(target, difference);
   if (lost.length === 0) return;
-  const effect = `${from === "v2" ? "v3" : "v2"} would lose most of its keys (${namesOf({ gone: lost, changed: [] })})`;
+  const effect = `${from === "v2" ? "v3" : "v2"} would lose most of its keys (${listKeys(lost)})`;
   throw failure(
-    `nothing was copied: ${effect}, which ${from} does not have: if programs have removed them there, --overwrite accepts that`,
+    `nothing was copied: ${effect}, which ${from} does not have. If clients deleted them on purpose, add --overwrite`,
   );
 }
 
-/** The same after a way back. A snapshot of etcd has nothing of v2, but the note that sends gateways there. */
-export function refuseRestored(difference: Difference, found: V3Picture, prefix: string): void {
+/**
+ * Throws if etcd seems to have been restored after a rollback. Its snapshots omit the v2 data, but keep the
+ * control key that sends gateways to v2.
+ */
+export function checkNotRestored(difference: Difference, found: V3Snapshot, prefix: string): void {
   const lost = found.isMoved && found.servesV2 ? mostOf(found.nodes, difference) : [];
   if (lost.length === 0) return;
-  const effect = `v3 would lose most of its keys (${namesOf({ gone: lost, changed: [] })}), which v2 does not have`;
-  const cure = `'etcdctl del ${prefix}.kvd/serves' lets gateways serve the keys and users that v3 had at the way back`;
+  const effect = `v3 would lose most of its keys (${listKeys(lost)}), which v2 does not have`;
+  const hint = `run 'etcdctl del ${prefix}.kvd/serves' so that gateways serve the keys and users that v3 had at the rollback`;
   throw failure(
-    `nothing was copied: ${effect}. If etcd was restored from a snapshot, ${cure}; if programs have removed them, --overwrite accepts that`,
+    `nothing was copied: ${effect}. If etcd was restored from a snapshot, ${hint}. If clients deleted them on purpose, add --overwrite`,
   );
 }
 
-/** The files without a TTL that go, if those are most of what `target` has; else none. */
-function mostOf(target: NodeMap, { gone }: Difference): readonly MovedNode[] {
-  const lost = gone.filter(isLastingFile);
-  return lost.length * 2 > [...target.values()].filter(isLastingFile).length ? lost : [];
+/** Returns the permanent keys to be deleted if they are the majority in `target`, and otherwise none. */
+function mostOf(target: NodeMap, { gone }: Difference): readonly MigrationNode[] {
+  const lost = gone.filter(isPermanentKey);
+  return lost.length * 2 > [...target.values()].filter(isPermanentKey).length ? lost : [];
 }
 
-/** `clear-v2` switches authentication off in v2, and that is a key like the others. No flag accepts this. */
-export function refuseOpen({ gone, changed }: Difference, found: V3Picture): void {
-  if (!asksForUsers(found) || ![...gone, ...changed].some(({ path }) => path === "/2/enabled")) return;
-  const effect = "whoever reaches one could read and write all keys";
+/** Throws if the copy would disable authentication, as it would after `clear-v2`. No flag overrides this. */
+export function checkAuthStaysEnabled({ gone, changed }: Difference, found: V3Snapshot): void {
+  if (!isAuthEnabled(found) || ![...gone, ...changed].some(({ path }) => path === "/2/enabled")) return;
+  const effect = "any client of a gateway could read and write all keys";
   throw failure(
-    `nothing was copied: gateways ask for users, and v2 does not, so ${effect}: if that is meant, switch authentication off at a gateway first`,
+    `nothing was copied: authentication is enabled on the gateways but not in v2, so ${effect}: if that is intended, disable authentication on a gateway first`,
   );
 }
 
-/** Users of v2 count at gateways only. Until the first copy they guard everything, as the APIs of etcd share no keys. */
-export function refuseUnguarded({ changed }: Difference): void {
+/**
+ * Throws if v2 has authentication enabled; called only if v3 does not. Only gateways enforce v2 users, so
+ * copied keys would be open to v3 clients.
+ */
+export function checkV3HasAuth({ changed }: Difference): void {
   if (!changed.some(({ path, value }) => path === "/2/enabled" && value === "true")) return;
   const effect =
-    "whoever reaches etcd could read and write all keys there, and the users of v2 with the hashes of their passwords";
-  const cure = "give gateways a user of etcd's v3 API and switch authentication on there";
+    "any client of etcd could read and write all keys, including the v2 users and their password hashes";
+  const hint = "create a v3 user for the gateways and enable v3 authentication";
   throw failure(
-    `nothing was copied: v2 asks for users, and etcd's v3 API does not, so ${effect}: ${cure}. If only those reach etcd who may do everything, --open-v3 accepts it`,
+    `nothing was copied: authentication is enabled in v2 but not in etcd's v3 API, so ${effect}: ${hint}. If only fully trusted clients can reach etcd, add --open-v3`,
   );
 }
 
-/** After `clear-v2`, `auth enable` makes a v2 whose guests may do everything. */
-export function refuseOtherUsers({ gone, changed }: Difference, found: V3Picture): void {
-  if (!servesMoved(found) || !asksForUsers(found)) return;
+/**
+ * Throws if the copy would change the gateways' users. After `clear-v2`, `auth enable` creates an
+ * unrestricted guest role in v2.
+ */
+export function checkUsersUnchanged({ gone, changed }: Difference, found: V3Snapshot): void {
+  if (!servesMigrated(found) || !isAuthEnabled(found)) return;
   const others = [...changed, ...gone].filter(({ path }) => path.startsWith("/2/"));
-  if (others.length === 0) return;
-  const names = namesOf({ gone: [], changed: others });
-  const what = `v2 has other users or roles (${names}), which would count for all keys of gateways`;
-  throw failure(`gateways serve v3 already, and ${what}. ${WHICH_COUNTS}`);
+  failIfMigrated(
+    others,
+    (names) => `v2 has different users or roles (${names}), which would apply to all gateway keys`,
+  );
 }
 
-/** Gateways would show a directory in the place of the file, and `to-v2` then remove the file from v2. */
-export function refuseHidden(nodes: NodeMap, kept: readonly MovedNode[]): void {
-  const isBelowFile = ({ path }: MovedNode): boolean => {
+/**
+ * Throws if a v3-only key lies under a v2 key. Gateways would show a directory instead of that key, and
+ * `to-v2` would then delete it from v2.
+ */
+export function checkNoPathConflicts(nodes: NodeMap, kept: readonly MigrationNode[]): void {
+  const isBelowFile = ({ path }: MigrationNode): boolean => {
     for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1))
       if ((nodes.get(path.slice(0, end))?.value ?? null) !== null) return true;
     return false;
   };
   const below = kept.filter(isBelowFile);
   if (below.length === 0) return;
-  const names = namesOf({ gone: below, changed: [] });
-  throw failure(`nothing was switched: only v3 has ${names}, below what is a file in v2: remove one of them`);
+  const what = `only v3 has ${listKeys(below)}, under a path that is a key, not a directory, in v2`;
+  throw failure(`nothing was switched: ${what}: remove one of the two`);
 }
 
-function isWrittenSince(path: string, { tree, found }: Both): boolean {
+/** Throws if a second migration would overwrite any `nodes` that gateways already serve. */
+function failIfMigrated(nodes: readonly MigrationNode[], what: (names: string) => string): void {
+  if (nodes.length > 0)
+    throw failure(`gateways already serve v3, and ${what(listKeys(nodes))}. ${OVERWRITE_HINT}`);
+}
+
+function isWrittenSince(path: string, { tree, found }: Snapshots): boolean {
   const node = tree.nodes.get(path);
   if (found.v2Index === null || node === undefined) return false;
   return hasLaterIndex(path, { tree, found }) || isMissingIn(found.v2Digests, node);
 }
 
-function hasLaterIndex(path: string, { tree, found }: Both): boolean {
+function hasLaterIndex(path: string, { tree, found }: Snapshots): boolean {
   return found.v2Index !== null && (tree.nodes.get(path)?.modifiedIndex ?? 0) > found.v2Index;
 }
 
-function isLastingFile(node: MovedNode): boolean {
-  return isFileOfClients(node) && node.expiration === null;
+function isPermanentKey(node: MigrationNode): boolean {
+  return isClientKey(node) && node.expiration === null;
 }
 
-function isFileOfClients({ path, value }: Pick<MovedNode, "path" | "value">): boolean {
+function isClientKey({ path, value }: Pick<MigrationNode, "path" | "value">): boolean {
   return value !== null && path.startsWith(`${KEYS_ROOT}/`) && path !== KEYS_ROOT + INDEX_KEY;
 }

@@ -1,10 +1,10 @@
-import { differenceOf } from "@kv/gateway/moving";
+import { differenceOf } from "@kv/gateway/migration";
 import { afterEach, expect, test, vi } from "vitest";
-import { entryOf, refuseLongHold, withEndsOf, withRewritten } from "./to-v2.ts";
+import { entryOf, checkHoldDuration, withExpirationsOf, withRewritten } from "./to-v2.ts";
 
 afterEach(() => void vi.useRealTimers());
 
-test("what ends is written with the time that is left by then, not with that of the beginning", () => {
+test("computes the remaining TTL when the key is written", () => {
   const endMs = 1_800_000_000_000;
   const entry = entryOf({ path: "/1/a", value: "x", expiration: BigInt(endMs) * 1_000_000n });
 
@@ -16,7 +16,7 @@ test("what ends is written with the time that is left by then, not with that of 
   expect(left).toStrictEqual([60, 10, 0]);
 });
 
-test("a key that was written and is as before again is written to v2, too, but none that has ended or is new anyway", () => {
+test("rewrites keys whose value was restored, except expired and already listed ones", () => {
   vi.setSystemTime(1_800_000_000_000);
   const node = { value: "x", expiration: null, revision: 7 };
   const nodes = [
@@ -35,7 +35,7 @@ test("a key that was written and is as before again is written to v2, too, but n
   expect(steps.changed.map(({ path }) => path)).toStrictEqual(["/1/new", "/1/again"]);
 });
 
-test("a member whose clock is ahead or behind does not make what ends another key, but one that ends no more is", () => {
+test("tolerates clock skew in expirations, but detects a lost TTL", () => {
   const now = 1_800_000_000_000_000_000n;
   const second = 1_000_000_000n;
   const node = (path: string, seconds: bigint | null, value = "x") =>
@@ -43,14 +43,17 @@ test("a member whose clock is ahead or behind does not make what ends another ke
   const wanted = new Map([node("/1/ahead", 50n), node("/1/behind", 50n), node("/1/over", -1n)]);
   const there = new Map([node("/1/ahead", 60n), node("/1/behind", 40n), node("/1/over", 9n)]);
 
-  expect(differenceOf(wanted, withEndsOf(wanted, there), now)).toStrictEqual({ gone: [], changed: [] });
+  expect(differenceOf(wanted, withExpirationsOf(wanted, there), now)).toStrictEqual({
+    gone: [],
+    changed: [],
+  });
 
   const others = new Map([...there, node("/1/ahead", 60n, "y"), node("/1/behind", null)]);
-  const { changed } = differenceOf(wanted, withEndsOf(wanted, others), now);
+  const { changed } = differenceOf(wanted, withExpirationsOf(wanted, others), now);
   expect(changed.map(({ path }) => path)).toStrictEqual(["/1/ahead", "/1/behind"]);
 });
 
-test("requests are not held for longer than gateways hold them", () => {
-  expect(() => refuseLongHold(2_000)).not.toThrow();
-  expect(() => refuseLongHold(26_000)).toThrow(/nothing was switched: .* about 26 s .* --yes/);
+test("rejects a hold longer than gateways allow", () => {
+  expect(() => checkHoldDuration(2_000)).not.toThrow();
+  expect(() => checkHoldDuration(26_000)).toThrow(/nothing was switched: .* about 26 s .* --yes/);
 });

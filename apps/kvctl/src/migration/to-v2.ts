@@ -1,150 +1,156 @@
-// `gateway to-v2`: the way back, and the beginning: gateways that pass requests on can be put before a cluster whose keys
-// are still in v2.
+// `gateway to-v2` rolls a migration back. It is also the first step of one: it makes gateways forward
+// requests to a cluster whose keys are still in v2.
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
-import { differenceOf } from "@kv/gateway/moving";
-import type { Difference, MovedNode, NodeMap, V3Node, V3Picture } from "@kv/gateway/moving";
+import { differenceOf } from "@kv/gateway/migration";
+import type { Difference, MigrationNode, NodeMap, V3Node, V3Snapshot } from "@kv/gateway/migration";
 import type { Call } from "../commands/command.ts";
-import type { ExitCode } from "../exit-codes.ts";
-import type { Printer } from "../print.ts";
-import { Progress } from "../progress.ts";
-import type { Entry } from "../subtree.ts";
-import { IMPORT_PATIENCE_MS, writeEntries } from "../write-entries.ts";
+import type { Printer } from "../io/print.ts";
+import { Progress } from "../io/progress.ts";
+import type { Entry } from "../dump/format.ts";
+import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
+import { writeEntries } from "../dump/write.ts";
 import { catchUp } from "./catch-up.ts";
 import { INDEX_KEY, IndexKey } from "./index-key.ts";
-import { refuseEmpty, refuseMostlyEmpty, refuseWrittenToV2, revivedBy } from "./losses.ts";
-import { refuseUnnamedPrefix } from "./prefixes.ts";
-import { failure, isEmpty, keyOf, namesOf, removeNodes, sizeOf, unixNanos, withSides } from "./sides.ts";
-import type { Sides } from "./sides.ts";
-import { Trail } from "./trail.ts";
-import { checkUsers } from "./users-back.ts";
-import { isListed, KEYS_ROOT, requireV2 } from "./v2-tree.ts";
+import { checkSourceNotEmpty, checkNoMassDelete, checkNoV2Writes, revivedBy } from "./safety-checks.ts";
+import { checkPrefixGiven } from "./check-prefix.ts";
+import { failure } from "../errors.ts";
+import {
+  isEmpty,
+  keyOf,
+  namesOf,
+  removeNodes,
+  sizeOf,
+  unixNanos,
+  warnIfAny,
+  withConnections,
+} from "./connections.ts";
+import type { Connections } from "./connections.ts";
+import { IncrementalCopy } from "./incremental-copy.ts";
+import { checkUsers } from "./check-users.ts";
+import { isListable, isListed, KEYS_ROOT, requireV2 } from "./v2-tree.ts";
 import type { V2Reader, V2Tree } from "./v2-tree.ts";
+import { secondsUntil } from "../data/export.ts";
 
 const CONCURRENCY = 10;
 
-/** Gateways refuse what they have held for 9 s, and the estimate is rough. */
+/** Gateways reject requests after holding them for 9 s, and the estimate is rough. */
 const HOLD_MAX_MS = 6_000;
 
-const NANOS_PER_SECOND = 1_000_000_000n;
-
-/** Where the keys go. */
-interface Target extends Pick<Sides, "client" | "guest" | "v2"> {
+interface Target extends Pick<Connections, "client" | "guest" | "v2"> {
   readonly indexKey: IndexKey;
 }
 
-/** What makes v2, which is `tree`, like v3. */
+/** The steps that make v2 (`tree`) match v3 (`found`). */
 interface Plan {
   readonly tree: V2Tree;
-  readonly found: V3Picture;
+  readonly found: V3Snapshot;
   readonly steps: Difference;
 }
 
-export function moveToV2(call: Call): Promise<ExitCode> {
+export function moveToV2(call: Call): Promise<void> {
   const { printer } = call;
-  return withSides(call, async ({ client, guest, v2, v3 }) => {
+  return withConnections(call, async ({ client, guest, v2, v3 }) => {
     await requireV2(client);
-    await using move = await v3.begin();
+    await using migration = await v3.begin();
     const before = await v3.read();
-    refuseUnnamedPrefix(before, call);
+    checkPrefixGiven(before, call);
     if (before.servesV2) {
-      printer.line("gateways pass requests on to the v2 API already");
+      printer.line("gateways already forward requests to the v2 API");
       return;
     }
     const plan = before.isMoved ? await planOf({ client, v2 }, before) : null;
     if (plan !== null && !call.flags.has("overwrite")) {
-      refuseWrittenToV2(plan.steps, { tree: plan.tree, found: before });
-      refuseEmpty(plan.steps, before.nodes, "v3");
-      refuseMostlyEmpty(plan.steps, plan.tree.nodes, "v3");
+      checkNoV2Writes(plan.steps, { tree: plan.tree, found: before });
+      checkSourceNotEmpty(plan.steps, before.nodes, "v3");
+      checkNoMassDelete(plan.steps, plan.tree.nodes, "v3");
     }
     const ofUsers = await checkUsers(before, client, call);
     if (ofUsers !== null) printer.error(ofUsers);
-    if (plan === null) {
-      const found = await v3.whileHeld(move, async () => {
+    const switchToV2 = (rest?: IncrementalCopy<V3Snapshot>): Promise<V3Snapshot> =>
+      v3.whileHeld(migration, async () => {
         const now = await v3.read();
-        await v3.serveV2(move, now.revision);
+        await rest?.follow(now);
+        await v3.serveV2(migration, now.revision);
         return now;
       });
-      printer.line("gateways pass requests on to the v2 API; no key was copied, as none has come from there");
+    if (plan === null) {
+      const found = await switchToV2();
+      printer.line(
+        "gateways now forward requests to the v2 API; no keys were copied, because none had been migrated",
+      );
       const own = [...keysOf(found).values()];
-      if (own.length > 0) {
-        const names = namesOf({ gone: own, changed: [] });
-        printer.error(`Warning:  only v3 has ${names}: clients of gateways do not see that any more`);
-      }
+      warnIfAny(printer, own, (names) => `only v3 has ${names}: no longer visible to gateway clients`);
       return;
     }
-    if (before.backFrom === null) await v3.beginWayBack(move, before.revision);
-    const progress = new Progress(printer);
+    if (before.rollbackRevision === null) await v3.beginRollback(migration, before.revision);
+    using progress = new Progress(printer);
     await using indexKey = await IndexKey.open({ client, guest });
     const target = { client, guest, v2, indexKey };
-    try {
-      // v2 serves nobody yet: all of it is copied and compared while clients go on.
-      await copyBack(target, plan, progress, printer);
-      const copying = {
-        read: () => v3.read(),
-        copy: (from: V3Picture, to: V3Picture) => follow(target, { from, to }, progress),
-      };
-      const { copied: compared } = await catchUp(before, copying);
-      const { gone, changed } = stepsTo(compared, v2, withEndsOf(compared.nodes, (await v2.read()).nodes));
-      const rest = { gone, changed: v2.seesAll ? changed : changed.filter(({ path }) => isListed(path)) };
-      if (!isEmpty(rest)) {
-        const cure = "stop what still writes to v2 itself, and try again";
-        throw failure(`nothing was switched: v2 has other keys than v3: ${namesOf(rest)}: ${cure}`);
-      }
-      const { copied, restMs } = await catchUp(compared, copying); // comparing has taken its time, too
-      if (!call.flags.has("yes")) refuseLongHold(restMs);
-      await checkUsers(copied, client, call); // they may have been changed meanwhile
-      const trail = new Trail(copied, copying.copy);
-      const found = await v3.whileHeld(move, async () => {
-        const now = await v3.read();
-        await trail.follow(now);
-        await v3.serveV2(move, now.revision);
-        return now;
-      });
-      progress.end();
-      printer.line(`v2 has the ${sizeOf(keysOf(found))} of v3, and gateways pass requests on to it`);
-      const leased = [...found.nodes.values()].filter(({ isLeased }) => isLeased === true);
-      if (leased.length > 0) {
-        const names = namesOf({ gone: leased, changed: [] });
-        printer.error(`Warning:  in v2 nothing ends ${names}: v3 software has given them leases`);
-      }
-    } finally {
-      progress.end();
+    // v2 is not being served yet, so copy and verify everything while clients keep running.
+    await copyBack(target, plan, progress, printer);
+    const copying = {
+      read: () => v3.read(),
+      copy: (from: V3Snapshot, to: V3Snapshot) => follow(target, { from, to }, progress),
+    };
+    const { copied: compared } = await catchUp(before, copying);
+    const inV2 = withExpirationsOf(compared.nodes, (await v2.read()).nodes);
+    const { gone, changed } = stepsTo(compared, v2, inV2);
+    const rest = {
+      gone,
+      changed: v2.includesHidden ? changed : changed.filter(({ path }) => isListed(path)),
+    };
+    if (!isEmpty(rest)) {
+      const hint = "stop the clients that write directly to v2, and retry";
+      throw failure(`nothing was switched: v2 differs from v3: ${namesOf(rest)}: ${hint}`);
     }
-    if (!v2.seesAll) {
-      printer.error("Warning:  hidden keys that were removed since are still in v2: --data-dir finds them");
-    } else if (before.isListed) {
-      const cure = "to-v3 takes them along with --data-dir";
-      printer.error(`Warning:  v2 keeps its hidden keys, which had not come to v3: ${cure}`);
-    }
-    printer.error(
-      "Warning:  snapshots of etcd have only old keys from now on: back up with kvctl backup again",
+    // catch up with writes made during the comparison
+    const { copied, restMs } = await catchUp(compared, copying);
+    if (!call.flags.has("yes")) checkHoldDuration(restMs);
+    await checkUsers(copied, client, call); // the users may have changed during the copy
+    const incremental = new IncrementalCopy(copied, copying.copy);
+    const found = await switchToV2(incremental);
+    progress.end();
+    printer.line(`v2 has the ${sizeOf(keysOf(found))} of v3, and gateways now forward requests to v2`);
+    const leased = [...found.nodes.values()].filter(({ isLeased }) => isLeased === true);
+    warnIfAny(
+      printer,
+      leased,
+      (names) => `${names} will not expire in v2: leases attached by v3 clients are not migrated`,
     );
+    if (!v2.includesHidden) {
+      printer.warn(
+        "hidden keys that were deleted after the migration remain in v2; use --data-dir to find them",
+      );
+    } else if (before.isListed) {
+      const hint = "to migrate them, run to-v3 with --data-dir";
+      printer.warn(`v2 keeps its hidden keys, which were never migrated to v3: ${hint}`);
+    }
+    printer.warn("etcd snapshots no longer contain the current keys; use kvctl backup from now on");
   });
 }
 
-/** @throws {KvctlError} when clients would be refused while the rest is copied. */
-export function refuseLongHold(restMs: number): void {
+/** Throws if gateways would reject requests while the remaining backlog is copied. */
+export function checkHoldDuration(restMs: number): void {
   if (restMs <= HOLD_MAX_MS) return;
-  const effect = `for about ${Math.round(restMs / 1_000)} s gateways would take no write, and keys with a shorter TTL would end`;
-  const cure = "try again when less is written, or accept that with --yes";
-  throw failure(`nothing was switched: clients change keys as fast as v2 takes them, so ${effect}: ${cure}`);
+  const effect = `for about ${Math.round(restMs / 1_000)} s gateways would reject writes, and keys with a shorter TTL would expire`;
+  const hint = "retry under a lower write load, or add --yes to accept this";
+  throw failure(
+    `nothing was switched: clients change keys as fast as they are copied to v2, so ${effect}: ${hint}`,
+  );
 }
 
-async function planOf({ client, v2 }: Pick<Sides, "client" | "v2">, found: V3Picture): Promise<Plan> {
+async function planOf({ client, v2 }: Pick<Connections, "client" | "v2">, found: V3Snapshot): Promise<Plan> {
   const tree = await v2.read();
   const all = stepsTo(found, v2, tree.nodes);
-  return {
-    tree,
-    found,
-    steps: v2.seesAll ? all : await sparingHidden(all, client, found),
-  };
+  const steps = v2.includesHidden ? all : await keepHidden(all, client, found);
+  return { tree, found, steps };
 }
 
 /**
- * Makes v2 like v3, and its index at least as great: a client must not wait for one that was long ago. That comes first, so that
- * clients who have not seen all of v3 find the changes behind what they have seen.
+ * Makes v2 match v3. It first raises v2's index to v3's, so that watchers do not wait for a distant index,
+ * and lagging watchers find the copied changes after their own index.
  */
 async function copyBack(
   { client, guest, indexKey }: Target,
@@ -154,25 +160,27 @@ async function copyBack(
 ): Promise<void> {
   const { nodes, index } = tree;
   await indexKey.raise({ from: index, to: found.index }, progress);
-  // One that was killed may have left its own key, which nobody misses.
+  // Do not warn about the scratch key that a killed rollback may have left.
   const gone = steps.gone.filter(({ path, value }) => value !== null && path !== KEYS_ROOT + INDEX_KEY);
-  // v3 has them as they came, so it was v2 where somebody has written since.
+  // These keys are unchanged in v3, so the difference comes from a write to v2.
   const changed = steps.changed.filter(({ path, value }) => {
     const old = nodes.get(path)?.value ?? null;
     return old !== null && old !== value && (found.nodes.get(path)?.revision ?? 0) <= found.switchedAt;
   });
-  if (gone.length + changed.length > 0) {
-    progress.end();
-    // A program that was forgotten when the others went to gateways still writes here, and v2 keeps no old values.
-    const names = namesOf({ gone, changed });
-    printer.error(`Warning:  v2 loses ${names}: removed from v3, or written to v2 itself since the move`);
-  }
+  const lost = [...changed, ...gone];
   const revived = revivedBy(steps, { tree, found });
-  if (revived.length > 0) {
-    progress.end();
-    const names = namesOf({ gone: [], changed: revived });
-    printer.error(`Warning:  v2 gets ${names}: removed from v2 itself since the move, or of v3 software`);
-  }
+  if (lost.length + revived.length > 0) progress.end();
+  // A client that was never moved to a gateway may still write here, and v2 keeps no history.
+  warnIfAny(
+    printer,
+    lost,
+    (names) => `v2 loses ${names}: deleted from v3, or written directly to v2 after the migration`,
+  );
+  warnIfAny(
+    printer,
+    revived,
+    (names) => `v2 gains ${names}: deleted directly from v2 after the migration, or written by v3 clients`,
+  );
   await write(
     { client, guest },
     withRewritten(steps, found, ({ revision }) => revision > found.switchedAt),
@@ -180,10 +188,10 @@ async function copyBack(
   );
 }
 
-/** The same for what has changed in v3 between two pictures. */
+/** Applies the changes between two v3 snapshots to v2. */
 async function follow(
   { client, guest, v2, indexKey }: Target,
-  { from, to }: { readonly from: V3Picture; readonly to: V3Picture },
+  { from, to }: { readonly from: V3Snapshot; readonly to: V3Snapshot },
   progress: Progress,
 ): Promise<void> {
   await indexKey.raise({ from: await v2.index(), to: to.index }, progress);
@@ -193,12 +201,12 @@ async function follow(
 }
 
 /**
- * With keys that were written meanwhile and are as before again: who has only seen another value has to hear of it. So nobody's
- * heartbeat is missing either, however short the TTL.
+ * Adds keys that were rewritten with their previous value, since a watcher may have seen an intermediate one.
+ * This also carries over heartbeats, however short their TTL.
  */
 export function withRewritten(
   { gone, changed }: Difference,
-  { nodes }: Pick<V3Picture, "nodes">,
+  { nodes }: Pick<V3Snapshot, "nodes">,
   isNew: (node: V3Node) => boolean,
 ): Difference {
   const now = unixNanos();
@@ -212,11 +220,11 @@ export function withRewritten(
 }
 
 /**
- * What v2 has, with the ends that its nodes have in v3. v2 is told seconds, and counts them by the clock of the member that was
- * asked: where that differs from the one here by seconds, so do the ends, however often they are written.
+ * Returns the v2 nodes with their v3 expirations, for comparison. v2 computes expirations from a TTL with its
+ * own clock, so clock skew would otherwise appear as a permanent difference.
  */
-export function withEndsOf(wanted: NodeMap, there: NodeMap): NodeMap {
-  const alike = new Map<string, MovedNode>();
+export function withExpirationsOf(wanted: NodeMap, there: NodeMap): NodeMap {
+  const alike = new Map<string, MigrationNode>();
   for (const [path, node] of there) {
     const expiration = wanted.get(path)?.expiration ?? null;
     alike.set(path, expiration === null || node.expiration === null ? node : { ...node, expiration });
@@ -225,7 +233,7 @@ export function withEndsOf(wanted: NodeMap, there: NodeMap): NodeMap {
 }
 
 async function write(
-  { client, guest }: Pick<Sides, "client" | "guest">,
+  { client, guest }: Pick<Connections, "client" | "guest">,
   { gone, changed }: Difference,
   progress: Progress,
 ): Promise<void> {
@@ -235,21 +243,19 @@ async function write(
     root: "",
     guest,
     concurrency: CONCURRENCY,
-    patienceMs: IMPORT_PATIENCE_MS,
+    retryTimeoutMs: IMPORT_RETRY_TIMEOUT_MS,
     onWritten: () => progress.show(`${++count} of ${changed.length} ...`),
   });
 }
 
-function stepsTo(found: V3Picture, { seesAll }: V2Reader, nodes: NodeMap): Difference {
-  const [wanted, there] = [
-    keysOf(found),
-    new Map([...nodes].filter(([path]) => path.startsWith(`${KEYS_ROOT}/`))),
-  ];
-  if (seesAll) {
+function stepsTo(found: V3Snapshot, { includesHidden }: V2Reader, nodes: NodeMap): Difference {
+  const wanted = keysOf(found);
+  const there = new Map([...nodes].filter(([path]) => path.startsWith(`${KEYS_ROOT}/`)));
+  if (includesHidden) {
     const steps = differenceOf(wanted, there, unixNanos());
-    return found.isListed ? sparing(steps, there, found) : steps;
+    return found.isListed ? keepUnlisted(steps, there, found) : steps;
   }
-  // Servers print bytes that are no text as U+FFFD.
+  // Servers list non-UTF-8 bytes as U+FFFD.
   const listed = [...wanted.values()].map((node) => ({ ...node, value: node.value?.toWellFormed() ?? null }));
   const shown = new Map(listed.map((node) => [node.path, node]));
   const { gone, changed } = differenceOf(shown, there, unixNanos());
@@ -257,34 +263,34 @@ function stepsTo(found: V3Picture, { seesAll }: V2Reader, nodes: NodeMap): Diffe
 }
 
 /**
- * Where the keys had come to v3 by a listing, what it does not show is in v2 alone: hidden keys, and bytes that are no text. Only
- * what was written to v3 since takes their place.
+ * Preserves what a migration by listing left only in v2: hidden keys and non-UTF-8 bytes. Only later v3
+ * writes replace them.
  */
-function sparing(
+function keepUnlisted(
   { gone, changed }: Difference,
   there: NodeMap,
-  { nodes, switchedAt }: V3Picture,
+  { nodes, switchedAt }: V3Snapshot,
 ): Difference {
   return {
-    gone: gone.filter(({ path }) => hasCome(path)),
+    gone: gone.filter(({ path }) => isListable(path)),
     changed: changed.filter(({ path }) => {
       const old = there.get(path);
       if (old === undefined || (nodes.get(path)?.revision ?? 0) > switchedAt) return true;
-      return hasCome(path) && (old.value ?? "").isWellFormed();
+      return isListable(path) && (old.value ?? "").isWellFormed();
     }),
   };
 }
 
 /**
- * The same for who sees only a listing. Hidden keys that nobody has written since the switch are copies of v2's, which may have newer
- * ones by now.
+ * Like {@link keepUnlisted}, without a data directory. Skips hidden keys that are unchanged since the switch
+ * and exist in v2, which may have newer values.
  */
-async function sparingHidden(
+async function keepHidden(
   { gone, changed }: Difference,
   client: Client,
-  { nodes, switchedAt }: V3Picture,
+  { nodes, switchedAt }: V3Snapshot,
 ): Promise<Difference> {
-  const wanted: MovedNode[] = [];
+  const wanted: MigrationNode[] = [];
   for (const node of changed) {
     const isOld = !isListed(node.path) && (nodes.get(node.path)?.revision ?? 0) <= switchedAt;
     if (!isOld || !(await isTaken(client, node.path))) wanted.push(node);
@@ -292,7 +298,7 @@ async function sparingHidden(
   return { gone, changed: wanted };
 }
 
-/** Whether v2 has something there, or a file above it. Hidden keys answer who knows their names. */
+/** Reports whether v2 has a node at `path` or a key above it. Hidden keys can be read by name. */
 async function isTaken({ keys }: Client, path: string): Promise<boolean> {
   try {
     return (await keys.find(keyOf(path), { quorum: true })) !== null;
@@ -302,28 +308,22 @@ async function isTaken({ keys }: Client, path: string): Promise<boolean> {
   }
 }
 
-function hasCome(path: string): boolean {
-  return isListed(path) && path.isWellFormed();
-}
-
-/** Clients' keys; users and roles stay where they are. */
-function keysOf({ nodes }: V3Picture): ReadonlyMap<string, MovedNode> {
-  const keys = new Map<string, MovedNode>();
-  // v2 has no directories that only follow from what is in them.
+/** Returns the client keys, without users and roles. */
+function keysOf({ nodes }: V3Snapshot): ReadonlyMap<string, MigrationNode> {
+  const keys = new Map<string, MigrationNode>();
+  // Drop `isImplied`, because v2 has no implicit directories.
   for (const { path, value, expiration } of nodes.values())
     if (path.startsWith(`${KEYS_ROOT}/`)) keys.set(path, { path, value, expiration });
   return keys;
 }
 
-/** What ends gets the time that is left when it is written: thousands of others may come before it. */
-export function entryOf({ path, value, expiration }: MovedNode): Entry {
+/** Converts a node to an entry. The TTL is computed lazily, because thousands of writes may come first. */
+export function entryOf({ path, value, expiration }: MigrationNode): Entry {
   return {
     key: keyOf(path),
     value,
     get ttl() {
-      if (expiration === null) return null;
-      const left = expiration - unixNanos();
-      return Math.max(0, Number((left + NANOS_PER_SECOND - 1n) / NANOS_PER_SECOND));
+      return expiration === null ? null : Math.max(0, secondsUntil(expiration, unixNanos()));
     },
   };
 }

@@ -1,131 +1,140 @@
-// All keys of the v2 API, as a server lists them or as a data directory has them.
+// Reads all v2 keys, from a server's listing or from a data directory.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
-import type { MovedNode } from "@kv/gateway/moving";
-import type { MemberPlace } from "../data/place.ts";
+import type { MigrationNode } from "@kv/gateway/migration";
+import type { MemberPaths } from "../data/locate.ts";
 import { readMember } from "../data/read-member.ts";
 import type { MemberData } from "../data/read-member.ts";
-import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../exit-codes.ts";
+import { KvctlError, failure } from "../errors.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
 
-/** Where clients' keys, and users with their roles, are in a store. */
+/** The store paths of client keys, and of users and roles. */
 export const KEYS_ROOT = "/1";
 const USERS_ROOT = "/2";
 
-/** A node as it stands in v2. */
-export interface V2Node extends MovedNode {
+export interface V2Node extends MigrationNode {
   readonly modifiedIndex: number;
 }
 
-/** The keys of one moment. */
+/** All keys at one index. */
 export interface V2Tree {
   /** `X-Etcd-Index`. */
   readonly index: number;
   readonly nodes: ReadonlyMap<string, V2Node>;
 }
 
-/** Reads all keys, as often as it is asked. */
+/** A source of v2 keys that can be read repeatedly. */
 export interface V2Reader {
-  /** Also hidden keys, users and roles. */
-  readonly seesAll: boolean;
+  /** Whether it includes hidden keys, users and roles. */
+  readonly includesHidden: boolean;
   readonly read: () => Promise<V2Tree>;
-  /** The index of the server now; 0 without one. */
+  /** Returns the server's current index, or 0 if it has no v2 API. */
   readonly index: () => Promise<number>;
 }
 
-/** A member writes what the cluster has agreed on with the next entry of its log. */
-const LOOK_INTERVAL_MS = 50;
-const PATIENCE_MS = 5_000;
+/**
+ * The interval for polling a data directory. A member persists its commit index only with the next WAL entry.
+ */
+const POLL_INTERVAL_MS = 50;
+const CATCH_UP_TIMEOUT_MS = 5_000;
 
-/** However long they take: a large directory is read in seconds. */
-const LOOKS_MIN = 3;
+/** The minimum number of reads regardless of the timeout, because a large directory takes seconds to read. */
+const ATTEMPTS_MIN = 3;
 
-/** What a server lists. */
+/** Returns a reader that lists keys through the v2 API. */
 export function listingReader(client: Client): V2Reader {
   return {
-    seesAll: false,
+    includesHidden: false,
     index: async () => (await indexOf(client)) ?? 0,
     read: async () => {
-      await requireV2(client, "start etcd with --enable-v2, or name a data directory (--data-dir)");
+      await requireV2(client, "start etcd with --enable-v2, or use --data-dir");
       const { node, etcdIndex } = await client.keys.get("/", { recursive: true, quorum: true });
       return { index: etcdIndex, nodes: new Map(nodesIn(node).map((one) => [one.path, one])) };
     },
   };
 }
 
-/** What a member has on its disk; as new as the server, if there is one that speaks v2. */
-export function directoryReader(place: MemberPlace, client: Client): V2Reader {
-  let isEtcd35 = false; // known from the first reading on, so that those for which gateways wait are quick
+/**
+ * Returns a reader for a data directory. If the server has a v2 API, reads wait until the directory has
+ * caught up with it.
+ */
+export function directoryReader(place: MemberPaths, client: Client): V2Reader {
+  let isEtcd35 = false; // cached, so that reads during the hold need only one pass
   return {
-    seesAll: true,
+    includesHidden: true,
     index: async () => (await indexOf(client)) ?? 0,
     read: async () => {
       const wanted = await indexOf(client);
-      const deadlineMs = performance.now() + PATIENCE_MS;
-      for (let looks = 1; ; looks++) {
+      const deadlineMs = performance.now() + CATCH_UP_TIMEOUT_MS;
+      for (let attempts = 1; ; attempts++) {
         const data = await readMember(place, Infinity, { isEtcd35 });
         isEtcd35 = data.state.revisedAt !== null;
         const tree = treeOf(data);
         if (wanted === null || tree.index === wanted) return tree;
         if (tree.index > wanted) {
-          refuseAhead(place, tree, await indexOf(client));
+          checkNotAhead(place, tree, await indexOf(client));
           return tree;
         }
-        if (looks >= LOOKS_MIN && performance.now() > deadlineMs) {
-          const reason = `it ends at index ${tree.index}, and the server is at ${wanted}: is it that of a stopped or removed member, or of another cluster? If its member runs, name that as the only endpoint`;
+        if (attempts >= ATTEMPTS_MIN && performance.now() > deadlineMs) {
+          const reason = `the directory is at index ${tree.index}, behind the server (${wanted}). It may belong to a stopped or removed member, or to another cluster. If its member is running, use that member as the only endpoint`;
           throw new KvctlError("E_COMMAND", `Error:  ${place.directory}: ${reason}`);
         }
-        await delay(LOOK_INTERVAL_MS);
+        await delay(POLL_INTERVAL_MS);
         await indexOf(client);
       }
     },
   };
 }
 
-/** `index`: of the server, asked after the directory was read. No member of its cluster has come further. */
-function refuseAhead({ directory }: MemberPlace, tree: V2Tree, index: number | null): void {
+/**
+ * Throws if the directory is ahead of `index`, which was read from the server afterwards. No member of that
+ * cluster can be.
+ */
+function checkNotAhead({ directory }: MemberPaths, tree: V2Tree, index: number | null): void {
   if (index === null || tree.index <= index) return;
-  const reason = `it ends at index ${tree.index}, and the server is only at ${index}: is it one from before a restore, or of another cluster?`;
-  const cure =
-    "Name that of a member which runs, or its cluster with --from. If it is one, let it write a snapshot (--snapshot-count 1)";
-  throw new KvctlError("E_COMMAND", `Error:  ${directory}: ${reason} ${cure}`);
+  const reason = `the directory is at index ${tree.index}, ahead of the server (${index}). It may predate a restore, or belong to another cluster.`;
+  const hint =
+    "Use the directory of a running member, or specify its cluster with --from. If the member is running, make it write a snapshot (--snapshot-count 1)";
+  throw new KvctlError("E_COMMAND", `Error:  ${directory}: ${reason} ${hint}`);
 }
 
-/** For who writes v2, or lets gateways rely on it: a data directory does not tell whether it is served. */
+/** Throws unless the server has a v2 API. A data directory does not show whether v2 is enabled. */
 export async function requireV2(
   client: Client,
-  cure = "start etcd with --enable-v2, which 3.6 does not have",
+  hint = "start etcd with --enable-v2 (removed in etcd 3.6)",
 ): Promise<void> {
   if ((await indexOf(client)) !== null) return;
-  const endpoints = client.endpoints.join(", ");
-  throw new KvctlError("E_COMMAND", `Error:  there is no v2 API at ${endpoints}: ${cure}`, {
-    exitCode: ExitCode.ServerError,
-  });
+  throw failure(`no v2 API at ${client.endpoints.join(", ")}: ${hint}`);
 }
 
-/** Whether a listing shows it: neither its name nor one above begins with `_`. */
+/** Reports whether a listing includes `path`, which requires that no segment starts with `_`. */
 export function isListed(path: string): boolean {
   return path.startsWith(`${KEYS_ROOT}/`) && !path.includes("/_");
 }
 
-/** The index, by a read that the log gets an entry of; null: there is no v2 API. */
+/** Reports whether a listing includes `path` without replacing any of its bytes. */
+export function isListable(path: string): boolean {
+  return isListed(path) && path.isWellFormed();
+}
+
+/** Returns the v2 index, or null if there is no v2 API. The quorum read also appends a WAL entry. */
 async function indexOf(client: Client): Promise<number | null> {
   try {
     return (await client.keys.get("/", { quorum: true })).etcdIndex;
   } catch (error) {
-    const isAnswer =
+    const isResponse =
       error instanceof EtcdError || (error instanceof ClientError && error.code === "E_BAD_RESPONSE");
-    if (isAnswer && !(error instanceof EtcdError && error.errorCode !== null)) return null;
+    if (isResponse && !(error instanceof EtcdError && error.errorCode !== null)) return null;
     throw error;
   }
 }
 
 function treeOf({ place, log, state, stateProblem }: MemberData): V2Tree {
-  const damage = log.error?.message ?? stateProblem;
-  if (damage !== null) {
-    throw new KvctlError("E_FILE", `Error:  ${place.directory} is damaged: ${damage}`, {
+  const corruption = log.error?.message ?? stateProblem;
+  if (corruption !== null) {
+    throw new KvctlError("E_FILE", `Error:  ${place.directory} is corrupt: ${corruption}`, {
       exitCode: ExitCode.Unhealthy,
     });
   }
@@ -137,7 +146,7 @@ function treeOf({ place, log, state, stateProblem }: MemberData): V2Tree {
   return { index: state.store.index, nodes };
 }
 
-/** The nodes below one, a directory before what is in it. */
+/** Flattens a listing, with each directory before its contents. */
 function nodesIn(top: Node): V2Node[] {
   const found: V2Node[] = [];
   const waiting = [...(top.nodes ?? [])];

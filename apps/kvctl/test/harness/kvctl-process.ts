@@ -1,4 +1,4 @@
-// The built program as a process of its own, and what it talks to.
+// Helpers that run the built kvctl as a child process against mock servers.
 
 import { spawn, spawnSync } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -8,19 +8,19 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { fileURLToPath } from "node:url";
 import { afterEach } from "vitest";
 
-export const KVCTL: string = fileURLToPath(new URL("../dist/main.js", import.meta.url));
-/** Code is kept in a HOME of the test's, or not at all. */
+export const KVCTL: string = fileURLToPath(new URL("../../dist/main.js", import.meta.url));
+/** Disables the compile cache. Tests of the cache use their own HOME. */
 const NO_CODE_CACHE = { NODE_DISABLE_COMPILE_CACHE: "1" };
-/** Nothing of the developer's: neither settings nor code. */
+/** A minimal environment without the developer's settings or cache. */
 export const ENVIRONMENT: NodeJS.ProcessEnv = { PATH: process.env["PATH"], ...NO_CODE_CACHE };
-/** Called behind each test. */
+/** Cleanup callbacks that run after each test. */
 export const closers: (() => void)[] = [];
 
 afterEach(() => {
   for (const close of closers.splice(0)) close();
 });
 
-/** Starts kvctl with pipes; what it prints is gathered in `text`. */
+/** Starts kvctl with piped streams, and collects its output in `text`. */
 export function start(
   ...argv: readonly string[]
 ): ChildProcess & { text: { stdout: string; stderr: string } } {
@@ -35,11 +35,11 @@ export function start(
   return Object.assign(child, { text });
 }
 
-/** An HTTP server for one test; its URL. */
+/** Starts an HTTP server for one test and returns its URL. */
 export async function serve(
-  answer: (request: IncomingMessage, response: ServerResponse) => void,
+  reply: (request: IncomingMessage, response: ServerResponse) => void,
 ): Promise<string> {
-  const server = createServer(answer).listen(0, "127.0.0.1");
+  const server = createServer(reply).listen(0, "127.0.0.1");
   closers.push(() => {
     server.closeAllConnections();
     server.close();
@@ -51,7 +51,10 @@ export async function serve(
   return `http://127.0.0.1:${address.port}`;
 }
 
-/** Runs kvctl on a pseudo-terminal of util-linux's script and types `input` when `prompt` shows up. `into`: a file for its output. */
+/**
+ * Runs kvctl on a pseudo-terminal with util-linux's `script`, and types `input` once `prompt` appears. `into`
+ * redirects stdout to a file.
+ */
 export async function onTerminal(
   argv: readonly string[],
   {
@@ -61,7 +64,7 @@ export async function onTerminal(
     into,
   }: { prompt?: string; input?: string; env?: Record<string, string>; into?: string },
 ): Promise<{ readonly code: unknown; readonly screen: string }> {
-  // The shell that script starts makes way for it: an interrupt is for kvctl, and so is its exit status.
+  // Use exec, so that kvctl rather than the shell receives SIGINT and provides the exit code.
   const command = `exec ${[process.execPath, KVCTL, ...argv].map((word) => `'${word}'`).join(" ")}${into === undefined ? "" : ` >'${into}'`}`;
   const child = spawn("script", ["-qec", command, "/dev/null"], {
     stdio: "pipe",
@@ -80,11 +83,14 @@ export async function onTerminal(
   return { code, screen };
 }
 
-/** Whether there is a `script` with util-linux's flags, as on Debian; said loudly, or an error with KV_REQUIRE_PEERS=1. */
+/**
+ * Reports whether util-linux's `script` is available. If not, prints a notice, or throws with
+ * KV_REQUIRE_PEERS=1.
+ */
 export function hasTerminal(): boolean {
   const { status } = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" });
   if (status === 0) return true;
-  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("there is no script of util-linux on PATH");
+  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("util-linux's script is not on PATH");
   process.stderr.write("\n*** NOT TESTED: kvctl on a terminal, because there is no script on PATH ***\n\n");
   return false;
 }

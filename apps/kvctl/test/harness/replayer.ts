@@ -1,8 +1,8 @@
-// conformance/cli-replay.mjs, which starts servers and replays recorded command lines.
+// Typed access to conformance/cli-replay.mjs, which starts servers and replays recorded commands.
 
 import net from "node:net";
 import { vi } from "vitest";
-import { freePort } from "../../../scripts/free-port.mjs";
+import { freePort } from "../../../../scripts/support/free-port.mjs";
 
 export interface Case {
   readonly name: string;
@@ -25,7 +25,7 @@ export interface Member {
   readonly dir: string;
 }
 
-/** What it exports, as far as it is used here. */
+/** The exports that these tests use. */
 interface Replayer {
   loadCases(files: readonly string[]): Case[];
   runCase(recorded: Case, options: ReplayOptions): Promise<{ status: string; reasons: readonly string[] }>;
@@ -38,7 +38,8 @@ interface Replayer {
   stopCluster(members: readonly Member[]): Promise<void>;
 }
 
-// It makes servers only to ask the kernel for a port, and may get one twice. Being a copy it is not edited, so its servers are.
+// The replayer opens servers only to find free ports, and may get the same port twice. It is a verbatim copy,
+// so patch createServer instead of editing it.
 vi.spyOn(net, "createServer").mockImplementation(() => {
   const server = new net.Server();
   const listen = server.listen.bind(server);
@@ -53,5 +54,5 @@ vi.spyOn(net, "createServer").mockImplementation(() => {
 });
 
 export const replayer: Replayer = await import(
-  new URL("../../../conformance/cli-replay.mjs", import.meta.url).href
+  new URL("../../../../conformance/cli-replay.mjs", import.meta.url).href
 );

@@ -1,32 +1,35 @@
-// The servers that kvctl is run against: kvd when it is built, and the etcd on PATH. KV_CTL_SERVER is used
-// instead of both when it is set: a command line, words separated by blanks.
+// Finds the servers to test against: the built kvd and the etcd on PATH. KV_CTL_SERVER, a space-separated
+// command line, replaces both.
 
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-/** How to start a member; its flags follow. */
+/** The command that starts a member, without the member's flags. */
 export interface ServerUnderTest {
-  /** `etcd` is 3.x with the v2 API: it words some answers differently, see replay.test.ts. */
+  /** `etcd` is 3.x with the v2 API enabled. It words some responses differently; see replay.test.ts. */
   readonly kind: "kvd" | "etcd" | "other";
   readonly program: string;
   readonly args: readonly string[];
 }
 
-const KVD = fileURLToPath(new URL("../../kvd/dist/main.js", import.meta.url));
-// 2.3.8 had the check off by default, and the cases expect that.
+export const KVD: string = fileURLToPath(new URL("../../../kvd/dist/main.js", import.meta.url));
+// The recorded cases expect 2.3.8's default, with the check disabled.
 const ETCD_ARGS = ["--enable-v2=true", "--strict-reconfig-check=false"];
 
-/** The servers that are there, the one to prefer first. What is missing is said loudly, or an error if KV_REQUIRE_PEERS=1. */
+/**
+ * Returns the available servers, preferred first. A missing etcd prints a notice, or throws with
+ * KV_REQUIRE_PEERS=1.
+ */
 export function findServers(): readonly ServerUnderTest[] {
   const [program, ...args] = process.env["KV_CTL_SERVER"]?.split(" ") ?? [];
   if (program !== undefined) return [{ kind: "other", program, args }];
 
   const found: ServerUnderTest[] = [];
-  if (existsSync(KVD) && answersVersion(process.execPath, [KVD])) {
+  if (existsSync(KVD) && printsVersion(process.execPath, [KVD])) {
     found.push({ kind: "kvd", program: process.execPath, args: [KVD] });
   }
-  if (answersVersion("etcd", [])) found.push({ kind: "etcd", program: "etcd", args: ETCD_ARGS });
+  if (printsVersion("etcd", [])) found.push({ kind: "etcd", program: "etcd", args: ETCD_ARGS });
   else if (process.env["KV_REQUIRE_PEERS"] === "1")
     throw new Error("KV_REQUIRE_PEERS=1, and there is no etcd on PATH");
   else
@@ -36,7 +39,7 @@ export function findServers(): readonly ServerUnderTest[] {
   return found;
 }
 
-function answersVersion(program: string, args: readonly string[]): boolean {
+function printsVersion(program: string, args: readonly string[]): boolean {
   const { status, stdout } = spawnSync(program, [...args, "--version"], { encoding: "utf8" });
   return status === 0 && stdout.trim() !== "";
 }

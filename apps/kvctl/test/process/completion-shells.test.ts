@@ -1,16 +1,16 @@
-// The completion scripts in the shells they are for. bash and zsh run on a pseudo-terminal, where completion keys
-// are pressed: their line editors take part, since they split words and insert. fish can be asked.
+// Runs the completion scripts in real shells. bash and zsh run on a pseudo-terminal, because their line
+// editors split and insert words. fish is queried directly.
 
 import { spawn, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
-import { COMMANDS } from "../src/commands.ts";
-import { COMPLETION_SCRIPTS } from "../src/completion-scripts.ts";
-import { GLOBAL_FLAGS } from "../src/globals.ts";
+import { COMMANDS } from "../../src/commands.ts";
+import { COMPLETION_SCRIPTS } from "../../src/completion/scripts.ts";
+import { GLOBAL_FLAGS } from "../../src/cli/global-flags.ts";
 
-/** Words behind `kvctl`, of which the last has been begun, and what stands there when all that fits is inserted. */
+/** The words after `kvctl`, the last of them partial, and the expected completions. */
 type Completed = readonly [words: readonly string[], expected: readonly string[]];
 
 const CASES: readonly Completed[] = [
@@ -48,7 +48,7 @@ const CASES: readonly Completed[] = [
   [["user", "grant", "--r"], ["--roles"]],
   [["auth", "enable", ""], []],
 
-  // Where a line editor splits words.
+  // Characters at which line editors split words.
   [["--endpoints", "http://127.0.0.1:2379", "mem"], ["member"]],
   [["--endpoints=http://127.0.0.1:2379", "mem"], ["member"]],
   [["-endpoints", "http://127.0.0.1:2379,http://127.0.0.1:4001", "mem"], ["member"]],
@@ -58,7 +58,7 @@ const CASES: readonly Completed[] = [
   [["--endpoints=me"], ["--endpoints=me"]],
   [["get", "http:me"], ["http:me"]],
 
-  // One level is not the other.
+  // Completions must not leak between levels.
   [["set", "member", "l"], ["l"]],
   [["member", "list", "a"], ["a"]],
   [["help", "clu"], ["cluster-health"]],
@@ -70,7 +70,7 @@ const CASES: readonly Completed[] = [
   [["help", "get", ""], []],
   [["ls", "--output"], ["--output"]],
 
-  // Values.
+  // Flag values.
   [
     ["--output", ""],
     ["simple", "extended", "json", "table"],
@@ -102,7 +102,7 @@ const CASES: readonly Completed[] = [
   [["data", "inspect", "--l"], ["--log"]],
 ];
 
-/** Where the shells are: the scripts and a file, and no settings of the user's. */
+/** The shells' home and working directory, which holds only the scripts and one file. */
 const HOME = mkdtempSync(join(tmpdir(), "kvctl-completion-"));
 const closers: (() => void)[] = [];
 
@@ -132,15 +132,15 @@ const ENVIRONMENT = {
   PS1: "ready> ",
 };
 
-/** A kvctl that prints the words it gets, between lines that are not typed. */
+/** A stub kvctl that prints its arguments between markers. */
 const PRINT_WORDS = String.raw`kvctl() { echo '<<'; [ $# = 0 ] || printf '%s\n' "$@"; echo '>>'; }`;
 const CALLED = /<<\r\n([^]*?)>>\r\n[^]*?ready> /;
 
 /**
- * Starts a shell on a terminal, runs `setup`, and types each line when kvctl has printed the words of the one
- * before and the prompt is back: nothing is timed.
+ * Starts a shell on a terminal, runs `setup`, and types each line once the prompt has returned, without
+ * relying on timing.
  *
- * @returns the words that each line called kvctl with
+ * @returns the arguments that each line passed to kvctl
  */
 async function typeInto(
   shell: string,
@@ -172,13 +172,13 @@ async function typeInto(
   return called.slice(1);
 }
 
-/** Inserts all that fits in place of the word that has been begun. */
+/** The key sequence that inserts all completions. */
 const INSERT_ALL = "\u001b*";
 const TAB = "\t";
 
 const BASH = ["bash --norc -i", ". ./kvctl.bash"] as const;
 const ZSH = ["zsh -f -i", ". ./kvctl.zsh"] as const;
-/** bash has a key for it. */
+/** Binds that sequence in zsh; bash has it by default. */
 const ZSH_INSERT_ALL = String.raw`
 zle -C all-matches complete-word _generic
 bindkey '\e*' all-matches
@@ -195,7 +195,7 @@ async function completeOnTerminal(shell: string, setup: string): Promise<Readonl
   return byLine((words, i) => called[i]?.slice(words.length - 1) ?? []);
 }
 
-/** What fish offers, or what stands there if that is nothing. */
+/** Returns fish's candidates for each case, or the partial word if there are none. */
 function completeInFish(): Readonly<Record<string, string[]>> {
   const script = `. ./kvctl.fish; for line in $argv; echo "> $line"; complete -C $line; end`;
   const lines = CASES.map(([words]) => lineOf(words));
@@ -230,12 +230,12 @@ function lineOf(words: readonly string[]): string {
 
 const EXPECTED = Object.fromEntries(CASES.map(([words, expected]) => [lineOf(words), expected.toSorted()]));
 
-describe.runIf(isThere("bash", "script"))("bash", () => {
+describe.runIf(exists("bash", "script"))("bash", () => {
   test("completes commands, flags and values", async () => {
     expect(await completeOnTerminal(...BASH)).toEqual(EXPECTED);
   });
 
-  test("completes to the cursor, in a list of commands and behind a redirection", async () => {
+  test("completes at the cursor, in a command list and after a redirection", async () => {
     const left = "\u001b[D";
     const lines = [
       `kvctl mem -h${left}${left}${left}${TAB}`,
@@ -266,15 +266,15 @@ describe.runIf(isThere("bash", "script"))("bash", () => {
   );
 });
 
-describe.runIf(isThere("zsh", "script"))("zsh", () => {
-  // Without compinit in front: the script has to start completion.
+describe.runIf(exists("zsh", "script"))("zsh", () => {
+  // compinit has not run, so the script must run it.
   test("completes commands, flags and values", async () => {
     expect(await completeOnTerminal(ZSH[0], ZSH[1] + ZSH_INSERT_ALL)).toEqual(EXPECTED);
   });
 
   test.each([
-    ["sourced behind compinit", "autoload -Uz compinit; compinit -D; . ./kvctl.zsh"],
-    ["sourced in front of compinit", ". ./kvctl.zsh; autoload -Uz compinit; compinit -D"],
+    ["sourced after compinit", "autoload -Uz compinit; compinit -D; . ./kvctl.zsh"],
+    ["sourced before compinit", ". ./kvctl.zsh; autoload -Uz compinit; compinit -D"],
     ["found in fpath", "fpath=($PWD/fpath $fpath); autoload -Uz compinit; compinit -D -u"],
   ])("completes when the script is %s", async (_how, setup) => {
     const lines = [`kvctl --endpoints=http://a:1 mem${TAB}`, `kvctl member li${TAB}`];
@@ -286,14 +286,14 @@ describe.runIf(isThere("zsh", "script"))("zsh", () => {
   });
 });
 
-describe.runIf(isThere("fish"))("fish", () => {
+describe.runIf(exists("fish"))("fish", () => {
   test("completes commands, flags and values", () => {
     expect(completeInFish()).toEqual(EXPECTED);
   });
 });
 
-/** Whether the programs are on PATH; said loudly if not, or an error with KV_REQUIRE_PEERS=1. */
-function isThere(...programs: readonly string[]): boolean {
+/** Reports whether the programs are on PATH. If not, prints a notice, or throws with KV_REQUIRE_PEERS=1. */
+function exists(...programs: readonly string[]): boolean {
   const missing = programs.find(
     (program) => spawnSync(program, ["--version"], { stdio: "ignore" }).status !== 0,
   );

@@ -1,27 +1,25 @@
-// The data directories of servers that run: kvd's in `npm test`, those of a real etcd with the slow cases.
+// Runs `kvctl data` on the data directories of running kvd and etcd servers.
 
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import process from "node:process";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { start } from "./kvctl-process.ts";
-import { replayer } from "./replayer.ts";
-import type { Member } from "./replayer.ts";
-import { findServers } from "./servers-under-test.ts";
-import type { ServerUnderTest } from "./servers-under-test.ts";
+import { start } from "../harness/kvctl-process.ts";
+import { replayer } from "../harness/replayer.ts";
+import type { Member } from "../harness/replayer.ts";
+import { findServers } from "../harness/servers-under-test.ts";
+import type { ServerUnderTest } from "../harness/servers-under-test.ts";
 
-const isLongRun = process.env["KV_REPLAY"] === "long";
-const servers = findServers().filter(({ kind }) => (kind === "etcd") === isLongRun);
+const servers = findServers();
 const etcd = servers.filter(({ kind }) => kind === "etcd");
 
-/** What inspect ends with: etcd 3.6 would not start where the v2 API is used. */
-const SOUND = { kvd: 0, etcd: 9, other: 0 };
-/** Some snapshots are taken meanwhile. */
+/** inspect's exit code for a valid directory. etcd 3.6 would not start from one that uses the v2 API. */
+const VALID_EXIT_CODE = { kvd: 0, etcd: 9, other: 0 };
+/** Enough keys to trigger several snapshots. */
 const KEY_COUNT = 300;
-/** For machines that do much else. */
-const PATIENCE = { timeout: 30_000, interval: 100 };
+/** Generous, for loaded machines. */
+const WAIT_OPTIONS = { timeout: 30_000, interval: 100 };
 const SLOW = { timeout: 240_000 };
 const directories: string[] = [];
 let members: readonly Member[] = [];
@@ -50,7 +48,7 @@ async function kvctl(...argv: readonly string[]): Promise<{ code: unknown; stdou
   return { code, ...child.text };
 }
 
-/** A file of exported lines. */
+/** Writes an export file and returns its path. */
 function linesFile(count: number, valueBytes: number): string {
   const directory = mkdtempSync(join(tmpdir(), "kvctl-lines-"));
   directories.push(directory);
@@ -60,16 +58,16 @@ function linesFile(count: number, valueBytes: number): string {
   return join(directory, "lines");
 }
 
-/** Of the JSON gateway of the first member. */
-async function ask(path: string, body: object): Promise<Readonly<Record<string, unknown>>> {
+/** Sends a request to the first member's v3 JSON gateway. */
+async function postV3(path: string, body: object): Promise<Readonly<Record<string, unknown>>> {
   const response = await fetch(members[0]!.client + path, { method: "POST", body: JSON.stringify(body) });
-  const answer: Readonly<Record<string, unknown>> = JSON.parse(await response.text());
-  expect(response.status, JSON.stringify(answer)).toBe(200);
-  return answer;
+  const reply: Readonly<Record<string, unknown>> = JSON.parse(await response.text());
+  expect(response.status, JSON.stringify(reply)).toBe(200);
+  return reply;
 }
 
 describe.each(servers)("against $kind", (server) => {
-  test("members are read while they write, and hold what they answer", SLOW, async () => {
+  test("inspects members during writes, and offline exports match the server's", SLOW, async () => {
     const [first, ...others] = await startCluster(server, 3);
     const paths = [first!, ...others].map(({ dir }) => dir);
 
@@ -83,30 +81,33 @@ describe.each(servers)("against $kind", (server) => {
     ).finally(() => (progress.isWriting = false));
     while (progress.isWriting) {
       const { code, stdout } = await kvctl("data", "inspect", ...paths);
-      expect(code, stdout).toBe(SOUND[server.kind]);
+      expect(code, stdout).toBe(VALID_EXIT_CODE[server.kind]);
     }
 
     expect(await writing).toMatchObject({ code: 0 });
     const online = await kvctl("--endpoints", first!.client, "export", "--quorum");
     expect(online.stdout.split("\n")).toHaveLength(KEY_COUNT + 7 + 2);
     for (const path of paths) {
-      // The last entry is known to be committed with the next heartbeat.
+      // Followers learn that the last entry is committed from the next heartbeat.
       await vi.waitFor(async () => {
         const { code, stdout } = await kvctl("export", "--data-dir", path);
         expect(code).toBe(0);
         expect(stdout === online.stdout).toBe(true);
-      }, PATIENCE);
+      }, WAIT_OPTIONS);
     }
-    await replayer.stopCluster(members); // kills them
-    expect(await kvctl("data", "inspect", ...paths)).toMatchObject({ code: SOUND[server.kind], stderr: "" });
+    await replayer.stopCluster(members); // kills the members
+    expect(await kvctl("data", "inspect", ...paths)).toMatchObject({
+      code: VALID_EXIT_CODE[server.kind],
+      stderr: "",
+    });
   });
 });
 
 describe.each(etcd)("the v3 data of $kind", (server) => {
-  /** Everything there is: from the first key, without an end. */
+  /** The range that covers all keys. */
   const all = { key: "AA==", range_end: "AA==" };
 
-  test("imported keys are there, and the database is read large, emptied and compacted", SLOW, async () => {
+  test("imports keys, and reads the database when it is large, emptied and defragmented", SLOW, async () => {
     const [{ client, dir } = { client: "", dir: "" }] = await startCluster(server, 1);
     const inspect = async (): Promise<{
       readonly v3: { readonly consistentIndex: number };
@@ -117,13 +118,13 @@ describe.each(etcd)("the v3 data of $kind", (server) => {
       expect(report.problems).toEqual([]);
       return report;
     };
-    // It is written a moment behind the log, and not for every entry.
+    // The database lags the WAL slightly, and does not record every entry.
     const expectAtEnd = (): Promise<void> =>
       vi.waitFor(async () => {
-        const { raftIndex } = await ask("/v3/maintenance/status", {});
+        const { raftIndex } = await postV3("/v3/maintenance/status", {});
         const { consistentIndex } = (await inspect()).v3;
         expect(consistentIndex).toBeGreaterThan(Number(raftIndex) - 5);
-      }, PATIENCE);
+      }, WAIT_OPTIONS);
 
     const imported = await kvctl(
       "--endpoints",
@@ -135,18 +136,18 @@ describe.each(etcd)("the v3 data of $kind", (server) => {
       "/to",
     );
     expect(imported).toMatchObject({ code: 0, stderr: "imported 5000 of 5000 keys\n" });
-    expect(await ask("/v3/kv/range", { ...all, count_only: true })).toMatchObject({ count: "5000" });
+    expect(await postV3("/v3/kv/range", { ...all, count_only: true })).toMatchObject({ count: "5000" });
     await expectAtEnd();
 
-    const { header } = await ask("/v3/kv/deleterange", all);
+    const { header } = await postV3("/v3/kv/deleterange", all);
     expect(header).toHaveProperty("revision");
-    await ask("/v3/kv/compaction", { revision: Object(header).revision, physical: true });
+    await postV3("/v3/kv/compaction", { revision: Object(header).revision, physical: true });
     await expectAtEnd();
-    await ask("/v3/maintenance/defragment", {});
-    await ask("/v3/kv/put", { key: "AAAA", value: "" });
+    await postV3("/v3/maintenance/defragment", {});
+    await postV3("/v3/kv/put", { key: "AAAA", value: "" });
     await expectAtEnd();
 
-    const listed = await ask("/v3/cluster/member/list", {});
+    const listed = await postV3("/v3/cluster/member/list", {});
     expect((await inspect()).members).toMatchObject(
       [listed["members"]].flat().map((member) => {
         const { ID, name, peerURLs, clientURLs } = Object(member);
@@ -155,7 +156,7 @@ describe.each(etcd)("the v3 data of $kind", (server) => {
     );
   });
 
-  test("a key with a TTL is imported with a lease", async () => {
+  test("imports a key with a TTL as a lease", async () => {
     const [{ client } = { client: "" }] = await startCluster(server, 1);
     const directory = mkdtempSync(join(tmpdir(), "kvctl-lines-"));
     directories.push(directory);
@@ -163,13 +164,13 @@ describe.each(etcd)("the v3 data of $kind", (server) => {
 
     await kvctl("--endpoints", client, "import", "--v3", "--file", join(directory, "lines"));
 
-    const { leases } = await ask("/v3/lease/leases", {});
+    const { leases } = await postV3("/v3/lease/leases", {});
     const [{ ID }] = Object(leases);
-    const lease = await ask("/v3/lease/timetolive", { ID, keys: true });
+    const lease = await postV3("/v3/lease/timetolive", { ID, keys: true });
     expect(lease).toMatchObject({ grantedTTL: "1000", keys: [Buffer.from("/a").toString("base64")] });
   });
 
-  test("its log is not cut, because its database would be ahead", async () => {
+  test("does not cut the WAL, because the database would be ahead of it", async () => {
     const [{ client, dir } = { client: "", dir: "" }] = await startCluster(server, 1);
     await kvctl("--endpoints", client, "import", "--v3", "--file", linesFile(100, 10));
     await replayer.stopCluster(members);
@@ -186,7 +187,7 @@ describe.each(etcd)("the v3 data of $kind", (server) => {
     expect(inspected.stdout).toContain(`kvctl export --data-dir ${dir}`);
     expect(inspected.stdout).not.toContain("data cut");
     expect(cut).toMatchObject({ code: 1, stdout: "" });
-    expect(cut.stderr).toContain("restore a snapshot of it");
+    expect(cut.stderr).toContain("Restore an etcd snapshot");
     expect(readFileSync(wal).equals(bytes)).toBe(true);
   });
 });

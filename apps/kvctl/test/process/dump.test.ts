@@ -1,4 +1,4 @@
-// export, import, diff and tables against a real server.
+// Runs export, import, diff and table output against a real server.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -8,11 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { replayer } from "./replayer.ts";
-import type { Member } from "./replayer.ts";
-import { findServers } from "./servers-under-test.ts";
+import { replayer } from "../harness/replayer.ts";
+import type { Member } from "../harness/replayer.ts";
+import { findServers } from "../harness/servers-under-test.ts";
 
-const KVCTL = fileURLToPath(new URL("../dist/main.js", import.meta.url));
+const KVCTL = fileURLToPath(new URL("../../dist/main.js", import.meta.url));
 const [server] = findServers();
 
 function jobs(...names: string[]): string {
@@ -39,8 +39,8 @@ describe.runIf(server !== undefined)("against a server", () => {
     argv: readonly string[],
     input = "",
   ): Promise<{ readonly code: unknown; readonly stdout: string; readonly stderr: string }> {
-    const patience = ["--timeout", "1m", "--total-timeout", "0"];
-    const flags = ["--no-sync", ...patience, "--endpoints", members[0]?.client ?? ""];
+    const timeoutFlags = ["--timeout", "1m", "--total-timeout", "0"];
+    const flags = ["--no-sync", ...timeoutFlags, "--endpoints", members[0]?.client ?? ""];
     const child = spawn(process.execPath, [KVCTL, ...flags, ...argv], {
       stdio: "pipe",
       env: { PATH: process.env["PATH"] },
@@ -54,7 +54,7 @@ describe.runIf(server !== undefined)("against a server", () => {
     return { code, stdout, stderr };
   }
 
-  test("what is exported and imported elsewhere does not differ, TTLs included", async () => {
+  test("export and import round-trip a subtree, including TTLs", async () => {
     await kvctl(["set", "/from/a", "1 <&> ключ \u2028\n"]);
     await kvctl(["set", "/from/deep/down/b", "2", "--ttl", "1000"]);
     await kvctl(["mkdir", "/from/empty", "--ttl", "2000"]);
@@ -79,20 +79,20 @@ describe.runIf(server !== undefined)("against a server", () => {
     ]);
   });
 
-  test("items of a queue from a cluster with a greater index are warned of, and no other names", async () => {
+  test("warns only about in-order keys above the cluster's index", async () => {
     const ahead = jobs("00000000000000900000", "00000000000000900007", "00000000000000000001");
     const others = jobs("00000000000000000001", "01798000000000000000", "900000");
 
     expect(await kvctl(["import", "/ahead/"], ahead)).toMatchObject({
       code: 0,
       stderr: expect.stringMatching(
-        /^Warning: {2}\/ahead\/jobs\/0+900007 is named as an item of a queue, and this cluster is at index [1-9].*\nimported 3 of 3 keys\n$/,
+        /^Warning: {2}\/ahead\/jobs\/0+900007 looks like an in-order key with an index above this cluster's \([1-9].*\nimported 3 of 3 keys\n$/,
       ),
     });
     expect((await kvctl(["import", "/others"], others)).stderr).toBe("imported 3 of 3 keys\n");
   });
 
-  test("differences are printed, without colours into a pipe, and are the exit status", async () => {
+  test("diff prints differences without color to a pipe and exits with 6", async () => {
     await kvctl(["set", "/left/same", "1"]);
     await kvctl(["set", "/right/same", "1"]);
     await kvctl(["set", "/left/changed", "old"]);
@@ -107,7 +107,7 @@ describe.runIf(server !== undefined)("against a server", () => {
     });
   });
 
-  test("lines that somebody has written without directories do not differ from what their import has made", async () => {
+  test("diff matches an import of lines that omit directories", async () => {
     const lines = '{"key":"/app/db/host","value":"a"}\n{"key":"/app/port","value":"80"}\n';
 
     await kvctl(["import", "/written"], lines);
@@ -127,7 +127,7 @@ describe.runIf(server !== undefined)("against a server", () => {
     expect((await kvctl(["diff", "/written", "--file", "-"], "")).code).toBe(4);
   });
 
-  test("a listing is a table when asked for", async () => {
+  test("ls prints a table with -o table", async () => {
     await kvctl(["set", "/table/a", "1", "--ttl", "1000"]);
 
     const { code, stdout } = await kvctl(["-o", "table", "ls", "/table"]);
@@ -138,14 +138,18 @@ describe.runIf(server !== undefined)("against a server", () => {
     );
   });
 
-  test("a file with a broken line imports nothing", async () => {
+  test("imports nothing from a file with an invalid line", async () => {
     const imported = await kvctl(["import", "/broken"], '{"key":"/a","value":"1"}\n{"key":"/b"\n');
 
-    expect(imported).toEqual({ code: 1, stdout: "", stderr: "Error:  line 2: not a JSON object\n" });
+    expect(imported).toEqual({
+      code: 1,
+      stdout: "",
+      stderr: "Error:  line 2, column 12: invalid JSON: unexpected end of input\n",
+    });
     expect(await kvctl(["ls", "/broken"])).toMatchObject({ code: 4 });
   });
 
-  test("a directory takes the place of a file, and is given another TTL where it is there", async () => {
+  test("import replaces a key with a directory, and updates an existing directory's TTL", async () => {
     await kvctl(["set", "/way/d", "old"]);
     await kvctl(["mkdir", "/way/e"]);
     const lines = '{"key":"/d","dir":true}\n{"key":"/d/x","value":"1"}\n{"key":"/e","dir":true,"ttl":999}\n';
@@ -155,7 +159,7 @@ describe.runIf(server !== undefined)("against a server", () => {
     expect((await kvctl(["export", "/way/e"])).stdout).toMatch(/"dir":true,"ttl":99\d/);
   });
 
-  test("an import that is refused in the middle says how far it came", async () => {
+  test("reports the number of imported keys after a server error", async () => {
     await kvctl(["mkdir", "/mixed/dir"]);
     const lines = '{"key":"/a","value":"1"}\n\n{"key":"/dir","value":"1"}\n{"key":"/z","value":"1"}\n';
 

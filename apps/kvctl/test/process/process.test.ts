@@ -1,4 +1,4 @@
-// What only a whole process can show: the pipe, the terminal's interrupt, and what a start loads.
+// Tests behavior that needs a real process: pipes, terminals, signals and module loading.
 
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -8,9 +8,17 @@ import { connect, createServer as createSocketServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { ENVIRONMENT, KVCTL, closers, hasTerminal, onTerminal, serve, start } from "./kvctl-process.ts";
+import {
+  ENVIRONMENT,
+  KVCTL,
+  closers,
+  hasTerminal,
+  onTerminal,
+  serve,
+  start,
+} from "../harness/kvctl-process.ts";
 
-test("a password is asked for on standard output, read from a pipe and sent", async () => {
+test("prompts for a password on stdout, reads it from a pipe and sends it", async () => {
   const { promise: authorization, resolve } = Promise.withResolvers<string | undefined>();
   const url = await serve((request, response) => {
     resolve(request.headers.authorization);
@@ -22,22 +30,27 @@ test("a password is asked for on standard output, read from a pipe and sent", as
   const [code] = await once(child, "close");
 
   expect(await authorization).toBe(`Basic ${Buffer.from("root:secret:word").toString("base64")}`);
-  expect({ code, ...child.text }).toEqual({ code: 0, stdout: "Password: v\n", stderr: "" });
+  expect({ code, ...child.text }).toEqual({ code: 0, stdout: "Password: \nv\n", stderr: "" });
 });
 
-const NOBODY = "auth: User u1 does not exist.";
+const NO_SUCH_USER = "auth: User u1 does not exist.";
 
 test.each([
-  [["user", "passwd", "u1"], null, "New password: Password updated\n", '{"user":"u1","password":"new:pw"}'],
+  [["user", "passwd", "u1"], null, "New password: \nPassword updated\n", '{"user":"u1","password":"new:pw"}'],
   [
     ["user", "passwd", "u1"],
-    "auth: Role gone does not exist.", // it was removed, and the user still has it
-    "New password: Password updated\n",
+    "auth: Role gone does not exist.", // the user still has a role that was removed
+    "New password: \nPassword updated\n",
     '{"user":"u1","password":"new:pw"}',
   ],
-  [["user", "add", "u1"], NOBODY, "New password: User u1 created\n", '{"user":"u1","password":"new:pw"}'],
-  [["user", "add", "u1:p:w"], NOBODY, "User u1 created\n", '{"user":"u1","password":"p:w"}'],
-])("%j sends what is given, or asked for (%s)", async (words, missing, stdout, sent) => {
+  [
+    ["user", "add", "u1"],
+    NO_SUCH_USER,
+    "New password: \nUser u1 created\n",
+    '{"user":"u1","password":"new:pw"}',
+  ],
+  [["user", "add", "u1:p:w"], NO_SUCH_USER, "User u1 created\n", '{"user":"u1","password":"p:w"}'],
+])("%j sends the given or prompted password (%s)", async (words, missing, stdout, sent) => {
   const { promise: body, resolve } = Promise.withResolvers<string>();
   const url = await serve((request, response) => {
     if (request.method === "PUT") {
@@ -57,7 +70,7 @@ test.each([
   expect(await body).toBe(sent);
 });
 
-test("a command that finds no new password says so: the one before it has read the whole input", async () => {
+test("fails if an earlier command consumed the new password from shared stdin", async () => {
   const sent: string[] = [];
   const url = await serve((request, response) => {
     const isChange = request.method === "PUT";
@@ -78,14 +91,14 @@ test("a command that finds no new password says so: the one before it has read t
   expect(text.match(/\d$/gm)).toEqual(["0", "1"]);
 });
 
-/** A directory whose keys are more than a pipe holds, and whose values are more than a socket does. */
+/** A directory whose keys overflow a pipe buffer, and whose values overflow a socket buffer. */
 const MANY = Array.from({ length: 5_000 }, (_, i) => ({
   key: `/some/longer/key/${i}`,
   value: "v".repeat(4_000),
   modifiedIndex: 3,
   createdIndex: 3,
 }));
-const PATIENCE = ["--no-sync", "--timeout", "1m", "--total-timeout", "0", "--endpoints"];
+const TIMEOUT_FLAGS = ["--no-sync", "--timeout", "1m", "--total-timeout", "0", "--endpoints"];
 
 function serveMany(): Promise<string> {
   return serve((_request, response) => {
@@ -93,16 +106,16 @@ function serveMany(): Promise<string> {
   });
 }
 
-test("a reader that goes away ends the program without a complaint", async () => {
-  const child = start(...PATIENCE, await serveMany(), "ls");
+test("exits quietly if the reader closes stdout", async () => {
+  const child = start(...TIMEOUT_FLAGS, await serveMany(), "ls");
   child.stdout?.once("data", () => child.stdout?.destroy());
   const [code] = await once(child, "close");
 
   expect({ code, stderr: child.text.stderr }).toEqual({ code: 0, stderr: "" });
 });
 
-test("diff ends with 6 although nobody reads all that differs, as with | head", async () => {
-  const child = start(...PATIENCE, await serveMany(), "diff", "/", "--file", "-");
+test("diff exits with 6 even if stdout closes early", async () => {
+  const child = start(...TIMEOUT_FLAGS, await serveMany(), "diff", "/", "--file", "-");
   child.stdin?.end("\n");
   child.stdout?.once("data", () => child.stdout?.destroy());
   const [code] = await once(child, "close");
@@ -110,23 +123,23 @@ test("diff ends with 6 although nobody reads all that differs, as with | head", 
   expect({ code, stderr: child.text.stderr }).toEqual({ code: 6, stderr: "" });
 });
 
-test("an interrupt is heard while nobody reads what is printed", async () => {
-  const value = "v".repeat(1_000_000); // more than a pipe holds
+test("handles SIGINT while stdout is blocked", async () => {
+  const value = "v".repeat(1_000_000); // larger than a pipe buffer
   const change = { action: "set", node: { key: "/a", value, modifiedIndex: 3, createdIndex: 3 } };
-  const { promise: goesOn, resolve: onSecond } = Promise.withResolvers<void>();
+  const { promise: continues, resolve: onSecond } = Promise.withResolvers<void>();
   const { promise: watchEnds, resolve: onEnd } = Promise.withResolvers<void>();
   let requestCount = 0;
   const url = await serve((request, response) => {
     if (++requestCount === 1) response.end(JSON.stringify(change));
     else {
-      onSecond(); // the change has been printed as far as it goes
+      onSecond(); // the event has filled the pipe
       request.once("close", onEnd);
     }
   });
-  const argv = [KVCTL, ...PATIENCE, url, "watch", "--forever", "/a"];
+  const argv = [KVCTL, ...TIMEOUT_FLAGS, url, "watch", "--forever", "/a"];
   const child = spawn(process.execPath, argv, { stdio: ["ignore", "pipe", "inherit"], env: ENVIRONMENT });
   closers.push(() => child.kill("SIGKILL"));
-  await goesOn;
+  await continues;
 
   child.kill("SIGINT");
   await watchEnds;
@@ -138,7 +151,7 @@ test("an interrupt is heard while nobody reads what is printed", async () => {
   expect(output === `${value}\n`).toBe(true);
 });
 
-test("standard output that must not be blocked, because standard input is the same socket, gets everything", async () => {
+test("writes all output to a non-blocking socket shared with stdin", async () => {
   const url = await serveMany();
   const listener = createSocketServer({ allowHalfOpen: true, pauseOnConnect: true }).listen(0, "127.0.0.1");
   closers.push(() => listener.close());
@@ -148,12 +161,12 @@ test("standard output that must not be blocked, because standard input is the sa
   const reader = connect(address.port, "127.0.0.1").setEncoding("utf8");
   const [socket] = await once(listener, "connection");
 
-  const child = spawn(process.execPath, [KVCTL, ...PATIENCE, url, "diff", "/", "--file", "-"], {
+  const child = spawn(process.execPath, [KVCTL, ...TIMEOUT_FLAGS, url, "diff", "/", "--file", "-"], {
     stdio: [socket, socket, "inherit"],
     env: ENVIRONMENT,
   });
   const closed = once(child, "close");
-  socket.destroy(); // the child has its own
+  socket.destroy(); // the child has its own descriptor
   reader.end("\n");
   let output = "";
   for await (const text of reader) output += text;
@@ -162,7 +175,7 @@ test("standard output that must not be blocked, because standard input is the sa
   expect(output.trimEnd().split("\n")).toHaveLength(MANY.length + 1);
 });
 
-test("an interrupt ends a waiting watch with exit status 0", async () => {
+test("a waiting watch exits with 0 on SIGINT", async () => {
   const { promise: watching, resolve } = Promise.withResolvers<void>();
   const url = await serve(() => resolve());
 
@@ -175,13 +188,13 @@ test("an interrupt ends a waiting watch with exit status 0", async () => {
 });
 
 test.each([
-  ["nohup is the parent's word", 'nohup "$@" & echo $!; wait $!'],
-  ["nohup was called further up", `nohup sh -c '"$@" & echo $!; wait $!' sh "$@"`],
+  ["started directly by nohup", 'nohup "$@" & echo $!; wait $!'],
+  ["an ancestor was started by nohup", `nohup sh -c '"$@" & echo $!; wait $!' sh "$@"`],
   ["the shell ignores the signal", `trap '' HUP; "$@" & echo $!; wait $!`],
-])("a watch outlives its terminal when it was started to: %s", async (_, script) => {
+])("a watch survives SIGHUP if %s", async (_, script) => {
   const { promise: watching, resolve } = Promise.withResolvers<ServerResponse>();
   const url = await serve((_request, response) => resolve(response));
-  const words = [process.execPath, KVCTL, ...PATIENCE, url, "watch", "/a"];
+  const words = [process.execPath, KVCTL, ...TIMEOUT_FLAGS, url, "watch", "/a"];
   const shell = spawn("bash", ["-c", script, "bash", ...words], {
     stdio: ["ignore", "pipe", "ignore"],
     env: ENVIRONMENT,
@@ -198,7 +211,7 @@ test.each([
   expect({ code, output }).toEqual({ code: 0, output: `${pid}\nv\n` });
 });
 
-test("exec-watch ends behind the programs that it has started", async () => {
+test("exec-watch waits for its child processes after SIGINT", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kvctl-exec-"));
   closers.push(() => rmSync(directory, { recursive: true, force: true }));
   const mark = join(directory, "mark");
@@ -209,9 +222,9 @@ test("exec-watch ends behind the programs that it has started", async () => {
       response.end('{"action":"set","node":{"key":"/a","value":"v","modifiedIndex":3,"createdIndex":3}}');
     else resolve();
   });
-  // Ignores the interrupt, says that it runs, and takes its time.
+  // The script ignores SIGINT, reports that it has started, and sleeps.
   const script = `trap '' INT; echo runs; sleep 1; echo > '${mark}'`;
-  const child = start(...PATIENCE, url, "exec-watch", "/a", "--", "sh", "-c", script);
+  const child = start(...TIMEOUT_FLAGS, url, "exec-watch", "/a", "--", "sh", "-c", script);
   await Promise.all([second, once(child.stdout ?? child, "data")]);
 
   child.kill("SIGINT");
@@ -220,9 +233,9 @@ test("exec-watch ends behind the programs that it has started", async () => {
   expect({ code, isDone: existsSync(mark) }).toEqual({ code: 0, isDone: true });
 });
 
-test("exec-watch that has lost its server ends although a program of its own still runs", async () => {
+test("exec-watch exits after losing its server, even while a child is running", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kvctl-exec-"));
-  closers.push(() => rmSync(directory, { recursive: true, force: true })); // ends the program
+  closers.push(() => rmSync(directory, { recursive: true, force: true })); // also stops the child
   let requestCount = 0;
   const url = await serve((_request, response) => {
     if (++requestCount === 1)
@@ -230,13 +243,13 @@ test("exec-watch that has lost its server ends although a program of its own sti
     else response.destroy();
   });
   const script = `while [ -d '${directory}' ]; do sleep 0.1; done`;
-  const child = start(...PATIENCE, url, "exec-watch", "/a", "--", "sh", "-c", script);
+  const child = start(...TIMEOUT_FLAGS, url, "exec-watch", "/a", "--", "sh", "-c", script);
   const [code] = await once(child, "exit");
 
   expect(code).toBe(4);
 });
 
-test("exec-watch hands the change to the program and goes on", async () => {
+test("exec-watch passes the event to the program and keeps watching", async () => {
   const { promise: second, resolve } = Promise.withResolvers<void>();
   let requestCount = 0;
   const url = await serve((_request, response) => {
@@ -280,7 +293,7 @@ describe.runIf(hasTerminal())("on a terminal", () => {
     ["\r", 1, ["GET"]],
     ["\u0003", 1, ["GET"]],
     ["\u0004", 1, ["GET"]],
-  ])("rm --recursive asks, and %j exits with %i", async (input, code, methods) => {
+  ])("rm --recursive prompts, and the input %j exits with %i", async (input, code, methods) => {
     const seen: (string | undefined)[] = [];
     const url = await serve(({ method }, response) => {
       seen.push(method);
@@ -307,10 +320,10 @@ describe.runIf(hasTerminal())("on a terminal", () => {
   });
 
   test.each([
-    ["colours", {}, true],
-    ["no colours with NO_COLOR", { NO_COLOR: "1" }, false],
-    ["no colours with NO_COLOR, whatever else is set", { NO_COLOR: "1", FORCE_COLOR: "1" }, false],
-    ["no colours where there are none", { TERM: "dumb" }, false],
+    ["colors", {}, true],
+    ["no colors with NO_COLOR", { NO_COLOR: "1" }, false],
+    ["no colors with NO_COLOR, whatever else is set", { NO_COLOR: "1", FORCE_COLOR: "1" }, false],
+    ["no colors on a dumb terminal", { TERM: "dumb" }, false],
   ])("diff prints %s", async (_what, env, isColored) => {
     const url = await serve(({ url: path }, response) => {
       const key = path?.includes("/other") === true ? "/other" : "/d";
@@ -338,13 +351,13 @@ describe.runIf(hasTerminal())("on a terminal", () => {
   });
 });
 
-/** A cluster of one member, healthy or not, as `cluster-health --watch` asks for it. */
+/** Mocks the endpoints that `cluster-health --watch` queries, for a single member. */
 function serveMember(health: boolean): Promise<string> {
   return serve(({ url, headers }, response) => {
     response.setHeader("X-Etcd-Index", 7).setHeader("X-Raft-Index", 12).setHeader("X-Raft-Term", 3);
     const member = { id: "a1", name: "one", peerURLs: [], clientURLs: [`http://${headers.host}`] };
     const self = { name: "one", id: "a1", state: "StateLeader", startTime: "", leaderInfo: { leader: "a1" } };
-    const answers: Readonly<Record<string, object>> = {
+    const replies: Readonly<Record<string, object>> = {
       "/v2/members": { members: [member] },
       "/health": { health: String(health) },
       "/v2/stats/self": {
@@ -354,19 +367,19 @@ function serveMember(health: boolean): Promise<string> {
         sendAppendRequestCnt: 0,
       },
     };
-    response.end(JSON.stringify(answers[url ?? ""] ?? {}));
+    response.end(JSON.stringify(replies[url ?? ""] ?? {}));
   });
 }
 
 describe.each([
   [true, 0, "1 of 1 members healthy, leader one"],
   [false, 5, "0 of 1 members healthy, no leader"],
-])("cluster-health --watch of a member whose health is %s", (health, status, summary) => {
+])("cluster-health --watch with member health %s", (health, status, summary) => {
   const ROW = health
     ? /a1 +one +healthy +yes +3 +12 +[\d.]+ ms +http:/
     : /a1 +one +unhealthy +no +3 +12 +[\d.]+ ms +http:/;
 
-  test(`prints plain lines into a pipe, and an interrupt ends it with ${status}`, async () => {
+  test(`prints plain lines to a pipe and exits with ${status} on SIGINT`, async () => {
     const child = start(
       "--endpoints",
       await serveMember(health),
@@ -384,30 +397,27 @@ describe.each([
     expect(child.text.stdout).not.toContain("\u001b");
   });
 
-  test.runIf(hasTerminal())(
-    `draws over itself on a terminal, and Ctrl-C ends it with ${status}`,
-    async () => {
-      const argv = [
-        "--endpoints",
-        await serveMember(health),
-        "cluster-health",
-        "--watch",
-        "--interval",
-        "10ms",
-      ];
+  test.runIf(hasTerminal())(`redraws on a terminal and exits with ${status} on Ctrl-C`, async () => {
+    const argv = [
+      "--endpoints",
+      await serveMember(health),
+      "cluster-health",
+      "--watch",
+      "--interval",
+      "10ms",
+    ];
 
-      // Interrupted when the second picture follows the first.
-      const { code, screen } = await onTerminal(argv, { prompt: "\u001b[J\u001b[H", input: "\u0003" });
+    // Interrupt when the second frame starts.
+    const { code, screen } = await onTerminal(argv, { prompt: "\u001b[J\u001b[H", input: "\u0003" });
 
-      expect(code).toBe(status);
-      expect(screen).toContain(`${summary}\u001b[K`);
-      expect(screen).toMatch(ROW);
-      expect(screen).toContain(health ? "\u001b[32ma1" : "\u001b[31ma1");
-    },
-  );
+    expect(code).toBe(status);
+    expect(screen).toContain(`${summary}\u001b[K`);
+    expect(screen).toMatch(ROW);
+    expect(screen).toContain(health ? "\u001b[32ma1" : "\u001b[31ma1");
+  });
 });
 
-test("cluster-health --forever goes on while nobody answers", async () => {
+test("cluster-health --forever continues during an outage", async () => {
   let isAway = false;
   const url = await serve((request, response) => {
     if (isAway) {
@@ -418,7 +428,7 @@ test("cluster-health --forever goes on while nobody answers", async () => {
     const members = [{ id: "a1", name: "one", peerURLs: [], clientURLs: [`http://${request.headers.host}`] }];
     response.end(JSON.stringify(isAway ? { health: "true" } : { members }));
   });
-  const child = start(...PATIENCE, url, "cluster-health", "--forever", "--interval", "10ms");
+  const child = start(...TIMEOUT_FLAGS, url, "cluster-health", "--forever", "--interval", "10ms");
   while (!child.text.stdout.includes("cluster is unhealthy")) await once(child.stdout ?? child, "data");
   child.kill("SIGINT");
   const [code] = await once(child, "close");
@@ -430,21 +440,21 @@ test("cluster-health --forever goes on while nobody answers", async () => {
 });
 
 describe.runIf(hasTerminal())("on a terminal", () => {
-  const patience = ["--no-sync", "--timeout", "1m", "--total-timeout", "0", "--endpoints"];
-  const answer = JSON.stringify({
+  const timeoutFlags = ["--no-sync", "--timeout", "1m", "--total-timeout", "0", "--endpoints"];
+  const reply = JSON.stringify({
     action: "set",
     node: { key: "/a", value: "", modifiedIndex: 3, createdIndex: 3 },
   });
 
-  test("import counts on a line that is gone at the end", async () => {
+  test("import shows a progress line and erases it at the end", async () => {
     const directory = mkdtempSync(join(tmpdir(), "kvctl-terminal-"));
     closers.push(() => rmSync(directory, { recursive: true, force: true }));
     const file = { Value: "1", ExpireTime: "0001-01-01T00:00:00Z", Children: null };
     const snap = join(directory, "s.json");
     writeFileSync(snap, JSON.stringify({ Root: { Children: { a: file, b: file } } }));
-    const url = await serve((_request, response) => response.end(answer));
+    const url = await serve((_request, response) => response.end(reply));
 
-    const { code, screen } = await onTerminal([...patience, url, "import", "--snap", snap], {});
+    const { code, screen } = await onTerminal([...timeoutFlags, url, "import", "--snap", snap], {});
 
     expect(code).toBe(0);
     expect(screen).toMatch(/\r1 of 2 \.\.\.[^]*\r {10}\r/);
@@ -454,14 +464,14 @@ describe.runIf(hasTerminal())("on a terminal", () => {
     ]);
   });
 
-  test("a password is asked for and not echoed", async () => {
+  test("prompts for a password without echo", async () => {
     const { promise: authorization, resolve } = Promise.withResolvers<string | undefined>();
     const url = await serve(({ headers }, response) => {
       resolve(headers.authorization);
-      response.end(answer);
+      response.end(reply);
     });
 
-    const argv = [...patience, url, "-u", "root", "get", "/a"];
+    const argv = [...timeoutFlags, url, "-u", "root", "get", "/a"];
     const { code, screen } = await onTerminal(argv, { prompt: "Password: ", input: "secret\r" });
 
     expect(code).toBe(0);
@@ -469,7 +479,7 @@ describe.runIf(hasTerminal())("on a terminal", () => {
     expect(screen).toBe("Password: \r\n\r\n");
   });
 
-  test("NO_COLOR takes the colours, not the drawing", async () => {
+  test("NO_COLOR disables colors but not redrawing", async () => {
     const argv = ["--endpoints", await serveMember(true), "cluster-health", "--watch", "--interval", "10ms"];
     const env = { NO_COLOR: "1" };
 
@@ -479,7 +489,7 @@ describe.runIf(hasTerminal())("on a terminal", () => {
   });
 });
 
-/** How a run ends, and the files and the builtin modules that it loads. */
+/** Runs kvctl and returns its exit code and the files and builtin modules that it loaded. */
 async function loadedBy(...argv: readonly string[]): Promise<{
   readonly code: unknown;
   readonly files: readonly string[];
@@ -496,7 +506,7 @@ async function loadedBy(...argv: readonly string[]): Promise<{
   return { code, files: named(/^file .*\/(.*)$/gm), builtins: named(/^builtin NativeModule (.*)$/gm) };
 }
 
-// Tells on standard error of the files that are loaded after it, and of all builtin modules.
+// A preload hook that logs loaded files and builtin modules to stderr.
 const traceLoads = `data:text/javascript,${encodeURIComponent(`
   import { registerHooks } from "node:module";
   import { writeSync } from "node:fs";
@@ -504,13 +514,13 @@ const traceLoads = `data:text/javascript,${encodeURIComponent(`
   process.on("exit", () => writeSync(2, process.moduleLoadList.map((name) => "builtin " + name + "\\n").join("")));
 `)}`;
 
-describe("what a start loads", () => {
-  // Each file takes a millisecond or two, and these builtins together more than all the rest of kvctl.
+describe("modules loaded at startup", () => {
+  // Each file costs 1 to 2 ms, and these builtins together cost more than the rest of kvctl.
   test.each([
     ["help", 0],
     ["--version", 0],
     ["nope", 1],
-  ])("%s: two files, and nothing for sockets and terminals", async (word, status) => {
+  ])("%s loads two files and no socket or terminal modules", async (word, status) => {
     const { code, files, builtins } = await loadedBy(word);
 
     expect(code).toBe(status);
@@ -519,7 +529,7 @@ describe("what a start loads", () => {
     for (const heavy of ["http", "net", "tty", "timers/promises"]) expect(builtins).not.toContain(heavy);
   });
 
-  test("a command that talks to a server: one file more, without undici", async () => {
+  test("a server command loads one more file, but not undici", async () => {
     const url = await serve((_request, response) => {
       response.end('{"action":"get","node":{"key":"/a","value":"v","modifiedIndex":3,"createdIndex":3}}');
     });
@@ -547,8 +557,8 @@ function help(home: string): {
   return { status, stdout, stderr };
 }
 
-describe("compiled code", () => {
-  test("is kept in the user's own directory, and the next start says the same", () => {
+describe("the compile cache", () => {
+  test("is stored in the user's cache directory and does not change the output", () => {
     const home = mkdtempSync(join(tmpdir(), "kvctl-home-"));
     closers.push(() => rmSync(home, { recursive: true }));
 
@@ -559,11 +569,11 @@ describe("compiled code", () => {
     expect(second).toEqual(first);
     const [version, ...others] = readdirSync(join(home, ".cache", "kvctl"));
     expect(others).toEqual([]);
-    // run.js, which is compiled once it may be kept; main.js decides that and is compiled before.
+    // Only run.js is cached, because main.js is compiled before it enables the cache.
     expect(readdirSync(join(home, ".cache", "kvctl", version ?? ""))).toHaveLength(1);
   });
 
-  test("that cannot be kept, or was damaged, changes nothing", () => {
+  test("is ignored if it is corrupt or unwritable", () => {
     const home = mkdtempSync(join(tmpdir(), "kvctl-home-"));
     closers.push(() => rmSync(home, { recursive: true }));
     const first = help(home);

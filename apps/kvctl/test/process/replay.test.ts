@@ -1,5 +1,5 @@
-// The recorded transcripts of etcdctl 2.3.8 (conformance/cli), replayed against dist/main.js. Every case
-// is accounted for: it passes, or it is in one of the lists below with the reason.
+// Replays the recorded etcdctl 2.3.8 transcripts (conformance/cli) against dist/main.js. Each case must pass
+// or be listed below with a reason.
 
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, readdir, rm } from "node:fs/promises";
@@ -8,59 +8,59 @@ import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { replayer } from "./replayer.ts";
-import type { Case, Member, ReplayOptions } from "./replayer.ts";
-import { findServers } from "./servers-under-test.ts";
-import type { ServerUnderTest } from "./servers-under-test.ts";
+import { replayer } from "../harness/replayer.ts";
+import type { Case, Member, ReplayOptions } from "../harness/replayer.ts";
+import { findServers } from "../harness/servers-under-test.ts";
+import type { ServerUnderTest } from "../harness/servers-under-test.ts";
 
-/** Slips of etcdctl that kvctl does not repeat, named in docs/guide/compatibility.md. All of class `quirk`. */
+/** etcdctl bugs that kvctl does not reproduce, listed in docs/reference/etcd-differences.md. All of class `quirk`. */
 const DEVIATIONS: Readonly<Record<string, string>> = {
-  "usage/unknown command flag": "wrong usage exits with 1 and explains itself on standard error, not with 0",
-  "usage/bad duration flag": "wrong usage, as above",
-  "usage/global flag after the command": "wrong usage, as above",
+  "usage/unknown command flag": "a usage error exits with 1 instead of 0, and goes to stderr",
+  "usage/bad duration flag": "a usage error exits with 1 instead of 0",
+  "usage/global flag after the command": "kvctl accepts it",
   "usage/-- between key and value is taken as the value": "set key -- -1 writes -1",
   "usage/zero total-timeout": "--total-timeout 0 means no limit, not already expired",
-  "output/unknown format": "refused before the request is made, with exit status 1",
-  "offline/import empty snapshot":
-    "what is no dump is refused with exit status 1, not taken for an empty one",
+  "output/unknown format": "rejected before the request is sent, with exit status 1",
+  "offline/import empty snapshot": "an invalid snapshot exits with 1 instead of counting as empty",
   "auth/user grant missing role is accepted":
-    "refused with exit status 1: the user could not be shown any more",
+    "rejected with exit status 1, because the user could no longer be read",
   "cluster/sync replaces the given endpoints":
-    "not by localhost with a port that nobody has named: who is there may be of another cluster",
+    "an advertised localhost port that was not configured may belong to another cluster",
   "watch/exec-watch after-index off by one": "--after-index N starts with N+1, as in watch; no event is lost",
 };
 
-/** What etcd 3.4 itself answers differently from the 2.3.8 of the recordings. */
+/** Cases in which etcd 3.4 responds differently from the recorded 2.3.8. */
 const WORDED_BY_ETCD: Readonly<Record<string, string>> = {
   "members/add existing peer URL": "the server says membership: peerURL exists",
 };
 
 /**
- * What one server answers without restarts and long waits. Of the rest, etcd is asked nothing: it takes minutes and
- * tests kvctl no further.
+ * Cases that need one server and no restarts or long waits. Only these run against etcd; the rest would take
+ * minutes without testing more of kvctl.
  */
 const QUICK = /^(?:auth|members|offline|output|read|usage|write|watch\/after-index)/;
 
-// Cases say how long the program takes to be connected; Node on a busy machine takes longer than Go.
+// Scales the cases' connection delays, because Node.js on a loaded machine starts more slowly than Go.
 const SLOWNESS = 2;
-const CONFORMANCE = new URL("../../../conformance/", import.meta.url);
-const KVCTL = fileURLToPath(new URL("../dist/main.js", import.meta.url));
+const CONFORMANCE = new URL("../../../../conformance/", import.meta.url);
+const KVCTL = fileURLToPath(new URL("../../dist/main.js", import.meta.url));
 
 const files = await readdir(new URL("cli/", CONFORMANCE));
 const cases = replayer.loadCases(
   files.toSorted().map((file) => fileURLToPath(new URL(`cli/${file}`, CONFORMANCE))),
 );
-// `npm test` has the quick cases on kvd, the gate the slow ones, and etcd.
-const isLongRun = process.env["KV_REPLAY"] === "long";
-const servers = findServers().filter(({ kind }) => isLongRun || kind !== "etcd");
+const servers = findServers();
 
-test("all recorded cases are here", () => {
+test("loads all recorded cases", () => {
   expect(cases).toHaveLength(233);
 });
 
-test("each deliberate difference is a recorded quirk and named in docs/guide/compatibility.md", async () => {
+test("each deliberate difference is a recorded quirk and named in docs/reference/etcd-differences.md", async () => {
   const quirks = cases.filter((recorded) => recorded.class === "quirk").map((recorded) => recorded.name);
-  const document = await readFile(new URL("../../../docs/guide/compatibility.md", import.meta.url), "utf8");
+  const document = await readFile(
+    new URL("../../../../docs/reference/etcd-differences.md", import.meta.url),
+    "utf8",
+  );
 
   expect(quirks).toEqual(expect.arrayContaining(Object.keys(DEVIATIONS)));
   expect(Object.keys(DEVIATIONS).filter((name) => !document.includes(`\`${name}\``))).toEqual([]);
@@ -91,7 +91,7 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
     await rm(directory, { recursive: true, force: true });
   });
 
-  test("the server has a port that the kernel gives to nobody else", () => {
+  test("the server's port is outside the ephemeral range", () => {
     expect(Number(new URL(options.endpoint).port)).toBeLessThan(32_768);
   });
 
@@ -99,7 +99,7 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
     expect(await replayer.runCase(recorded, options)).toMatchObject({ status: "pass", reasons: [] });
   });
 
-  // When one of these passes, its entry above is out of date.
+  // If one of these cases starts to match, its entry above is obsolete.
   test.for(server.mine.filter(({ name }) => name in different))(
     "$name differs, as listed",
     async (recorded) => {
@@ -109,16 +109,15 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
 });
 
 function casesFor({ kind }: ServerUnderTest): Case[] {
-  if (kind === "other") return cases;
   if (kind === "etcd") return cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded));
-  return cases.filter((recorded) => isQuick(recorded) !== isLongRun);
+  return cases;
 }
 
 function isQuick({ name, cluster }: Case): boolean {
   return QUICK.test(name) && cluster === undefined;
 }
 
-/** Asks no server. */
+/** Reports whether a case runs without a server. */
 function isOffline({ name }: Case): boolean {
   return name.startsWith("offline/");
 }

@@ -1,0 +1,88 @@
+// The commands that write one key or directory: `set`, `mk`, `update`, `mkdir`, `setdir` and `updatedir`.
+
+import type { KeyResult, Keys, Value, WriteOptions } from "@kv/client";
+import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "./arguments.ts";
+import type { Call, Command } from "./command.ts";
+
+export const set = valueCommand({
+  name: "set",
+  summary: "set the value of a key; reads standard input if VALUE is omitted",
+  flags: [
+    { name: "swap-with-value", kind: "text", help: "set only if the current value matches" },
+    { name: "swap-with-index", kind: "integer", help: "set only if the modified index matches" },
+  ],
+  prepare: (call) => {
+    const conditions = compareFlags(call, { value: "swap-with-value", index: "swap-with-index" });
+    return (keys, key, value, options) => keys.set(key, value, { ...options, ...conditions });
+  },
+});
+
+export const mk = valueCommand({
+  name: "mk",
+  summary: "create a key; fail if it exists",
+  flags: [{ name: "in-order", kind: "boolean", help: "create an in-order key in the directory KEY" }],
+  prepare:
+    ({ flags }) =>
+    (keys, ...write) =>
+      flags.has("in-order") ? keys.createInOrder(...write) : keys.create(...write),
+});
+
+export const update = valueCommand({
+  name: "update",
+  summary: "update a key; fail if it does not exist",
+  flags: [],
+  prepare:
+    () =>
+    (keys, ...write) =>
+      keys.update(...write),
+});
+
+export const mkdir = directoryCommand("mkdir", "create a directory; fail if it exists", "mkdir");
+export const setdir = directoryCommand(
+  "setdir",
+  "create a directory, replacing a key of the same name",
+  "setDir",
+);
+export const updatedir = directoryCommand("updatedir", "set or remove the TTL of a directory", "updateDir");
+
+type WriteValue = (keys: Keys, key: string, value: Value, options: WriteOptions) => Promise<KeyResult>;
+
+interface ValueCommand extends Pick<Command, "name" | "summary" | "flags"> {
+  /** Validates the command's own flags, before kvctl waits for a value on stdin. */
+  readonly prepare: (call: Call) => WriteValue;
+}
+
+function valueCommand({ name, summary, flags, prepare }: ValueCommand): Command {
+  return {
+    name,
+    usage: "KEY [VALUE]",
+    summary,
+    flags: [TTL_FLAG, ...flags],
+    literalCount: 2,
+    run: async (call) => {
+      const key = keyArgument(call);
+      const write = prepare(call);
+      const ttl = ttlFlag(call);
+      const value = await valueArgument(call);
+      await using session = await call.connect({ writes: true });
+      const result = await write(session.client.keys, key, value, { ttl, signal: session.signal });
+      call.printer.result(result, call.globals.output);
+    },
+  };
+}
+
+/** Builds a command that prints nothing in any output format. */
+function directoryCommand(name: string, summary: string, method: "mkdir" | "setDir" | "updateDir"): Command {
+  return {
+    name,
+    usage: "KEY",
+    summary,
+    flags: [TTL_FLAG],
+    run: async (call) => {
+      const key = keyArgument(call);
+      const ttl = ttlFlag(call);
+      await using session = await call.connect({ writes: true });
+      await session.client.keys[method](key, { ttl, signal: session.signal });
+    },
+  };
+}

@@ -1,0 +1,35 @@
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { offsetOf, scanJson } from "./json-scanner.ts";
+
+function parses(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch (error) {
+    if (error instanceof SyntaxError) return false;
+    throw error;
+  }
+}
+
+test("agrees with JSON.parse on valid and corrupted text", () => {
+  const insertion = fc.constantFrom("", ",", ":", '"', "\\", "{", "}", "[", "]", "0", "-", "\n");
+  fc.assert(
+    fc.property(fc.jsonValue(), fc.nat(), fc.nat(1), insertion, (value, position, removed, inserted) => {
+      const valid = JSON.stringify(value, null, 1);
+      const at = position % valid.length;
+      const text = valid.slice(0, at) + inserted + valid.slice(at + removed);
+
+      const { isValid, offset } = scanJson(text, 0);
+
+      expect(scanJson(`${valid}\n{}`, 0)).toEqual({ isValid: true, offset: valid.length });
+      expect(isValid && text.slice(offset).trim() === "").toBe(parses(text));
+    }),
+  );
+});
+
+test("finds a nested value by its path", () => {
+  const text = '{"a": [[], {"b": 1}, {"b": 2}]}';
+
+  expect(offsetOf(text, 0, ["a", 2, "b"])).toBe(text.indexOf("2"));
+});

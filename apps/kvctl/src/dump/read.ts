@@ -1,0 +1,142 @@
+// Reads the input of `import` and `diff --file`. These formats are accepted:
+//
+//   {"key":"/a","value":"1"}                 JSON lines as exported, or pretty-printed by jq
+//   [{"key":"/a","value":"1"}, …]            an array, as produced by `jq -s`
+//   {"action":"get","node":{"key":"/a",…}}   a server's response to a recursive GET
+
+import { readFileSync } from "node:fs";
+import { KvctlError } from "../errors.ts";
+import type { Call } from "../commands/command.ts";
+import { PASSWORD_PROMPT, standardInput } from "../io/stdin.ts";
+import { NODE_FIELDS, lineError, parseNode } from "./format.ts";
+import type { Entry, NodeSource } from "./format.ts";
+import { offsetOf, scanJson } from "./json-scanner.ts";
+import type { JsonPath } from "./json-scanner.ts";
+import { isTerminal } from "../io/terminal.ts";
+import { decodeText } from "../io/text-file.ts";
+
+const STDIN = 0;
+/** Each warning rescans its JSON value to find the line, so only this many field names are reported. */
+const UNKNOWN_FIELDS_MAX = 10;
+
+/**
+ * Reads all entries from a file, or from stdin for `-`. Skips blank lines.
+ *
+ * @throws {KvctlError} E_FILE if the input is not readable text, or E_ARGUMENT for the first invalid entry
+ */
+export async function readEntries(
+  file: string,
+  { printer, credentials }: Pick<Call, "printer" | "credentials">,
+): Promise<readonly Entry[]> {
+  const warn = (text: string): void => printer.warn(text);
+  if (file !== "-") return parseEntries(decodeText(readData(file), file), warn);
+  standardInput.hasKeys = true;
+  await credentials();
+  if (isTerminal(STDIN)) {
+    printer.error("reading JSON lines from the terminal; press Ctrl-D to finish");
+  }
+  const chunks: Buffer[] = [];
+  for await (const chunk of standardInput.rest()) chunks.push(chunk);
+  return parseEntries(decodeText(Buffer.concat(chunks), "standard input"), warn);
+}
+
+function readData(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch (cause) {
+    if (!(cause instanceof Error)) throw cause;
+    const place = cause.message.includes(file) ? "" : ` ${file}`; // the EISDIR message omits the path
+    throw new KvctlError("E_FILE", `Error:  ${cause.message}${place}`, { cause });
+  }
+}
+
+/**
+ * Parses entries. The last occurrence of a duplicate key wins, because concurrent writes would otherwise
+ * race.
+ *
+ * @throws {KvctlError} E_ARGUMENT with the line number
+ */
+export function parseEntries(input: string, warn?: (text: string) => void): readonly Entry[] {
+  // Exports from earlier releases may start with the password prompt.
+  const exported = input.startsWith(PASSWORD_PROMPT) ? input.slice(PASSWORD_PROMPT.length) : input;
+  const text = exported.replaceAll(/\r\n?/g, "\n"); // JSON strings cannot contain raw line breaks
+  const entries = new Map<string, Entry>();
+  const onUnknownField = unknownFieldWarner(warn);
+  for (const { value, start } of valuesIn(text)) {
+    const lineOf = (path: JsonPath): number => positionOf(text, offsetOf(text, start, path)).line;
+    const items: readonly unknown[] = Array.isArray(value) ? value : [value];
+    for (const [i, item] of items.entries()) {
+      const path = Array.isArray(value) ? [i] : [];
+      for (const entry of entriesOf(item, { lineOf, onUnknownField }, path)) entries.set(entry.key, entry);
+    }
+  }
+  return [...entries.values()];
+}
+
+/** Returns a callback that warns once per field name. A misspelled "ttl" would make a key permanent. */
+function unknownFieldWarner(warn?: (text: string) => void): NonNullable<NodeSource["onUnknownField"]> {
+  const reported = new Set<string>();
+  return (name, lineOf) => {
+    if (reported.has(name) || reported.size === UNKNOWN_FIELDS_MAX) return;
+    reported.add(name);
+    const hint = NODE_FIELDS.has(name.toLowerCase()) ? ` (did you mean "${name.toLowerCase()}"?)` : "";
+    warn?.(`line ${lineOf()}: ignoring unknown field ${JSON.stringify(name)}${hint}`);
+  };
+}
+
+/** Yields each top-level JSON value with its offset. A value starts on a new line and may span several. */
+function* valuesIn(text: string): Generator<{ readonly value: unknown; readonly start: number }> {
+  for (let start = 0, end = 0; start < text.length; start = end + 1) {
+    end = lineEnd(text, start);
+    const line = text.slice(start, end);
+    if (line.trim() === "") continue;
+    let value = parseJson(line);
+    if (value === undefined) {
+      const { isValid, offset } = scanJson(text, start);
+      if (!isValid) throw syntaxError(text, start, offset);
+      end = lineEnd(text, offset);
+      const trailing = text.slice(offset, end).search(/\S/);
+      if (trailing >= 0) throw syntaxError(text, start, offset + trailing);
+      value = JSON.parse(text.slice(start, offset));
+    }
+    yield { value, start };
+  }
+}
+
+function lineEnd(text: string, offset: number): number {
+  const end = text.indexOf("\n", offset);
+  return end < 0 ? text.length : end;
+}
+
+function syntaxError(text: string, valueStart: number, offset: number): KvctlError {
+  const { line, column } = positionOf(text, Math.min(offset, text.trimEnd().length));
+  const firstLine = positionOf(text, valueStart).line;
+  const within = firstLine === line ? "" : ` in the value that starts at line ${firstLine}`;
+  const found = offset < text.length ? JSON.stringify(text.slice(offset, offset + 10)) : "end of input";
+  const message = `Error:  line ${line}, column ${column}: invalid JSON${within}: unexpected ${found}`;
+  return new KvctlError("E_ARGUMENT", message);
+}
+
+/** Converts an offset to a line and a column, both counted from 1. */
+function positionOf(text: string, offset: number): { readonly line: number; readonly column: number } {
+  const lines = text.slice(0, offset).split("\n");
+  return { line: lines.length, column: (lines.at(-1)?.length ?? 0) + 1 };
+}
+
+function entriesOf(item: unknown, source: NodeSource, path: JsonPath): Iterable<Entry> {
+  const fail = (problem: string): KvctlError => lineError(source.lineOf(path), problem);
+  if (typeof item !== "object" || item === null || Array.isArray(item)) throw fail("not a JSON object");
+  if ("errorCode" in item && "message" in item) {
+    throw fail(`expected a key, found a server error response: ${String(item.message)}`);
+  }
+  if ("Root" in item) throw fail("this is an etcd 0.4 snapshot; import it with --snap FILE");
+  return "node" in item ? parseNode(item.node, source, [...path, "node"]) : parseNode(item, source, path);
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined; // the caller scans for the end of the value or the error
+  }
+}
