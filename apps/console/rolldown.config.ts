@@ -3,13 +3,13 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { defineConfig, type Plugin } from "rolldown";
-import { bundledLicences } from "../../scripts/bundled-licences.mjs";
+import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 
 const SOURCES = join(import.meta.dirname, "src");
 const DIST = join(import.meta.dirname, "dist");
 const STYLES = ["page", "parts", "keys", "cluster", "access"].map((name) => `styles/${name}.css`);
 
-// Packed here, once: kvd sends the files as they are.
+// Compressed at build time, so kvd serves the files unchanged.
 function packed(): Plugin {
   return {
     name: "packed",

@@ -1,4 +1,4 @@
-// What is on every page: where one can go, whether the cluster is well, and who one is.
+// The layout shared by all pages: navigation, cluster status and the current user.
 
 import type { JSX } from "preact";
 import { streamState } from "./live/live.ts";
@@ -7,26 +7,26 @@ import { ChangesPage } from "./changes/changes-page.tsx";
 import { ClusterPage } from "./cluster/cluster-page.tsx";
 import { ClusterBadge } from "./cluster/cluster-badge.tsx";
 import { KeysPage } from "./keys/keys-page.tsx";
-import { IconButton } from "./parts/button.tsx";
-import { dismissNotice, notices, offerUndo, tell, type Notice } from "./parts/notice.ts";
+import { Button, IconButton } from "./parts/button.tsx";
+import { dismissNotice, notices, offerUndo, notify, notifyProblem, type Notice } from "./parts/notice.ts";
 import { toggleTheme } from "./parts/theme.ts";
 import { linkTo, route, type Page } from "./route.ts";
 import { SearchBox } from "./search/search-box.tsx";
 import { isLoggingIn, LoginDialog, logOut } from "./session/login.tsx";
 import { isOutdated, me, waitingFor } from "./session/me.ts";
-import { whyNot } from "./keys/writes.ts";
+import { describeError } from "./keys/writes.ts";
 
-const PAGES: readonly { readonly page: Page; readonly words: string; readonly View: () => JSX.Element }[] = [
-  { page: "keys", words: "Keys", View: KeysPage },
-  { page: "changes", words: "Changes", View: ChangesPage },
-  { page: "cluster", words: "Cluster", View: ClusterPage },
-  { page: "access", words: "Access", View: AccessPage },
+const PAGES: readonly { readonly page: Page; readonly title: string; readonly View: () => JSX.Element }[] = [
+  { page: "keys", title: "Keys", View: KeysPage },
+  { page: "changes", title: "Changes", View: ChangesPage },
+  { page: "cluster", title: "Cluster", View: ClusterPage },
+  { page: "access", title: "Access", View: AccessPage },
 ];
 
-const STREAM_WORDS = {
+const STREAM_LABELS = {
   connecting: "connecting",
   live: "live",
-  broken: "not connected",
+  broken: "disconnected",
   refused: "not live",
 } as const;
 
@@ -37,8 +37,7 @@ export function App() {
       <Header />
       {isOutdated.value && (
         <p class="banner" role="status">
-          The server was upgraded. <a href={globalThis.location.pathname}>Load this page again</a> to go on
-          with the new one.
+          The server was upgraded. <a href={globalThis.location.pathname}>Reload</a> to use the new console.
         </p>
       )}
       {View !== undefined && (me.value !== null || View === ClusterPage ? <View /> : <Waiting />)}
@@ -48,14 +47,13 @@ export function App() {
   );
 }
 
-/** As long as the server does not say who one is: it starts, or waits for the others. */
+/** Shown until the server identifies the user, for example while it starts or waits for its peers. */
 function Waiting() {
   return (
     <main class="page">
       {waitingFor.value !== null && (
         <p class="note" role="status">
-          The server cannot tell anything yet: {waitingFor.value}{" "}
-          <a href={linkTo("cluster")}>How are the members?</a>
+          Waiting for the server: {waitingFor.value} <a href={linkTo("cluster")}>View cluster status</a>
         </p>
       )}
     </main>
@@ -69,9 +67,9 @@ function Header() {
         kv
       </a>
       <nav aria-label="Pages">
-        {PAGES.map(({ page, words }) => (
+        {PAGES.map(({ page, title }) => (
           <a key={page} href={linkTo(page)} aria-current={route.value.page === page ? "page" : undefined}>
-            {words}
+            {title}
           </a>
         ))}
       </nav>
@@ -80,25 +78,25 @@ function Header() {
       <ClusterBadge />
       <span class={`badge stream ${streamState.value}`} role="status">
         <span class="dot" />
-        {STREAM_WORDS[streamState.value]}
+        {STREAM_LABELS[streamState.value]}
       </span>
       <Account />
-      <IconButton icon="theme" label="Light or dark" onClick={toggleTheme} />
+      <IconButton icon="theme" label="Toggle theme" onClick={toggleTheme} />
     </header>
   );
 }
 
 function Account() {
-  const who = me.value;
-  if (who === null || who.kind === "open") return null;
-  return who.kind === "user" ? (
-    <button type="button" class="button plain" onClick={logOut}>
-      Log out {who.name}
-    </button>
+  const identity = me.value;
+  if (identity === null || identity.kind === "open") return null;
+  return identity.kind === "user" ? (
+    <Button kind="plain" onClick={logOut}>
+      Log out {identity.name}
+    </Button>
   ) : (
-    <button type="button" class="button plain" onClick={() => (isLoggingIn.value = true)}>
+    <Button kind="plain" onClick={() => (isLoggingIn.value = true)}>
       Log in
-    </button>
+    </Button>
   );
 }
 
@@ -119,19 +117,19 @@ function NoticeLine({ notice }: { readonly notice: Notice }) {
     try {
       await undo.act();
       dismissNotice(notice);
-      tell("Taken back.");
+      notify("Undone.");
     } catch (error) {
-      offerUndo(text, undo.about, undo.act); // perhaps the server was away
-      tell(whyNot(error), { isProblem: true });
+      offerUndo(text, undo.about, undo.act); // the server may have been unreachable
+      notifyProblem(describeError(error));
     }
   };
   return (
     <p class={isProblem ? "notice problem" : "notice"}>
       {text}
       {undo !== null && (
-        <button type="button" class="button plain" onClick={() => void takeBack()}>
+        <Button kind="plain" onClick={() => void takeBack()}>
           Undo
-        </button>
+        </Button>
       )}
       <IconButton icon="close" label="Dismiss" onClick={() => dismissNotice(notice)} />
     </p>

@@ -1,4 +1,4 @@
-// Starts the page.
+// The console's entry point.
 
 import { effect, untracked } from "@preact/signals";
 import { render } from "preact";
@@ -16,7 +16,7 @@ import { startClock } from "./parts/now.ts";
 import { applyTheme } from "./parts/theme.ts";
 import { route, watchRoute } from "./route.ts";
 import { onOutdated } from "./session/api.ts";
-import { identify, watchRights } from "./session/login.tsx";
+import { identify, watchPermissions } from "./session/login.tsx";
 import { isOutdated, me, type Me } from "./session/me.ts";
 
 applyTheme();
@@ -24,7 +24,7 @@ watchRoute();
 startClock();
 guardDrafts();
 
-// Who one is may change on another page, and what one may do in the server.
+// Another tab can change the credentials, and the server can change the user's permissions.
 effect(() => {
   if (credentials.value === undefined) return;
   untracked(() => {
@@ -39,7 +39,7 @@ effect(() => {
   if (streamState.value === "live") untracked(retry);
 });
 let lastUser: Me | null = null;
-// Other rights: what was read before may not be shown any more.
+// Drop cached data when permissions change, since it may no longer be readable.
 effect(() => {
   const user = me.value;
   if (user === null) return;
@@ -73,5 +73,5 @@ effect(() => {
 startLive(directoriesListener, feedListener, shownListener);
 pollUnwatched();
 watchCluster();
-watchRights();
+watchPermissions();
 render(<App />, document.body);

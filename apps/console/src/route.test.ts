@@ -7,7 +7,7 @@ test.each([
   ["#/keys/a%20b/%FF%2525/", { page: "keys", key: "/a b/\udcff%25" }],
   ["#/nothing/a", { page: "keys", key: "" }],
   ["", { page: "keys", key: "" }],
-] as const)("%s is a place", (fragment, place) => {
+] as const)("parses the fragment %s", (fragment, place) => {
   expect(parseRoute(fragment)).toEqual(place);
   expect(parseRoute(linkTo(place.page, place.key))).toEqual(place);
 });

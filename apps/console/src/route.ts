@@ -1,41 +1,37 @@
-// Where the user is, in the fragment of the address: links can be shared, and the server needs no paths for it.
+// Routing by URL fragment, so links can be shared and the server needs no extra routes.
 
 import { signal } from "@preact/signals";
 import { decodeKey, encodeKey, tidyKey } from "./keys/path.ts";
 
-export type Page = "keys" | "changes" | "cluster" | "access";
+const PAGES = ["keys", "changes", "cluster", "access"] as const;
+export type Page = (typeof PAGES)[number];
 
-/** A page, and for keys and changes the key that it is about. */
+/** A page, plus the selected key on the Keys and Changes pages. */
 export interface Route {
   readonly page: Page;
   readonly key: string;
 }
 
-const PAGES: ReadonlySet<string> = new Set(["keys", "changes", "cluster", "access"]);
-
-/** Reads `#/keys/config/web`; anything else is the root of the keys. */
+/** Parses a fragment such as `#/keys/config/web`. Unknown routes lead to the root key. */
 export function parseRoute(fragment: string): Route {
-  const [, page = "", rest = ""] = /^#\/([a-z]+)(\/.*)?$/s.exec(fragment) ?? [];
-  return isPage(page) ? { page, key: tidyKey(decodeKey(rest)) } : { page: "keys", key: "" };
+  const [, name, rest = ""] = /^#\/([a-z]+)(\/.*)?$/s.exec(fragment) ?? [];
+  const page = PAGES.find((one) => one === name);
+  return page === undefined ? { page: "keys", key: "" } : { page, key: tidyKey(decodeKey(rest)) };
 }
 
-function isPage(text: string): text is Page {
-  return PAGES.has(text);
-}
-
-/** The address of a place on this page. */
+/** Returns the fragment for a route. */
 export function linkTo(page: Page, key: string = ""): string {
   return `#/${page}${encodeKey(key)}`;
 }
 
 export const route = signal<Route>(parseRoute(globalThis.location?.hash ?? ""));
 
-/** Goes there, as a link would. */
+/** Navigates to a route. */
 export function goTo(page: Page, key: string = ""): void {
   globalThis.location.hash = linkTo(page, key);
 }
 
-/** Follows the address. */
+/** Updates `route` when the fragment changes. */
 export function watchRoute(): void {
   globalThis.addEventListener("hashchange", () => {
     route.value = parseRoute(globalThis.location.hash);

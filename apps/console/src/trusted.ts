@@ -1,4 +1,4 @@
-// The one address that this page may run a script from, for browsers that ask (`trusted-types kv`).
+// The Trusted Types policy (`trusted-types kv`), which allows only the worker's script URL.
 
 import { urlOf } from "./session/api.ts";
 
@@ -13,7 +13,7 @@ declare global {
   var trustedTypes: TrustedTypes | undefined;
 }
 
-/** The address of the worker. */
+/** Returns the worker's URL as a trusted script URL. */
 export function workerUrl(): string {
   const url = urlOf("/ui/worker.js");
   const policy = globalThis.trustedTypes?.createPolicy("kv", { createScriptURL: () => url });

@@ -1,4 +1,4 @@
-// Who may do what. Root sees and changes all of it, anybody else what he may do himself.
+// The Access page. Root can view and edit all users and roles. Other users see only their own permissions.
 
 import { signal, useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
@@ -16,9 +16,12 @@ import { Users } from "./user-list.tsx";
 
 const ROOT = "root";
 const GUEST = "guest";
-const LOOK_MS = 5_000;
+const POLL_INTERVAL_MS = 5_000;
 
-/** What was there when the question was asked: others may switch meanwhile, and the answer must not mean the contrary. */
+/**
+ * The auth state when the dialog opened. If another client toggles auth meanwhile, confirming must not do the
+ * opposite of what the dialog says.
+ */
 const switching = signal<Access | null>(null);
 
 export function AccessPage() {
@@ -27,15 +30,15 @@ export function AccessPage() {
   useEffect(() => {
     switching.value = null;
     if (!isRoot) return undefined;
-    const look = (): void => {
+    const poll = (): void => {
       if (!document.hidden) void problemOf(readAccess).then((text) => (problem.value = text));
     };
-    look();
-    // Others may change it, and no stream tells of that.
-    const timer = setInterval(look, LOOK_MS);
+    poll();
+    // Poll, because auth changes have no watch stream.
+    const timer = setInterval(poll, POLL_INTERVAL_MS);
     return () => clearInterval(timer);
   }, [me.value]);
-  if (!isRoot) return <OwnRights />;
+  if (!isRoot) return <OwnPermissions />;
   const known = access.value;
   return (
     <main class="page access">
@@ -55,43 +58,43 @@ export function AccessPage() {
 function Switch({ known }: { readonly known: Access }) {
   const { isEnabled } = known;
   const areGuestsFree = mayGuestsWrite(known);
-  const state = isEnabled && !areGuestsFree ? "well" : "warn";
+  const state = isEnabled && !areGuestsFree ? "healthy" : "warn";
   return (
     <section class={`verdict ${state}`}>
       <span class="dot" />
       <div>
-        <h1>{isEnabled ? "Authentication is on" : "Authentication is off"}</h1>
+        <h1>{isEnabled ? "Authentication is enabled" : "Authentication is disabled"}</h1>
         <p>
-          {!isEnabled && "Whoever reaches this server may read and write everything."}
-          {isEnabled &&
-            areGuestsFree &&
-            "But guests, who need no password, may still write everything. Give each program a user of its own first, and then take that from the role guest: who has none is refused at once."}
-          {isEnabled && !areGuestsFree && "Who has no password may do what the role guest allows."}
+          {!isEnabled
+            ? "Anyone who can reach this server can read and write every key."
+            : areGuestsFree
+              ? "Guests can still write every key without a password. Create a user for each client, then revoke the guest role's permissions. Clients without credentials are denied from that moment."
+              : "Clients without credentials have the permissions of the guest role."}
         </p>
       </div>
       <span class="space" />
       {me.value?.isReadOnly !== true && (
-        <Button onClick={() => (switching.value = known)}>{isEnabled ? "Switch off" : "Switch on"}</Button>
+        <Button onClick={() => (switching.value = known)}>{isEnabled ? "Disable" : "Enable"}</Button>
       )}
     </section>
   );
 }
 
-/** False also where there is no such role: with all rights it is made when authentication is switched on. */
+/** Returns false if there is no guest role. Enabling auth then creates one with full permissions. */
 function mayGuestsWrite({ roles }: Access): boolean {
   const guest = roles.find(({ name }) => name === GUEST);
   return guest?.write.some((pattern) => pattern === "/*" || pattern === "*") === true;
 }
 
-/** What becomes of those who send no password, as most programs do while nobody is asked for one. */
-function fateOfGuests(known: Access): string {
+/** Describes how enabling auth affects clients without credentials, which is usually every client. */
+function describeGuestAccess(known: Access): string {
   const isKept = known.roles.some(({ name }) => name === GUEST);
   return isKept && !mayGuestsWrite(known)
-    ? "There is a role guest from before, which does not allow everything: programs without a password are refused at once. Delete that role first, and they keep all rights until you take them from the new one."
-    : "Guests, who need no password, keep all rights until you take them from the role guest.";
+    ? "A restricted guest role already exists, so clients without credentials are denied immediately. To keep their access, delete that role first: enabling authentication then creates one with full permissions."
+    : "Clients without credentials keep full access until you revoke the guest role's permissions.";
 }
 
-/** Without a user root nobody could switch it off again, so one is made first. */
+/** Toggles auth. Creates the root user first if needed, because only root can disable auth again. */
 function SwitchDialog({ known }: { readonly known: Access }) {
   const { isEnabled } = known;
   const hasRoot = known.users.some(({ name }) => name === ROOT);
@@ -109,43 +112,43 @@ function SwitchDialog({ known }: { readonly known: Access }) {
     });
   return (
     <FormDialog
-      title={isEnabled ? "Switch authentication off?" : "Switch authentication on?"}
-      action={isEnabled ? "Switch off" : "Switch on"}
+      title={isEnabled ? "Disable authentication?" : "Enable authentication?"}
+      action={isEnabled ? "Disable" : "Enable"}
       isDanger={isEnabled}
-      fields={
-        isEnabled || hasRoot ? [] : newPasswordFields("Password for the user root, who may do everything")
-      }
+      fields={isEnabled || hasRoot ? [] : newPasswordFields("Password for root (full access)")}
       submit={submit}
       onClose={() => (switching.value = null)}
     >
       <p>
         {isEnabled
-          ? "Whoever reaches this server may read and write everything then. Users and roles stay."
-          : fateOfGuests(known)}
+          ? "Anyone who can reach this server will be able to read and write every key. Users and roles are kept."
+          : describeGuestAccess(known)}
       </p>
       {!isEnabled && hasRoot && (
-        <p>You log in as root afterwards. If nobody knows that password, cancel this and set one first.</p>
+        <p>
+          You will need to log in as root. If you do not know the root password, cancel and set one first.
+        </p>
       )}
     </FormDialog>
   );
 }
 
-function OwnRights() {
-  const who = me.value;
+function OwnPermissions() {
+  const identity = me.value;
   return (
     <main class="page access">
-      <h1>{who?.kind === "user" ? `What ${who.name} may do` : "What guests may do"}</h1>
+      <h1>{identity?.kind === "user" ? `Permissions of ${identity.name}` : "Guest permissions"}</h1>
       <dl class="rights">
         <dt>Read</dt>
-        <dd>{patternWords(who?.read)}</dd>
+        <dd>{formatPatterns(identity?.read)}</dd>
         <dt>Write</dt>
-        <dd>{patternWords(who?.write)}</dd>
+        <dd>{formatPatterns(identity?.write)}</dd>
       </dl>
-      <p class="note">Users and roles are shown to those who have the role root.</p>
+      <p class="note">Viewing users and roles requires the root role.</p>
     </main>
   );
 }
 
-function patternWords(patterns: readonly string[] = []) {
-  return patterns.length === 0 ? "nothing" : patterns.map((pattern) => <code key={pattern}>{pattern}</code>);
+function formatPatterns(patterns: readonly string[] = []) {
+  return patterns.length === 0 ? "none" : patterns.map((pattern) => <code key={pattern}>{pattern}</code>);
 }

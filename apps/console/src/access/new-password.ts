@@ -1,4 +1,4 @@
-// A new password is typed twice: nobody sees what he types, and a slip in that of root locks everybody out.
+// Password confirmation. The input is masked, and a typo in root's password would lock everyone out.
 
 import { problemOf } from "../keys/writes.ts";
 import type { Field } from "../parts/form-dialog.tsx";
@@ -11,18 +11,18 @@ const PASSWORD: Field = {
   autocomplete: "new-password",
 };
 
-/** What a form asks for; `label` says whose password it is. */
+/** Returns the password and confirmation fields. `label` labels the first. */
 export function newPasswordFields(label: string = "Password"): readonly Field[] {
   return [
     { ...PASSWORD, label },
-    { ...PASSWORD, name: "again", label: "Once more" },
+    { ...PASSWORD, name: "again", label: "Confirm" },
   ];
 }
 
-/** Does something with what was typed there. @returns why not, for people; null when it was done. */
+/** Calls `act` if both passwords match. Returns an error message, or null on success. */
 export async function withNewPassword(
   { password = "", again = "" }: Readonly<Record<string, string>>,
   act: (password: string) => Promise<void>,
 ): Promise<string | null> {
-  return password === again ? problemOf(() => act(password)) : "These are two different passwords.";
+  return password === again ? problemOf(() => act(password)) : "The passwords do not match.";
 }

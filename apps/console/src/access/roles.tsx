@@ -1,4 +1,4 @@
-// The roles, and the patterns of keys that each allows.
+// Lists roles and the key patterns that each can read and write.
 
 import { useSignal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
@@ -13,11 +13,11 @@ import {
   lossWith,
   revokePattern,
   type Access,
-  type Right,
+  type Permission,
   type Role,
 } from "./users.ts";
 
-const RIGHTS: readonly Right[] = ["read", "write"];
+const PERMISSIONS: readonly Permission[] = ["read", "write"];
 
 export function Roles({ known }: { readonly known: Access }) {
   const isAdding = useSignal(false);
@@ -33,8 +33,8 @@ export function Roles({ known }: { readonly known: Access }) {
         )}
       </header>
       <p class="note">
-        <code>/config/*</code> covers everything below <code>/config</code>, <code>/config</code> only that
-        key.
+        <code>/config/*</code> matches every key under <code>/config</code>. <code>/config</code> matches only
+        that key.
       </p>
       <ul class="rows-of-access">
         {known.roles.map((role) => (
@@ -61,31 +61,31 @@ export function Roles({ known }: { readonly known: Access }) {
 
 function RoleRow(props: { readonly role: Role; readonly known: Access; readonly isWritable: boolean }) {
   const { role, known, isWritable } = props;
-  const asking = useSignal<Right | "delete" | null>(null);
-  const close = (): void => void (asking.value = null);
-  const right = asking.value;
+  const dialog = useSignal<Permission | "delete" | null>(null);
+  const close = (): void => void (dialog.value = null);
+  const openDialog = dialog.value;
   const holders = known.users.filter(({ roles }) => roles.includes(role.name)).map(({ name }) => name);
   return (
     <li>
       <b>{role.name}</b>
       <div class="chips">
-        {RIGHTS.map((one) => (
+        {PERMISSIONS.map((one) => (
           <span key={one} class="chips">
             <span class="right">{one}</span>
             {role[one].map((pattern) => (
               <Chip
                 key={pattern}
                 text={pattern}
-                label={`Do not let ${role.name} ${one} ${pattern}`}
+                label={`Revoke ${one} permission on ${pattern} from ${role.name}`}
                 remove={isWritable ? () => revokePattern(role.name, one, pattern) : null}
               />
             ))}
             {isWritable && (
-              <Button kind="plain" onClick={() => (asking.value = one)}>
+              <Button kind="plain" onClick={() => (dialog.value = one)}>
                 add
                 <span class="unseen">
                   {" "}
-                  keys that {role.name} may {one}
+                  {one} permission for {role.name}
                 </span>
               </Button>
             )}
@@ -93,29 +93,29 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
         ))}
         <small>
           {role.name === "guest"
-            ? "Everybody without a password has it."
-            : holders.length > 0 && `Held by ${holders.join(", ")}.`}
+            ? "Applies to all clients without credentials."
+            : holders.length > 0 && `Granted to ${holders.join(", ")}.`}
         </small>
       </div>
       {isWritable && (
-        <Button kind="danger plain" onClick={() => (asking.value = "delete")}>
+        <Button kind="danger plain" onClick={() => (dialog.value = "delete")}>
           Delete
         </Button>
       )}
-      {(right === "read" || right === "write") && (
+      {(openDialog === "read" || openDialog === "write") && (
         <FormDialog
-          title={`What may ${role.name} ${right}?`}
+          title={`Grant ${openDialog} permission to ${role.name}`}
           action="Add"
           fields={[{ name: "pattern", label: "Keys", isRequired: true, placeholder: "/config/*" }]}
           submit={({ pattern = "" }) =>
             pattern.startsWith("/")
-              ? problemOf(() => grantPattern(role.name, right, pattern))
-              : Promise.resolve("Keys begin with a slash.")
+              ? problemOf(() => grantPattern(role.name, openDialog, pattern))
+              : Promise.resolve("A key must start with a slash.")
           }
           onClose={close}
         />
       )}
-      {right === "delete" && (
+      {openDialog === "delete" && (
         <FormDialog
           title={`Delete the role ${role.name}?`}
           action="Delete"

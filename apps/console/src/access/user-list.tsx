@@ -1,11 +1,11 @@
-// The users, their roles and their passwords.
+// Lists users, with controls for their roles and passwords.
 
 import { useSignal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
 import { useCredentials } from "../live/live.ts";
 import { Button } from "../parts/button.tsx";
 import { FormDialog, type Field } from "../parts/form-dialog.tsx";
-import { tell } from "../parts/notice.ts";
+import { notifyProblem } from "../parts/notice.ts";
 import { basic } from "../session/login.tsx";
 import { me } from "../session/me.ts";
 import { Chip } from "./chip.tsx";
@@ -54,25 +54,27 @@ export function Users({ known }: { readonly known: Access }) {
   );
 }
 
-/** Who changes his own goes on with the new one, on all pages of this browser. */
-async function givePassword(name: string, password: string): Promise<void> {
+/** Sets a password. If it is the current user's, all tabs switch to the new credentials. */
+async function changePassword(name: string, password: string): Promise<void> {
   await setPassword(name, password);
   if (me.value?.kind === "user" && me.value.name === name) useCredentials(basic(name, password));
 }
 
-/** A list only chooses: with the keyboard it changes at each key, and `root` lies on the way to `runner`. */
+/**
+ * Grants a role with a separate button. A select fires on every keystroke, so typing `runner` would otherwise
+ * grant `root` first.
+ */
 function NewRole({ user, roles }: { readonly user: string; readonly roles: readonly string[] }) {
   const chosen = useSignal("");
   const role = roles.includes(chosen.value) ? chosen.value : "";
-  const give = async (): Promise<void> => {
+  const grant = async (): Promise<void> => {
     chosen.value = "";
-    const problem = await problemOf(() => grantRole(user, role));
-    if (problem !== null) tell(problem, { isProblem: true });
+    notifyProblem(await problemOf(() => grantRole(user, role)));
   };
   return (
     <>
       <select
-        aria-label={`Give a role to ${user}`}
+        aria-label={`Grant a role to ${user}`}
         value={role}
         onChange={(event) => (chosen.value = event.currentTarget.value)}
       >
@@ -83,17 +85,17 @@ function NewRole({ user, roles }: { readonly user: string; readonly roles: reado
           </option>
         ))}
       </select>
-      {role !== "" && <Button onClick={() => void give()}>Give</Button>}
+      {role !== "" && <Button onClick={() => void grant()}>Grant</Button>}
     </>
   );
 }
 
 function UserRow(props: { readonly user: User; readonly known: Access; readonly isWritable: boolean }) {
   const { user, known, isWritable } = props;
-  const asking = useSignal<"password" | "delete" | null>(null);
-  const close = (): void => void (asking.value = null);
-  // Servers say that they have taken it, and root keeps it.
-  const isForGood = (role: string): boolean => user.name === "root" && role === "root";
+  const dialog = useSignal<"password" | "delete" | null>(null);
+  const close = (): void => void (dialog.value = null);
+  // The server reports success for revoking root's root role, but root keeps it.
+  const isPermanent = (role: string): boolean => user.name === "root" && role === "root";
   const free = known.roles.map(({ name }) => name).filter((name) => !user.roles.includes(name));
   return (
     <li>
@@ -103,32 +105,32 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
           <Chip
             key={role}
             text={role}
-            label={`Take the role ${role} from ${user.name}`}
-            remove={isWritable && !isForGood(role) ? () => revokeRole(user.name, role) : null}
+            label={`Revoke role ${role} from ${user.name}`}
+            remove={isWritable && !isPermanent(role) ? () => revokeRole(user.name, role) : null}
           />
         ))}
         {isWritable && free.length > 0 && <NewRole user={user.name} roles={free} />}
       </span>
       {isWritable && (
         <span>
-          <Button kind="plain" onClick={() => (asking.value = "password")}>
+          <Button kind="plain" onClick={() => (dialog.value = "password")}>
             Set password
           </Button>
-          <Button kind="danger plain" onClick={() => (asking.value = "delete")}>
+          <Button kind="danger plain" onClick={() => (dialog.value = "delete")}>
             Delete
           </Button>
         </span>
       )}
-      {asking.value === "password" && (
+      {dialog.value === "password" && (
         <FormDialog
           title={`New password for ${user.name}`}
           action="Set"
           fields={newPasswordFields()}
-          submit={(typed) => withNewPassword(typed, (password) => givePassword(user.name, password))}
+          submit={(typed) => withNewPassword(typed, (password) => changePassword(user.name, password))}
           onClose={close}
         />
       )}
-      {asking.value === "delete" && (
+      {dialog.value === "delete" && (
         <FormDialog
           title={`Delete the user ${user.name}?`}
           action="Delete"
@@ -136,7 +138,7 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
           submit={() => problemOf(() => deleteUser(user.name))}
           onClose={close}
         >
-          <p>Programs that log in with this name are refused from then on.</p>
+          <p>Clients that authenticate as this user will be denied access.</p>
         </FormDialog>
       )}
     </li>

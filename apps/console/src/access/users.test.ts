@@ -3,7 +3,7 @@ import { createUser, lossWith } from "./users.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
-test("a new user does not take the password of one whom somebody else has just made", async () => {
+test("creating a user does not overwrite the password of a concurrently created user", async () => {
   const methods: string[] = [];
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (_: string, { method }: { method: string }) => {
@@ -11,17 +11,17 @@ test("a new user does not take the password of one whom somebody else has just m
     return Response.json({ enabled: true, users: [{ user: "web" }], roles: null });
   });
 
-  await expect(createUser("web", "pw")).rejects.toThrow("There is a user of this name already.");
+  await expect(createUser("web", "pw")).rejects.toThrow("A user with this name already exists.");
   expect(new Set(methods)).toEqual(new Set(["GET"]));
 });
 
-test("who deletes the role guest is told that programs without a password lose everything", () => {
+test("warns that deleting the guest role denies clients without credentials", () => {
   const known = { isEnabled: true, users: [{ name: "bob", roles: ["reader"] }], roles: [] };
 
-  expect(lossWith("guest", known)).toContain("refused at once");
-  expect(lossWith("guest", { ...known, isEnabled: false })).toContain("allows everything");
+  expect(lossWith("guest", known)).toContain("denied immediately");
+  expect(lossWith("guest", { ...known, isEnabled: false })).toContain("full permissions");
   expect(lossWith("reader", known)).toBe(
-    "bob will lose what it allows. A new role of this name would be theirs again.",
+    "bob will lose its permissions. A new role with this name would apply to them again.",
   );
-  expect(lossWith("writer", known)).toBe("Nobody has it.");
+  expect(lossWith("writer", known)).toBe("No user has this role.");
 });

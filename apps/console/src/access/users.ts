@@ -1,11 +1,11 @@
-// Users and roles, as root sees and changes them. A change names only what is added or taken away, so that two people do not
-// undo each other's.
+// Client for the auth API. Updates send only the grant or revocation, so concurrent admins do not overwrite
+// each other's changes.
 
 import { signal } from "@preact/signals";
 import { offerUndo } from "../parts/notice.ts";
-import { ApiError, ask, askForJson } from "../session/api.ts";
+import { ApiError, request, requestJson } from "../session/api.ts";
 
-/** What a role allows: patterns of keys. */
+/** A role and the key patterns that it can read and write. */
 export interface Role {
   readonly name: string;
   readonly read: readonly string[];
@@ -23,11 +23,11 @@ export interface Access {
   readonly roles: readonly Role[];
 }
 
-export type Right = "read" | "write";
+export type Permission = "read" | "write";
 
 interface WireRole {
   readonly role: string;
-  readonly permissions: { readonly kv: Readonly<Record<Right, readonly string[] | null>> };
+  readonly permissions: { readonly kv: Readonly<Record<Permission, readonly string[] | null>> };
 }
 
 interface WireUser {
@@ -35,28 +35,28 @@ interface WireUser {
   readonly roles?: readonly WireRole[] | null;
 }
 
-/** What comes of it when a role is deleted. No user holds `guest`: everybody without a password does. */
+/** Describes the effect of deleting a role. `guest` is special: it applies to clients without credentials. */
 export function lossWith(role: string, { isEnabled, users }: Access): string {
   if (role === "guest") {
     return isEnabled
-      ? "Everybody without a password has it: programs that send none are refused at once, for reads, too."
-      : "Nobody needs it now. When authentication is switched on, a new one allows everything.";
+      ? "Clients without credentials will be denied immediately, including for reads."
+      : "This role is not in use. Enabling authentication creates a new guest role with full permissions.";
   }
   const holders = users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
   return holders.length === 0
-    ? "Nobody has it."
-    : `${holders.join(", ")} will lose what it allows. A new role of this name would be theirs again.`;
+    ? "No user has this role."
+    : `${holders.join(", ")} will lose its permissions. A new role with this name would apply to them again.`;
 }
 
-/** Null until it was read. */
+/** The current users and roles, or null before the first read. */
 export const access = signal<Access | null>(null);
 
 /** @throws {ApiError} */
 export async function readAccess(): Promise<void> {
   const [{ enabled }, { users }, { roles }] = await Promise.all([
-    read<{ enabled: boolean }>("enable"),
-    read<{ users: readonly WireUser[] | null }>("users"),
-    read<{ roles: readonly WireRole[] | null }>("roles"),
+    requestJson<{ enabled: boolean }>("/v2/auth/enable"),
+    requestJson<{ users: readonly WireUser[] | null }>("/v2/auth/users"),
+    requestJson<{ roles: readonly WireRole[] | null }>("/v2/auth/roles"),
   ]);
   access.value = {
     isEnabled: enabled,
@@ -72,34 +72,33 @@ export async function readAccess(): Promise<void> {
   };
 }
 
-function read<T>(path: string): Promise<T> {
-  return askForJson(`/v2/auth/${path}`);
-}
-
 async function change(method: "PUT" | "DELETE", path: string, json?: object): Promise<void> {
-  await ask(`/v2/auth/${path}`, json === undefined ? { method } : { method, json });
+  await request(`/v2/auth/${path}`, json === undefined ? { method } : { method, json });
   await readAccess();
 }
 
 const userPath = (name: string): string => `users/${encodeURIComponent(name)}`;
 const rolePath = (name: string): string => `roles/${encodeURIComponent(name)}`;
 
-/** Afterwards this user may have other rights. */
+/** Enables or disables auth, which may change the current user's permissions. */
 export async function enableAccess(isEnabled: boolean): Promise<void> {
-  await ask("/v2/auth/enable", { method: isEnabled ? "PUT" : "DELETE" });
+  await request("/v2/auth/enable", { method: isEnabled ? "PUT" : "DELETE" });
 }
 
-/** @throws {ApiError} also when there is one: the same request would give him another password. */
+/** @throws {ApiError} if the user exists, because the same request would change that user's password. */
 export async function createUser(name: string, password: string): Promise<void> {
   await readAccess();
   if (access.value?.users.some((user) => user.name === name) === true)
-    throw new ApiError(409, 0, "There is a user of this name already.");
+    throw new ApiError(409, 0, "A user with this name already exists.");
   await change("PUT", userPath(name), { user: name, password });
 }
 
-/** Nothing is read afterwards: passwords are not shown, and who has changed his own is refused with the old one. */
+/**
+ * Does not reload the list: passwords are not displayed, and a user who changed their own would be rejected
+ * with the old one.
+ */
 export async function setPassword(name: string, password: string): Promise<void> {
-  await ask(`/v2/auth/${userPath(name)}`, { method: "PUT", json: { user: name, password } });
+  await request(`/v2/auth/${userPath(name)}`, { method: "PUT", json: { user: name, password } });
 }
 
 export function deleteUser(name: string): Promise<void> {
@@ -112,8 +111,8 @@ export async function grantRole(user: string, role: string): Promise<void> {
 
 export async function revokeRole(user: string, role: string): Promise<void> {
   await change("PUT", userPath(user), { user, revoke: [role] });
-  const told = `${user} does not have the role ${role} any more.`;
-  offerUndo(told, told, () => grantRole(user, role));
+  const message = `Revoked role ${role} from ${user}.`;
+  offerUndo(message, message, () => grantRole(user, role));
 }
 
 export function createRole(name: string): Promise<void> {
@@ -124,12 +123,12 @@ export function deleteRole(name: string): Promise<void> {
   return change("DELETE", rolePath(name));
 }
 
-export async function grantPattern(role: string, right: Right, pattern: string): Promise<void> {
-  await change("PUT", rolePath(role), { role, grant: { kv: { [right]: [pattern] } } });
+export async function grantPattern(role: string, permission: Permission, pattern: string): Promise<void> {
+  await change("PUT", rolePath(role), { role, grant: { kv: { [permission]: [pattern] } } });
 }
 
-export async function revokePattern(role: string, right: Right, pattern: string): Promise<void> {
-  await change("PUT", rolePath(role), { role, revoke: { kv: { [right]: [pattern] } } });
-  const told = `${role} may not ${right} ${pattern} any more.`;
-  offerUndo(told, told, () => grantPattern(role, right, pattern));
+export async function revokePattern(role: string, permission: Permission, pattern: string): Promise<void> {
+  await change("PUT", rolePath(role), { role, revoke: { kv: { [permission]: [pattern] } } });
+  const message = `Revoked ${permission} permission on ${pattern} from ${role}.`;
+  offerUndo(message, message, () => grantPattern(role, permission, pattern));
 }

@@ -1,16 +1,15 @@
-// One change, as a line with what differs.
+// Renders one change with an inline diff.
 
 import { now } from "../parts/now.ts";
-import { age, number } from "../parts/words.ts";
+import { age, number } from "../parts/format.ts";
 import { linkTo } from "../route.ts";
 import { difference, type Parts } from "./difference.ts";
 import type { Change } from "./feed.ts";
 
-/** `below`: the directory that the names are told from. */
+/** The key is shown relative to the directory `below`. */
 export function ChangeLine({ change, below }: { readonly change: Change; readonly below: string }) {
   const { key, kind, before, after, atMs, times, isDirectory } = change;
   const name = key.slice(below.length + 1) || key;
-  const [old, next] = difference(before ?? "", after ?? "");
   return (
     <li class={`change ${kind}`}>
       <p>
@@ -23,25 +22,27 @@ export function ChangeLine({ change, below }: { readonly change: Change; readonl
         {times > 1 && <span class="times">{number(times)}×</span>}
         <time>{age(Math.max(0, now.value - atMs))}</time>
       </p>
-      {before !== null && before !== "" && before !== after && <Side sign="−" label="before" parts={old} />}
-      {after !== null && after !== "" && before !== after && <Side sign="+" label="after" parts={next} />}
+      {before !== after && <Diff before={before || null} after={after || null} />}
     </li>
   );
 }
 
-export function Side({
-  sign,
-  label,
-  parts,
-}: {
-  readonly sign: string;
-  readonly label: string;
-  readonly parts: Parts;
-}) {
+/** Shows the part in which two values differ. A side that is null is omitted. */
+export function Diff({ before, after }: { readonly before: string | null; readonly after: string | null }) {
+  const [old, next] = difference(before ?? "", after ?? "");
+  return (
+    <>
+      {before !== null && <Side label="before" parts={old} />}
+      {after !== null && <Side label="after" parts={next} />}
+    </>
+  );
+}
+
+function Side({ label, parts }: { readonly label: "before" | "after"; readonly parts: Parts }) {
   return (
     <p class={`side ${label}`}>
       <span aria-label={label} role="img">
-        {sign}
+        {label === "before" ? "−" : "+"}
       </span>{" "}
       <code>
         {parts[0]}

@@ -1,11 +1,11 @@
-// What changes, as it happens.
+// The Changes page: a live feed of key events.
 
 import { useSignal } from "@preact/signals";
 import { Path } from "../keys/heading.tsx";
 import { route } from "../route.ts";
-import { number } from "../parts/words.ts";
+import { number } from "../parts/format.ts";
 import { ChangeLine } from "./change-line.tsx";
-import { changesBelow, missedAfter, quietWords } from "./feed.ts";
+import { changesBelow, missedAfter, emptyFeedText } from "./feed.ts";
 
 const SHOWN = 200;
 
@@ -27,7 +27,7 @@ export function ChangesPage() {
               isPaused.value = null;
             }}
           />
-          each change, not only the last of a key
+          Show every change
         </label>
         <label class="check">
           <input
@@ -35,17 +35,17 @@ export function ChangesPage() {
             checked={isPaused.value !== null}
             onChange={(event) => (isPaused.value = event.currentTarget.checked ? changes : null)}
           />
-          hold still
+          Pause
         </label>
       </header>
       {missedAfter.value !== null && (
         <p class="note" role="status">
-          Changes after {number(missedAfter.value)} may be missing here: this page was not seen, not
-          connected, or too slow.
+          Changes after index {number(missedAfter.value)} may be missing because this tab was hidden,
+          disconnected or too slow.
         </p>
       )}
       {changes.length === 0 ? (
-        <p class="note">{quietWords()} Changes appear here as they happen.</p>
+        <p class="note">{emptyFeedText()} Changes appear here as they happen.</p>
       ) : (
         <ul class="changes">
           {changes.map((change) => (

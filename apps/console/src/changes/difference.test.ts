@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { difference } from "./difference.ts";
 
-test("of two texts that part is marked in which they differ", () => {
+test("marks the part in which two strings differ", () => {
   expect(difference("4", "6")).toEqual([
     ["", "4", ""],
     ["", "6", ""],
@@ -18,7 +18,7 @@ test("of two texts that part is marked in which they differ", () => {
   ]);
 });
 
-test("a long difference is cut, and all of it stands on one line", () => {
+test("truncates a long diff and keeps it on one line", () => {
   const [, now] = difference("", `a\n\tb${"x".repeat(1_000)}`);
 
   expect(now[1].length).toBeLessThan(210);

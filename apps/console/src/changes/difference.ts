@@ -1,12 +1,12 @@
-// What differs between two texts, with a little of what is around it: enough to see it on one line.
+// Computes a one-line diff of two strings, with a little context.
 
 const AROUND_UNITS = 12;
 const LINE_UNITS = 200;
 
-/** A text in three parts, of which the middle one differs. */
+/** A string split into common prefix, changed part and common suffix. */
 export type Parts = readonly [before: string, middle: string, after: string];
 
-/** Both texts cut to where they differ; line ends and other white space become blanks. */
+/** Trims both strings to the part that differs, and collapses whitespace into single spaces. */
 export function difference(old: string, now: string): readonly [old: Parts, now: Parts] {
   const shortest = Math.min(old.length, now.length);
   let start = 0;

@@ -1,17 +1,14 @@
 import { expect, test } from "vitest";
-import { clearFeed, feedListener, leaveStream, missedAfter, quietWords } from "./feed.ts";
+import { clearFeed, feedListener, leaveStream, missedAfter, emptyFeedText } from "./feed.ts";
 
-test("a page that was not seen for a while does not say that nothing has changed since it was opened", () => {
+test("reports possibly missed changes after the tab was hidden", () => {
   feedListener.restart(100);
   feedListener.restart(100);
-  expect([missedAfter.value, quietWords()]).toEqual([
-    null,
-    "Nothing has changed since this page was opened.",
-  ]);
+  expect([missedAfter.value, emptyFeedText()]).toEqual([null, "No changes since this page was opened."]);
 
   feedListener.restart(250);
   expect(missedAfter.value).toBe(100);
-  expect(quietWords()).toContain("it was not told");
+  expect(emptyFeedText()).toContain("may have been missed");
 
   const node = { key: "/a", value: "1", createdIndex: 251, modifiedIndex: 251 };
   feedListener.changed([{ action: "set", node }]);
@@ -22,11 +19,11 @@ test("a page that was not seen for a while does not say that nothing has changed
 test.each([
   ["after", [() => clearFeed(), () => feedListener.restart(400)]],
   ["before", [() => feedListener.restart(400), () => clearFeed()]],
-])("who logs in has missed nothing, also when the stream begins %s the server names him", (_, steps) => {
+])("reports no gap after a login when the stream starts %s the user is identified", (_, steps) => {
   feedListener.restart(350);
   leaveStream();
   for (const step of steps) step();
 
   expect(missedAfter.value).toBe(null);
-  expect(quietWords()).toBe("Nothing has changed since this page was opened.");
+  expect(emptyFeedText()).toBe("No changes since this page was opened.");
 });

@@ -1,76 +1,71 @@
-// The changes since this page was opened: the last one of each key, so that services that renew their keys again and again
-// do not push out the rare change.
+// Collects changes since the page was opened. It also keeps the latest change per key, so frequent heartbeats
+// do not push out rare changes.
 
 import { signal } from "@preact/signals";
 import { streamState, type ChangeListener } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
 import { isRemoval } from "../keys/names.ts";
-import { parentOf } from "../keys/path.ts";
+import { isAtOrBelow, parentOf } from "../keys/path.ts";
 
 const KEY_LIMIT = 1_000;
 const EACH_LIMIT = 1_000;
-/** How long a row of the tree shows that something has changed. */
+/** How long a tree row stays highlighted after a change. */
 const TOUCHED_MS = 4_000;
 const SHOWN_UNITS = 10_000;
 
-/** What happened to a key. */
+/** One change to a key. */
 export interface Change {
   readonly key: string;
   readonly index: number;
   readonly kind: "created" | "changed" | "deleted" | "expired";
   readonly isDirectory: boolean;
-  /** On the clock of `performance.now()`. */
+  /** A `performance.now()` timestamp. */
   readonly atMs: number;
-  /** Null where there was or is no value; cut where it is long. */
+  /** Null if there was no value. Long values are truncated. */
   readonly before: string | null;
   readonly after: string | null;
-  /** How often the key has changed while this page was open. */
+  /** The number of changes to this key since the page was opened. */
   readonly times: number;
 }
 
-/** By key, the one that changed last at the end. */
+/** The latest change per key, oldest first. */
 const lastByKey = new Map<string, Change>();
 let each: Change[] = [];
 const touched = new Map<string, number>();
 
-/** Counts up with each batch of changes. */
+/** Incremented for each batch of changes. */
 const feedVersion = signal(0);
 
-/** The first index after which this page may have missed changes; null when it has not. */
+/** The first index after which changes may have been missed, or null if there is no gap. */
 export const missedAfter = signal<number | null>(null);
-/** The index up to which it has been told of each change; null before it was told where it begins. */
-let toldUpTo: number | null = null;
+/** The last index received, or null before the stream starts. */
+let lastIndex: number | null = null;
 
-/** What to say where no change is shown: who was not told of changes does not know that there were none. */
-export function quietWords(): string {
+/** Returns the text for an empty feed. It claims that nothing changed only if the stream had no gap. */
+export function emptyFeedText(): string {
   if (streamState.value === "broken" || streamState.value === "refused")
-    return "This page is not told of changes at the moment.";
+    return "Live updates are unavailable.";
   return missedAfter.value === null
-    ? "Nothing has changed since this page was opened."
-    : "Nothing has changed since this page was connected again. What changed before that, it was not told.";
+    ? "No changes since this page was opened."
+    : "No changes since reconnecting. Earlier changes may have been missed.";
 }
 
-/** The changes at or below a directory, the newest first. */
+/** Returns the changes at or under a directory, newest first. */
 export function changesBelow(directory: string, isEach: boolean, limit: number): readonly Change[] {
   void feedVersion.value;
-  const found: Change[] = [];
   const all = isEach ? each : [...lastByKey.values()];
-  for (let at = all.length - 1; at >= 0 && found.length < limit; at--) {
-    const change = all[at];
-    if (change !== undefined && (change.key === directory || change.key.startsWith(`${directory}/`)))
-      found.push(change);
-  }
-  return found;
+  const below = all.filter(({ key }) => isAtOrBelow(key, directory));
+  return below.toReversed().slice(0, limit);
 }
 
-/** When something at or below this key changed, if that was a moment ago. */
+/** Returns the time of a recent change at or under `key`, or null. */
 export function touchedAt(key: string): number | null {
   void feedVersion.value;
   const atMs = touched.get(key);
   return atMs !== undefined && performance.now() - atMs < TOUCHED_MS ? atMs : null;
 }
 
-/** Forgets all of it: the next user may have other rights. */
+/** Clears the feed, because the next user may have different permissions. */
 export function clearFeed(): void {
   lastByKey.clear();
   touched.clear();
@@ -79,17 +74,19 @@ export function clearFeed(): void {
   feedVersion.value = feedVersion.peek() + 1;
 }
 
-/** Other credentials have a stream of their own: where that begins says nothing about what was missed before. */
+/**
+ * Forgets the stream position. New credentials start a new stream, whose start index does not imply a gap.
+ */
 export function leaveStream(): void {
-  toldUpTo = null;
+  lastIndex = null;
 }
 
 export const feedListener: ChangeListener = {
   restart(index) {
-    // Also where no change was shown before: a night may have been between. What is missing since then stays missing, so that
-    // a short look at another tab does not move this on.
-    if (toldUpTo !== null && index !== toldUpTo) missedAfter.value ??= toldUpTo;
-    toldUpTo = index;
+    // Record the gap even if the feed is empty, since hours may have passed. Keep the earliest gap, so that
+    // briefly switching tabs does not advance it.
+    if (lastIndex !== null && index !== lastIndex) missedAfter.value ??= lastIndex;
+    lastIndex = index;
     feedVersion.value++;
   },
   changed(events) {
@@ -110,7 +107,7 @@ export const feedListener: ChangeListener = {
 function add(event: KeyEvent, atMs: number): void {
   const { node, prevNode } = event;
   const key = node.key ?? "";
-  toldUpTo = Math.max(toldUpTo ?? 0, node.modifiedIndex);
+  lastIndex = Math.max(lastIndex ?? 0, node.modifiedIndex);
   const change: Change = {
     key,
     index: node.modifiedIndex,
@@ -133,7 +130,7 @@ function kindOf(event: KeyEvent): Change["kind"] {
   return event.prevNode === undefined ? "created" : "changed";
 }
 
-/** A copy: a mere slice keeps the whole value in memory, and this page may be open for days. */
+/** Truncates and copies. A plain slice would retain the whole string, and the page may stay open for days. */
 function cut(value: string | undefined): string | null {
   if (value === undefined || value.length <= SHOWN_UNITS) return value ?? null;
   const copy: string = JSON.parse(JSON.stringify(value.slice(0, SHOWN_UNITS)));

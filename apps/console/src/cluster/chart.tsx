@@ -1,10 +1,10 @@
-// A line over the last minutes, and its last value as a number.
+// A line chart of recent samples, with the latest value.
 
-import { number } from "../parts/words.ts";
+import { number } from "../parts/format.ts";
 
 const WIDTH = 300;
 const HEIGHT = 60;
-/** As wide as the chart at first; it gets narrower as more of them come. */
+/** The chart initially spans this many samples, and compresses as more arrive. */
 const POINTS_MIN = 30;
 
 export function Chart({
@@ -38,7 +38,7 @@ export function Chart({
         viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${title}: ${shown}; at most ${number(Math.round(top))} in the last minutes`}
+        aria-label={`${title}: ${shown}; recent peak ${number(Math.round(top))}`}
       >
         <path d={lines.join("")} />
       </svg>

@@ -1,7 +1,7 @@
-// The cluster in the corner of each page: how many members answer, and who leads.
+// The header badge that shows the number of reachable members and the leader.
 
 import { linkTo } from "../route.ts";
-import { verdictOn } from "./verdict.ts";
+import { healthOf } from "./health.ts";
 import { memberName } from "./view.ts";
 import { cluster, clusterProblem } from "./watch.ts";
 
@@ -11,18 +11,18 @@ export function ClusterBadge() {
     return (
       <a class="badge down" href={linkTo("cluster")}>
         <span class="dot" />
-        no answer
+        unreachable
       </a>
     );
   }
   if (view === null) return null;
-  const { state, title } = verdictOn(view);
+  const { state, title } = healthOf(view);
   const leader = view.members.find(({ id }) => id === view.leader);
-  const answering = view.members.filter(({ isReachable }) => isReachable).length;
+  const reachableCount = view.members.filter(({ isReachable }) => isReachable).length;
   return (
     <a class={`badge ${state}`} href={linkTo("cluster")} title={title}>
       <span class="dot" />
-      {answering}/{view.members.length} {leader === undefined ? "no leader" : memberName(leader)}
+      {reachableCount}/{view.members.length} {leader === undefined ? "no leader" : memberName(leader)}
     </a>
   );
 }

@@ -1,9 +1,9 @@
-// How the cluster is: a verdict, two charts, and each member.
+// The Cluster page: a health summary, two charts and a card per member.
 
-import { age, number, size } from "../parts/words.ts";
+import { age, number, size } from "../parts/format.ts";
 import { Chart } from "./chart.tsx";
-import { verdictOn } from "./verdict.ts";
-import { behindOf, memberName, type ClusterView, type MemberView } from "./view.ts";
+import { healthOf } from "./health.ts";
+import { lagOf, memberName, type ClusterView, type MemberView } from "./view.ts";
 import { cluster, clusterProblem, samples } from "./watch.ts";
 
 export function ClusterPage() {
@@ -11,31 +11,28 @@ export function ClusterPage() {
   if (clusterProblem.value !== null) {
     return (
       <main class="page">
-        <Verdict
+        <HealthBanner
           state="down"
-          title="No answer from this member"
-          detail={`${clusterProblem.value} The page asks again every two seconds. Other members may be well: they have this page, too.`}
+          title="This member is unreachable"
+          detail={`${clusterProblem.value} Retrying every 2 seconds. Other members may be healthy, and each serves this console.`}
         />
       </main>
     );
   }
   if (view === null) return <main class="page" />;
   const leader = view.members.find(({ id }) => id === view.leader);
-  const answering = view.members.find(({ id }) => id === view.answeredBy);
-  const best = leader?.status ?? answering?.status;
+  const responder = view.members.find(({ id }) => id === view.answeredBy);
+  const best = leader?.status ?? responder?.status;
   return (
     <main class="page cluster">
-      <Verdict {...verdictOn(view)} />
+      <HealthBanner {...healthOf(view)} />
       <div class="charts">
         <Chart
           title="Writes per second"
           values={samples.value.map(({ writesPerSecond }) => writesPerSecond)}
         />
         {view.members.length > 1 && (
-          <Chart
-            title="Entries the slowest member is behind"
-            values={samples.value.map(({ behind }) => behind)}
-          />
+          <Chart title="Maximum follower lag (entries)" values={samples.value.map(({ behind }) => behind)} />
         )}
       </div>
       <div class="members">
@@ -44,20 +41,17 @@ export function ClusterPage() {
         ))}
       </div>
       <dl class="figures">
-        <Figure name="Term" value={number(best?.term ?? 0)} />
-        <Figure name="Committed index" value={number(best?.commit ?? 0)} />
-        <Figure name="Watchers here" value={number(view.watchers)} />
-        <Figure name="Cluster id" value={view.clusterId} />
-        <Figure
-          name="Answered by"
-          value={answering === undefined ? view.answeredBy : memberName(answering)}
-        />
+        <Metric name="Term" value={number(best?.term ?? 0)} />
+        <Metric name="Commit index" value={number(best?.commit ?? 0)} />
+        <Metric name="Watchers on this member" value={number(view.watchers)} />
+        <Metric name="Cluster ID" value={view.clusterId} />
+        <Metric name="Served by" value={responder === undefined ? view.answeredBy : memberName(responder)} />
       </dl>
     </main>
   );
 }
 
-function Verdict(props: { readonly state: string; readonly title: string; readonly detail: string }) {
+function HealthBanner(props: { readonly state: string; readonly title: string; readonly detail: string }) {
   return (
     <section class={`verdict ${props.state}`} role="status">
       <span class="dot" />
@@ -79,7 +73,8 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
       : status?.role === "candidate"
         ? "candidate"
         : "follower";
-  const leader = view.members.find((one) => one.id === view.leader);
+  const followers = view.members.find((one) => one.id === view.leader)?.status?.followers;
+  const lag = lagOf(view, id);
   return (
     <article class={`member ${role}`}>
       <h2>
@@ -89,31 +84,28 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
       </h2>
       {isReachable ? (
         <dl>
-          <Figure name="Behind by" value={behindWords(behindOf(view, id))} />
-          <Figure
-            name="Answers the leader in"
-            value={latencyWords(leader?.status?.followers?.[id]?.latencyMs ?? null)}
-          />
+          <Metric name="Lag" value={lag === null ? "–" : number(lag)} />
+          <Metric name="Latency" value={formatLatency(followers?.[id]?.latencyMs ?? null)} />
           {status !== null && (
             <>
-              <Figure name="Running for" value={age(Math.max(1_000, status.uptimeMs))} />
-              <Figure name="Memory" value={size(status.memoryBytes)} />
-              <Figure name="Version" value={status.version} />
+              <Metric name="Uptime" value={age(Math.max(1_000, status.uptimeMs))} />
+              <Metric name="Memory" value={size(status.memoryBytes)} />
+              <Metric name="Version" value={status.version} />
             </>
           )}
         </dl>
       ) : (
-        <p class="note">{member.name === "" ? "It has not started yet." : "No answer."}</p>
+        <p class="note">{member.name === "" ? "Not started yet." : "Not responding."}</p>
       )}
       {isReachable && status === null && (
-        <p class="note">It does not tell more: it is etcd, or an early kvd.</p>
+        <p class="note">No details available: this member runs etcd or an older kvd.</p>
       )}
       <p class="urls">{clientUrls.join(" ")}</p>
     </article>
   );
 }
 
-function Figure({ name, value }: { readonly name: string; readonly value: string }) {
+function Metric({ name, value }: { readonly name: string; readonly value: string }) {
   return (
     <div>
       <dt>{name}</dt>
@@ -122,14 +114,7 @@ function Figure({ name, value }: { readonly name: string; readonly value: string
   );
 }
 
-function behindWords(behind: number | null): string {
-  if (behind === null) return "–";
-  return behind === 0 ? "nothing" : number(behind);
-}
-
-function latencyWords(latencyMs: number | null): string {
+function formatLatency(latencyMs: number | null): string {
   if (latencyMs === null) return "–";
-  return latencyMs < 0.1
-    ? "under 0.1 ms"
-    : `${latencyMs < 10 ? latencyMs.toFixed(1) : Math.round(latencyMs)} ms`;
+  return latencyMs < 0.1 ? "< 0.1 ms" : `${latencyMs < 10 ? latencyMs.toFixed(1) : Math.round(latencyMs)} ms`;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { verdictOn } from "./verdict.ts";
+import { healthOf } from "./health.ts";
 import type { ClusterView, MemberView } from "./view.ts";
 
 const status = {
@@ -14,7 +14,10 @@ const status = {
   followers: null,
 } as const;
 
-/** `+`: answers, `-`: does not, `?`: has never started. The first one that answers leads unless `leader` is null. */
+/**
+ * `+` is reachable, `-` unreachable, `?` never started. The first reachable member leads unless `leader` is
+ * null.
+ */
 function cluster(members: string, options: { leader?: null; behind?: number } = {}): ClusterView {
   const names = ["alpha", "beta", "gamma", "delta", "epsilon"];
   const views = members.split("").map((sign, at): MemberView => ({
@@ -42,81 +45,86 @@ function cluster(members: string, options: { leader?: null; behind?: number } = 
 }
 
 test.each([
-  [
-    cluster("+++"),
-    "well",
-    "All 3 members are well",
-    "alpha has led for 3 min. One may fail and nobody would notice.",
-  ],
+  [cluster("+++"), "healthy", "Healthy: 3 of 3 members", "Leader: alpha (for 3 min). Tolerates 1 failure."],
   [
     cluster("+++++"),
-    "well",
-    "All 5 members are well",
-    "alpha has led for 3 min. 2 may fail and nobody would notice.",
+    "healthy",
+    "Healthy: 5 of 5 members",
+    "Leader: alpha (for 3 min). Tolerates 2 failures.",
   ],
   [
     cluster("++"),
-    "well",
-    "Both members are well",
-    "alpha has led for 3 min. None of them may fail: they need each other.",
+    "healthy",
+    "Healthy: 2 of 2 members",
+    "Leader: alpha (for 3 min). Any failure loses quorum.",
   ],
-  [cluster("+"), "well", "The only member is well", "Nothing is replicated: when it fails, nobody answers."],
+  [
+    cluster("+"),
+    "healthy",
+    "Healthy: 1 of 1 member",
+    "Data is not replicated. If this member fails, the cluster is unavailable.",
+  ],
   [
     cluster("++-"),
     "warn",
-    "gamma does not answer",
-    "alpha leads and writes work. No further member may fail.",
+    "gamma is unreachable",
+    "Leader: alpha. Writes are available. One more failure loses quorum.",
   ],
   [
     cluster("+++-?"),
     "warn",
-    "delta does not answer",
-    "alpha leads and writes work. No further member may fail.",
+    "delta is unreachable",
+    "Leader: alpha. Writes are available. One more failure loses quorum.",
   ],
-  [cluster("++++-"), "warn", "epsilon does not answer", "alpha leads and writes work. One more may fail."],
+  [
+    cluster("++++-"),
+    "warn",
+    "epsilon is unreachable",
+    "Leader: alpha. Writes are available. Tolerates 1 more failure.",
+  ],
   [
     cluster("+++?"),
     "warn",
     "A new member has not started yet",
-    "alpha leads and writes work. No further member may fail.",
+    "Leader: alpha. Writes are available. One more failure loses quorum.",
   ],
   [
     cluster("+--", { leader: null }),
     "down",
-    "beta and gamma do not answer",
-    "No write succeeds here until 2 of 3 members reach each other. Reads still work, but may be old. Perhaps only this member is cut off, and the others go on: look at their page before you restart them.",
+    "beta and gamma are unreachable",
+    "No quorum: writes fail until 2 of 3 members are connected. Reads may be stale. This member may be partitioned from a working majority. Check the other members' consoles before restarting them.",
   ],
   [
     cluster("+-", { leader: null }),
     "down",
-    "beta does not answer",
-    "No write succeeds here until 2 of 2 members reach each other. Reads still work, but may be old.",
+    "beta is unreachable",
+    "No quorum: writes fail until 2 of 2 members are connected. Reads may be stale.",
   ],
   [
     cluster("++-", { leader: null }),
     "down",
-    "No member leads",
-    "The members are choosing a leader. No write succeeds until then.",
+    "No leader",
+    "Writes are unavailable until the leader election completes.",
   ],
   [
     cluster("+++", { behind: 12_345 }),
     "warn",
-    "beta is behind by 12,345 entries",
-    "alpha leads and writes work. Until it has caught up, it does not replace another one.",
+    "beta lags by 12,345 entries",
+    "Leader: alpha. A lagging member adds no fault tolerance until it catches up.",
   ],
-])("verdict %#", (view, state, title, detail) => {
-  expect(verdictOn(view)).toEqual({ state, title, detail });
+])("summarizes cluster state %#", (view, state, title, detail) => {
+  expect(healthOf(view)).toEqual({ state, title, detail });
 });
 
-test("a learner takes the place of no member that fails", () => {
+test("a learner adds no fault tolerance", () => {
   const all = cluster("+++");
   const members = all.members.map((one) =>
     one.name === "gamma" ? { ...one, isLearner: true as const } : one,
   );
 
-  expect(verdictOn({ ...all, members })).toMatchObject({
+  expect(healthOf({ ...all, members })).toMatchObject({
     state: "warn",
-    title: "gamma has no vote",
-    detail: expect.stringContaining("No further member may fail."),
+    title: "gamma is a non-voting learner",
+    detail: expect.stringContaining("One more failure loses quorum."),
   });
 });

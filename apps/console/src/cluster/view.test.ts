@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { behindOf, type ClusterView, type MemberStatus } from "./view.ts";
+import { lagOf, type ClusterView, type MemberStatus } from "./view.ts";
 
-test("how far a member is behind is not guessed while it is away", () => {
+test("reports no lag for an unreachable member", () => {
   const status = {
     followers: { b: { behind: 3, latencyMs: 1 }, c: { behind: 40_928, latencyMs: null } },
   } as unknown as MemberStatus;
@@ -18,5 +18,5 @@ test("how far a member is behind is not guessed while it is away", () => {
     ],
   };
 
-  expect(["a", "b", "c"].map((id) => behindOf(cluster, id))).toEqual([0, 3, null]);
+  expect(["a", "b", "c"].map((id) => lagOf(cluster, id))).toEqual([0, 3, null]);
 });

@@ -1,6 +1,6 @@
-// What the server tells of its members.
+// Types for the server's cluster status response.
 
-/** A member as it tells itself; milliseconds. */
+/** A member's self-reported status. */
 export interface MemberStatus {
   readonly role: "leader" | "follower" | "candidate";
   readonly term: number;
@@ -17,17 +17,17 @@ export interface MemberStatus {
 
 export interface MemberView {
   readonly id: string;
-  /** "" until it has started for the first time. */
+  /** Empty until the member first starts. */
   readonly name: string;
   readonly clientUrls: readonly string[];
   readonly isReachable: boolean;
-  /** It has no vote: a cluster may bring one from etcd 3. */
+  /** Set for a non-voting member, which a cluster can inherit from etcd 3. */
   readonly isLearner?: true;
-  /** Null from members of etcd, too. */
+  /** Null if the member is unreachable or runs etcd. */
   readonly status: MemberStatus | null;
 }
 
-/** `/ui/api/cluster`. */
+/** The response of `/ui/api/cluster`. */
 export interface ClusterView {
   readonly clusterId: string;
   readonly answeredBy: string;
@@ -41,10 +41,10 @@ export function memberName({ id, name }: Pick<MemberView, "id" | "name">): strin
 }
 
 /**
- * Entries that a member does not have yet, as its leader knows; null when nobody can tell. A leader that was elected after a
- * member went away does not know what that one has, and counts the whole log.
+ * Returns a member's lag in entries as seen by the leader, or null if unknown. For an unreachable member it
+ * is unknown: a leader elected after the member failed would report the whole log.
  */
-export function behindOf(cluster: ClusterView, id: string): number | null {
+export function lagOf(cluster: ClusterView, id: string): number | null {
   if (cluster.leader === id) return 0;
   if (cluster.members.find((member) => member.id === id)?.isReachable === false) return null;
   const leader = cluster.members.find((member) => member.id === cluster.leader);

@@ -1,51 +1,51 @@
-// Looks at the cluster again and again, and remembers the last minutes for the charts.
+// Polls the cluster status and keeps recent samples for the charts.
 
 import { signal } from "@preact/signals";
 import { route } from "../route.ts";
-import { ApiError, askForJson } from "../session/api.ts";
-import { behindOf, memberName, type ClusterView } from "./view.ts";
+import { ApiError, requestJson } from "../session/api.ts";
+import { lagOf, memberName, type ClusterView } from "./view.ts";
 
-const LOOK_MS = 2_000;
-/** While only the badge in the corner shows it. */
-const GLANCE_MS = 6_000;
-/** The server gives the other members a second, and 5 s one that hangs before the end of its TLS handshake. */
-const ANSWER_MS = 8_000;
+const POLL_INTERVAL_MS = 2_000;
+/** The poll interval while only the header badge is visible. */
+const BACKGROUND_POLL_INTERVAL_MS = 6_000;
+/** The server waits 1 s for its peers, or 5 s for a peer that hangs during the TLS handshake. */
+const RESPONSE_TIMEOUT_MS = 8_000;
 const SAMPLE_LIMIT = 150;
 
-/** One look. */
+/** The result of one poll. */
 export interface Sample {
   readonly writesPerSecond: number | null;
-  /** Entries that the slowest member is behind. */
+  /** The maximum follower lag, in entries. */
   readonly behind: number | null;
 }
 
-/** Null before the first answer. */
+/** Null before the first response. */
 export const cluster = signal<ClusterView | null>(null);
-/** Why the last look had no answer; null when it had one. */
+/** The last poll's error, or null if it succeeded. */
 export const clusterProblem = signal<string | null>(null);
 export const samples = signal<readonly Sample[]>([]);
 
-/** Begins to look. */
+/** Starts polling. */
 export function watchCluster(): void {
-  let lookedAtMs = Number.NEGATIVE_INFINITY;
-  let isLooking = false;
-  const look = async (): Promise<void> => {
-    const pauseMs = route.peek().page === "cluster" ? LOOK_MS : GLANCE_MS;
-    if (document.hidden || isLooking || performance.now() - lookedAtMs < pauseMs - 50) return;
-    lookedAtMs = performance.now();
-    isLooking = true;
+  let polledAtMs = Number.NEGATIVE_INFINITY;
+  let isPolling = false;
+  const poll = async (): Promise<void> => {
+    const pauseMs = route.peek().page === "cluster" ? POLL_INTERVAL_MS : BACKGROUND_POLL_INTERVAL_MS;
+    if (document.hidden || isPolling || performance.now() - polledAtMs < pauseMs - 50) return;
+    polledAtMs = performance.now();
+    isPolling = true;
     try {
-      add(await askForJson("/ui/api/cluster", { timeoutMs: ANSWER_MS }));
+      add(await requestJson("/ui/api/cluster", { timeoutMs: RESPONSE_TIMEOUT_MS }));
       clusterProblem.value = null;
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       clusterProblem.value = error.message;
     } finally {
-      isLooking = false;
+      isPolling = false;
     }
   };
-  setInterval(() => void look(), LOOK_MS / 2);
-  void look();
+  setInterval(() => void poll(), POLL_INTERVAL_MS / 2);
+  void poll();
 }
 
 function add(found: ClusterView): void {
@@ -56,7 +56,7 @@ function add(found: ClusterView): void {
   const next = { ...found, members };
   cluster.value = next;
   const others = next.members.filter(({ id }) => id !== next.leader);
-  const behind = others.map(({ id }) => behindOf(next, id)).filter((one) => one !== null);
+  const behind = others.map(({ id }) => lagOf(next, id)).filter((one) => one !== null);
   const sample = {
     writesPerSecond: before && rate(before, next),
     behind: behind.length === 0 ? null : Math.max(...behind),
@@ -65,8 +65,8 @@ function add(found: ClusterView): void {
 }
 
 /**
- * Store indexes count writes; the log also grows when nobody writes. Both looks are of one member and by its own clock, or
- * they could not be compared.
+ * Computes writes per second from the store index, because the raft log also grows without writes. Both
+ * samples must come from the same member and use its clock.
  */
 function rate(before: ClusterView, next: ClusterView): number | null {
   for (const { id, status } of next.members) {

@@ -1,4 +1,4 @@
-// JSON in colours. What is long stays plain: a page of a million pieces is slow.
+// JSON syntax highlighting. Long values stay plain, because too many DOM nodes slow the page.
 
 import { useMemo } from "preact/hooks";
 import { tokensOf } from "./json.ts";
@@ -6,19 +6,19 @@ import { tokensOf } from "./json.ts";
 export const COLOURED_UNITS = 60_000;
 
 export function Code({ text }: { readonly text: string }) {
-  const pieces = useMemo(
+  const parts = useMemo(
     () =>
       text.length > COLOURED_UNITS
         ? text
-        : Array.from(tokensOf(text), ([kind, piece]) =>
-            kind === "mark" ? piece : <span class={kind}>{piece}</span>,
+        : Array.from(tokensOf(text), ([kind, token]) =>
+            kind === "mark" ? token : <span class={kind}>{token}</span>,
           ),
     [text],
   );
-  return <>{pieces}</>;
+  return <>{parts}</>;
 }
 
-/** The numbers of the lines, beside a text that does not wrap. */
+/** A line number gutter for text that does not wrap. */
 export function LineNumbers({ text }: { readonly text: string }) {
   const numbers = useMemo(
     () =>

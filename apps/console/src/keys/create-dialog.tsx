@@ -1,4 +1,4 @@
-// A new key or directory. What is there already is never written over.
+// Creates a key or directory. It never overwrites an existing one.
 
 import { FormDialog, type Field } from "../parts/form-dialog.tsx";
 import { goTo } from "../route.ts";
@@ -7,7 +7,7 @@ import { tidyKey } from "./path.ts";
 import { createDirectory, createValue, problemOf } from "./writes.ts";
 
 const VALUE: Field = { name: "value", label: "Value", kind: "long" };
-const TTL: Field = { name: "ttl", label: "Expires after seconds", kind: "number", placeholder: "never" };
+const TTL: Field = { name: "ttl", label: "TTL (seconds)", kind: "number", placeholder: "never" };
 
 export function CreateDialog(props: {
   readonly directory: string;
@@ -20,14 +20,15 @@ export function CreateDialog(props: {
     label: "Name",
     prefix: `${directory}/`,
     isRequired: true,
-    hint: "Slashes make directories.",
+    hint: "Slashes create subdirectories.",
   };
   const submit = async (values: Readonly<Record<string, string>>): Promise<string | null> => {
     const seconds = parseTtl((values["ttl"] ?? "").trim());
-    // Blanks come along with what is pasted, and from the keyboards of phones; nobody sees them in a name.
+    // Pasting and phone keyboards add spaces, which are invisible in a name.
     const below = tidyKey((values["name"] ?? "").trim());
-    if (below === "" || /\/\.\.?(?:\/|$)/.test(below)) return "This is no name for a key.";
-    if (seconds === undefined || seconds === "keep") return "The time must be a whole number of seconds.";
+    if (below === "" || /\/\.\.?(?:\/|$)/.test(below)) return "Invalid key name.";
+    if (seconds === undefined || seconds === "keep")
+      return "The TTL must be a positive whole number of seconds.";
     return problemOf(async () => {
       if (isDirectory) await createDirectory(directory + below, seconds);
       else await createValue(directory + below, values["value"] ?? "", seconds);

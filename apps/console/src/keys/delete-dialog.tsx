@@ -1,11 +1,12 @@
-// Deleting is asked about: programs see it at once, and act. A directory says how much is in it, and its name must be typed.
+// Confirms deletions, since clients react to them immediately. For a directory, the dialog shows the key
+// count and requires typing the name.
 
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { FormDialog } from "../parts/form-dialog.tsx";
-import { count } from "../parts/words.ts";
+import { count } from "../parts/format.ts";
 import { goTo } from "../route.ts";
-import { askForJson } from "../session/api.ts";
+import { requestJson } from "../session/api.ts";
 import { encodeKey, nameOf, parentOf } from "./path.ts";
 import type { StoredValue } from "./value.ts";
 import { deleteDirectory, deleteValue, problemOf } from "./writes.ts";
@@ -25,7 +26,7 @@ export function DeleteValueDialog(props: { readonly value: StoredValue; readonly
       submit={submit}
       onClose={onClose}
     >
-      <p>Programs that use this key see it at once. You can take it back afterwards.</p>
+      <p>Clients see the deletion immediately. You can undo it for 30 seconds.</p>
     </FormDialog>
   );
 }
@@ -39,28 +40,30 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
   const { path, onClose } = props;
   const inside = useSignal<Count | null>(null);
   const name = nameOf(path);
-  const look = (): Promise<Count> => askForJson(`/ui/api/count${encodeKey(path)}/`);
-  useEffect(() => void problemOf(async () => void (inside.value = await look())), []);
+  const fetchCount = (): Promise<Count> => requestJson(`/ui/api/count${encodeKey(path)}/`);
+  useEffect(() => void problemOf(async () => void (inside.value = await fetchCount())), []);
   const submit = async (_: object, gone: AbortSignal): Promise<string | null> => {
     const agreed = inside.value;
     let hasChanged = false;
     const problem = await problemOf(async () => {
-      const now = await look();
-      if (gone.aborted) return; // an answer may take long, and nobody waits for it after "Cancel"
+      const now = await fetchCount();
+      if (gone.aborted) return; // the user cancelled while the count was pending
       hasChanged = now.keys !== agreed?.keys || now.directories !== agreed.directories;
       inside.value = now;
       if (hasChanged) return;
       await deleteDirectory(path);
       goTo("keys", parentOf(path));
     });
-    return hasChanged ? "Keys have come or gone since you were asked. This is what is there now." : problem;
+    return hasChanged
+      ? "The directory's contents have changed. Check the new count and confirm again."
+      : problem;
   };
   return (
     <FormDialog
-      title={`Delete ${name} and all below it?`}
+      title={`Delete ${name} and its contents?`}
       action="Delete"
       isDanger
-      fields={[{ name: "name", label: `Type ${name} to delete it` }]}
+      fields={[{ name: "name", label: `Type ${name} to confirm` }]}
       isDisabled={(values) => inside.value === null || values["name"] !== name}
       submit={submit}
       onClose={onClose}
@@ -68,7 +71,7 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
       <p>
         {inside.value === null ? "Counting…" : <b>{describe(inside.value)}</b>}
         {inside.value !== null &&
-          " will be deleted, and hidden keys (_name), which are neither counted nor exported. This cannot be taken back; an export can be imported again, into a new directory of this name."}
+          " will be deleted, along with any hidden keys (_name), which are not counted or exported. This cannot be undone. To restore an export, create the directory again and import it."}
       </p>
     </FormDialog>
   );
@@ -76,6 +79,6 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
 
 function describe({ keys, directories }: Count): string {
   const inDirectories =
-    directories === 0 ? "" : ` in ${count(directories, "directory", "directories")} below it`;
+    directories === 0 ? "" : ` in ${count(directories, "subdirectory", "subdirectories")}`;
   return `${count(keys, "key")}${inDirectories}`;
 }

@@ -1,32 +1,32 @@
-// The directories that somebody has looked into, kept up to date by the changes that come.
+// Caches the directories that the user has opened, and updates them from watch events.
 
 import { signal } from "@preact/signals";
 import { readWithChanges, type ChangeListener } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
-import { ApiError, askForJson, Code } from "../session/api.ts";
+import { ApiError, requestJson, Code } from "../session/api.ts";
 import { me, readableForm } from "../session/me.ts";
 import { isRemoval, Names } from "./names.ts";
 import { encodeKey, isAtOrBelow, isHidden, nameOf, parentOf } from "./path.ts";
 
-/** What the server prints for bytes that are not UTF-8: such an event does not say which key it is about. */
+/** The server's replacement for invalid UTF-8. An event that contains it does not identify its key. */
 const UNPRINTABLE = "\ufffd";
 
-/** A directory that was read, or is being read. */
+/** A loaded or loading directory. */
 export interface Directory {
   readonly names: Names;
-  /** How the values begin, by name; null for a directory of many. */
+  /** Value previews by name. Null for a large directory. */
   readonly beginnings: Map<string, string> | null;
-  /** The store index of what is shown; changes up to here are in it. */
+  /** The listing includes all changes up to this store index. */
   readonly index: number;
-  /** Why it could not be read. */
+  /** The read error, if any. */
   readonly problem: string | null;
   readonly isLoading: boolean;
 }
 
-/** As much of a value as the server sends with the names. */
-const BEGINNING_UNITS = 200;
-/** Directories of more names come without beginnings. */
-const BEGINNINGS_MAX = 200;
+/** The preview length that the server sends with a listing. */
+const PREVIEW_UNITS = 200;
+/** Directories with more entries have no previews. */
+const PREVIEWS_MAX = 200;
 const NOTHING: Directory = {
   names: new Names([]),
   beginnings: null,
@@ -37,31 +37,31 @@ const NOTHING: Directory = {
 const known = new Map<string, Directory>();
 const reads = new Map<string, AbortController>();
 
-/** Counts up with each change of what {@link directory} gives. */
+/** Incremented whenever a result of {@link directory} changes. */
 export const directoriesVersion = signal(0);
 
-/** A directory as far as it is known. */
+/** Returns a cached directory. */
 export function directory(key: string): Directory | undefined {
   return known.get(key);
 }
 
-/** Reads a directory unless that was done already. */
+/** Loads a directory unless it is already cached. */
 export function openDirectory(key: string): void {
   const there = known.get(key);
   if (there === undefined || (there.problem !== null && !there.isLoading)) void read(key);
 }
 
-/** Reads again what may have changed unseen. */
+/** Reloads a cached directory whose changes may have been missed. */
 export function refreshDirectory(key: string): void {
   if (known.has(key)) void read(key);
 }
 
-/** Reads again what could not be read, as when the server was away. */
+/** Reloads the directories that failed to load, for example while the server was down. */
 export function retryDirectories(): void {
   for (const [key, { problem, isLoading }] of known) if (problem !== null && !isLoading) void read(key);
 }
 
-/** Stops keeping up a directory that nobody looks at. */
+/** Evicts a directory and its descendants from the cache. */
 export function forgetDirectories(key: string): void {
   for (const one of known.keys()) {
     if (!isAtOrBelow(one, key)) continue;
@@ -71,10 +71,11 @@ export function forgetDirectories(key: string): void {
   directoriesVersion.value = directoriesVersion.peek() + 1;
 }
 
-/** Keeps the directories right. */
+/** Applies watch events to the cache. */
 export const directoriesListener: ChangeListener = {
   restart(index) {
-    // A later index than the server's is that of what it has forgotten.
+    // Also reload if the cached index is ahead of the server's, which means that the server lost that
+    // history.
     for (const [key, { isLoading, index: seen }] of known) if (!isLoading && seen !== index) void read(key);
   },
   changed(events) {
@@ -88,7 +89,7 @@ async function read(key: string): Promise<void> {
   reads.get(key)?.abort();
   const reading = new AbortController();
   reads.set(key, reading);
-  // Names of its own: changes that come meanwhile are put into them.
+  // Allocate a separate Names, because events that arrive during the read mutate it.
   const before = known.get(key) ?? { ...NOTHING, names: new Names([]) };
   put(key, { ...before, problem: null, isLoading: true });
   try {
@@ -98,24 +99,21 @@ async function read(key: string): Promise<void> {
   } catch (error) {
     if (reading.signal.aborted) return;
     if (!(error instanceof ApiError)) throw error;
-    if (error.code === Code.NotFound) {
-      forgetDirectories(key);
-      return;
-    }
-    // What was there stays: a failed read says nothing about the directory.
-    put(key, { ...before, problem: error.message, isLoading: false });
+    if (error.code === Code.NotFound) forgetDirectories(key);
+    // Keep the previous listing. A failed read does not mean that the directory changed.
+    else put(key, { ...before, problem: error.message, isLoading: false });
   } finally {
     if (reads.get(key) === reading) reads.delete(key);
   }
 }
 
-/** Null for a file. */
+/** Returns null if the key is a file. */
 async function readUpToDate(key: string, gone: AbortSignal): Promise<Directory | null> {
   const form = readableForm(key);
   if (form === null) return { ...NOTHING, names: new Names(namesInPatterns(key)) };
   const { found, changes } = await readWithChanges(async () => {
     const listed: { index: number; names: string[] | null; beginnings: (string | null)[] | null } =
-      await askForJson(`/ui/api/names${encodeKey(form)}`, { signal: gone });
+      await requestJson(`/ui/api/names${encodeKey(form)}`, { signal: gone });
     return listed;
   }, gone);
   if (found.names === null) return null;
@@ -126,14 +124,14 @@ async function readUpToDate(key: string, gone: AbortSignal): Promise<Directory |
   return now;
 }
 
-/** What one may know of a directory that one may not read: where what one may read begins. */
+/** Derives entries for an unreadable directory from the user's read patterns under it. */
 export function namesInPatterns(key: string): readonly string[] {
   const patterns = me.value?.read ?? [];
   const below = patterns
     .filter((pattern) => pattern.startsWith(`${key}/`))
     .map((pattern) => pattern.slice(key.length + 1));
   const names = below.map((rest) => (rest.includes("/") ? rest.slice(0, rest.indexOf("/") + 1) : rest));
-  // `/web*` is given for the directory `/web`, as confd and others need it.
+  // Treat `/web*` as the directory `/web`. Clients such as confd need the permission in this form.
   const shown = names.map((name) => name.replace(/(.)\*$/, "$1/"));
   return [...new Set(shown)].filter((name) => !name.endsWith("*") && name !== "");
 }
@@ -143,7 +141,7 @@ function put(key: string, found: Directory): void {
   directoriesVersion.value = directoriesVersion.peek() + 1;
 }
 
-/** @returns whether something that is known has changed. */
+/** @returns whether a cached directory changed. */
 function apply(event: KeyEvent): boolean {
   const key = event.node.key ?? "";
   if (isHidden(key)) return false;
@@ -152,14 +150,14 @@ function apply(event: KeyEvent): boolean {
     return false;
   }
   let hasChanged = false;
-  // A write makes the directories above it, without a change of their own.
+  // A write creates parent directories implicitly, without events for them.
   for (let below = key; below !== ""; below = parentOf(below)) {
     const above = parentOf(below);
     const parent = known.get(above);
     if (parent === undefined || !applyTo(parent, above, event)) continue;
     hasChanged = true;
-    // It has grown: nobody reads thousands of lines, and the page would draw all of them with each change.
-    if (parent.beginnings !== null && parent.names.count > BEGINNINGS_MAX)
+    // Drop previews once the directory is large, or every change would render thousands of lines.
+    if (parent.beginnings !== null && parent.names.count > PREVIEWS_MAX)
       known.set(above, { ...parent, beginnings: null });
   }
   if (isRemoval(event) || event.node.dir !== true) {
@@ -182,15 +180,15 @@ function applyTo({ names, beginnings, index }: Directory, parent: string, event:
   }
   if (!isOwn) return names.put(rest.slice(0, rest.indexOf("/")), true);
   const { dir, value } = event.node;
-  if (value !== undefined) beginnings?.set(rest, value.slice(0, BEGINNING_UNITS));
+  if (value !== undefined) beginnings?.set(rest, value.slice(0, PREVIEW_UNITS));
   return names.put(rest, dir === true) || (beginnings !== null && value !== undefined);
 }
 
-/** Whether a key is a directory, as far as that is known. */
+/** Reports whether a key is a directory, or null if unknown. */
 export function isKnownDirectory(key: string): boolean | null {
   if (key === "") return true;
   const parent = parentOf(key);
-  // Then the names are those of rights, and `/web*` may as well be there for a file, or for nothing yet.
+  // The entries were derived from permissions, and `/web*` may match a file or nothing at all.
   if (readableForm(parent) === null) return null;
   const names = known.get(parent)?.names;
   return names?.has(nameOf(key)) === true ? names.isDirectory(nameOf(key)) : null;

@@ -1,8 +1,9 @@
-// A directory: what may be done with it. What is in it is in the tree.
+// Shows a directory and its actions.
 
 import { useSignal } from "@preact/signals";
 import { Button } from "../parts/button.tsx";
-import { count } from "../parts/words.ts";
+import { count } from "../parts/format.ts";
+import { Problem } from "../parts/problem.tsx";
 import { mayWrite, readableForm } from "../session/me.ts";
 import { TransferButtons } from "../transfer/buttons.tsx";
 import { CreateDialog } from "./create-dialog.tsx";
@@ -11,30 +12,30 @@ import { directoriesVersion, directory, type Directory } from "./directories.ts"
 import { linkTo } from "../route.ts";
 import { CommandHint, Path } from "./heading.tsx";
 
-type Question = "key" | "directory" | "delete";
+type DialogKind = "key" | "directory" | "delete";
 
 export function DirectoryView({ path }: { readonly path: string }) {
   void directoriesVersion.value;
-  const asking = useSignal<Question | null>(null);
+  const dialog = useSignal<DialogKind | null>(null);
   const found = directory(path);
   const isWritable = mayWrite(`${path}/new`);
-  const close = (): void => void (asking.value = null);
+  const close = (): void => void (dialog.value = null);
   const isBare =
     path === "" && found?.isLoading === false && found.problem === null && found.names.count === 0;
-  const isRefused = isBare && readableForm(path) === null;
+  const isDenied = isBare && readableForm(path) === null;
   return (
     <>
       <header class="title">
         <Path path={path} />
         {path !== "" && mayWrite(path) && (
-          <Button icon="trash" kind="danger plain" onClick={() => (asking.value = "delete")}>
+          <Button icon="trash" kind="danger plain" onClick={() => (dialog.value = "delete")}>
             Delete
           </Button>
         )}
       </header>
       <ul class="facts">
         <li>directory</li>
-        {!isRefused && (
+        {!isDenied && (
           <li>
             {found === undefined || (found.isLoading && found.names.count === 0)
               ? "reading…"
@@ -42,24 +43,18 @@ export function DirectoryView({ path }: { readonly path: string }) {
           </li>
         )}
       </ul>
-      {found?.problem != null && (
-        <p class="problem" role="alert">
-          This directory could not be read: {found.problem}
-        </p>
-      )}
-      {isRefused && <p class="note">You may not read any keys.</p>}
-      {isBare && !isRefused && (
-        <p class="note">
-          There are no keys yet.{isWritable && " Create the first one here, or with a program."}
-        </p>
+      {found?.problem != null && <Problem text={`Failed to read this directory: ${found.problem}`} />}
+      {isDenied && <p class="note">You do not have permission to read any keys.</p>}
+      {isBare && !isDenied && (
+        <p class="note">There are no keys yet.{isWritable && " Create one here or with a client."}</p>
       )}
       <p class="buttons">
         {isWritable && (
           <>
-            <Button icon="plus" kind="main" onClick={() => (asking.value = "key")}>
+            <Button icon="plus" kind="main" onClick={() => (dialog.value = "key")}>
               New key
             </Button>
-            <Button icon="folder" onClick={() => (asking.value = "directory")}>
+            <Button icon="folder" onClick={() => (dialog.value = "directory")}>
               New directory
             </Button>
           </>
@@ -68,22 +63,17 @@ export function DirectoryView({ path }: { readonly path: string }) {
         <CommandHint command="ls" path={path === "" ? "/" : path} />
       </p>
       {found !== undefined && found.beginnings !== null && <Entries path={path} found={found} />}
-      {asking.value === "delete" && <DeleteDirectoryDialog path={path} onClose={close} />}
-      {(asking.value === "key" || asking.value === "directory") && (
-        <CreateDialog directory={path} isDirectory={asking.value === "directory"} onClose={close} />
+      {dialog.value === "delete" && <DeleteDirectoryDialog path={path} onClose={close} />}
+      {(dialog.value === "key" || dialog.value === "directory") && (
+        <CreateDialog directory={path} isDirectory={dialog.value === "directory"} onClose={close} />
       )}
     </>
   );
 }
 
-/** A small directory at a glance. */
-function Entries({
-  path,
-  found: { names, beginnings },
-}: {
-  readonly path: string;
-  readonly found: Directory;
-}) {
+/** Lists a small directory with value previews. */
+function Entries({ path, found }: { readonly path: string; readonly found: Directory }) {
+  const { names, beginnings } = found;
   const rows = Array.from({ length: names.count }, (_, at) => names.at(at) ?? "");
   if (rows.length === 0) return null;
   return (

@@ -1,5 +1,5 @@
-// Texts that are being edited. They outlive a look at another key, and know what they were made from: a save replaces that
-// and nothing else.
+// Unsaved edits. A draft survives navigation and remembers its base value, so a save replaces only that
+// value.
 
 import { signal } from "@preact/signals";
 import { ApiError, Code } from "../session/api.ts";
@@ -7,18 +7,18 @@ import type { Me } from "../session/me.ts";
 import { isJson, joinJson, oneLineOf, spreadJson, type OneLine } from "./json.ts";
 import { readValue, refresh } from "./shown.ts";
 import { isSameContent, ttlOf, type StoredValue } from "./value.ts";
-import { createValue, replaceValue, whileSame, whyNot } from "./writes.ts";
+import { createValue, replaceValue, whileSame, describeError } from "./writes.ts";
 
-/** A text on its way. */
+/** An unsaved edit of one key. */
 export interface Draft {
-  /** What it replaces. */
+  /** The value that the draft replaces. */
   readonly base: StoredValue;
   readonly text: string;
-  /** The text before anything was typed. */
+  /** The text before editing. */
   readonly initialText: string;
-  /** Seconds, as typed; "" for never, null to keep what the key has when it is saved. */
+  /** The TTL in seconds, as typed. "" means no TTL, and null keeps the key's TTL at the time of the save. */
   readonly ttl: string | null;
-  /** How to write JSON that was on one line; null for any other text. */
+  /** The original spacing of single-line JSON. Null for other text. */
   readonly oneLine: OneLine | null;
   readonly isSaving: boolean;
   readonly problem: string | null;
@@ -27,25 +27,25 @@ export interface Draft {
 type Drafts = ReadonlyMap<string, Draft>;
 
 export const drafts = signal<Drafts>(new Map());
-/** The texts of somebody who is not logged in at the moment: perhaps only because his password was changed. */
-let aside: { readonly name: string | null; readonly drafts: Drafts } | null = null;
+/** The drafts of a logged-out user, who may have been logged out only by a password change. */
+let stashed: { readonly name: string | null; readonly drafts: Drafts } | null = null;
 
 /**
- * Another user has the page. Who logs in goes on with what he has typed as a guest, or before he was logged out; what a
- * user has typed nobody else sees.
+ * Handles a change of user. A user who logs in keeps drafts made as a guest or before being logged out. A
+ * user's drafts are never shown to anyone else.
  */
 export function passDrafts(before: Me, now: Me): void {
   if (before.kind === "user" && now.kind !== "open") {
     const kept = Array.from(drafts.value, ([key, draft]) => [key, { ...draft, isSaving: false }] as const);
-    aside = { name: before.name, drafts: new Map(kept) };
+    stashed = { name: before.name, drafts: new Map(kept) };
     drafts.value = new Map();
   }
   if (now.kind !== "user") return;
-  if (aside?.name === now.name) drafts.value = new Map([...drafts.value, ...(aside?.drafts ?? [])]);
-  aside = null;
+  if (stashed?.name === now.name) drafts.value = new Map([...drafts.value, ...(stashed?.drafts ?? [])]);
+  stashed = null;
 }
 
-/** Begins to edit a value, or goes on. */
+/** Starts a draft unless the key already has one. */
 export function beginDraft(value: StoredValue): void {
   if (drafts.value.has(value.key)) return;
   const oneLine = value.isJson ? oneLineOf(value.text) : null;
@@ -66,30 +66,30 @@ export function changeDraft(key: string, change: Partial<Pick<Draft, "text" | "t
   if (draft !== undefined) put(key, { ...draft, ...change, problem: null });
 }
 
-/** Forgets a draft. */
+/** Discards a draft. */
 export function dropDraft(key: string): void {
   const left = new Map(drafts.value);
   left.delete(key);
   drafts.value = left;
 }
 
-/** Whether there is something that would be lost. */
+/** Reports whether the draft has unsaved changes. */
 export function hasChanged({ text, initialText, ttl }: Draft): boolean {
   return text !== initialText || ttl !== null;
 }
 
-/** Whether somebody else has put another value there since the draft was begun. */
-export function isOvertaken(draft: Draft, now: StoredValue): boolean {
+/** Reports whether another client changed the value since the draft began. */
+export function hasConflict(draft: Draft, now: StoredValue): boolean {
   const { base } = draft;
   return now.modifiedIndex > base.modifiedIndex && !isSameContent(now, base) && !isSaved(draft, now);
 }
 
-/** Whether this is there already: a save whose answer was lost. */
+/** Reports whether the draft is already stored, as after a save whose response was lost. */
 function isSaved(draft: Draft, now: StoredValue): boolean {
   return draft.text !== draft.initialText && now.bytes === null && now.text === textOf(draft);
 }
 
-/** Saves a draft over what it was made from. */
+/** Saves a draft if the key still holds its base value. */
 export function saveDraft(key: string): Promise<void> {
   return write(key, async (draft, ttl) => {
     try {
@@ -104,22 +104,22 @@ export function saveDraft(key: string): Promise<void> {
   });
 }
 
-/** Saves a draft over what is there now, which the user has seen. */
+/** Saves a draft over the conflicting value that the user has reviewed. */
 export async function overwrite(key: string, seen: StoredValue): Promise<void> {
   const draft = drafts.value.get(key);
   if (draft === undefined) return;
-  // The time of their value goes with it.
+  // Do not inherit a TTL that only the conflicting value had.
   const ttl = draft.ttl ?? (draft.base.expiresAtMs === null ? "" : null);
   put(key, { ...draft, base: seen, ttl });
   await saveDraft(key);
 }
 
-/** Saves a draft whose key was deleted. */
+/** Recreates a deleted key from its draft. */
 export function createFromDraft(key: string): Promise<void> {
   return write(key, async (draft, ttl) => {
     const { expiresAtMs } = draft.base;
     if (ttl === "keep" && expiresAtMs !== null && expiresAtMs <= performance.now())
-      throw new ApiError(0, 0, "The time that it had is over. Choose when it shall expire now.");
+      throw new ApiError(0, 0, "The original TTL has expired. Choose a new expiry.");
     await createValue(key, textOf(draft), ttl === "keep" ? ttlOf(draft.base) : ttl);
   });
 }
@@ -132,34 +132,34 @@ async function write(
   if (draft === undefined || draft.isSaving) return;
   const ttl = parseTtl(draft.ttl);
   if (ttl === undefined) {
-    put(key, { ...draft, problem: "The time must be a whole number of seconds." });
+    put(key, { ...draft, problem: "The TTL must be a positive whole number of seconds." });
     return;
   }
   put(key, { ...draft, isSaving: true, problem: null });
   try {
     await save(draft, ttl);
-    await refresh(); // first, or the old value would be seen once more
+    await refresh(); // refresh first, or the old value would flash
     if (isStillSaving(key)) dropDraft(key);
   } catch (error) {
-    const problem = whyNot(error);
+    const problem = describeError(error);
     if (isStillSaving(key)) put(key, { ...draft, problem });
     await refresh();
   }
 }
 
-/** Not when it was given up meanwhile: there may be another draft of this key by now. */
+/** False if the draft was discarded during the save. The key may have a new draft by now. */
 function isStillSaving(key: string): boolean {
   return drafts.value.get(key)?.isSaving === true;
 }
 
-/** undefined for what is no time. */
+/** Returns undefined for an invalid TTL. */
 export function parseTtl(typed: string | null): number | "keep" | null | undefined {
   if (typed === null) return "keep";
   if (typed === "") return null;
   return /^\s*0*[1-9]\d{0,8}\s*$/.test(typed) ? Number(typed) : undefined;
 }
 
-/** What is written: on one line if it was, and with the line ends that it had. */
+/** Returns the text to store, restoring single-line JSON and the original line endings. */
 function textOf({ text, oneLine, base }: Draft): string {
   if (oneLine !== null && isJson(text)) return joinJson(text, oneLine);
   return base.text.includes("\r\n") ? text.replaceAll("\n", "\r\n") : text;
@@ -169,10 +169,10 @@ function put(key: string, draft: Draft): void {
   drafts.value = new Map(drafts.value).set(key, draft);
 }
 
-/** Asks before the page is left with texts that nobody has saved. */
+/** Prompts before leaving the page with unsaved drafts. */
 export function guardDrafts(): void {
   globalThis.addEventListener("beforeunload", (event) => {
-    const all = [...drafts.value.values(), ...(aside?.drafts.values() ?? [])];
+    const all = [...drafts.value.values(), ...(stashed?.drafts.values() ?? [])];
     if (all.some(hasChanged)) event.preventDefault();
   });
 }

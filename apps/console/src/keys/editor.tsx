@@ -1,17 +1,17 @@
-// A value to change. What others do to it meanwhile is said, and nobody's text is lost.
+// The value editor. It reports concurrent changes, so neither side's text is lost silently.
 
 import type { TargetedKeyboardEvent } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { Side } from "../changes/change-line.tsx";
-import { difference } from "../changes/difference.ts";
+import { Diff } from "../changes/change-line.tsx";
 import { Button } from "../parts/button.tsx";
+import { Problem } from "../parts/problem.tsx";
 import { Code, COLOURED_UNITS, LineNumbers } from "./code.tsx";
 import {
   changeDraft,
   createFromDraft,
   dropDraft,
   hasChanged,
-  isOvertaken,
+  hasConflict,
   overwrite,
   saveDraft,
   type Draft,
@@ -22,20 +22,20 @@ import type { Shown } from "./shown.ts";
 import type { StoredValue } from "./value.ts";
 import { Facts } from "./value-view.tsx";
 
-/** More of what somebody else has written is not shown beside one's own text. */
-const THEIRS_UNITS = 200_000;
+/** The maximum length shown of a conflicting value. */
+const CONFLICT_VALUE_UNITS = 200_000;
 
 export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
   const { base, text, isSaving, problem } = draft;
   const { key } = base;
-  const theirs = !isSaving && now.kind === "value" && isOvertaken(draft, now.value) ? now.value : null;
+  const conflicting = !isSaving && now.kind === "value" && hasConflict(draft, now.value) ? now.value : null;
   const isGone = !isSaving && now.kind === "missing";
-  const isLocked = isSaving || theirs !== null || isGone;
-  // What is long stays plain: the browser has enough to do with it.
+  const isLocked = isSaving || conflicting !== null || isGone;
+  // Skip highlighting for long values, which are slow enough to edit already.
   const hasColours = base.isJson && draft.initialText.length <= COLOURED_UNITS;
   const isBroken = base.isJson && !isJson(text);
   const field = useRef<HTMLTextAreaElement>(null);
-  // Before anything is painted: what is typed next belongs into it.
+  // Focus before the first paint, so that no keystroke is lost.
   useLayoutEffect(() => field.current?.focus(), []);
 
   const save = (): void => {
@@ -55,14 +55,14 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
         <Path path={key} />
       </header>
       <Facts value={base} />
-      {theirs !== null && (
+      {conflicting !== null && (
         <section class="conflict" role="alert">
-          <h2>This key was changed while you were editing. Your text is here.</h2>
-          <Theirs before={base} now={theirs} />
+          <h2>This key was changed while you were editing. Your draft is below.</h2>
+          <ConflictingValue before={base} now={conflicting} />
           <p class="buttons">
-            <Button onClick={() => dropDraft(key)}>Take theirs</Button>
-            <Button kind="danger" onClick={() => void overwrite(key, theirs)}>
-              Overwrite with mine
+            <Button onClick={() => dropDraft(key)}>Discard my draft</Button>
+            <Button kind="danger" onClick={() => void overwrite(key, conflicting)}>
+              Overwrite
             </Button>
           </p>
         </section>
@@ -70,13 +70,12 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
       {isGone && (
         <section class="conflict" role="alert">
           <h2>
-            This key {now.hasExpired ? "has expired" : "was deleted"} while you were editing. Your text is
-            here.
+            This key {now.hasExpired ? "expired" : "was deleted"} while you were editing. Your draft is below.
           </h2>
           <p class="buttons">
-            <Button onClick={() => dropDraft(key)}>Leave it deleted</Button>
+            <Button onClick={() => dropDraft(key)}>Discard my draft</Button>
             <Button kind="main" onClick={() => void createFromDraft(key)}>
-              Create it again with mine
+              Recreate key
             </Button>
           </p>
         </section>
@@ -106,12 +105,8 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
           />
         </div>
       </div>
-      {isBroken && <p class="warning">This is not JSON any more. It will be saved as it stands.</p>}
-      {problem !== null && theirs === null && (
-        <p class="problem" role="alert">
-          {problem}
-        </p>
-      )}
+      {isBroken && <p class="warning">This is not valid JSON. It will be saved as typed.</p>}
+      {conflicting === null && <Problem text={problem} />}
       <p class="buttons">
         <Button kind="main" isDisabled={isLocked} onClick={save}>
           {isSaving ? "Saving…" : "Save"}
@@ -124,28 +119,26 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
 }
 
 /**
- * Tab indents, as people expect of a place for YAML; Shift and Tab lead away. To the button "Save" it must not lead: who
- * types on without looking would press that with the next blank.
+ * Makes Tab indent, as users expect when editing YAML. Shift+Tab leaves the field. If Tab moved the focus to
+ * Save, the next space typed would save a half-finished value.
  */
 function indentByTab(event: TargetedKeyboardEvent<HTMLTextAreaElement>): void {
   if (event.key !== "Tab" || event.shiftKey || event.ctrlKey || event.altKey || event.metaKey) return;
   event.preventDefault();
   const { value, readOnly } = event.currentTarget;
-  // Unlike a new value this can be taken back with Ctrl Z.
+  // Unlike assigning the value, execCommand preserves the Ctrl+Z history.
   if (!readOnly) document.execCommand("insertText", false, /^\t/m.test(value) ? "\t" : "  ");
 }
 
-/** What somebody else has written, and first what differs: in a long text nobody would find that. */
-function Theirs({ before, now }: { readonly before: StoredValue; readonly now: StoredValue }) {
-  if (now.bytes !== null) return <pre class="theirs">(not text)</pre>;
-  const [old, next] = difference(before.text, now.text);
+/** Shows the conflicting value, with a diff first because changes are hard to find in long text. */
+function ConflictingValue({ before, now }: { readonly before: StoredValue; readonly now: StoredValue }) {
+  if (now.bytes !== null) return <pre class="theirs">(binary)</pre>;
   return (
     <>
-      <Side sign="−" label="before" parts={old} />
-      <Side sign="+" label="after" parts={next} />
+      <Diff before={before.text} after={now.text} />
       <pre class="theirs">
-        {now.text.slice(0, THEIRS_UNITS)}
-        {now.text.length > THEIRS_UNITS && "…"}
+        {now.text.slice(0, CONFLICT_VALUE_UNITS)}
+        {now.text.length > CONFLICT_VALUE_UNITS && "…"}
       </pre>
     </>
   );
@@ -153,8 +146,8 @@ function Theirs({ before, now }: { readonly before: StoredValue; readonly now: S
 
 function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
   const { base, ttl } = draft;
-  // Somebody may give it a time while it is edited.
-  const present = now.kind === "value" && !isOvertaken(draft, now.value) ? now.value : base;
+  // Another client may set a TTL during the edit.
+  const present = now.kind === "value" && !hasConflict(draft, now.value) ? now.value : base;
   const hasTtl = present.expiresAtMs !== null;
   const unchanged = hasTtl ? "keep" : "never";
   const put = (next: string | null): void => changeDraft(base.key, { ttl: next });
@@ -166,7 +159,7 @@ function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
         value={ttl === null ? unchanged : ttl === "" ? "never" : "in"}
         onChange={(event) => choose(event.currentTarget.value)}
       >
-        {hasTtl && <option value="keep">as before</option>}
+        {hasTtl && <option value="keep">keep TTL</option>}
         <option value="never">never</option>
         <option value="in">in seconds</option>
       </select>
@@ -174,7 +167,7 @@ function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
         <input
           type="text"
           inputMode="numeric"
-          aria-label="Seconds until it expires"
+          aria-label="TTL (seconds)"
           size={8}
           value={ttl}
           onInput={(event) => put(event.currentTarget.value || " ")}

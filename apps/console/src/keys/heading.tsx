@@ -1,6 +1,7 @@
-// The key that is looked at, each part a way up.
+// Breadcrumbs for the selected key.
 
-import { CopyButton } from "../parts/button.tsx";
+import { IconButton } from "../parts/button.tsx";
+import { copy } from "../parts/clipboard.ts";
 import { linkTo, type Page } from "../route.ts";
 import { shellWord } from "./path.ts";
 
@@ -21,12 +22,14 @@ export function Path({ path, page = "keys" }: { readonly path: string; readonly 
           )}
         </>
       ))}
-      {path !== "" && page === "keys" && <CopyButton text={path} label="Copy the key" />}
+      {path !== "" && page === "keys" && (
+        <IconButton icon="copy" label="Copy key" onClick={() => void copy(path)} />
+      )}
     </h1>
   );
 }
 
-/** A command line for this key; the shell gets it as one word. */
+/** Shows the equivalent kvctl command, with the key quoted for the shell. */
 export function CommandHint({ command, path }: { readonly command: string; readonly path: string }) {
   return <code class="hint">{`kvctl ${command} ${shellWord(path)}`}</code>;
 }

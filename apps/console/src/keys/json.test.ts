@@ -3,7 +3,7 @@ import { isJson, joinJson, oneLineOf, spreadJson, tokensOf } from "./json.ts";
 
 const LINE = '{"a":12345678901234567890,"b":[1.0,"x: , \\" }",{}],"c":{"d":null},"e":[]}';
 
-test("JSON is spread over lines and joined again without touching a token", () => {
+test("formatting and rejoining preserves every token", () => {
   const style = oneLineOf(LINE);
   const spread = spreadJson(LINE);
 
@@ -28,7 +28,7 @@ test("JSON is spread over lines and joined again without touching a token", () =
 });
 
 test.each(['{"a": 1, "b": [1, 2]}', '{"a":1}\n', "[1,2]", '{"a: b":",x"}', "[]", "{}"])(
-  "%j keeps its own spacing",
+  "preserves the spacing of %j",
   (json) => {
     const style = oneLineOf(json);
 
@@ -36,11 +36,11 @@ test.each(['{"a": 1, "b": [1, 2]}', '{"a":1}\n', "[1,2]", '{"a: b":",x"}', "[]",
   },
 );
 
-test("several lines are left to who wrote them", () => {
+test("does not reformat multi-line JSON", () => {
   expect(oneLineOf('{\n  "a": 1\n}')).toBeNull();
 });
 
-test("only objects and arrays count, and only when they are whole", () => {
+test("recognizes only complete objects and arrays", () => {
   expect(["{}", " [1]", "1", '"a"', "null", "{", "[1,]", ""].map(isJson)).toEqual([
     true,
     true,
@@ -53,23 +53,23 @@ test("only objects and arrays count, and only when they are whole", () => {
   ]);
 });
 
-test("pieces for colours are the text again", () => {
+test("highlighting tokens concatenate to the input", () => {
   const spread = spreadJson(LINE);
-  const pieces = [...tokensOf(spread)];
+  const parts = [...tokensOf(spread)];
 
-  expect(pieces.map(([, text]) => text).join("")).toBe(spread);
-  expect(pieces.filter(([kind]) => kind === "name").map(([, text]) => text)).toEqual([
+  expect(parts.map(([, text]) => text).join("")).toBe(spread);
+  expect(parts.filter(([kind]) => kind === "name").map(([, text]) => text)).toEqual([
     '"a"',
     '"b"',
     '"c"',
     '"d"',
     '"e"',
   ]);
-  expect(pieces.filter(([kind]) => kind === "number")).toHaveLength(2);
-  expect(pieces.filter(([kind]) => kind === "word")).toEqual([["word", "null"]]);
+  expect(parts.filter(([kind]) => kind === "number")).toHaveLength(2);
+  expect(parts.filter(([kind]) => kind === "word")).toEqual([["word", "null"]]);
 });
 
-test("a text of a million characters is no problem", () => {
+test("formats a million characters", () => {
   const json = `["${"\\\\x".repeat(400_000)}"]`;
 
   expect(spreadJson(json).length).toBe(json.length + 4);

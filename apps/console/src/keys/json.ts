@@ -1,13 +1,12 @@
-// JSON for people, without changing it: white space moves between the tokens, and the tokens stay as they are. A long
-// number that JavaScript cannot hold stays exact.
+// Formats JSON by changing only the whitespace between tokens, so large numbers keep their precision.
 
-/** What a piece of JSON is, for its colour. */
+/** A token's kind, for highlighting. */
 export type TokenKind = "name" | "text" | "number" | "word" | "mark";
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:"]+/gs;
 const INDENT = "  ";
 
-/** Whether a text is a JSON object or array; other JSON is a plain value to people. */
+/** Reports whether text is a JSON object or array. Scalars are treated as plain text. */
 export function isJson(text: string): boolean {
   if (!/^\s*[{[]/.test(text)) return false;
   try {
@@ -18,62 +17,61 @@ export function isJson(text: string): boolean {
   }
 }
 
-/** How a text that stands on one line is spaced, to be written so again. */
+/** The spacing of single-line JSON, restored on save. */
 export interface OneLine {
-  readonly behindColon: string;
-  readonly behindComma: string;
-  /** What follows the last token. */
+  readonly afterColon: string;
+  readonly afterComma: string;
+  /** Whitespace after the last token. */
   readonly end: string;
 }
 
-/** The spacing of JSON on one line, as its first colon and comma have it; null when it has several lines. */
+/** Detects spacing from the first colon and comma. Returns null for multi-line JSON. */
 export function oneLineOf(json: string): OneLine | null {
   const content = json.trimEnd();
   if (/[\n\r]/.test(content)) return null;
   return {
-    behindColon: spaceBehind(":", json),
-    behindComma: spaceBehind(",", json),
+    afterColon: spaceAfter(":", json),
+    afterComma: spaceAfter(",", json),
     end: json.slice(content.length),
   };
 }
 
-function spaceBehind(mark: string, json: string): string {
+function spaceAfter(mark: string, json: string): string {
   for (const { 0: token, index } of json.matchAll(TOKEN)) {
     if (token === mark) return json[index + 1] === " " ? " " : "";
   }
   return "";
 }
 
-/** The same tokens, one member a line. */
+/** Formats JSON with one member per line. */
 export function spreadJson(json: string): string {
-  const pieces: string[] = [];
+  const parts: string[] = [];
   let depth = 0;
   let previous = "";
   for (const [token] of json.matchAll(TOKEN)) {
     const isEnd = token === "}" || token === "]";
     if (isEnd) depth--;
-    const isEmpty = isEnd && (previous === "{" || previous === "[");
-    const isNewLine =
-      (isEnd && !isEmpty) || (!isEnd && (previous === "{" || previous === "[" || previous === ","));
-    if (isNewLine) pieces.push(`\n${INDENT.repeat(depth)}`);
-    else if (previous === ":") pieces.push(" ");
-    pieces.push(token);
+    const isFirst = previous === "{" || previous === "[";
+    const isNewLine = isEnd ? !isFirst : isFirst || previous === ",";
+    if (isNewLine) parts.push(`\n${INDENT.repeat(depth)}`);
+    else if (previous === ":") parts.push(" ");
+    parts.push(token);
     if (token === "{" || token === "[") depth++;
     previous = token;
   }
-  return pieces.join("");
+  return parts.join("");
 }
 
-/** The same tokens on one line. */
-export function joinJson(json: string, { behindColon, behindComma, end }: OneLine): string {
+/** Formats JSON on a single line. */
+export function joinJson(json: string, { afterColon, afterComma, end }: OneLine): string {
   const tokens = Array.from(json.matchAll(TOKEN), ([token]) => {
-    if (token === ":") return token + behindColon;
-    return token === "," ? token + behindComma : token;
+    if (token === ":") return token + afterColon;
+    return token === "," ? token + afterComma : token;
   });
   return tokens.join("") + end;
 }
 
-/** Hands out JSON piece by piece, white space included. */
+/** Yields the tokens of JSON text, including whitespace. */
 export function* tokensOf(json: string): Generator<readonly [kind: TokenKind, text: string]> {
   let end = 0;
   for (const match of json.matchAll(TOKEN)) {

@@ -1,8 +1,9 @@
-// The tree, the key that is looked at, and beside it what changes around it.
+// The Keys page: the tree, the selected key, and recent changes in its directory.
 
-import { changesBelow, quietWords } from "../changes/feed.ts";
+import { changesBelow, emptyFeedText } from "../changes/feed.ts";
 import { ChangeLine } from "../changes/change-line.tsx";
 import { Button } from "../parts/button.tsx";
+import { Problem } from "../parts/problem.tsx";
 import { linkTo } from "../route.ts";
 import { DirectoryView } from "./directory-view.tsx";
 import { drafts } from "./drafts.ts";
@@ -14,6 +15,7 @@ import { Tree } from "./tree.tsx";
 import { ValueView } from "./value-view.tsx";
 
 const LIVE_LIMIT = 30;
+const DENIED = "You do not have permission to read this key.";
 
 export function KeysPage() {
   const now = shown.value;
@@ -47,7 +49,7 @@ function Content({ now }: { readonly now: Shown }) {
             {now.hasExpired
               ? "This key has expired."
               : now.last === null
-                ? "There is no such key."
+                ? "Key not found."
                 : "This key was deleted."}
           </p>
           {now.last?.bytes === null && now.last.text !== "" && (
@@ -63,11 +65,9 @@ function Content({ now }: { readonly now: Shown }) {
   return (
     <>
       <Path path={now.key} />
-      <p class="problem" role="alert">
-        {now.isRefused ? "You may not read this key." : `It could not be read: ${now.message}`}
-      </p>
+      <Problem text={now.isDenied ? DENIED : `Failed to read this key: ${now.message}`} />
       <p class="buttons">
-        <Button onClick={() => void refresh()}>Try again</Button>
+        <Button onClick={() => void refresh()}>Retry</Button>
       </p>
     </>
   );
@@ -78,10 +78,10 @@ function LivePanel({ directory }: { readonly directory: string }) {
   return (
     <aside class="live" aria-label="Changes">
       <h2>
-        Live below <a href={linkTo("changes", directory)}>{directory === "" ? "/" : directory}</a>
+        Changes in <a href={linkTo("changes", directory)}>{directory === "" ? "/" : directory}</a>
       </h2>
       {changes.length === 0 ? (
-        <p class="note">{quietWords()}</p>
+        <p class="note">{emptyFeedText()}</p>
       ) : (
         <ul class="changes">
           {changes.map((change) => (

@@ -20,13 +20,13 @@ function rows(open: readonly string[]): string[] {
   });
 }
 
-test("rows are the names in order, with what is in open directories below them", () => {
+test("lists names in order, with children after each open directory", () => {
   expect(rows([])).toEqual(["a", "b", "c", "d"]);
   expect(rows(["/b"])).toEqual(["a", "b", "  x", "  y", "c", "d"]);
   expect(rows(["/c", "/b", "/b/x"])).toEqual(["a", "b", "  x", "  y", "c", "  only", "d"]);
 });
 
-test("a file, what is not there and what is not known show nothing below them", () => {
+test("shows no children for files, missing keys and unloaded directories", () => {
   expect(rows(["/a", "/nothing", "/b/x/unknown"])).toEqual(["a", "b", "c", "d"]);
   expect(new Layout(new Set(), () => undefined).count).toBe(0);
   expect(new Layout(new Set(), () => undefined).runAt(0)).toBeUndefined();

@@ -1,43 +1,39 @@
-// Which row of the tree shows what, without a list of all rows: there may be a million. Between two open directories the
-// children of one directory follow each other, so a few runs say it all.
+// Maps tree rows to keys without listing every row, since there may be a million. Siblings between two open
+// directories are contiguous, so a few runs describe the whole tree.
 
 import type { Names } from "./names.ts";
+import { nameOf, parentOf } from "./path.ts";
 
-/** Children of one directory that stand below each other. */
+/** Consecutive rows that are children of one directory. */
 export interface Run {
   readonly directory: string;
-  /** Positions among the names; half-open. */
+  /** A half-open range of positions in the directory's names. */
   readonly from: number;
   readonly to: number;
-  /** 0 for what is in the root. */
+  /** 0 for children of the root. */
   readonly depth: number;
-  /** The row of the first. */
+  /** The run's first row. */
   readonly start: number;
 }
 
-/** The rows of a tree. */
+/** The rows of the visible tree. */
 export class Layout {
   readonly runs: readonly Run[];
   readonly count: number;
 
-  /** `open`: the directories whose children are shown. `namesOf` gives undefined for what is not known yet. */
+  /**
+   * `open` holds the expanded directories. `namesOf` returns undefined for a directory that is not loaded.
+   */
   constructor(open: ReadonlySet<string>, namesOf: (key: string) => Names | undefined) {
     const runs: Run[] = [];
-    const openIn = new Map<string, string[]>();
-    for (const key of open) {
-      if (key === "") continue;
-      const parent = key.slice(0, key.lastIndexOf("/"));
-      const siblings = openIn.get(parent);
-      if (siblings === undefined) openIn.set(parent, [key]);
-      else siblings.push(key);
-    }
+    const openIn = Map.groupBy(open, parentOf);
     let count = 0;
     const add = (directory: string, depth: number): void => {
       const names = namesOf(directory);
       if (names === undefined) return;
       const opened = (openIn.get(directory) ?? [])
-        .filter((key) => names.isDirectory(key.slice(directory.length + 1)))
-        .map((key) => ({ key, position: names.positionOf(key.slice(directory.length + 1)) }))
+        .filter((key) => key !== "" && names.isDirectory(nameOf(key)))
+        .map((key) => ({ key, position: names.positionOf(nameOf(key)) }))
         .toSorted((a, b) => a.position - b.position);
       let from = 0;
       const run = (to: number): void => {
@@ -56,7 +52,7 @@ export class Layout {
     this.count = count;
   }
 
-  /** The run that a row is in. */
+  /** Returns the run that contains a row. */
   runAt(row: number): Run | undefined {
     let start = 0;
     let end = this.runs.length;
@@ -69,7 +65,7 @@ export class Layout {
     return run !== undefined && row < run.start + run.to - run.from ? run : undefined;
   }
 
-  /** The row of the name at `position` in a directory; -1 when it is not shown. */
+  /** Returns the row of a directory's entry at `position`, or -1 if it is not visible. */
   rowOf(directory: string, position: number): number {
     const run = this.runs.find(
       (one) => one.directory === directory && position >= one.from && position < one.to,

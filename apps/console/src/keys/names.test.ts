@@ -7,7 +7,7 @@ const listed = (names: Names): string[] =>
     (_, at) => `${names.at(at)}${names.isDirectory(names.at(at) ?? "") ? "/" : ""}`,
   );
 
-test("names stay in order, whatever comes and goes", () => {
+test("keeps names sorted across insertions and removals", () => {
   const names = new Names(["b/", "a-b", "c", "a"]);
 
   expect(listed(names)).toEqual(["a", "a-b", "b/", "c"]);

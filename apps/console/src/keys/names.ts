@@ -1,20 +1,20 @@
-// The names in one directory, in order. There may be a million: they are kept as plain texts, and changed in place.
+// A directory's sorted names. There may be a million, so they are plain strings, updated in place.
 
 import type { KeyEvent } from "../live/messages.ts";
 
 const REMOVALS: ReadonlySet<string> = new Set(["delete", "expire", "compareAndDelete"]);
 
-/** Whether a change takes a key away. */
+/** Reports whether an event removes its key. */
 export function isRemoval({ action }: KeyEvent): boolean {
   return REMOVALS.has(action);
 }
 
-/** Names of files and directories, in the order of their characters. */
+/** File and directory names, sorted by code unit. */
 export class Names {
   readonly #sorted: string[];
   readonly #directories = new Set<string>();
 
-  /** As the server lists them: directories with a slash at the end. */
+  /** Takes the server's listing, in which directory names end with a slash. */
   constructor(listed: readonly string[]) {
     this.#sorted = listed.map((name) => {
       if (!name.endsWith("/")) return name;
@@ -22,7 +22,7 @@ export class Names {
       this.#directories.add(bare);
       return bare;
     });
-    this.#sorted.sort(); // by default, which is quicker than any function
+    this.#sorted.sort(); // faster without a comparator
   }
 
   get count(): number {
@@ -41,7 +41,7 @@ export class Names {
     return this.#sorted[this.positionOf(name)] === name;
   }
 
-  /** Where a name is, or would be. */
+  /** Returns a name's position, or its insertion point. */
   positionOf(name: string): number {
     let start = 0;
     let end = this.#sorted.length;
@@ -53,7 +53,7 @@ export class Names {
     return start;
   }
 
-  /** @returns whether that changed anything. */
+  /** @returns whether the entry is new or changed its type. */
   put(name: string, isDirectory: boolean): boolean {
     const position = this.positionOf(name);
     const isNew = this.#sorted[position] !== name;
@@ -64,7 +64,7 @@ export class Names {
     return isNew || wasDirectory !== isDirectory;
   }
 
-  /** @returns whether it was there. */
+  /** @returns whether the name existed. */
   remove(name: string): boolean {
     const position = this.positionOf(name);
     if (this.#sorted[position] !== name) return false;

@@ -7,12 +7,12 @@ test.each([
   ["/a b/ü/100%/#?&+", "/a%20b/%C3%BC/100%25/%23%3F%26%2B"],
   ["/😀/\udcff\udc80x\udce2\udc82", "/%F0%9F%98%80/%FF%80x%E2%82"],
   ["", ""],
-])("the key %j is %s in an address, and back", (key, encoded) => {
+])("the key %j round-trips through the URL form %s", (key, encoded) => {
   expect(encodeKey(key)).toBe(encoded);
   expect(decodeKey(encoded)).toBe(key);
 });
 
-test("an address that nobody encoded is taken as it is", () => {
+test("leaves invalid percent escapes unchanged", () => {
   expect(decodeKey("/100%/%zz")).toBe("/100%/%zz");
 });
 
@@ -23,11 +23,11 @@ test.each([
     "/it's caf\udce9a\\n/ü",
     Buffer.concat([Buffer.from("/it's caf"), Buffer.of(0xe9), Buffer.from("a\\n/ü")]),
   ],
-])("a shell gets the key %j as it is", (key, bytes) => {
+])("quotes the key %j for the shell", (key, bytes) => {
   expect(execFileSync("bash", ["-c", `printf %s ${shellWord(key)}`])).toEqual(bytes);
 });
 
-test("keys have parents, names and a tidy form", () => {
+test("splits and normalizes keys", () => {
   expect([parentOf("/a/b"), parentOf("/a"), nameOf("/a/b")]).toEqual(["/a", "", "b"]);
   expect(tidyKey("a//b/")).toBe("/a/b");
   expect(tidyKey("/")).toBe("");

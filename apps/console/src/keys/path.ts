@@ -1,5 +1,5 @@
-// Keys as paths: `/config/web`, the root is "". Bytes that are not UTF-8 are the lone surrogates U+DC80 to U+DCFF, as the
-// server writes them in its names, so that every key can be opened.
+// Key path helpers. The root is "". As in the server's listings, invalid UTF-8 bytes map to the unpaired
+// surrogates U+DC80 to U+DCFF, so that every key can be opened.
 
 const STRAY_BYTE_BASE = 0xdc00;
 
@@ -14,7 +14,7 @@ export function encodeKey(key: string): string {
   });
 }
 
-/** The reverse of {@link encodeKey}. */
+/** The inverse of {@link encodeKey}. */
 export function decodeKey(text: string): string {
   return text.replace(/(?:%[0-9a-f]{2})+/gi, (escapes) => decoded(escapes) ?? decodeBytes(escapes));
 }
@@ -23,11 +23,11 @@ function decoded(escapes: string): string | null {
   try {
     return decodeURIComponent(escapes);
   } catch {
-    return null; // not UTF-8 as a whole
+    return null; // invalid UTF-8
   }
 }
 
-/** Character by character; a byte that is part of none stands alone. */
+/** Decodes one character at a time, mapping each invalid byte to a surrogate. */
 function decodeBytes(escapes: string): string {
   let text = "";
   for (let at = 0; at < escapes.length;) {
@@ -43,7 +43,7 @@ function decodeBytes(escapes: string): string {
   return text;
 }
 
-/** A key as one word of a shell; what is no character as bash and zsh write a byte. */
+/** Quotes a key as one shell word. Invalid bytes use the `$'\xNN'` syntax of bash and zsh. */
 export function shellWord(key: string): string {
   if (/^[\w/.:@%+=,-]+$/.test(key)) return key;
   if (key.isWellFormed()) return `'${key.replaceAll("'", String.raw`'\''`)}'`;
@@ -53,18 +53,18 @@ export function shellWord(key: string): string {
   return `$'${escaped}'`;
 }
 
-/** What a user typed: with one slash in front and none at the end. */
+/** Normalizes user input to one leading slash and no trailing slash. */
 export function tidyKey(text: string): string {
   const parts = text.split("/").filter((part) => part !== "");
   return parts.map((part) => `/${part}`).join("");
 }
 
-/** The last part. */
+/** Returns the last path segment. */
 export function nameOf(key: string): string {
   return key.slice(key.lastIndexOf("/") + 1);
 }
 
-/** The directory that a key is in; "" for the root's own children. */
+/** Returns the parent directory, which is "" for children of the root. */
 export function parentOf(key: string): string {
   return key.slice(0, Math.max(0, key.lastIndexOf("/")));
 }
@@ -74,7 +74,7 @@ export function isAtOrBelow(key: string, directory: string): boolean {
   return key.startsWith(directory) && (key.length === directory.length || key[directory.length] === "/");
 }
 
-/** Whether lists of the server leave this key out, and watches of a directory above it. */
+/** Reports whether a key is hidden from listings and from watches on its ancestors. */
 export function isHidden(key: string): boolean {
   return key.includes("/_");
 }

@@ -1,11 +1,18 @@
-// What is shown of a key, with the answers of a server that is not there.
+// Tests the selected key's state against a stubbed fetch.
 
 import { afterEach, expect, test, vi } from "vitest";
 import { me } from "../session/me.ts";
 import { directoriesListener, directory, forgetDirectories, openDirectory } from "./directories.ts";
 import { refresh, show, shown, shownListener } from "./shown.ts";
 
-const anybody = { kind: "user", name: "bob", isRoot: false, write: [], isReadOnly: false, index: 1 } as const;
+const baseUser = {
+  kind: "user",
+  name: "bob",
+  isRoot: false,
+  write: [],
+  isReadOnly: false,
+  index: 1,
+} as const;
 const set = (key: string, modifiedIndex: number) => ({
   action: "set",
   node: { key, value: "1", modifiedIndex, createdIndex: modifiedIndex },
@@ -23,18 +30,18 @@ test.each([
   ["/config/web", "/config", "directory"],
   ["/config/*", "/secret", "problem"],
   ["/config/web*", "/config/web", "value"],
-])("who may read %s and follows a link to %s sees a %s", async (pattern, key, kind) => {
-  const isAllowed = (asked: string) =>
-    pattern.endsWith("*") ? asked.startsWith(pattern.slice(0, -1)) : asked === pattern;
+])("with read permission on %s, opening %s shows a %s", async (pattern, key, kind) => {
+  const isAllowed = (requested: string) =>
+    pattern.endsWith("*") ? requested.startsWith(pattern.slice(0, -1)) : requested === pattern;
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string) => {
-    const [, what, asked = ""] = /\/(names|keys)(\/.*)$/.exec(url) ?? [];
-    if (!isAllowed(asked)) return Response.json({ errorCode: 110, message: "refused" }, { status: 401 });
-    const names = asked.startsWith("/config/web") ? null : ["web"];
+    const [, what, requested = ""] = /\/(names|keys)(\/.*)$/.exec(url) ?? [];
+    if (!isAllowed(requested)) return Response.json({ errorCode: 110, message: "refused" }, { status: 401 });
+    const names = requested.startsWith("/config/web") ? null : ["web"];
     if (what === "names") return Response.json({ index: 1, names, beginnings: null });
-    return Response.json(set(asked, 1), { headers: { "X-Etcd-Index": "1" } });
+    return Response.json(set(requested, 1), { headers: { "X-Etcd-Index": "1" } });
   });
-  me.value = { ...anybody, read: [pattern] };
+  me.value = { ...baseUser, read: [pattern] };
   openDirectory("/config");
   await expect.poll(() => directory("/config")?.isLoading).not.toBe(true);
 
@@ -44,10 +51,10 @@ test.each([
   expect(shown.value).toMatchObject({ kind, key });
 });
 
-test("what changes in a directory while it is read is in no other one", () => {
+test("events during a directory load do not leak into other directories", () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", () => new Promise(() => {}));
-  me.value = { ...anybody, read: ["/*"] };
+  me.value = { ...baseUser, read: ["/*"] };
   openDirectory("/a");
   directoriesListener.changed([set("/a/x", 2)]);
   openDirectory("/b");
@@ -55,10 +62,10 @@ test("what changes in a directory while it is read is in no other one", () => {
   expect([directory("/a")?.names.count, directory("/b")?.names.count]).toEqual([1, 0]);
 });
 
-test("a small directory that grows is shown like a large one", async () => {
+test("drops value previews when a directory grows large", async () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => Response.json({ index: 1, names: [], beginnings: [] }));
-  me.value = { ...anybody, read: ["/*"] };
+  me.value = { ...baseUser, read: ["/*"] };
   openDirectory("/a");
   await expect.poll(() => directory("/a")?.isLoading).toBe(false);
   const events = Array.from({ length: 201 }, (_, i) => set(`/a/${i}`, i + 2));
@@ -69,10 +76,10 @@ test("a small directory that grows is shown like a large one", async () => {
   expect([directory("/a")?.beginnings, directory("/a")?.names.count]).toEqual([null, 201]);
 });
 
-test("a directory that is deleted and filled again, as by a deployment, is not shown as deleted", async () => {
+test("shows a directory again after it is deleted and recreated", async () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => Response.json({ index: 9, names: ["x"], beginnings: ["1"] }));
-  me.value = { ...anybody, read: ["/*"] };
+  me.value = { ...baseUser, read: ["/*"] };
   const removal = { action: "delete", node: { key: "/again", dir: true, modifiedIndex: 2, createdIndex: 1 } };
   show("/again");
   await refresh();

@@ -1,9 +1,9 @@
-// The key that is looked at, kept up to date.
+// Tracks the selected key and keeps it up to date.
 
 import { signal } from "@preact/signals";
 import { isWatched, readWithChanges, type ChangeListener } from "../live/live.ts";
 import type { EventNode, KeyEvent } from "../live/messages.ts";
-import { ApiError, ask, askForJson, Code, readJson } from "../session/api.ts";
+import { ApiError, ignoreNotFound, request, requestJson, Code, readJson } from "../session/api.ts";
 import { readableForm } from "../session/me.ts";
 import {
   isKnownDirectory,
@@ -16,40 +16,40 @@ import { isRemoval } from "./names.ts";
 import { encodeKey, isAtOrBelow } from "./path.ts";
 import { valueOf, type StoredValue } from "./value.ts";
 
-/** How often to look again at what no stream tells about: hidden keys, and rights of many patterns. */
+/** The poll interval for unwatched keys: hidden keys, and those beyond the stream limit. */
 const POLL_MS = 5_000;
 
-/** What is known of the key. */
+/** The state of the selected key. */
 export type Shown =
   | { readonly kind: "loading"; readonly key: string }
   | { readonly kind: "directory"; readonly key: string }
   | { readonly kind: "value"; readonly key: string; readonly value: StoredValue }
-  /** `last`: what it was when somebody deleted it while it was looked at. */
+  /** `last` is the previous value, if the key was deleted while selected. */
   | {
       readonly kind: "missing";
       readonly key: string;
       readonly last: StoredValue | null;
       readonly hasExpired: boolean;
     }
-  | { readonly kind: "problem"; readonly key: string; readonly message: string; readonly isRefused: boolean };
+  | { readonly kind: "problem"; readonly key: string; readonly message: string; readonly isDenied: boolean };
 
 export const shown = signal<Shown>({ kind: "directory", key: "" });
 
 let reading: AbortController | null = null;
 
-/** Shows another key. */
+/** Selects a key. */
 export function show(key: string): void {
   if (shown.value.key === key && shown.value.kind !== "problem") return;
   shown.value = { kind: "loading", key };
   void read(key);
 }
 
-/** Reads the key again, as after a write of our own. */
+/** Reloads the selected key, for example after a write. */
 export function refresh(): Promise<void> {
   return read(shown.value.key);
 }
 
-/** Reads again what could not be read while the server was away. */
+/** Retries the reads that failed while the server was down. */
 export function retry(): void {
   if (shown.value.kind === "problem") void refresh();
   retryDirectories();
@@ -59,7 +59,7 @@ async function read(key: string): Promise<void> {
   reading?.abort();
   const { signal: gone } = (reading = new AbortController());
   try {
-    const found = await look(key, gone);
+    const found = await fetchShown(key, gone);
     if (gone.aborted) return;
     const previous = shown.value;
     if (found.kind === "missing" && previous.kind === "missing" && previous.key === key) return;
@@ -72,12 +72,12 @@ async function read(key: string): Promise<void> {
       kind: "problem",
       key,
       message: error.message,
-      isRefused: error.code === Code.Unauthorized,
+      isDenied: error.code === Code.Unauthorized,
     };
   }
 }
 
-async function look(key: string, gone: AbortSignal): Promise<Shown> {
+async function fetchShown(key: string, gone: AbortSignal): Promise<Shown> {
   if (isKnownDirectory(key) === true || (await isDirectory(key, gone))) {
     openDirectory(key);
     return { kind: "directory", key };
@@ -88,42 +88,38 @@ async function look(key: string, gone: AbortSignal): Promise<Shown> {
     : { kind: "value", key, value };
 }
 
-/** Asked first: a directory of many keys would be a long answer. */
+/** Checked before reading the value, because a GET of a large directory has a large response. */
 async function isDirectory(key: string, gone: AbortSignal): Promise<boolean> {
   if (isKnownDirectory(key) === false) return false;
   const form = readableForm(key);
-  // Rights to something below it say so already, and the server would refuse the question.
+  // A permission under the key implies a directory, and the server would deny the request.
   if (form === null && namesInPatterns(key).length > 0) return true;
-  try {
-    const found: { names: object | null } = await askForJson(`/ui/api/names${encodeKey(form ?? key)}`, {
-      signal: gone,
-    });
-    return found.names !== null;
-  } catch (error) {
-    if (error instanceof ApiError && error.code === Code.NotFound) return false;
-    throw error;
-  }
+  const path = `/ui/api/names${encodeKey(form ?? key)}`;
+  const found = await requestJson<{ names: object | null }>(path, { signal: gone }).catch(ignoreNotFound);
+  return found !== null && found.names !== null;
 }
 
-/** A key's value as it is now; null when there is none. @throws {ApiError} */
+/**
+ * Returns a key's current value, or null if it does not exist.
+ * @throws {ApiError}
+ */
 export async function readValue(key: string, gone: AbortSignal): Promise<StoredValue | null> {
   try {
     const { found, changes } = await readWithChanges(async () => {
-      const response = await ask(`/v2/keys${encodeKey(key)}`, { signal: gone });
+      const response = await request(`/v2/keys${encodeKey(key)}`, { signal: gone });
       const { node }: { node: EventNode } = await readJson(response, gone);
       return { node, index: Number(response.headers.get("X-Etcd-Index")) };
     }, gone);
     const later = changes.findLast((event) => event.node.key === key);
-    // Where its name has bytes that are not UTF-8 the answer shows another one, under which nothing is found.
+    // Keep the requested key. The response mangles names that contain invalid UTF-8.
     if (later === undefined) return await valueOf({ ...found.node, key }, gone);
     return isRemoval(later) ? null : await valueOf(later.node, gone);
   } catch (error) {
-    if (error instanceof ApiError && error.code === Code.NotFound) return null;
-    throw error;
+    return ignoreNotFound(error);
   }
 }
 
-/** Keeps the key right. */
+/** Applies watch events to the selected key. */
 export const shownListener: ChangeListener = {
   restart: () => void (shown.value.kind === "loading" || refresh()),
   changed(events) {
@@ -132,7 +128,7 @@ export const shownListener: ChangeListener = {
     const event = events[at];
     if (event !== undefined) void apply(event, key);
     if (shown.value.kind !== "missing") return;
-    // A write below makes a directory again, without a change of its own.
+    // A write under a deleted directory recreates it without a separate event.
     const isBack = events
       .slice(at + 1)
       .some((one) => !isRemoval(one) && isAtOrBelow(one.node.key ?? "", key));
@@ -164,7 +160,7 @@ async function apply(event: KeyEvent, key: string): Promise<void> {
   if (!gone.aborted) shown.value = { kind: "value", key, value };
 }
 
-/** Looks again at what does not come by itself, as long as the page is seen. */
+/** Polls the selected key while the tab is visible, unless a stream covers it. */
 export function pollUnwatched(): void {
   setInterval(() => {
     const { key, kind } = shown.value;

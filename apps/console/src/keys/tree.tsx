@@ -1,10 +1,10 @@
-// The tree of keys. Only the rows that are seen are in the page, however many there are.
+// The key tree. It is virtualized: only visible rows are in the DOM.
 
 import { computed, signal, useComputed, useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { touchedAt } from "../changes/feed.ts";
 import { Icon } from "../parts/icon.tsx";
-import { number } from "../parts/words.ts";
+import { number } from "../parts/format.ts";
 import { goTo } from "../route.ts";
 import { directoriesVersion, directory, openDirectory } from "./directories.ts";
 import { drafts, hasChanged } from "./drafts.ts";
@@ -13,11 +13,11 @@ import { nameOf, parentOf } from "./path.ts";
 import { shown } from "./shown.ts";
 
 const ROW_PX = 28;
-/** Browsers draw nothing beyond some 17 million pixels; above this the scroll bar stands for more than it is long. */
+/** Browsers limit element height to about 17 million pixels. Above this height, scrolling is scaled. */
 const HEIGHT_MAX_PX = 10_000_000;
 
 export const openKeys = signal<ReadonlySet<string>>(new Set());
-/** Where the arrow keys are. */
+/** The key that has the keyboard cursor. */
 const active = signal("");
 
 const layout = computed(() => {
@@ -25,7 +25,7 @@ const layout = computed(() => {
   return new Layout(openKeys.value, (key) => directory(key)?.names);
 });
 
-/** Opens or closes a directory in the tree. */
+/** Expands or collapses a directory. */
 function toggle(key: string, isOpen: boolean = !openKeys.value.has(key)): void {
   if (isOpen === openKeys.value.has(key)) return;
   const next = new Set(openKeys.value);
@@ -35,13 +35,13 @@ function toggle(key: string, isOpen: boolean = !openKeys.value.has(key)): void {
   if (isOpen) openDirectory(key);
 }
 
-/** Opens all that a key is in, so that it can be seen. */
+/** Expands all ancestors of a key. */
 export function reveal(key: string): void {
   active.value = key;
   for (let above = parentOf(key); above !== ""; above = parentOf(above)) toggle(above, true);
 }
 
-/** The row of a key; -1 when it is not shown. */
+/** Returns a key's row, or -1 if it is not visible. */
 function rowOf(key: string): number {
   const names = directory(parentOf(key))?.names;
   if (key === "" || names === undefined || !names.has(nameOf(key))) return -1;
@@ -61,7 +61,7 @@ export function Tree() {
   const rows = layout.value.count;
   const fullPx = rows * ROW_PX;
   const heightPx = Math.min(fullPx, HEIGHT_MAX_PX);
-  /** How far the content moves when the bar moves by one pixel. */
+  /** Content pixels per scrolled pixel. */
   const scale = heightPx <= viewPx.value ? 1 : (fullPx - viewPx.value) / (heightPx - viewPx.value);
   const contentPx = scrollPx.value * scale;
   const first = Math.max(0, Math.floor(contentPx / ROW_PX) - 5);
@@ -92,9 +92,9 @@ export function Tree() {
   const shownRow = useComputed(() => rowOf(shown.value.key));
   const revealed = useRef("");
   useEffect(() => {
-    // Once for each key, as soon as it is there: afterwards the user may scroll away.
+    // Scroll to each selected key once, when its row appears. The user may then scroll away.
     const { kind, key } = shown.value;
-    // That it is a directory may be known later than its row is there.
+    // The row may appear before the key is known to be a directory.
     const state = kind === "directory" ? `${key}/` : key;
     if (shownRow.value < 0 || revealed.current === state) return;
     revealed.current = state;
@@ -201,7 +201,7 @@ function Row(props: {
       {draft !== undefined && hasChanged(draft) && <span class="unsaved">edited</span>}
       {inside?.problem != null && (
         <span class="unsaved" title={inside.problem}>
-          not read
+          read failed
         </span>
       )}
       {inside !== undefined && <span class="count">{number(inside.names.count)}</span>}

@@ -1,4 +1,4 @@
-// A value to look at.
+// The read-only view of a value.
 
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
@@ -6,9 +6,9 @@ import { Button } from "../parts/button.tsx";
 import { copy } from "../parts/clipboard.ts";
 import { download, pickFile } from "../parts/files.ts";
 import { now } from "../parts/now.ts";
-import { tell } from "../parts/notice.ts";
+import { notifyProblem } from "../parts/notice.ts";
 import { useShortcut } from "../parts/shortcuts.ts";
-import { clock, number, size } from "../parts/words.ts";
+import { clock, number, size } from "../parts/format.ts";
 import { mayWrite } from "../session/me.ts";
 import { Code, LineNumbers } from "./code.tsx";
 import { DeleteValueDialog } from "./delete-dialog.tsx";
@@ -18,11 +18,11 @@ import { oneLineOf, spreadJson } from "./json.ts";
 import { nameOf } from "./path.ts";
 import { refresh } from "./shown.ts";
 import { ttlOf, type StoredValue } from "./value.ts";
-import { replaceValue, whileSame, whyNot } from "./writes.ts";
+import { problemOf, replaceValue, whileSame } from "./writes.ts";
 
-/** More than this is shown when somebody asks for it. */
+/** Longer values are truncated until the user clicks "Show all". */
 const SHOWN_UNITS = 200_000;
-/** What the server takes, with each byte escaped. */
+/** The largest file that fits the server's request limit with every byte percent-encoded. */
 const FILE_LIMIT_BYTES = 3_400_000;
 
 const shownInFull = signal<string | null>(null);
@@ -45,7 +45,7 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
         )}
       </header>
       <Facts value={value} />
-      {value.bytes === null ? <Text value={value} /> : <Bytes value={value} bytes={value.bytes} />}
+      {value.bytes === null ? <Text value={value} /> : <Bytes bytes={value.bytes} />}
       <p class="buttons">
         {isEditable && (
           <Button icon="edit" kind="main" onClick={() => beginDraft(value)}>
@@ -54,7 +54,7 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
         )}
         {isWritable && value.bytes !== null && (
           <Button icon="up" onClick={() => void replaceByFile(value)}>
-            Replace by a file
+            Replace with file
           </Button>
         )}
         {value.bytes === null ? (
@@ -75,15 +75,15 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
   );
 }
 
-/** What there is to know beside the value. */
+/** Shows a value's type, size, TTL and indexes. */
 export function Facts({ value }: { readonly value: StoredValue }) {
   return (
     <ul class="facts">
-      <li>{value.bytes !== null ? "not text" : value.isJson ? "JSON" : "text"}</li>
+      <li>{value.bytes !== null ? "binary" : value.isJson ? "JSON" : "text"}</li>
       <li>{size(value.sizeBytes)}</li>
       {value.expiresAtMs !== null && <Expiry value={value} />}
-      <li>changed at {number(value.modifiedIndex)}</li>
-      <li>created at {number(value.createdIndex)}</li>
+      <li>Modified index {number(value.modifiedIndex)}</li>
+      <li>Created index {number(value.createdIndex)}</li>
     </ul>
   );
 }
@@ -92,11 +92,11 @@ function Expiry({ value }: { readonly value: StoredValue }) {
   void now.value;
   const left = ttlOf(value) ?? 0;
   const isOver = (value.expiresAtMs ?? 0) <= now.value;
-  // Its time may have been renewed, which is no change that is told.
+  // Reload at expiry, because a TTL refresh produces no watch event.
   useEffect(() => {
     if (isOver) void refresh();
   }, [isOver]);
-  return <li class="expiry">{isOver ? "expires now" : `expires in ${clock(left)}`}</li>;
+  return <li class="expiry">{isOver ? "Expiring" : `TTL ${clock(left)}`}</li>;
 }
 
 function Text({ value }: { readonly value: StoredValue }) {
@@ -114,7 +114,7 @@ function Text({ value }: { readonly value: StoredValue }) {
       </div>
       {isLong && (
         <p class="more">
-          This is the beginning of {size(value.sizeBytes)}.{" "}
+          Truncated. The full value is {size(value.sizeBytes)}.{" "}
           <Button onClick={() => (shownInFull.value = value.key)}>Show all</Button>
         </p>
       )}
@@ -124,7 +124,7 @@ function Text({ value }: { readonly value: StoredValue }) {
 
 const BYTES_SHOWN = 256;
 
-function Bytes({ bytes }: { readonly value: StoredValue; readonly bytes: Uint8Array }) {
+function Bytes({ bytes }: { readonly bytes: Uint8Array }) {
   const lines: string[] = [];
   for (let at = 0; at < Math.min(bytes.length, BYTES_SHOWN); at += 16) {
     const row = Array.from(bytes.subarray(at, at + 16));
@@ -135,9 +135,7 @@ function Bytes({ bytes }: { readonly value: StoredValue; readonly bytes: Uint8Ar
   if (bytes.length > BYTES_SHOWN) lines.push("…");
   return (
     <>
-      <p class="note">
-        These bytes are not plain text. They can be downloaded and replaced, but not edited here.
-      </p>
+      <p class="note">This value is binary. You can download or replace it, but not edit it here.</p>
       <div class="value json" tabIndex={0} role="region" aria-label="First bytes">
         <pre>{lines.join("\n")}</pre>
       </div>
@@ -149,14 +147,12 @@ async function replaceByFile(value: StoredValue): Promise<void> {
   const file = await pickFile();
   if (file === null) return;
   if (file.size > FILE_LIMIT_BYTES) {
-    tell(`The file has ${size(file.size)}; a value may have ${size(FILE_LIMIT_BYTES)}.`, { isProblem: true });
+    notifyProblem(`The file is too large: ${size(file.size)} (limit: ${size(FILE_LIMIT_BYTES)}).`);
     return;
   }
-  try {
-    const bytes = new Uint8Array(await file.arrayBuffer());
-    await whileSame(value, (present) => replaceValue(present, bytes, ttlOf(present)));
-  } catch (error) {
-    tell(whyNot(error), { isProblem: true });
-  }
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  notifyProblem(
+    await problemOf(() => whileSame(value, (present) => replaceValue(present, bytes, ttlOf(present)))),
+  );
   await refresh();
 }

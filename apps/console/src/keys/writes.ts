@@ -1,27 +1,24 @@
-// Everything that this page writes. Each write names what it replaces, so that the server refuses it when somebody else was
-// quicker; and so does taking it back.
+// Key writes and their undo actions. Value writes are conditional, so the server rejects them if another
+// client wrote first.
 
 import type { EventNode } from "../live/messages.ts";
-import { ApiError, ask, askForJson, Code, type Form } from "../session/api.ts";
-import { offerUndo, tell } from "../parts/notice.ts";
+import { ApiError, request, requestJson, Code, type Form } from "../session/api.ts";
+import { offerUndo, notify } from "../parts/notice.ts";
 import { encodeKey, nameOf } from "./path.ts";
 import { readValue } from "./shown.ts";
 import { isSameContent, ttlOf, type StoredValue } from "./value.ts";
 
-/** What a file holds. */
+/** A value to write. */
 export type Content = string | Uint8Array;
 
-/** What a key was, as far as it takes to write it again. */
-type Former = Pick<StoredValue, "key" | "text" | "bytes" | "expiresAtMs">;
-
-/** Programs renew the time of their keys again and again: that gives a key another index, and changes nothing. */
+/** Limits retries. A TTL refresh changes a key's index but not its value, so it fails a compare. */
 const ATTEMPTS = 5;
 
 /**
- * Does something to a value that is refused when its index is another one, as long as it holds what was `seen`. `act`
- * gets the value with its present index and time.
+ * Runs the conditional write `act`, and retries with the current index and TTL as long as the key still holds
+ * the content of `seen`.
  *
- * @throws {ApiError} 101 when it was changed.
+ * @throws {ApiError} with code 101 if the content changed.
  */
 export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) => Promise<T>): Promise<T> {
   let base = seen;
@@ -39,55 +36,56 @@ export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) =>
 }
 
 /**
- * Replaces a value, if it is still the one of `base`.
+ * Replaces a value if its index still matches `base`.
  *
- * @throws {ApiError} 101 when it was changed, 100 when it is gone.
+ * @throws {ApiError} with code 101 if the key changed, or 100 if it was deleted.
  */
 export async function replaceValue(base: StoredValue, content: Content, ttl: number | null): Promise<void> {
-  const index = await put(base.key, {
-    value: content,
-    prevIndex: String(base.modifiedIndex),
-    ...withTtl(ttl),
-  });
+  const index = await put(base.key, { value: content, ...unchanged(base), ...withTtl(ttl) });
   const held = typeof content === "string" ? { text: content, bytes: null } : { text: "", bytes: content };
   const saved = { ...base, ...held, modifiedIndex: index };
   offerUndo(`Saved ${nameOf(base.key)}.`, base.key, () =>
-    // A time that was renewed since is that of a program, which counts on it.
-    whileSame(saved, (now) => restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, now)),
+    // If a client has refreshed the TTL since the save, keep that TTL, because the client relies on it.
+    whileSame(saved, (now) =>
+      restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, unchanged(now)),
+    ),
   );
 }
 
-/** @throws {ApiError} 105 when there is something of this name. */
+/** @throws {ApiError} with code 105 if the key exists. */
 export async function createValue(key: string, content: Content, ttl: number | null): Promise<void> {
   const index = await put(key, { value: content, prevExist: "false", ...withTtl(ttl) });
   offerUndo(`Created ${nameOf(key)}.`, key, () => remove(key, { prevIndex: String(index) }));
 }
 
-/** @throws {ApiError} 105 when there is something of this name. */
+/** @throws {ApiError} with code 105 if the key exists. */
 export async function createDirectory(key: string, ttl: number | null): Promise<void> {
   await put(key, { dir: "true", prevExist: "false", ...withTtl(ttl) });
-  // Without `recursive` the server takes only an empty one away.
+  // Without `recursive`, the server deletes the directory only if it is empty.
   offerUndo(`Created ${nameOf(key)}.`, key, () => remove(key, { dir: "true" }));
 }
 
-/** Deletes a file, if it still holds what is shown. @throws {ApiError} 101 when it was changed. */
+/**
+ * Deletes a key if it still holds the displayed value.
+ * @throws {ApiError} with code 101 if it changed.
+ */
 export async function deleteValue(value: StoredValue): Promise<void> {
   const deleted = await whileSame(value, async (now) => {
-    await remove(now.key, { prevIndex: String(now.modifiedIndex) });
+    await remove(now.key, unchanged(now));
     return now;
   });
-  offerUndo(`Deleted ${nameOf(value.key)}.`, value.key, () => createAgain(deleted));
+  offerUndo(`Deleted ${nameOf(value.key)}.`, value.key, () => restore(deleted, { prevExist: "false" }));
 }
 
-/** Deletes a directory and all below it. */
+/** Deletes a directory recursively. */
 export async function deleteDirectory(key: string): Promise<void> {
   await remove(key, { dir: "true", recursive: "true" });
-  tell(`Deleted ${nameOf(key)} and all below it.`);
+  notify(`Deleted ${nameOf(key)} and its contents.`);
 }
 
-/** @returns the index of the change. */
+/** @returns the write's modified index. */
 async function put(key: string, form: Form): Promise<number> {
-  const { node }: { node: EventNode } = await askForJson(`/v2/keys${encodeKey(key)}`, {
+  const { node }: { node: EventNode } = await requestJson(`/v2/keys${encodeKey(key)}`, {
     method: "PUT",
     form,
   });
@@ -95,61 +93,50 @@ async function put(key: string, form: Form): Promise<number> {
 }
 
 async function remove(key: string, query: Readonly<Record<string, string>>): Promise<void> {
-  await ask(`/v2/keys${encodeKey(key)}?${new URLSearchParams(query)}`, { method: "DELETE" });
+  await request(`/v2/keys${encodeKey(key)}?${new URLSearchParams(query)}`, { method: "DELETE" });
 }
 
-async function restore(former: Former, { modifiedIndex }: StoredValue): Promise<void> {
-  if (hasExpired(former)) throw new ApiError(0, 0, "It would have expired by now.");
-  await put(former.key, {
-    value: contentOf(former),
-    prevIndex: String(modifiedIndex),
-    ...withTtl(ttlOf(former)),
-  });
+/** Writes the previous value back with its remaining TTL, if `condition` holds. */
+async function restore({ key, text, bytes, expiresAtMs }: StoredValue, condition: Form): Promise<void> {
+  if (expiresAtMs !== null && expiresAtMs <= performance.now())
+    throw new ApiError(0, 0, "Cannot undo: the previous value's TTL has expired.");
+  await put(key, { value: bytes ?? text, ...condition, ...withTtl(ttlOf({ expiresAtMs })) });
 }
 
-async function createAgain(former: Former): Promise<void> {
-  if (hasExpired(former)) throw new ApiError(0, 0, "It would have expired by now.");
-  await put(former.key, { value: contentOf(former), prevExist: "false", ...withTtl(ttlOf(former)) });
-}
-
-function contentOf({ bytes, text }: Former): Content {
-  return bytes ?? text;
-}
-
-function hasExpired({ expiresAtMs }: Former): boolean {
-  return expiresAtMs !== null && expiresAtMs <= performance.now();
+function unchanged({ modifiedIndex }: StoredValue): Readonly<Record<string, string>> {
+  return { prevIndex: String(modifiedIndex) };
 }
 
 function withTtl(ttl: number | null): Form {
   return ttl === null ? {} : { ttl: String(ttl) };
 }
 
-/** Does something that may be refused. @returns why, for people; null when it was done. */
+/** Runs `act`. Returns a user-facing error message, or null on success. */
 export async function problemOf(act: () => Promise<void>): Promise<string | null> {
   try {
     await act();
     return null;
   } catch (error) {
-    return whyNot(error);
+    return describeError(error);
   }
 }
 
-/** For people: why a write did not happen. */
-export function whyNot(error: unknown): string {
+/** Converts an ApiError to a user-facing message. Rethrows other errors. */
+export function describeError(error: unknown): string {
   if (!(error instanceof ApiError)) throw error;
   switch (error.code) {
     case Code.CompareFailed:
-      return "Somebody else has changed it since. Nothing was written.";
+      return "Another client has changed this key. Nothing was written.";
     case Code.Exists:
-      return "There is a key of this name already.";
+      return "A key with this name already exists.";
     case Code.NotFound:
-      return "It is not there any more.";
+      return "The key no longer exists.";
     case Code.NotAFile:
-      return "There is a directory of this name.";
+      return "A directory with this name already exists.";
     case Code.NotADirectory:
-      return "A key above it holds a value, so nothing can be below it.";
+      return "A parent of this key is not a directory.";
     case Code.Unauthorized:
-      return "You have no right to do this.";
+      return "Permission denied.";
     default:
       return error.message;
   }

@@ -1,4 +1,4 @@
-// This page's end of the stream. A page that nobody sees leaves it after a while, and catches up when it is seen again.
+// Connects a tab to the change stream. A hidden tab leaves after a delay and catches up when shown.
 
 import { authorize } from "../session/api.ts";
 import { workerUrl } from "../trusted.ts";
@@ -8,13 +8,13 @@ import { ChangeStream } from "./stream.ts";
 const HIDDEN_MS = 5_000;
 const WORKER_START_MS = 5_000;
 
-/** What a page does with the stream. */
+/** A tab's handle on the stream. */
 export interface Connection {
-  /** Uses other credentials, on all pages of this browser. */
+  /** Switches all tabs to new credentials. */
   login(header: string | null): void;
 }
 
-/** Joins the stream. `position` tells how far this page has come. */
+/** Joins the stream. `position` returns the point from which this tab can resume. */
 export function connect(receive: (message: FromStream) => void, position: () => Position | null): Connection {
   const send = open((message) => {
     if (message.type === "login") authorize(message.authorization);
@@ -47,25 +47,26 @@ function open(receive: (message: FromStream) => void): (message: ToStream) => vo
   const worker = sharedWorker();
   if (worker === null) return ownStream(receive);
   const { port } = worker;
-  /** Until the worker has shown that it runs. */
-  let unheard: ToStream[] | null = [];
+  /** Messages to replay if the worker fails to start. Null after its first reply. */
+  let pendingMessages: ToStream[] | null = [];
   let send = (message: ToStream): void => {
-    unheard?.push(message);
+    pendingMessages?.push(message);
     port.postMessage(message);
   };
   port.addEventListener("message", ({ data }: MessageEvent<FromStream>) => {
-    unheard = null;
+    pendingMessages = null;
     receive(data);
   });
   const doWithout = (): void => {
-    if (unheard === null) return;
+    if (pendingMessages === null) return;
     port.postMessage({ type: "leave" } satisfies ToStream);
     port.close();
     send = ownStream(receive);
-    for (const message of unheard) send(message);
-    unheard = null;
+    for (const message of pendingMessages) send(message);
+    pendingMessages = null;
   };
-  // Its program could not be fetched, as when the server was restarted just then. Chromium does not always say so.
+  // The worker script can fail to load, for example during a server restart. Chromium does not always fire
+  // `error`, so there is also a timeout.
   worker.addEventListener("error", doWithout);
   setTimeout(doWithout, WORKER_START_MS);
   port.start();
@@ -78,10 +79,10 @@ function ownStream(receive: (message: FromStream) => void): (message: ToStream) 
   return (message) => stream.receive(listener, message);
 }
 
-/** null: the browser has none, or none for a page of which it is to keep nothing. */
+/** Returns null if the browser lacks SharedWorker or blocks site data for this page. */
 function sharedWorker(): SharedWorker | null {
   if (typeof SharedWorker === "undefined") return null;
-  // Pages of another build may still be open, and have a worker that says other things.
+  // Tabs from another build may still be open, and their worker may use a different protocol.
   const name = `kv ${document.documentElement.dataset["build"]}`;
   try {
     return new SharedWorker(workerUrl(), { type: "module", name });

@@ -1,42 +1,37 @@
-// Text that arrives in pieces, as whole lines.
+// Splits a streamed response into lines.
 
-/** The server sends something every 15 s, if only a blank line. */
+/** The server sends at least a blank line every 15 s. */
 const SILENT_MS = 40_000;
 
 /**
- * The lines of a body but for blank ones, as many at a time as have come; what is behind the last line end is dropped.
+ * Yields batches of non-blank lines. Drops an unterminated last line.
  *
- * @throws when nothing comes any more, not even an end: a machine that was switched off says no good-bye.
+ * @throws if the stream stalls, because a host that loses power never closes the connection.
  */
 export async function* linesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<readonly string[]> {
   const reader = body.getReader();
   const decoder = new TextDecoder();
-  const begun: string[] = [];
+  let partial = "";
   try {
     for (;;) {
       const { done, value } = await withinTime(reader.read());
       if (done) return;
-      const text = decoder.decode(value, { stream: true });
-      const end = text.lastIndexOf("\n");
-      if (end < 0) {
-        begun.push(text); // joined once: a long line comes in many pieces
-        continue;
-      }
-      const lines = (begun.join("") + text.slice(0, end)).split("\n");
-      begun.length = 0;
-      begun.push(text.slice(end + 1));
+      // Split only the new text, since a long line spans many chunks.
+      const lines = decoder.decode(value, { stream: true }).split("\n");
+      lines[0] = partial + lines[0];
+      partial = lines.pop() ?? "";
       const filled = lines.filter((line) => line !== "");
       if (filled.length > 0) yield filled;
     }
   } finally {
-    await reader.cancel().catch(() => undefined); // it is broken already
+    await reader.cancel().catch(() => undefined); // the stream has already failed
   }
 }
 
 async function withinTime<T>(reading: Promise<T>): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const silence = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error("the server is silent")), SILENT_MS);
+    timer = setTimeout(() => reject(new Error("watch stream timed out")), SILENT_MS);
   });
   try {
     return await Promise.race([reading, silence]);

@@ -1,4 +1,4 @@
-// What this page keeps of the changes, with a stream that is not there.
+// Tests event retention against a mocked stream.
 
 import { beforeEach, expect, test, vi } from "vitest";
 import { readWithChanges, startLive } from "./live.ts";
@@ -26,21 +26,18 @@ function change(index: number, value: string): KeyEvent {
 test.each([
   ["many", 2_500, "1", 500],
   ["long", 3, "x".repeat(6_000_000), 1],
-])(
-  "of %s changes the first go, and what was read before them is read again",
-  async (_, count, value, gone) => {
-    const events = Array.from({ length: count }, (_event, at) => change(at + 1, value));
-    stream.send({ type: "events", events });
-    await vi.runAllTimersAsync();
-    const answers = [gone - 1, gone].values();
+])("evicts the oldest of %s events and repeats reads that predate them", async (_, count, value, gone) => {
+  const events = Array.from({ length: count }, (_event, at) => change(at + 1, value));
+  stream.send({ type: "events", events });
+  await vi.runAllTimersAsync();
+  const responses = [gone - 1, gone].values();
 
-    const reading = readWithChanges(
-      async () => ({ index: answers.next().value ?? Number.NaN }),
-      new AbortController().signal,
-    );
-    await vi.runAllTimersAsync();
+  const reading = readWithChanges(
+    async () => ({ index: responses.next().value ?? Number.NaN }),
+    new AbortController().signal,
+  );
+  await vi.runAllTimersAsync();
 
-    const { found, changes } = await reading;
-    expect([found.index, changes.length]).toEqual([gone, count - gone]);
-  },
-);
+  const { found, changes } = await reading;
+  expect([found.index, changes.length]).toEqual([gone, count - gone]);
+});

@@ -1,5 +1,5 @@
-// The changes as this page knows them: handed on in batches, and kept for a while, so that what is read can be brought up
-// to date whatever came first, the answer or the change.
+// Delivers events to listeners in batches. Recent events are retained, so a read can be brought up to date
+// even if an event arrives before the response.
 
 import { batch, signal } from "@preact/signals";
 import { connect, type Connection } from "./connection.ts";
@@ -7,53 +7,53 @@ import type { FromStream, KeyEvent, Position, StreamState } from "./messages.ts"
 import { unitsOf } from "./stream.ts";
 import { isAtOrBelow, isHidden } from "../keys/path.ts";
 
-/** More redraws than this a second help nobody. */
+/** Limits the render rate. */
 const BATCH_MS = 150;
 const KEPT_EVENTS = 2_000;
-/** Values may be long, and a page may be open for days. */
+/** Bounds memory use: values can be large, and a tab may stay open for days. */
 const KEPT_UNITS = 16_000_000;
-const AGAIN_MS = 300;
+const RETRY_MS = 300;
 
-/** The credentials that all pages of this browser use; undefined until the stream has told them. */
+/** The credentials shared by all tabs. Undefined until the stream reports them. */
 export const credentials = signal<string | null | undefined>(undefined);
 export const streamState = signal<StreamState>("connecting");
 
-/** What wants to know of changes. */
+/** A consumer of watch events. */
 export interface ChangeListener {
-  /** Changes up to this index may be missing: what is shown and older has to be read again. */
+  /** Signals that changes up to `index` may be missing, so older data must be reloaded. */
   restart(index: number): void;
   changed(events: readonly KeyEvent[]): void;
 }
 
 const listeners: ChangeListener[] = [];
 let kept: KeyEvent[] = [];
-/** Each change after this index was received. */
+/** Every event after this index is retained. */
 let keptAfter = Number.POSITIVE_INFINITY;
 let last: Position | null = null;
 let directories: readonly string[] = [];
 let waiting: KeyEvent[] = [];
 let connection: Connection | null = null;
 
-/** Begins to listen; `others` are told in this order. */
+/** Connects to the stream. Listeners are notified in the given order. */
 export function startLive(...others: readonly ChangeListener[]): void {
   listeners.push(...others);
-  // Several streams do not come in one order, so that no index tells what was seen of all.
+  // Multiple streams have no common order, so no single index can resume them.
   connection = connect(receive, () => (directories.length === 1 ? last : null));
 }
 
-/** Uses other credentials from now on; null: none. */
+/** Switches to new credentials, or to none if `header` is null. */
 export function useCredentials(header: string | null): void {
   connection?.login(header);
 }
 
-/** Whether changes of this key come by themselves. */
+/** Reports whether a stream covers this key. */
 export function isWatched(key: string): boolean {
   return !isHidden(key) && directories.some((directory) => isAtOrBelow(key, directory));
 }
 
 /**
- * Reads something and tells what has changed since the index of the answer. It is read again when some changes are
- * missing: the member that gave the answer may be behind.
+ * Runs `read` and returns its result with the events since the response's index. Repeats the read if those
+ * events are not all retained, which can happen when a lagging member responds.
  */
 export async function readWithChanges<T extends { readonly index: number }>(
   read: () => Promise<T>,
@@ -61,11 +61,11 @@ export async function readWithChanges<T extends { readonly index: number }>(
 ): Promise<{ readonly found: T; readonly changes: readonly KeyEvent[] }> {
   for (;;) {
     const found = await read();
-    // Without a stream nothing is known to be missing, and all is read again when there is one.
+    // Without a stream, accept any response. Everything is reloaded when the stream starts.
     if (found.index >= keptAfter || keptAfter === Number.POSITIVE_INFINITY) {
       return { found, changes: kept.filter(({ node }) => node.modifiedIndex > found.index) };
     }
-    await new Promise((resolve) => setTimeout(resolve, AGAIN_MS));
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     gone.throwIfAborted();
   }
 }

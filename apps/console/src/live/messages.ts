@@ -1,29 +1,29 @@
-// What the worker with the stream and the pages say to each other.
+// Messages between the stream worker and the tabs.
 
-/** A node as events have it. */
+/** A node in a watch event. */
 export interface EventNode {
   /** Absent for the root. */
   readonly key?: string;
   readonly dir?: boolean;
   readonly value?: string;
-  /** What is over is listed until a leader removes it: without `ttl` at first, then with a negative one. */
+  /** An expired key is listed until a leader deletes it, first without `ttl` and then with a negative one. */
   readonly expiration?: string;
   readonly ttl?: number;
   readonly modifiedIndex: number;
   readonly createdIndex: number;
 }
 
-/** One change, as the server tells it. */
+/** A watch event. */
 export interface KeyEvent {
   readonly action: string;
   readonly node: EventNode;
   readonly prevNode?: EventNode;
 }
 
-/** `live`: each change comes; `broken`: the server is not reached at the moment; `refused`: no right to read anything. */
+/** `live` is receiving events, `broken` cannot reach the server, and `refused` has no read permission. */
 export type StreamState = "connecting" | "live" | "broken" | "refused";
 
-/** How far a page has come: in which run of changes, and the index of the last one that it has seen. */
+/** A tab's resume point: the stream generation and the last index received. */
 export interface Position {
   readonly run: number;
   readonly index: number;
@@ -33,10 +33,13 @@ export interface Position {
 export type FromStream =
   | { readonly type: "login"; readonly authorization: string | null }
   | { readonly type: "state"; readonly state: StreamState }
-  /** From now on each change after `index` comes; what was read before has to be read again. */
+  /** Every change after `index` follows. Data read earlier must be reloaded. */
   | {
       readonly type: "start";
-      /** Counts the starts: after another one the same index may be of another past, as of a restored server. */
+      /**
+       * The stream generation. Indexes are not comparable across generations, since the server may have been
+       * restored from a backup.
+       */
       readonly run: number;
       readonly index: number;
       readonly directories: readonly string[];
@@ -45,12 +48,12 @@ export type FromStream =
 
 /** From a page to the worker. */
 export type ToStream =
-  /** `after`: null when this page has seen nothing, or cannot tell. */
+  /** `after` is null if the tab has no resume point. */
   | { readonly type: "join"; readonly after: Position | null }
   | { readonly type: "leave" }
   | { readonly type: "login"; readonly authorization: string | null };
 
-/** One page, seen from the stream. */
+/** A tab that receives stream messages. */
 export interface Listener {
   post(message: FromStream): void;
 }

@@ -1,4 +1,4 @@
-// Which directories rights lead to.
+// Tests how read patterns map to directories.
 
 import { afterEach, expect, test } from "vitest";
 import { namesInPatterns } from "../keys/directories.ts";
@@ -15,7 +15,7 @@ test.each([
   [["/web*", "/web/*", "/web/a/*"], ["/web"], ["web/"]],
   [["/web*", "/color"], ["/web"], ["web/", "color"]],
   [["/*"], [""], []],
-])("who may read %j is shown where that is", (read, directories, names) => {
+])("derives the visible directories from the patterns %j", (read, directories, names) => {
   me.value = { kind: "user", name: "bob", isRoot: false, write: [], isReadOnly: false, index: 1, read };
 
   expect([readableDirectories(read), namesInPatterns("")]).toEqual([directories, names]);

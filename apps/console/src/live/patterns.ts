@@ -1,11 +1,11 @@
-// What somebody may read, as directories to watch and to show.
+// Maps read permissions to the directories to watch and display.
 
-/** More streams would take the few connections that a browser has for one server. */
+/** More streams would exhaust the browser's per-host connection limit. */
 const STREAM_LIMIT = 3;
 
 /**
- * The directories below which all may be read: `/a` for `/a/*`, and for `/a*`, which programs need that ask for the
- * directory itself; "" is the root. Those within others are left out. There may be none of that name.
+ * Returns the outermost fully readable directories, which may not exist. The root is "". Both `/a/*` and
+ * `/a*` give `/a`: clients that read the directory itself need the second form.
  */
 export function readableDirectories(patterns: readonly string[]): readonly string[] {
   if (patterns.some((pattern) => pattern === "*" || pattern === "/*")) return [""];
@@ -17,7 +17,7 @@ export function readableDirectories(patterns: readonly string[]): readonly strin
   );
 }
 
-/** Those of them that are watched; the rest has to be read again now and then. */
+/** Returns the readable directories that get a stream. The rest are polled. */
 export function watchedDirectories(patterns: readonly string[]): readonly string[] {
   return readableDirectories(patterns).slice(0, STREAM_LIMIT);
 }

@@ -8,7 +8,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-/** A body that stays open, and a way to write to it. */
+/** Returns an open response body and a function that writes to it. */
 function openBody(): { readonly body: ReadableStream<Uint8Array>; readonly write: (text: string) => void } {
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
   const writer = writable.getWriter();
@@ -19,7 +19,7 @@ function pageOf(messages: FromStream[]): Listener {
   return { post: (message) => void messages.push(message) };
 }
 
-test("blank lines keep a connection, and one without them is given up", async () => {
+test("blank lines keep a stream alive, and a silent stream times out", async () => {
   vi.useFakeTimers();
   const { body, write } = openBody();
   const lines = linesOf(body);
@@ -31,12 +31,12 @@ test("blank lines keep a connection, and one without them is given up", async ()
   write("a\nb\n");
   expect((await first).value).toEqual(["a", "b"]);
 
-  const next = expect(lines.next()).rejects.toThrow("the server is silent");
+  const next = expect(lines.next()).rejects.toThrow("watch stream timed out");
   await vi.advanceTimersByTimeAsync(60_000);
   await next;
 });
 
-test("a page that comes back after the server was set back to a backup reads all anew", async () => {
+test("a tab that rejoins after a restore from backup reloads everything", async () => {
   let index = 500;
   const bodies: ReturnType<typeof openBody>[] = [];
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/worker.js" });

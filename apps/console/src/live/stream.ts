@@ -1,37 +1,37 @@
-// One stream of changes for all pages of this browser. It runs in a SharedWorker, or in the page itself where there are none.
+// The change stream shared by all tabs. It runs in a SharedWorker, or in the tab if that is unavailable.
 
-import { ApiError, ask, askForJson, authorize, Code } from "../session/api.ts";
+import { ApiError, request, requestJson, authorize, Code } from "../session/api.ts";
 import { encodeKey } from "../keys/path.ts";
 import type { Me } from "../session/me.ts";
 import { linesOf } from "./lines.ts";
 import type { FromStream, KeyEvent, Listener, Position, StreamState, ToStream } from "./messages.ts";
 import { watchedDirectories } from "./patterns.ts";
 
-/** For pages that come back; as many as the server keeps itself. */
+/** Events retained for tabs that rejoin. This matches the server's event history. */
 const KEPT_EVENTS = 1_000;
-/** Values may be long. */
+/** Bounds the total length of retained values. */
 const KEPT_UNITS = 8_000_000;
 const PAUSE_MIN_MS = 100;
 const PAUSE_MAX_MS = 2_000;
 const CATCH_UP_MS = 2_000;
 
-/** Reads changes as long as somebody listens. */
+/** Watches for changes while at least one tab is listening. */
 export class ChangeStream {
   readonly #listeners = new Set<Listener>();
   #kept: KeyEvent[] = [];
   #keptUnits = 0;
-  /** Each change after this index is in `#kept`. */
+  /** Every event after this index is in `#kept`. */
   #keptAfter = 0;
   #runs = 0;
-  /** The index of the last event, or of the start; 0 before. */
+  /** The index of the last event or of the stream's start. 0 before the start. */
   #lastIndex = 0;
-  /** What is watched, with the index that each stream has come to. */
+  /** The watched directories and each stream's last index. */
   #directories = new Map<string, number>();
   #state: StreamState = "connecting";
   #header: string | null = null;
   #run: AbortController | null = null;
 
-  /** A message of a page. */
+  /** Handles a message from a tab. */
   receive(listener: Listener, message: ToStream): void {
     if (message.type === "join") this.#join(listener, message.after);
     else if (message.type === "leave") this.#leave(listener);
@@ -47,7 +47,7 @@ export class ChangeStream {
       return;
     }
     listener.post({ type: "state", state: this.#state });
-    if (this.#state !== "live" && this.#lastIndex === 0) return; // it hears of the start
+    if (this.#state !== "live" && this.#lastIndex === 0) return; // the start message will follow
     if (after?.run === this.#runs && after.index >= this.#keptAfter) {
       const events = this.#kept.filter(({ node }) => node.modifiedIndex > after.index);
       listener.post({ type: "events", events });
@@ -83,17 +83,17 @@ export class ChangeStream {
     this.#run?.abort();
     this.#run = null;
     this.#lastIndex = 0;
-    this.#become("connecting"); // or pages that come later would not hear that it is live again
+    this.#become("connecting"); // so that later tabs get the transition to "live"
   }
 
-  /** Again and again, until nobody listens. */
+  /** Watches and reconnects with backoff until aborted. */
   async #follow(signal: AbortSignal): Promise<void> {
     let pauseMs = PAUSE_MIN_MS;
     while (!signal.aborted) {
       try {
         if (this.#lastIndex === 0) await this.#begin(signal);
         const hadEvents = await this.#watch(signal);
-        // A stream that the server has ended because this side was slow goes on at once.
+        // Reconnect immediately: the server closes the stream of a slow reader.
         if (hadEvents) {
           pauseMs = PAUSE_MIN_MS;
           continue;
@@ -104,22 +104,22 @@ export class ChangeStream {
           this.#lastIndex = 0;
           continue;
         }
-        const isRefused = error instanceof ApiError && error.status === 401;
-        this.#become(isRefused ? "refused" : "broken");
-        if (isRefused) this.#lastIndex = 0; // rights have changed
+        const isDenied = error instanceof ApiError && error.status === 401;
+        this.#become(isDenied ? "refused" : "broken");
+        if (isDenied) this.#lastIndex = 0; // permissions changed
       }
       await pause(pauseMs, signal);
       pauseMs = Math.min(PAUSE_MAX_MS, pauseMs * 2);
     }
   }
 
-  /** From the present state on. */
+  /** Starts a new generation at the server's current index. */
   async #begin(signal: AbortSignal): Promise<void> {
-    const me: Me = await askForJson("/ui/api/me", { signal });
+    const me: Me = await requestJson("/ui/api/me", { signal });
     signal.throwIfAborted();
     const directories = watchedDirectories(me.read);
     if (directories.length === 0)
-      throw new ApiError(401, Code.Unauthorized, "There is nothing that may be watched.");
+      throw new ApiError(401, Code.Unauthorized, "No permission to watch any directory.");
     this.#directories = new Map(directories.map((directory) => [directory, me.index]));
     this.#kept = [];
     this.#keptUnits = 0;
@@ -129,7 +129,7 @@ export class ChangeStream {
     this.#post(this.#startMessage());
   }
 
-  /** Until one of the streams ends. @returns whether anything has come. */
+  /** Watches until any stream closes. Returns whether that stream delivered events. */
   async #watch(signal: AbortSignal): Promise<boolean> {
     const ended = new AbortController();
     const both = AbortSignal.any([signal, ended.signal]);
@@ -146,10 +146,10 @@ export class ChangeStream {
 
   async #read(directory: string, from: number, signal: AbortSignal): Promise<boolean> {
     const query = `recursive=true&wait=true&stream=true&waitIndex=${from}`;
-    const response = await ask(`/ui/api/changes${encodeKey(directory)}/?${query}`, { signal });
+    const response = await request(`/ui/api/changes${encodeKey(directory)}/?${query}`, { signal });
     const isBehind = Number(response.headers.get("X-Etcd-Index")) < from - 1;
     if (isBehind && !(await this.#catchesUp(from - 1, signal)))
-      throw new ApiError(400, Code.HistoryGone, "The server has gone back to an earlier state.");
+      throw new ApiError(400, Code.HistoryGone, "The server's index has moved backwards.");
     this.#become("live");
     let hadEvents = false;
     if (response.body === null) return false;
@@ -163,10 +163,10 @@ export class ChangeStream {
     return hadEvents;
   }
 
-  /** A member that is behind the others has an index soon, one that was restored from a backup perhaps never. */
+  /** Distinguishes a lagging member, which soon reaches `index`, from one restored from a backup. */
   async #catchesUp(index: number, signal: AbortSignal): Promise<boolean> {
     await pause(CATCH_UP_MS, signal);
-    const me: Me = await askForJson("/ui/api/me", { signal });
+    const me: Me = await requestJson("/ui/api/me", { signal });
     return me.index >= index;
   }
 
@@ -198,14 +198,14 @@ export class ChangeStream {
   }
 }
 
-/** @throws {ApiError} the error that the server has sent in the place of an event. */
+/** @throws {ApiError} if the server sent an error instead of an event. */
 function parseEvent(line: string): KeyEvent {
   const parsed: KeyEvent | { readonly errorCode: number; readonly message: string } = JSON.parse(line);
   if ("errorCode" in parsed) throw new ApiError(400, parsed.errorCode, parsed.message);
   return parsed;
 }
 
-/** How long the values are that an event brings along. */
+/** Returns the total length of an event's values. */
 export function unitsOf({ node, prevNode }: KeyEvent): number {
   return (node.value?.length ?? 0) + (prevNode?.value?.length ?? 0);
 }

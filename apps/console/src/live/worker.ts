@@ -1,4 +1,4 @@
-// The SharedWorker: one stream for all pages, because a browser has only a few connections for one server.
+// The SharedWorker. Tabs share one stream because browsers limit connections per host.
 
 import type { ToStream } from "./messages.ts";
 import { ChangeStream } from "./stream.ts";
@@ -11,7 +11,7 @@ globalThis.addEventListener("connect", (event) => {
   if (port === undefined) return;
   const listener = { post: port.postMessage.bind(port) };
   port.addEventListener("message", ({ data }: MessageEvent<ToStream>) => stream.receive(listener, data));
-  // A page that has crashed says no good-bye.
+  // A crashed tab sends no `leave` message.
   port.addEventListener("close", () => stream.receive(listener, { type: "leave" }));
   port.start();
 });

@@ -1,8 +1,7 @@
 import type { ComponentChildren } from "preact";
-import { copy } from "./clipboard.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
-/** A button with words, and a picture before them. */
+/** A text button with an optional icon. */
 export function Button(props: {
   readonly onClick: () => void;
   readonly children: ComponentChildren;
@@ -19,26 +18,16 @@ export function Button(props: {
   );
 }
 
-/** A button with a picture alone; `label` is for those who do not see it, and a hint for the others. */
+/** An icon-only button. `label` is its accessible name and tooltip. */
 export function IconButton(props: {
   readonly onClick: () => void;
   readonly icon: IconName;
   readonly label: string;
 }) {
+  const { onClick, icon, label } = props;
   return (
-    <button
-      type="button"
-      class="icon-button"
-      aria-label={props.label}
-      title={props.label}
-      onClick={props.onClick}
-    >
-      <Icon name={props.icon} />
+    <button type="button" class="icon-button" aria-label={label} title={label} onClick={onClick}>
+      <Icon name={icon} />
     </button>
   );
-}
-
-/** Puts a text on the clipboard, and says so. */
-export function CopyButton({ text, label }: { readonly text: string; readonly label: string }) {
-  return <IconButton icon="copy" label={label} onClick={() => void copy(text)} />;
 }

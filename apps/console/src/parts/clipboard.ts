@@ -1,23 +1,23 @@
-import { tell } from "./notice.ts";
+import { notify, notifyProblem } from "./notice.ts";
 
-/** Without https there is no clipboard for pages but this old way. */
+/** Copies text. Falls back to execCommand, because the Clipboard API requires a secure context. */
 export async function copy(text: string): Promise<void> {
   try {
     if (navigator.clipboard !== undefined) await navigator.clipboard.writeText(text);
     else copyBySelection(text);
-    tell("Copied.");
+    notify("Copied.");
   } catch {
-    tell("The browser does not let this page copy.", { isProblem: true });
+    notifyProblem("The browser denied access to the clipboard.");
   }
 }
 
 function copyBySelection(text: string): void {
   const field = document.createElement("textarea");
   field.value = text;
-  // Inside of an open dialog, if there is one: nothing outside can be selected then.
+  // An open modal dialog makes everything outside it unselectable.
   (document.querySelector("dialog[open]") ?? document.body).append(field);
   field.select();
   const isCopied = document.execCommand("copy");
   field.remove();
-  if (!isCopied) throw new Error("not copied");
+  if (!isCopied) throw new Error("copy command failed");
 }

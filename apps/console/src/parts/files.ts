@@ -1,19 +1,19 @@
-// Files to and from the user's disk.
+// File download and upload helpers.
 
 /** Offers a file for download. */
 export function download(name: string, content: string | Uint8Array): void {
   const url = URL.createObjectURL(
-    new Blob([new Uint8Array(typeof content === "string" ? new TextEncoder().encode(content) : content)]),
+    new Blob([typeof content === "string" ? content : new Uint8Array(content)]),
   );
   const link = document.createElement("a");
   link.href = url;
   link.download = name;
   link.click();
-  // The browser has begun to read it by then.
+  // The download has started by then.
   setTimeout(() => URL.revokeObjectURL(url), 60_000);
 }
 
-/** Lets the user choose a file; null when he does not. */
+/** Opens the file picker. Resolves to null if the user cancels. */
 export function pickFile(): Promise<File | null> {
   const { promise, resolve } = Promise.withResolvers<File | null>();
   const field = document.createElement("input");

@@ -1,28 +1,26 @@
-// A dialog that asks for a few texts, does something with them, and says why when that fails.
+// A modal dialog with input fields, a submit action and an error message. The browser traps the focus.
 
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
-import { Dialog, DialogButtons } from "./dialog.tsx";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { Problem } from "./problem.tsx";
 
-/** One text to ask for. */
+/** One input field. */
 export interface Field {
   readonly name: string;
   readonly label: string;
   readonly kind?: "text" | "password" | "long" | "number";
-  readonly initial?: string;
   readonly isRequired?: boolean;
   readonly placeholder?: string;
-  /** Stands before the field: what the text continues. */
+  /** Fixed text shown before the input. */
   readonly prefix?: string;
   readonly hint?: string;
   readonly autocomplete?: "username" | "current-password" | "new-password";
 }
 
 /**
- * `submit` returns why it was refused, or null; then the dialog closes. `gone` is aborted when the dialog was closed before
- * that: what has not begun by then must not happen any more.
+ * `submit` returns an error message, or null to close the dialog. If the dialog closes first, `gone` is
+ * aborted and `submit` must start no further work.
  */
 export function FormDialog(props: {
   readonly title: string;
@@ -35,54 +33,73 @@ export function FormDialog(props: {
   readonly onClose: () => void;
   readonly children?: ComponentChildren;
 }) {
-  const {
-    title,
-    fields = [],
-    action,
-    isDanger = false,
-    isWide = false,
-    isDisabled,
-    submit,
-    onClose,
-    children,
-  } = props;
-  const values = useSignal<Readonly<Record<string, string>>>(
-    Object.fromEntries(fields.map(({ name, initial = "" }) => [name, initial])),
-  );
+  const { title, fields = [], action, isDanger, isWide, isDisabled, submit, onClose, children } = props;
+  const element = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
+  const values = useSignal(Object.fromEntries(fields.map(({ name }) => [name, ""])));
   const problem = useSignal<string | null>(null);
   const isBusy = useSignal(false);
   const closing = useRef(new AbortController()).current;
-  useLayoutEffect(() => () => closing.abort(), []);
-  const send = async (): Promise<void> => {
+  // Open before the first paint, so that no keystroke is lost.
+  useLayoutEffect(() => {
+    const before = document.activeElement;
+    element.current?.showModal();
+    return () => {
+      closing.abort();
+      if (before instanceof HTMLElement) before.focus();
+    };
+  }, []);
+  const send = async (event: Event): Promise<void> => {
+    event.preventDefault();
     if (isBusy.value) return;
     isBusy.value = true;
     problem.value = await submit(values.value, closing.signal);
     isBusy.value = false;
-    if (closing.signal.aborted) return; // by now another question may be open in its place
+    if (closing.signal.aborted) return; // another dialog may be open by now
     if (problem.value === null) onClose();
   };
-  const hasText = fields.some(
-    ({ name, kind, initial = "" }) => kind === "long" && values.value[name] !== initial,
-  );
+  const onKeyDown = (event: KeyboardEvent): void => {
+    // Many users press Escape by habit after typing a long text, which would then be lost.
+    const hasText = fields.some(({ name, kind }) => kind === "long" && values.value[name] !== "");
+    if (event.key === "Escape" && hasText) event.preventDefault();
+    // Ignore auto-repeat from the Enter that opened the dialog, which would confirm it unread.
+    if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
+      event.preventDefault();
+  };
   return (
-    <Dialog title={title} isWide={isWide} hasText={hasText} onClose={onClose} onSubmit={() => void send()}>
-      {children}
-      {fields.map((field) => (
-        <FieldLine
-          key={field.name}
-          field={field}
-          value={values.value[field.name] ?? ""}
-          onInput={(text) => (values.value = { ...values.value, [field.name]: text })}
-        />
-      ))}
-      <Problem text={problem.value} />
-      <DialogButtons
-        submit={action}
-        isDanger={isDanger}
-        isDisabled={isBusy.value || isDisabled?.(values.value) === true}
-        onClose={onClose}
-      />
-    </Dialog>
+    <dialog
+      ref={element}
+      class={isWide === true ? "wide" : ""}
+      aria-labelledby={titleId}
+      onClose={onClose}
+      onKeyDown={onKeyDown}
+    >
+      <form onSubmit={(event) => void send(event)}>
+        <h2 id={titleId}>{title}</h2>
+        {children}
+        {fields.map((field) => (
+          <FieldLine
+            key={field.name}
+            field={field}
+            value={values.value[field.name] ?? ""}
+            onInput={(text) => (values.value = { ...values.value, [field.name]: text })}
+          />
+        ))}
+        <Problem text={problem.value} />
+        <p class="buttons">
+          <button
+            type="submit"
+            class={`button ${isDanger === true ? "danger" : "main"}`}
+            disabled={isBusy.value || isDisabled?.(values.value) === true}
+          >
+            {action}
+          </button>
+          <button type="button" class="button" onClick={onClose}>
+            Cancel
+          </button>
+        </p>
+      </form>
+    </dialog>
   );
 }
 

@@ -1,4 +1,4 @@
-// Figures as people say them.
+// Formats numbers, sizes and durations for display.
 
 const NUMBER = new Intl.NumberFormat("en");
 
@@ -23,7 +23,7 @@ export function size(bytes: number): string {
   return `${value < 10 && unit !== "B" ? value.toFixed(1) : Math.round(value)} ${unit}`;
 }
 
-/** `3 s`, `4 min`, `2 h`, `5 days`: roughly, for ages. */
+/** Formats an approximate age: `3 s`, `4 min`, `2 h`, `5 days`. */
 export function age(ms: number): string {
   const seconds = Math.floor(ms / 1_000);
   if (seconds < 1) return "now";
@@ -33,7 +33,7 @@ export function age(ms: number): string {
   return `${Math.floor(seconds / 86_400)} days`;
 }
 
-/** `4:12`, `1:00:00`: exactly, for what is left. */
+/** Formats an exact countdown: `4:12`, `1:00:00`. */
 export function clock(seconds: number): string {
   const [hours, minutes] = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60];
   return hours === 0 ? `${minutes}:${two(seconds % 60)}` : `${hours}:${two(minutes)}:${two(seconds % 60)}`;

@@ -1,4 +1,4 @@
-// Small pictures, drawn with lines of the text's colour. They say nothing to a screen reader: words stand beside them.
+// Line icons in the text colour. They are hidden from screen readers because each has a label.
 
 const PATHS = {
   chevron: "m6 4 4 4-4 4",
@@ -15,7 +15,6 @@ const PATHS = {
   close: "m4 4 8 8M12 4l-8 8",
 } as const;
 
-/** A name of a picture. */
 export type IconName = keyof typeof PATHS;
 
 export function Icon({ name }: { readonly name: IconName }) {

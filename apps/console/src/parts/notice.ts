@@ -1,29 +1,33 @@
-// The lines that say what has just happened, and take it back.
+// Toast notifications with optional undo.
 
 import { signal } from "@preact/signals";
 
-/** What to tell. */
 export interface Notice {
   readonly text: string;
-  /** What it was done to, and how to take that back; null where nothing can be. */
+  /** The undo action and its subject, or null if there is none. */
   readonly undo: { readonly about: string; readonly act: () => Promise<void> } | null;
   readonly isProblem: boolean;
 }
 
 const UNDO_MS = 30_000;
-const TOLD_MS = 8_000;
+const NOTICE_MS = 8_000;
 
-/** What can be taken back stays for its time, whatever is told after it: a deleted value is nowhere else. */
+/** Undo notices are not replaced by unrelated ones, because they hold the only copy of a deleted value. */
 export const notices = signal<readonly Notice[]>([]);
 
-/** Tells something; it goes by itself after a while, or with the next thing that is told. */
-export function tell(text: string, options: { readonly isProblem?: boolean } = {}): void {
+/** Shows a notice until it times out or the next one replaces it. */
+export function notify(text: string, options: { readonly isProblem?: boolean } = {}): void {
   put({ text, undo: null, isProblem: options.isProblem === true });
 }
 
+/** Shows an error notice, unless `text` is null. */
+export function notifyProblem(text: string | null): void {
+  if (text !== null) notify(text, { isProblem: true });
+}
+
 /**
- * Tells what was done to `about`, of which only the last change can be taken back. `act` does that, and rejects when it
- * cannot be done any more.
+ * Shows a notice with an Undo button, replacing any earlier one for `about`. `act` performs the undo and
+ * rejects if that is no longer possible.
  */
 export function offerUndo(text: string, about: string, act: () => Promise<void>): void {
   put({ text, undo: { about, act }, isProblem: false });
@@ -36,5 +40,5 @@ export function dismissNotice(notice: Notice): void {
 function put(next: Notice): void {
   const kept = notices.value.filter(({ undo }) => undo !== null && undo.about !== next.undo?.about);
   notices.value = [...kept, next];
-  setTimeout(() => dismissNotice(next), next.undo === null ? TOLD_MS : UNDO_MS);
+  setTimeout(() => dismissNotice(next), next.undo === null ? NOTICE_MS : UNDO_MS);
 }

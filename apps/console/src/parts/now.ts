@@ -1,8 +1,8 @@
-// The time, for what shows ages and what is left.
+// A shared clock for ages and countdowns.
 
 import { signal } from "@preact/signals";
 
-/** On the clock of `performance.now()`, a second old at most while the page is seen. */
+/** `performance.now()`, updated every second while the tab is visible. */
 export const now = signal(performance.now());
 
 export function startClock(): void {

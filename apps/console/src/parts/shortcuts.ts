@@ -1,8 +1,8 @@
-// Single keys that do something wherever one is, unless one is typing.
+// Global single-key shortcuts, disabled while the user is typing.
 
 import { useLayoutEffect } from "preact/hooks";
 
-/** Calls `act` when this key is pressed alone. */
+/** Calls `act` when `key` is pressed without Ctrl, Meta or Alt. */
 export function useShortcut(key: string, act: () => void): void {
   useLayoutEffect(() => {
     const onKeyDown = (event: KeyboardEvent): void => {

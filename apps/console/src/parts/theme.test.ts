@@ -5,11 +5,11 @@ function get(): never {
   throw new DOMException("Access is denied for this document.", "SecurityError");
 }
 
-test("the page begins where the browser lets it store nothing", () => {
-  const former = Object.getOwnPropertyDescriptor(globalThis, "localStorage");
+test("starts when the browser blocks localStorage", () => {
+  const previous = Object.getOwnPropertyDescriptor(globalThis, "localStorage");
   onTestFinished(() => {
-    if (former === undefined) Reflect.deleteProperty(globalThis, "localStorage");
-    else Object.defineProperty(globalThis, "localStorage", former);
+    if (previous === undefined) Reflect.deleteProperty(globalThis, "localStorage");
+    else Object.defineProperty(globalThis, "localStorage", previous);
   });
   Object.defineProperty(globalThis, "localStorage", { configurable: true, get });
 

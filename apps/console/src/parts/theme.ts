@@ -1,8 +1,8 @@
-// Light or dark: as the system, until the button says otherwise. The only thing that this page stores.
+// The theme follows the system until the user toggles it. This is the only state the console persists.
 
 const STORED_AS = "kv-theme";
 
-/** Takes over what was chosen before. */
+/** Applies the saved theme. */
 export function applyTheme(): void {
   const chosen = ifAllowed((storage) => storage.getItem(STORED_AS));
   if (chosen === "light" || chosen === "dark") document.documentElement.dataset["theme"] = chosen;
@@ -17,7 +17,7 @@ export function toggleTheme(): void {
   ifAllowed((storage) => storage.setItem(STORED_AS, chosen));
 }
 
-/** Browsers that are to keep nothing of this page throw at the mere sight of the storage. */
+/** If site data is blocked, even accessing `localStorage` throws. */
 function ifAllowed<T>(use: (storage: Storage) => T): T | null {
   try {
     return use(globalThis.localStorage);

@@ -1,4 +1,4 @@
-// Finds a text in keys and values. A key that is typed whole is opened, hidden ones too.
+// Searches keys and values. A full key path opens that key directly, even if it is hidden.
 
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
@@ -7,16 +7,16 @@ import { readableDirectories } from "../live/patterns.ts";
 import { Icon } from "../parts/icon.tsx";
 import { useShortcut } from "../parts/shortcuts.ts";
 import { goTo } from "../route.ts";
-import { ApiError, askForJson, Code } from "../session/api.ts";
+import { ApiError, ignoreNotFound, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 
-/** A search costs the server something, and who types on does not want it. */
+/** The debounce delay, since searches are expensive for the server. */
 const TYPING_MS = 250;
 
 interface Hit {
   readonly key: string;
   readonly dir: boolean;
-  /** The value around the text; null when it was found in the name. */
+  /** The match and its context in the value, or null if the name matched. */
   readonly around: readonly [string, string, string] | null;
 }
 
@@ -31,23 +31,19 @@ const problem = signal<string | null>(null);
 async function find(text: string, gone: AbortSignal): Promise<void> {
   try {
     const directories = readableDirectories(me.value?.read ?? []);
-    const answers = await Promise.all(
-      directories.map(async (directory): Promise<Found> => {
-        const query = new URLSearchParams({ text });
-        try {
-          return await askForJson(`/ui/api/find${encodeKey(directory)}/?${query}`, { signal: gone });
-        } catch (error) {
-          // A right may be there before its directory.
-          if (error instanceof ApiError && error.code === Code.NotFound) return { hits: [], hasMore: false };
-          throw error;
-        }
-      }),
+    const query = new URLSearchParams({ text });
+    const search = (directory: string): Promise<Found> =>
+      requestJson(`/ui/api/find${encodeKey(directory)}/?${query}`, { signal: gone });
+    // A permission can refer to a directory that does not exist yet.
+    const results = await Promise.all(
+      directories.map((directory) => search(directory).catch(ignoreNotFound)),
     );
+    const responses = results.filter((result) => result !== null);
     found.value = {
-      hits: answers.flatMap(({ hits }) => hits),
-      hasMore: answers.some(({ hasMore }) => hasMore),
+      hits: responses.flatMap(({ hits }) => hits),
+      hasMore: responses.some(({ hasMore }) => hasMore),
     };
-    problem.value = directories.length === 0 ? "There is no directory that you may search." : null;
+    problem.value = directories.length === 0 ? "You do not have permission to search any directory." : null;
   } catch (error) {
     if (gone.aborted) return;
     if (!(error instanceof ApiError)) throw error;
@@ -102,11 +98,11 @@ export function SearchBox() {
         ref={field}
         type="text"
         role="combobox"
-        aria-label="Find in keys and values"
+        aria-label="Search keys and values"
         aria-expanded={hits.length > 0}
         aria-controls="hits"
         aria-activedescendant={hits.length > 0 ? `hit-${chosen.value}` : undefined}
-        placeholder="Find in keys and values"
+        placeholder="Search keys and values"
         autocomplete="off"
         spellcheck={false}
         value={text.value}
@@ -116,8 +112,8 @@ export function SearchBox() {
       <kbd>/</kbd>
       {typed !== "" && (
         <div class="found">
-          <p role="status">{stateWords(isKey, hits.length)}</p>
-          <ul id="hits" role="listbox" aria-label="Found">
+          <p role="status">{statusText(isKey, hits.length)}</p>
+          <ul id="hits" role="listbox" aria-label="Search results">
             {hits.map((hit, at) => (
               <li
                 key={hit.key}
@@ -147,10 +143,10 @@ export function SearchBox() {
   );
 }
 
-function stateWords(isKey: boolean, hitCount: number): string {
-  if (isKey) return "Enter opens this key.";
+function statusText(isKey: boolean, hitCount: number): string {
+  if (isKey) return "Press Enter to open this key.";
   if (problem.value !== null) return problem.value;
-  if (found.value === null) return "Looking…";
-  if (found.value.hasMore) return "These are the first that were found.";
-  return hitCount === 0 ? "Nothing was found." : `${hitCount} found.`;
+  if (found.value === null) return "Searching…";
+  if (found.value.hasMore) return "Showing the first matches only.";
+  return hitCount === 0 ? "No matches." : `${hitCount} found.`;
 }

@@ -2,8 +2,8 @@ import { afterEach, expect, test, vi } from "vitest";
 import { setPassword } from "../access/users.ts";
 import { deleteValue } from "../keys/writes.ts";
 import type { StoredValue } from "../keys/value.ts";
-import { carryOut } from "../transfer/transfer.ts";
-import { ask } from "./api.ts";
+import { executeImport } from "../transfer/transfer.ts";
+import { request } from "./api.ts";
 
 const VALUE: StoredValue = {
   key: "/a",
@@ -21,8 +21,8 @@ afterEach(() => void vi.unstubAllGlobals());
 test.each([
   ["its page", new Response("<h1>Log in</h1>", { headers: { "Content-Type": "text/html; charset=utf-8" } })],
   ["the way to it", { type: "opaqueredirect", ok: false, status: 0, headers: new Headers() }],
-])("nothing is done when a proxy whose session has ended answers with %s", async (_, answer) => {
-  const fetched = vi.fn(async () => answer);
+])("a write fails when a proxy with an expired session responds with %s", async (_, response) => {
+  const fetched = vi.fn(async () => response);
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", fetched);
   const step = { key: "/a", entry: { key: "/a", value: "1", ttl: null }, now: null };
@@ -31,17 +31,17 @@ test.each([
   for (const act of [
     () => deleteValue(VALUE),
     () => setPassword("web", "new"),
-    () => carryOut([step], done, new AbortController().signal),
+    () => executeImport([step], done, new AbortController().signal),
   ])
-    await expect(act()).rejects.toThrow("Something else than the server has answered.");
+    await expect(act()).rejects.toThrow("The response did not come from kvd.");
   expect(done).not.toHaveBeenCalled();
   expect(fetched).toHaveBeenCalledWith(expect.anything(), expect.objectContaining({ redirect: "manual" }));
 });
 
-test("the page of a proxy behind which kvd is restarted is not shown as text", async () => {
+test("does not display a proxy's HTML error page", async () => {
   const headers = { "Content-Type": "text/html" };
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => new Response("<html>502 Bad Gateway</html>", { status: 502, headers }));
 
-  await expect(ask("/ui/api/cluster")).rejects.toThrow("The server answered 502.");
+  await expect(request("/ui/api/cluster")).rejects.toThrow("The server returned HTTP 502.");
 });

@@ -1,17 +1,17 @@
-// Requests to the member that has sent this page. The password is kept here and nowhere else: neither cookies nor
-// storage have it, so no other page can use it.
+// Sends requests to the member that served the page. Credentials stay in memory, never in cookies or web
+// storage, so other pages cannot use them.
 
 import { encodeKey } from "../keys/path.ts";
 
 let authorization: string | null = null;
 let whenOutdated = (): void => undefined;
 
-/** Uses this `Authorization` header from now on; null: none. */
+/** Sets the `Authorization` header for later requests. Null removes it. */
 export function authorize(header: string | null): void {
   authorization = header;
 }
 
-/** Calls back when the server turns out to be of another build than this page, as after an upgrade. */
+/** Registers a callback for when the server's build differs from the page's, as after an upgrade. */
 export function onOutdated(callback: () => void): void {
   whenOutdated = callback;
 }
@@ -19,7 +19,7 @@ export function onOutdated(callback: () => void): void {
 const BUILD_HEADER = "X-Kv-Console";
 const ownBuild = globalThis.document?.documentElement.dataset["build"] ?? null;
 
-/** A request that was refused, with the server's code for it; 0 when there was no answer. */
+/** A failed request, with its HTTP status and etcd error code. Both are 0 if there was no response. */
 export class ApiError extends Error {
   override readonly name = "ApiError";
   readonly status: number;
@@ -32,7 +32,7 @@ export class ApiError extends Error {
   }
 }
 
-/** The codes of the API that the page acts upon. */
+/** The etcd error codes that the console handles. */
 export const Code = {
   NotFound: 100,
   CompareFailed: 101,
@@ -46,28 +46,28 @@ export const Code = {
 /** The fields of a form. */
 export type Form = Readonly<Record<string, string | Uint8Array>>;
 
-/** Longer than the server itself waits for the agreement of the others. */
+/** Longer than the server's own timeout for committing a write. */
 const WRITE_TIMEOUT_MS = 20_000;
 
-/** How to ask. */
-export interface AskOptions {
+/** Request options. */
+export interface RequestOptions {
   readonly method?: "GET" | "PUT" | "DELETE";
   /** Sent as a form; values may be bytes. */
   readonly form?: Form;
   readonly json?: object;
   readonly signal?: AbortSignal;
-  /** For the whole exchange; without it a read may take any time, and a write 20 s. */
+  /** The timeout for the whole request. The default is 20 s for writes and none for reads. */
   readonly timeoutMs?: number;
-  /** Credentials to try, in place of those in use. */
+  /** Overrides the current credentials. */
   readonly authorization?: string;
 }
 
-const ANSWERED_BY_OTHERS =
-  "Something else than the server has answered. If you have to log in there, do it in another tab.";
+const PROXY_RESPONSE_MESSAGE =
+  "The response did not come from kvd. If a proxy requires a login, log in from another tab.";
 
 /**
- * Whether this is the page where a proxy wants somebody to log in, or the way there. Its status may be 200, which must not
- * be taken for a key that was deleted.
+ * Detects a proxy's login page or a redirect to it. The page may have status 200, which must not be mistaken
+ * for a successful write.
  */
 function isFromProxy(response: Response): boolean {
   return response.type === "opaqueredirect" || (response.ok && isPage(response));
@@ -78,11 +78,11 @@ function isPage({ headers }: Response): boolean {
 }
 
 /**
- * Sends a request below the folder of this page's own: `/v2/keys/a`, `/ui/api/me`.
+ * Sends a request. `path`, such as `/v2/keys/a`, is relative to the parent of `/ui/`.
  *
  * @throws {ApiError}
  */
-export async function ask(path: string, options: AskOptions = {}): Promise<Response> {
+export async function request(path: string, options: RequestOptions = {}): Promise<Response> {
   const headers = new Headers();
   const credentials = options.authorization ?? authorization;
   if (credentials !== null) headers.set("Authorization", credentials);
@@ -96,9 +96,9 @@ export async function ask(path: string, options: AskOptions = {}): Promise<Respo
     response = await fetch(urlOf(path), {
       method: options.method ?? "GET",
       headers,
-      // What a proxy in front knows its users by: a cookie, a password, a certificate. kvd itself sets and reads none.
+      // A reverse proxy may authenticate by cookie, password or certificate. kvd itself uses no cookies.
       credentials: "same-origin",
-      // It may send whoever has to log in there elsewhere. kvd sends nobody away from the paths that this page asks for.
+      // kvd never redirects these paths, so a redirect leads to a proxy's login page.
       redirect: "manual",
       cache: "no-store",
       body: form ?? (options.json === undefined ? null : JSON.stringify(options.json)),
@@ -106,46 +106,51 @@ export async function ask(path: string, options: AskOptions = {}): Promise<Respo
     });
   } catch {
     options.signal?.throwIfAborted();
-    throw new ApiError(0, 0, "The server does not answer.");
+    throw new ApiError(0, 0, "The server is not responding.");
   }
   const build = response.headers.get(BUILD_HEADER);
   if (build !== null && ownBuild !== null && build !== ownBuild) whenOutdated();
-  if (isFromProxy(response)) throw new ApiError(0, 0, ANSWERED_BY_OTHERS);
+  if (isFromProxy(response)) throw new ApiError(0, 0, PROXY_RESPONSE_MESSAGE);
   if (!response.ok) throw await errorOf(response);
   return response;
 }
 
 /**
- * The same for an answer that is JSON. A connection that breaks in its middle, and the page of a proxy that wants somebody
- * to log in there, are refusals like others.
+ * Sends a request and parses the JSON response.
  *
- * @throws {ApiError}
+ * @throws {ApiError} also if the response is truncated or is a proxy's login page.
  */
-export async function askForJson<T>(path: string, options: AskOptions = {}): Promise<T> {
-  return readJson(await ask(path, options), options.signal);
+export async function requestJson<T>(path: string, options: RequestOptions = {}): Promise<T> {
+  return readJson(await request(path, options), options.signal);
 }
 
-/** Reads an answer to its end. @throws {ApiError} */
+/** Handles a rejection: returns null for a missing key, and rethrows other errors. */
+export function ignoreNotFound(error: unknown): null {
+  if (error instanceof ApiError && error.code === Code.NotFound) return null;
+  throw error;
+}
+
+/** Reads the whole response body. @throws {ApiError} */
 export async function readBytes(response: Response, signal?: AbortSignal): Promise<Uint8Array> {
   try {
     return new Uint8Array(await response.arrayBuffer());
   } catch {
     signal?.throwIfAborted();
-    throw new ApiError(0, 0, "The answer of the server has broken off.");
+    throw new ApiError(0, 0, "The response was interrupted.");
   }
 }
 
-/** Reads an answer that is JSON. @throws {ApiError} */
+/** Parses a JSON response body. @throws {ApiError} */
 export async function readJson<T>(response: Response, signal?: AbortSignal): Promise<T> {
   const bytes = await readBytes(response, signal);
   try {
     return JSON.parse(new TextDecoder().decode(bytes));
   } catch {
-    throw new ApiError(0, 0, ANSWERED_BY_OTHERS);
+    throw new ApiError(0, 0, PROXY_RESPONSE_MESSAGE);
   }
 }
 
-/** The page may be served below a path of a proxy. */
+/** Resolves `path` relative to the page, which a proxy may serve under a path prefix. */
 export function urlOf(path: string): string {
   return new URL(`..${path}`, new URL("./", globalThis.location.href.replace(/[?#].*/s, ""))).href;
 }
@@ -168,8 +173,8 @@ async function errorOf(response: Response): Promise<ApiError> {
     const detail = cause === undefined || cause === "" ? "" : ` (${cause.slice(0, 200)})`;
     return new ApiError(response.status, errorCode ?? 0, `${message ?? response.statusText}${detail}`);
   } catch {
-    // The page with which a proxy says that kvd is away is nothing to read in a line of text.
-    const said = isPage(response) ? "" : text.trim().slice(0, 200);
-    return new ApiError(response.status, 0, said || `The server answered ${response.status}.`);
+    // A proxy's HTML error page is unreadable as a one-line message.
+    const bodyText = isPage(response) ? "" : text.trim().slice(0, 200);
+    return new ApiError(response.status, 0, bodyText || `The server returned HTTP ${response.status}.`);
   }
 }

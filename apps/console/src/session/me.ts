@@ -1,48 +1,48 @@
-// Who uses this page, and what he may do.
+// The current user and their permissions.
 
 import { signal } from "@preact/signals";
 
-/** What `/ui/api/me` tells. */
+/** The response of `/ui/api/me`. */
 export interface Me {
-  /** `open`: authentication is off; `refused`: the name or the password is wrong. */
+  /** `open` means that auth is disabled, and `refused` that the credentials are wrong. */
   readonly kind: "open" | "guest" | "user" | "refused";
   readonly name: string | null;
   readonly isRoot: boolean;
-  /** Patterns of keys. */
+  /** Key patterns. */
   readonly read: readonly string[];
   readonly write: readonly string[];
   readonly isReadOnly: boolean;
-  /** The store index of the moment. */
+  /** The current store index. */
   readonly index: number;
 }
 
-/** Whether the server is of another build than this page. */
+/** True if the server's build differs from the page's. */
 export const isOutdated = signal(false);
 
-/** Why the server has not said it yet. */
+/** The error from the last attempt to identify the user, shown while the console retries. */
 export const waitingFor = signal<string | null>(null);
 
-/** Null until the server has said it. */
+/** Null until the server identifies the user. */
 export const me = signal<Me | null>(null);
 
-/** Whether it is the same user with the same rights. */
+/** Compares identity and permissions, ignoring the index. */
 export function isSameMe(one: Me, other: Me | null): boolean {
   return other !== null && JSON.stringify({ ...one, index: 0 }) === JSON.stringify({ ...other, index: 0 });
 }
 
-/** Whether a pattern covers a key, or all below it. */
+/** Reports whether a permission pattern matches a key. */
 function covers(pattern: string, key: string): boolean {
   return pattern.endsWith("*") ? key.startsWith(pattern.slice(0, -1)) : pattern === key;
 }
 
-/** Whether this page offers to write a key. The server decides by itself. */
+/** Decides whether to show write controls for a key. The server enforces permissions itself. */
 export function mayWrite(key: string): boolean {
   const known = me.value;
   if (known === null || known.isReadOnly) return false;
   return known.write.some((pattern) => covers(pattern, key));
 }
 
-/** How to name a directory so that the rights of this user cover it; null when they do not. */
+/** Returns `directory/` or `directory`, whichever the user has permission to read, or null if neither. */
 export function readableForm(directory: string): string | null {
   const patterns = me.value?.read ?? [];
   const withSlash = `${directory}/`;

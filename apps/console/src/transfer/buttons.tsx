@@ -1,12 +1,12 @@
-// Export and import of the directory that is looked at.
+// The Export and Import buttons for the selected directory.
 
 import { signal, useSignal } from "@preact/signals";
 import { nameOf } from "../keys/path.ts";
-import { whyNot } from "../keys/writes.ts";
+import { describeError } from "../keys/writes.ts";
 import { Button } from "../parts/button.tsx";
 import { download, pickFile } from "../parts/files.ts";
-import { tell } from "../parts/notice.ts";
-import { count } from "../parts/words.ts";
+import { notifyProblem } from "../parts/notice.ts";
+import { count } from "../parts/format.ts";
 import { EntryError, parseEntries, textInFile } from "./entries.ts";
 import { ImportDialog } from "./import-dialog.tsx";
 import { planImport, type Plan } from "./plan.ts";
@@ -14,7 +14,7 @@ import { exportTree, readTree } from "./transfer.ts";
 
 const isBusy = signal(false);
 
-/** `isWritable`: whether an import may be offered. */
+/** The Import button appears only if `isWritable` is set. */
 export function TransferButtons({
   root,
   isWritable,
@@ -28,9 +28,7 @@ export function TransferButtons({
     download(`${nameOf(root) || "keys"}.jsonl`, text);
     if (left.length === 0) return;
     const names = left.slice(0, 5).join(", ");
-    tell(`${count(left.length, "value")} not exported, because they are no text: ${names}`, {
-      isProblem: true,
-    });
+    notifyProblem(`Skipped ${count(left.length, "binary value")}: ${names}`);
   };
   const load = async (): Promise<void> => {
     const file = await pickFile();
@@ -60,7 +58,7 @@ async function busily(act: () => Promise<void>): Promise<void> {
   try {
     await act();
   } catch (error) {
-    tell(error instanceof EntryError ? error.message : whyNot(error), { isProblem: true });
+    notifyProblem(error instanceof EntryError ? error.message : describeError(error));
   } finally {
     isBusy.value = false;
   }

@@ -1,51 +1,47 @@
-// A subtree as a file: a line of JSON for each key, as `kvctl export` writes and `kvctl import` reads them.
+// The file format of `kvctl export` and `kvctl import`: one line of JSON per key.
 
 import { tidyKey } from "../keys/path.ts";
 import type { EventNode } from "../live/messages.ts";
 
-/** One key of a file. */
+/** One exported key. */
 export interface Entry {
-  /** From the key of the subtree on: "" for that key itself, else with a slash in front. */
+  /** The path relative to the exported root: "" for the root itself, otherwise with a leading slash. */
   readonly key: string;
   /** Null for a directory. */
   readonly value: string | null;
-  /** Seconds left; null without a TTL. */
+  /** The remaining TTL in seconds, or null. */
   readonly ttl: number | null;
 }
 
-/** A node with all below it, as the server answers. */
+/** A node in a recursive GET response. */
 export interface TreeNode extends EventNode {
   readonly nodes?: readonly TreeNode[];
 }
 
-/** All nodes, a directory before what is in it. Trees may be deep: nothing calls itself. */
+/** Yields nodes in pre-order. It is iterative because a deep tree could overflow the stack. */
 export function* nodesOf(root: TreeNode): Generator<TreeNode> {
   const waiting = [root];
   for (let node = waiting.pop(); node !== undefined; node = waiting.pop()) {
     yield node;
-    const nodes = node.nodes ?? [];
-    for (let at = nodes.length - 1; at >= 0; at--) {
-      const child = nodes[at];
-      if (child !== undefined) waiting.push(child);
-    }
+    for (const child of node.nodes?.toReversed() ?? []) waiting.push(child);
   }
 }
 
-/** One line of the file. */
+/** Formats an entry as one line. */
 export function formatEntry({ key, value, ttl }: Entry): string {
   const content = value === null ? { dir: true } : { value };
   return JSON.stringify({ key, ...content, ...(ttl === null ? {} : { ttl }) });
 }
 
-/** A file that cannot be read; the message names the line. */
+/** An invalid import file. The message includes the line number, if there is one. */
 export class EntryError extends Error {
   override readonly name = "EntryError";
 }
 
 /**
- * The text of a file: UTF-8, or what Windows calls Unicode, each as `kvctl import` takes it.
+ * Decodes UTF-8, or UTF-16LE with a BOM, like `kvctl import`.
  *
- * @throws {EntryError} for anything else: what a browser puts in the place of its umlauts would be written
+ * @throws {EntryError} for other encodings, which would import replacement characters.
  */
 export function textInFile(bytes: Uint8Array): string {
   const isUtf16 = bytes[0] === 0xff && bytes[1] === 0xfe;
@@ -56,13 +52,13 @@ export function textInFile(bytes: Uint8Array): string {
   }
 }
 
-/** Where kvctl has asked for a password, an earlier one has put this in front of what it exported. */
+/** Older kvctl versions wrote their password prompt at the start of an export. */
 const QUESTION = /^Password: /;
 
 /**
- * Of a key that comes twice, as in two exports in one file, the last line counts.
+ * Parses an export. If a key repeats, as in concatenated exports, the last line wins.
  *
- * @throws {EntryError} for the first line that is no key
+ * @throws {EntryError} for the first invalid line.
  */
 export function parseEntries(text: string): readonly Entry[] {
   const entries = new Map<string, Entry>();
@@ -72,7 +68,7 @@ export function parseEntries(text: string): readonly Entry[] {
     .entries()) {
     if (line.trim() === "") continue;
     const entry = parseEntry(line);
-    if (entry === null) throw new EntryError(`Line ${at + 1} is no key as an export has it.`);
+    if (entry === null) throw new EntryError(`Line ${at + 1} is not a valid export entry.`);
     entries.set(entry.key, entry);
   }
   return [...entries.values()];
@@ -92,12 +88,13 @@ function parseEntry(line: string): Entry | null {
     dir = false,
     ttl: left = null,
   }: Readonly<Record<string, unknown>> = { ...parsed };
-  // Earlier exports have negative ones of what was over.
+  // Older exports contain negative TTLs for expired keys.
   const ttl = typeof left === "number" && left < 0 ? 1 : left;
   const isKey = typeof key === "string" && /^(?:\/.*)?$/s.test(key) && !/\/\.\.?(?:\/|$)/.test(key);
   const isTtl = ttl === null || (typeof ttl === "number" && Number.isInteger(ttl) && ttl > 0);
   if (!isKey || !isTtl) return null;
-  // Scripts write `//` where they join paths. The server sends such a request elsewhere, and this page does not follow.
+  // Scripts that join paths can produce `//`. The server redirects those, and the console does not follow
+  // redirects.
   const tidy = tidyKey(key);
   if (dir === true) return { key: tidy, value: null, ttl };
   return typeof value === "string" ? { key: tidy, value, ttl } : null;

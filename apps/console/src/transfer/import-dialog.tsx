@@ -1,16 +1,15 @@
-// An import shows first what it would change.
+// Previews an import before applying it.
 
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { difference } from "../changes/difference.ts";
-import { Side } from "../changes/change-line.tsx";
+import { Diff } from "../changes/change-line.tsx";
 import { isHidden } from "../keys/path.ts";
 import { problemOf } from "../keys/writes.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
-import { tell } from "../parts/notice.ts";
-import { count } from "../parts/words.ts";
+import { notify, notifyProblem } from "../parts/notice.ts";
+import { count } from "../parts/format.ts";
 import type { Plan, Step } from "./plan.ts";
-import { carryOut } from "./transfer.ts";
+import { executeImport } from "./transfer.ts";
 
 const SHOWN = 200;
 
@@ -21,7 +20,7 @@ export function ImportDialog(props: {
 }) {
   const { root, plan, onClose } = props;
   const { steps, sameCount, clashes } = plan;
-  /** What need not be written again when the import is stopped and tried once more. */
+  /** Completed steps, which a retry skips. */
   const done = useRef(new Set<Step>()).current;
   const doneCount = useSignal(0);
   const changedCount = steps.filter(({ now }) => now !== null).length;
@@ -29,24 +28,22 @@ export function ImportDialog(props: {
   const newCount = steps.length - changedCount - hiddenCount;
   const submit = (_: object, gone: AbortSignal): Promise<string | null> =>
     problemOf(async () => {
-      const overtaken = await carryOut(
+      const conflicts = await executeImport(
         steps.filter((step) => !done.has(step)),
         (step) => (doneCount.value = done.add(step).size),
         gone,
       );
-      if (gone.aborted && done.size + overtaken.length < steps.length) {
-        tell(`Stopped. ${done.size} of ${count(steps.length, "entry", "entries")} imported before.`, {
-          isProblem: true,
-        });
+      if (gone.aborted && done.size + conflicts.length < steps.length) {
+        notifyProblem(`Import stopped after ${done.size} of ${count(steps.length, "entry", "entries")}.`);
         return;
       }
       const left =
-        leftWords(overtaken.filter(isUnseen), "there is something else already") +
-        leftWords(
-          overtaken.filter((step) => !isUnseen(step)),
-          "somebody else has just written",
+        describeSkipped(conflicts.filter(isUnseen), "conflict with existing keys") +
+        describeSkipped(
+          conflicts.filter((step) => !isUnseen(step)),
+          "changed by another client",
         );
-      tell(`Imported ${count(done.size, "entry", "entries")}.${left}`, { isProblem: left !== "" });
+      notify(`Imported ${count(done.size, "entry", "entries")}.${left}`, { isProblem: left !== "" });
     });
   return (
     <FormDialog
@@ -59,17 +56,17 @@ export function ImportDialog(props: {
     >
       <p>
         <b>{count(newCount, "new entry", "new entries")}</b>, <b>{count(changedCount, "changed value")}</b>,{" "}
-        {count(sameCount, "entry", "entries")} the same. What is not in the file stays.
+        {count(sameCount, "entry", "entries")} unchanged. Keys that are not in the file are kept.
       </p>
       {hiddenCount > 0 && (
         <p>
-          <b>{count(hiddenCount, "hidden entry", "hidden entries")}</b>, with _ in front of a name. No list
-          shows what is there now: each is written only where there is nothing yet.
+          <b>{count(hiddenCount, "hidden entry", "hidden entries")}</b> (names starting with _). Hidden keys
+          cannot be compared, so they are written only if they do not exist.
         </p>
       )}
       {clashes.length > 0 && (
         <p class="warning">
-          Left out, because one side has a directory and the other a value: {clashes.slice(0, 10).join(", ")}
+          Skipped because a directory conflicts with a value: {clashes.slice(0, 10).join(", ")}{" "}
           {clashes.length > 10 && " …"}
         </p>
       )}
@@ -85,20 +82,19 @@ export function ImportDialog(props: {
   );
 }
 
-/** Whether the comparison could not see what is there: the server lists no hidden keys. */
+/** Reports whether the preview could not compare this key, because listings omit hidden keys. */
 function isUnseen({ entry }: Step): boolean {
   return isHidden(entry.key);
 }
 
-function leftWords(steps: readonly Step[], why: string): string {
+function describeSkipped(steps: readonly Step[], reason: string): string {
   if (steps.length === 0) return "";
   const keys = steps.slice(0, 5).map(({ key }) => key);
-  return ` ${count(steps.length, "key")} left as ${why}: ${keys.join(", ")}.`;
+  return ` Skipped ${count(steps.length, "key")} (${reason}): ${keys.join(", ")}.`;
 }
 
 function StepLine({ step }: { readonly step: Step }) {
   const { key, entry, now } = step;
-  const [old, next] = difference(now?.value ?? "", entry.value ?? "");
   return (
     <li class={`change ${now === null ? "created" : "changed"}`}>
       <p>
@@ -109,8 +105,7 @@ function StepLine({ step }: { readonly step: Step }) {
         </code>
         <span class="what">{isUnseen(step) ? "hidden" : now === null ? "new" : "changed"}</span>
       </p>
-      {now !== null && <Side sign="−" label="before" parts={old} />}
-      {entry.value !== null && <Side sign="+" label="after" parts={next} />}
+      <Diff before={now?.value ?? null} after={entry.value} />
     </li>
   );
 }

@@ -1,26 +1,26 @@
-// What an import would do, before it does it.
+// Computes the writes that an import needs.
 
 import { parentOf } from "../keys/path.ts";
 import { nodesOf, type Entry, type TreeNode } from "./entries.ts";
 
-/** One key that an import would write. */
+/** One planned write. */
 export interface Step {
-  /** The whole key. */
+  /** The absolute key. */
   readonly key: string;
   readonly entry: Entry;
-  /** What is there now: its index, so that only that is replaced; null when there is nothing. */
+  /** The existing value and the index to compare against, or null for a new key. */
   readonly now: { readonly index: number; readonly value: string } | null;
 }
 
 export interface Plan {
-  /** Directories before what is in them. */
+  /** Directories come before their contents. */
   readonly steps: readonly Step[];
   readonly sameCount: number;
-  /** Keys where the file has a directory and the server a value, or the other way round; without what is below them. */
+  /** Keys that are a directory on one side and a value on the other. Descendants are not listed. */
   readonly clashes: readonly string[];
 }
 
-/** Compares a file with what is below `root` now; null when nothing is there. */
+/** Compares a file's entries with `tree`, the current contents of `root`, which is null if missing. */
 export function planImport(entries: readonly Entry[], root: string, tree: TreeNode | null): Plan {
   const present = new Map<string, TreeNode>();
   if (tree !== null) for (const node of nodesOf(tree)) present.set(node.key ?? "", node);
@@ -41,7 +41,7 @@ export function planImport(entries: readonly Entry[], root: string, tree: TreeNo
   return { steps, sameCount, clashes: [...clashes] };
 }
 
-/** The key that holds a value where this one needs a directory; null when none does. */
+/** Returns the ancestor of `key` that is a value instead of a directory, or null. */
 function valueAboveOf(key: string, present: ReadonlyMap<string, TreeNode>): string | null {
   for (let above = parentOf(key); above !== ""; above = parentOf(above)) {
     const node = present.get(above);

@@ -9,7 +9,7 @@ import {
   type TreeNode,
 } from "./entries.ts";
 import { planImport } from "./plan.ts";
-import { carryOut, exportTree } from "./transfer.ts";
+import { executeImport, exportTree } from "./transfer.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
@@ -24,17 +24,17 @@ const ENTRIES: readonly Entry[] = [
   { key: "/d/x", value: "", ttl: null },
 ];
 
-test("what is written can be read again", () => {
+test("entries round-trip through the file format", () => {
   expect(parseEntries(`${ENTRIES.map(formatEntry).join("\r\n")}\n\n`)).toEqual(ENTRIES);
 });
 
-test("what earlier programs have put into an export is read as it was meant", () => {
+test("accepts the password prompt and negative TTLs in older exports", () => {
   const lines = 'Password: \n{"key":"/over","value":"1","ttl":-9}\n';
 
   expect(parseEntries(lines)).toEqual([{ key: "/over", value: "1", ttl: 1 }]);
 });
 
-test("a file is read as it was saved, or refused", () => {
+test("decodes UTF-8 and UTF-16 and rejects other encodings", () => {
   const line = '{"key":"/a","value":"Grüße"}';
   const units = Array.from(`\ufeff${line}`, (character) => character.charCodeAt(0));
   const utf16 = new Uint8Array(units.flatMap((unit) => [unit & 0xff, unit >> 8]));
@@ -45,28 +45,28 @@ test("a file is read as it was saved, or refused", () => {
   expect(() => textInFile(latin1)).toThrow(EntryError);
 });
 
-test("a key with slashes too many is the one that kvctl import makes of it", () => {
+test("normalizes extra slashes like kvctl import", () => {
   const lines = '{"key":"//a//b/","value":"1"}\n{"key":"/","dir":true}\n';
 
   expect(parseEntries(lines).map(({ key }) => key)).toEqual(["/a/b", ""]);
 });
 
-test("of a key that comes twice the last line counts", () => {
+test("uses the last line for a duplicate key", () => {
   const lines = '{"key":"/a","value":"old"}\n{"key":"/b","value":"1"}\n{"key":"/a","value":"new"}\n';
 
   expect(parseEntries(lines).map(({ value }) => value)).toEqual(["new", "1"]);
 });
 
-test("what is over but still listed, as long as nobody leads, is not exported for ever", async () => {
+test("exports an expired but still listed key with a TTL of 1", async () => {
   const over = { expiration: "2020-01-01T00:00:00Z", value: "1", ...INDEXES };
   const nodes = [
     { key: "/d/now", ...over },
     { key: "/d/long", ttl: -300, ...over },
     { key: "/d/stays", value: "1", ...INDEXES },
   ];
-  const answer = JSON.stringify({ action: "get", node: { key: "/d", dir: true, nodes, ...INDEXES } });
+  const response = JSON.stringify({ action: "get", node: { key: "/d", dir: true, nodes, ...INDEXES } });
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", () => Promise.resolve(new Response(answer)));
+  vi.stubGlobal("fetch", () => Promise.resolve(new Response(response)));
 
   const { text } = await exportTree("/d");
 
@@ -86,20 +86,20 @@ test.each([
   '{"key":"/../a","value":"1"}',
   '{"key":"/a"}',
   '{"key":"/a","value":"1","ttl":0}',
-])("%s is no key, and its line is named", (line) => {
+])("rejects %s and reports its line number", (line) => {
   expect(() => parseEntries(`{"key":"/a","value":"1"}\n${line}`)).toThrow(
-    new EntryError("Line 2 is no key as an export has it."),
+    new EntryError("Line 2 is not a valid export entry."),
   );
 });
 
-test("who may read only some of a directory is told what its export and import need", async () => {
+test("reports the permission that an export needs", async () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => Response.json({ errorCode: 110, message: "refused" }, { status: 401 }));
 
-  await expect(exportTree("")).rejects.toThrow("You may not read all that is below /, and this needs it.");
+  await expect(exportTree("")).rejects.toThrow("This requires read permission on every key under /.");
 });
 
-test("nodes come with directories first, however deep", () => {
+test("walks a deep tree in pre-order", () => {
   let deep = file("/z", "1");
   for (let i = 0; i < 20_000; i++) deep = directory(`/${i}`, deep);
 
@@ -109,7 +109,7 @@ test("nodes come with directories first, however deep", () => {
   ).toEqual(["", "/b", "/b/c", "/d"]);
 });
 
-test("an import says what is new, changed, the same and impossible", () => {
+test("classifies entries as new, changed, unchanged or conflicting", () => {
   const tree = directory(
     "/t",
     file("/t/a", "0"),
@@ -132,7 +132,7 @@ test("an import says what is new, changed, the same and impossible", () => {
   expect(planImport([{ key: "", value: null, ttl: null }], "", null).steps).toEqual([]);
 });
 
-test("what is below a value of the server is left out with it, and the rest is imported", () => {
+test("skips entries under an existing value and imports the rest", () => {
   const entries = ["/d", "/d/sub", "/d/sub/x", "/d2", "/z"].map((key) => ({ key, value: "1", ttl: null }));
   const { steps, clashes } = planImport(entries, "/t", directory("/t", file("/t/d", "1")));
 
@@ -140,7 +140,7 @@ test("what is below a value of the server is left out with it, and the rest is i
   expect(steps.map(({ key }) => key)).toEqual(["/t/d2", "/t/z"]);
 });
 
-test("an import that is cancelled writes nothing more", async () => {
+test("a cancelled import stops writing", async () => {
   const entries = Array.from({ length: 50 }, (_, at) => ({ key: `/${at}`, value: "new", ttl: null }));
   const cancelling = new AbortController();
   let writes = 0;
@@ -150,11 +150,11 @@ test("an import that is cancelled writes nothing more", async () => {
     return Response.json({ node: INDEXES });
   });
 
-  await carryOut(planImport(entries, "", null).steps, () => undefined, cancelling.signal);
+  await executeImport(planImport(entries, "", null).steps, () => undefined, cancelling.signal);
   expect(writes).toBeLessThan(20);
 });
 
-test("an import that fails stops, and goes on when it is tried again", async () => {
+test("a failed import stops and resumes on retry", async () => {
   const entries = Array.from({ length: 50 }, (_, at) => ({ key: `/${at}`, value: `v${at}`, ttl: null }));
   const { steps } = planImport(entries, "", null);
   const stored = new Map([["/7", "theirs"]]);
@@ -170,8 +170,8 @@ test("an import that fails stops, and goes on when it is tried again", async () 
     return Response.json({ node });
   });
   const done = new Set<string>();
-  const goOn = async (): Promise<readonly string[]> => {
-    const left = await carryOut(
+  const resume = async (): Promise<readonly string[]> => {
+    const left = await executeImport(
       steps.filter(({ key }) => !done.has(key)),
       ({ key }) => done.add(key),
       new AbortController().signal,
@@ -179,11 +179,11 @@ test("an import that fails stops, and goes on when it is tried again", async () 
     return left.map(({ key }) => key);
   };
 
-  await expect(goOn()).rejects.toThrow("The server does not answer.");
+  await expect(resume()).rejects.toThrow("The server is not responding.");
   await new Promise((resolve) => setTimeout(resolve));
   expect(stored.size).toBeLessThan(30);
 
-  expect(await goOn()).toEqual(["/7"]);
+  expect(await resume()).toEqual(["/7"]);
   expect(stored.size).toBe(50);
   expect(done.size).toBe(49);
 });

@@ -1,17 +1,17 @@
-// Reads a subtree for a file, and writes one from it.
+// Exports and imports subtrees.
 
 import { encodeKey } from "../keys/path.ts";
 import { readValue } from "../keys/shown.ts";
 import { secondsLeftOf, valueOf } from "../keys/value.ts";
-import { ApiError, ask, askForJson, Code } from "../session/api.ts";
+import { ApiError, ignoreNotFound, request, requestJson, Code } from "../session/api.ts";
 import { readableForm } from "../session/me.ts";
 import { formatEntry, nodesOf, type TreeNode } from "./entries.ts";
 import type { Step } from "./plan.ts";
 
-/** A browser has six connections for a server, and the page needs some. */
+/** Browsers allow six connections per host, and the console needs some for other requests. */
 const CONCURRENCY = 4;
-/** What the server answers where something else is there than was seen. */
-const OVERTAKEN: ReadonlySet<number> = new Set([
+/** Error codes which mean that a key differs from what the plan expected. */
+const CONFLICT_CODES: ReadonlySet<number> = new Set([
   Code.CompareFailed,
   Code.Exists,
   Code.NotFound,
@@ -19,22 +19,21 @@ const OVERTAKEN: ReadonlySet<number> = new Set([
   Code.NotADirectory,
 ]);
 
-/** All below a key; null when it is not there. @throws {ApiError} */
+/** Reads a subtree, or returns null if it does not exist. @throws {ApiError} */
 export async function readTree(root: string): Promise<TreeNode | null> {
   try {
     const query = "recursive=true&sorted=true";
     const path = `/v2/keys${encodeKey(readableForm(root) ?? root)}?${query}`;
-    const { node }: { node: TreeNode } = await askForJson(path);
+    const { node }: { node: TreeNode } = await requestJson(path);
     return node;
   } catch (error) {
-    if (error instanceof ApiError && error.code === Code.NotFound) return null;
     if (error instanceof ApiError && error.code === Code.Unauthorized)
-      throw new ApiError(401, 0, `You may not read all that is below ${root || "/"}, and this needs it.`);
-    throw error;
+      throw new ApiError(401, 0, `This requires read permission on every key under ${root || "/"}.`);
+    return ignoreNotFound(error);
   }
 }
 
-/** The text of a file, and the keys that are not in it because their values are no text. @throws {ApiError} */
+/** Returns the export's text and the keys skipped because their values are binary. @throws {ApiError} */
 export async function exportTree(
   root: string,
 ): Promise<{ readonly text: string; readonly left: readonly string[] }> {
@@ -45,7 +44,7 @@ export async function exportTree(
   for (const node of tree === null ? [] : nodesOf(tree)) {
     const key = node.key ?? "";
     const secondsLeft = secondsLeftOf(node);
-    const ttl = secondsLeft === null ? null : Math.max(1, secondsLeft); // an import takes no others
+    const ttl = secondsLeft === null ? null : Math.max(1, secondsLeft); // import requires a positive TTL
     if (node.dir === true) lines.push(formatEntry({ key: key.slice(root.length), value: null, ttl }));
     else if (node.value?.includes("\ufffd") === true && (await valueOf(node, signal)).text === "")
       left.push(key);
@@ -55,19 +54,18 @@ export async function exportTree(
 }
 
 /**
- * Carries out an import: directories first, one after the other. `onDone` hears of each step that need not be tried again.
- * After `gone` no further key is written.
+ * Applies an import, creating directories first and in order. Calls `onDone` for each completed step, and
+ * starts no write after `gone` is aborted.
  *
- * @returns what was left, because something else is there than the comparison has seen: somebody has just written it, or it
- * is hidden.
- * @throws {ApiError} what stops it in the middle.
+ * @returns the steps skipped because of a concurrent write or an existing hidden key.
+ * @throws {ApiError} on any other failure, leaving the import partially applied.
  */
-export async function carryOut(
+export async function executeImport(
   steps: readonly Step[],
   onDone: (step: Step) => void,
   gone: AbortSignal,
 ): Promise<readonly Step[]> {
-  const overtaken: Step[] = [];
+  const conflicts: Step[] = [];
   let isStopped = false;
   const write = async (step: Step): Promise<void> => {
     const { key, entry, now } = step;
@@ -77,17 +75,17 @@ export async function carryOut(
       ...(now === null ? { prevExist: "false" } : { prevIndex: String(now.index) }),
     };
     try {
-      await ask(`/v2/keys${encodeKey(key)}`, { method: "PUT", form });
+      await request(`/v2/keys${encodeKey(key)}`, { method: "PUT", form });
     } catch (error) {
-      const isOvertaken = error instanceof ApiError && OVERTAKEN.has(error.code);
-      if (!isOvertaken) {
+      const hasConflict = error instanceof ApiError && CONFLICT_CODES.has(error.code);
+      if (!hasConflict) {
         isStopped = true;
         throw error;
       }
-      // What has appeared meanwhile and is the same is as good: it may be our own, whose answer was lost.
+      // An identical value counts as success. It may be this import's own write, whose response was lost.
       const isThere = entry.value === null ? error.code === Code.Exists : await holds(key, entry.value);
       if (!isThere) {
-        overtaken.push(step);
+        conflicts.push(step);
         return;
       }
     }
@@ -102,7 +100,7 @@ export async function carryOut(
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, work));
-  return overtaken;
+  return conflicts;
 }
 
 async function holds(key: string, text: string): Promise<boolean> {

@@ -1,18 +1,18 @@
-// Who may do what in the console.
+// Tests authentication and permissions in the console.
 
 import { createServer, request as requestTo } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { initialCluster, newMember, startSingle, type Member } from "../../kvd/test/harness/member.ts";
-import { Browser, findBrowser } from "./browser.ts";
-import { Keys } from "./keys.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { Browser, findBrowser } from "../harness/browser.ts";
+import { Keys } from "../harness/keys.ts";
 
 const path = findBrowser();
 const ROOT_PASSWORD = "päss:word";
 const authorization = `Basic ${Buffer.from(`root:${ROOT_PASSWORD}`).toString("base64")}`;
 
-/** Fills the form that asks who one is. */
+/** Submits the login form. */
 async function logIn(page: Page, name: string, password: string): Promise<void> {
   const dialog = page.getByRole("dialog");
   await dialog.getByLabel("Name").fill(name);
@@ -20,7 +20,7 @@ async function logIn(page: Page, name: string, password: string): Promise<void> 
   await dialog.getByRole("button", { name: "Log in" }).click();
 }
 
-describe.skipIf(path === null)("access to the console", () => {
+describe.skipIf(path === null)("console access control", () => {
   let server: Member;
   let browser: Browser;
 
@@ -33,41 +33,41 @@ describe.skipIf(path === null)("access to the console", () => {
     await server?.[Symbol.asyncDispose]();
   });
 
-  test("authentication is switched on, guests lose their rights, and a user sees what is his", async () => {
+  test("enables auth, revokes guest permissions, and limits a user to permitted keys", async () => {
     await new Keys(server.clientUrl).put("/config/web", "1");
     await new Keys(server.clientUrl).put("/secret/web", "1");
     const page = await browser.open(server.clientUrl, "#/access");
     const button = (name: string) => page.getByRole("button", { name, exact: true });
     const submit = (name: string) =>
       page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
-    await button("Switch on").click();
+    await button("Enable").click();
     await page.getByRole("dialog").getByLabel("Password").fill(ROOT_PASSWORD);
-    await page.getByRole("dialog").getByLabel("Once more").fill("a slip");
-    await submit("Switch on");
-    await page.getByText("These are two different passwords.").waitFor();
-    await page.getByRole("dialog").getByLabel("Once more").fill(ROOT_PASSWORD);
-    await submit("Switch on");
-    await page.getByText("Authentication is on").waitFor();
+    await page.getByRole("dialog").getByLabel("Confirm").fill("a slip");
+    await submit("Enable");
+    await page.getByText("The passwords do not match.").waitFor();
+    await page.getByRole("dialog").getByLabel("Confirm").fill(ROOT_PASSWORD);
+    await submit("Enable");
+    await page.getByText("Authentication is enabled").waitFor();
 
     await button("New role").click();
     await page.getByRole("dialog").getByLabel("Name").fill("reader");
     await submit("Create");
-    await button("add keys that reader may read").click();
+    await button("add read permission for reader").click();
     await page.getByRole("dialog").getByLabel("Keys").fill("/config/*");
     await submit("Add");
     await button("New user").click();
     await page.getByRole("dialog").getByLabel("Name").fill("bob");
-    for (const label of ["Password", "Once more"])
-      await page.getByRole("dialog").getByLabel(label).fill("pw");
+    for (const label of ["Password", "Confirm"]) await page.getByRole("dialog").getByLabel(label).fill("pw");
     await submit("Create");
-    for (const key of ["End", "ArrowUp"]) await page.getByLabel("Give a role to bob").press(key); // root, then reader
-    await button("Give").click();
-    await button("Take the role reader from bob").waitFor();
-    expect(await button("Take the role root from bob").count()).toBe(0);
-    expect(await button("Take the role root from root").count()).toBe(0);
-    await page.getByText("Held by bob.").waitFor();
-    for (const right of ["read", "write"]) await button(`Do not let guest ${right} /*`).click();
-    await page.getByText("Who has no password may do what the role guest allows.").waitFor();
+    for (const key of ["End", "ArrowUp"]) await page.getByLabel("Grant a role to bob").press(key); // root, then reader
+    await button("Grant").click();
+    await button("Revoke role reader from bob").waitFor();
+    expect(await button("Revoke role root from bob").count()).toBe(0);
+    expect(await button("Revoke role root from root").count()).toBe(0);
+    await page.getByText("Granted to bob.").waitFor();
+    for (const right of ["read", "write"])
+      await button(`Revoke ${right} permission on /* from guest`).click();
+    await page.getByText("Clients without credentials have the permissions of the guest role.").waitFor();
 
     await page.getByRole("link", { name: "Changes", exact: true }).click();
     await new Keys(server.clientUrl, authorization).put("/secret/seen", "by root");
@@ -75,12 +75,12 @@ describe.skipIf(path === null)("access to the console", () => {
     await button("Log out root").click();
     await page.getByRole("dialog").waitFor();
     await logIn(page, "bob", "wrong");
-    await page.getByText("The name or the password is wrong.").waitFor();
+    await page.getByText("Incorrect name or password.").waitFor();
     await logIn(page, "bob", "pw");
     await button("Log out bob").waitFor();
     expect(await page.getByText("secret/seen").count()).toBe(0);
     await page.getByRole("link", { name: "Access", exact: true }).click();
-    await page.getByText("What bob may do").waitFor();
+    await page.getByText("Permissions of bob").waitFor();
 
     await page.getByRole("link", { name: "Keys", exact: true }).click();
     await page.getByRole("treeitem", { name: "config" }).click();
@@ -106,7 +106,7 @@ describe.skipIf(path === null)("access to the console", () => {
     expect(browser.complaints).toEqual([]);
   });
 
-  test("who looks at the rights sees what others change, and is asked nothing that is done already", async () => {
+  test("the Access page follows concurrent changes and closes an obsolete dialog", async () => {
     await using member = await startSingle();
     const auth = async (what: string, body: object): Promise<boolean> => {
       const url = `${member.clientUrl}/v2/auth/${what}`;
@@ -115,17 +115,17 @@ describe.skipIf(path === null)("access to the console", () => {
     await auth("users/root", { user: "root", password: ROOT_PASSWORD });
     const page = await browser.open(member.clientUrl, "#/access");
     await page.getByText("root", { exact: true }).first().waitFor();
-    await page.getByRole("button", { name: "Switch on" }).click();
+    await page.getByRole("button", { name: "Enable" }).click();
     expect(await auth("enable", {})).toBe(true);
-    await page.getByText("What guests may do").waitFor();
+    await page.getByText("Guest permissions").waitFor();
     await page.getByRole("button", { name: "Log in" }).click();
     await logIn(page, "root", ROOT_PASSWORD);
-    await page.getByText("Authentication is on").waitFor();
+    await page.getByText("Authentication is enabled").waitFor();
     expect(await page.getByRole("dialog").count()).toBe(0);
     await page.close();
   });
 
-  test("who may read nothing is told so, and not that there are no keys", async () => {
+  test("reports missing read permission instead of an empty store", async () => {
     await using member = await startSingle();
     const auth = async (what: string, body: object): Promise<void> => {
       const url = `${member.clientUrl}/v2/auth/${what}`;
@@ -139,14 +139,14 @@ describe.skipIf(path === null)("access to the console", () => {
     const page = await browser.open(member.clientUrl);
     await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
 
-    await page.getByText("You may not read any keys.").waitFor();
+    await page.getByText("You do not have permission to read any keys.").waitFor();
     expect(await page.getByText("There are no keys yet").count()).toBe(0);
-    await page.getByRole("combobox", { name: "Find in keys and values" }).fill("there");
-    await page.getByText("There is no directory that you may search.").waitFor();
+    await page.getByRole("combobox", { name: "Search keys and values" }).fill("there");
+    await page.getByText("You do not have permission to search any directory.").waitFor();
     await page.close();
   });
 
-  test("who has logged in and may read nothing is not asked to log in again", async () => {
+  test("does not prompt a logged-in user without read permission to log in again", async () => {
     await using member = await startSingle();
     const auth = (what: string, body: object): Promise<Response> =>
       fetch(`${member.clientUrl}/v2/auth/${what}`, { method: "PUT", body: JSON.stringify(body) });
@@ -159,12 +159,12 @@ describe.skipIf(path === null)("access to the console", () => {
     await logIn(page, "new", "secret");
     await page.getByRole("button", { name: "Log out new" }).waitFor();
 
-    await page.getByText("You may not read any keys.").waitFor();
+    await page.getByText("You do not have permission to read any keys.").waitFor();
     expect(await page.getByRole("dialog").count()).toBe(0);
     await page.close();
   });
 
-  test("who switches authentication on is told that a role guest from before lets no program go on", async () => {
+  test("warns about an existing restricted guest role before enabling auth", async () => {
     await using member = await startSingle();
     const empty = { role: "guest", permissions: { kv: { read: [], write: [] } } };
     const made = await fetch(`${member.clientUrl}/v2/auth/roles/guest`, {
@@ -173,12 +173,12 @@ describe.skipIf(path === null)("access to the console", () => {
     });
     expect(made.ok).toBe(true);
     const page = await browser.open(member.clientUrl, "#/access");
-    await page.getByRole("button", { name: "Switch on" }).click();
-    await page.getByText("programs without a password are refused at once").waitFor();
+    await page.getByRole("button", { name: "Enable" }).click();
+    await page.getByText("clients without credentials are denied immediately").waitFor();
     await page.close();
   });
 
-  test("a key that is held does not answer the question which it has brought up", async () => {
+  test("holding Enter does not confirm the dialog that it opened", async () => {
     await using member = await startSingle();
     const body = JSON.stringify({ user: "ann", password: "pw" });
     expect((await fetch(`${member.clientUrl}/v2/auth/users/ann`, { method: "PUT", body })).ok).toBe(true);
@@ -189,7 +189,7 @@ describe.skipIf(path === null)("access to the console", () => {
 
     await page.keyboard.down("Enter");
     await page.getByRole("dialog").waitFor();
-    await page.keyboard.down("Enter"); // the second one is a repeat
+    await page.keyboard.down("Enter"); // auto-repeat
     await page.keyboard.up("Enter");
     await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
 
@@ -197,7 +197,7 @@ describe.skipIf(path === null)("access to the console", () => {
     await page.close();
   });
 
-  test("root changes his own password and goes on", async () => {
+  test("root stays logged in after changing its own password", async () => {
     await using member = await startSingle();
     const auth = async (what: string, body: object): Promise<void> => {
       const response = await fetch(`${member.clientUrl}/v2/auth/${what}`, {
@@ -213,7 +213,7 @@ describe.skipIf(path === null)("access to the console", () => {
     await button("Log in").click();
     await logIn(page, "root", ROOT_PASSWORD);
     await button("Set password").click();
-    for (const label of ["Password", "Once more"])
+    for (const label of ["Password", "Confirm"])
       await page.getByRole("dialog").getByLabel(label).fill("another");
     await page.getByRole("dialog").getByRole("button", { name: "Set", exact: true }).click();
     await page.getByRole("dialog").waitFor({ state: "detached" });
@@ -221,11 +221,11 @@ describe.skipIf(path === null)("access to the console", () => {
     await button("New role").click();
     await page.getByRole("dialog").getByLabel("Name").fill("reader");
     await page.getByRole("dialog").getByRole("button", { name: "Create", exact: true }).click();
-    await button("add keys that reader may read").waitFor();
+    await button("add read permission for reader").waitFor();
     await page.close();
   });
 
-  test("who has to log in for a save, or was logged out, finds his text again, and nobody else does", async () => {
+  test("a draft survives a login or forced logout and is hidden from other users", async () => {
     await using member = await startSingle();
     const auth = async (what: string, body: object): Promise<void> => {
       const response = await fetch(`${member.clientUrl}/v2/auth/${what}`, {
@@ -250,7 +250,7 @@ describe.skipIf(path === null)("access to the console", () => {
     await field.fill("long work");
     await auth("roles/guest", { role: "guest", revoke: { kv: { write: ["/*"] } } });
     await button("Save").click();
-    await page.getByText("You have no right to do this.").waitFor();
+    await page.getByText("Permission denied.").waitFor();
 
     await button("Log in").click();
     await logIn(page, "ann", "pw");
@@ -272,7 +272,7 @@ describe.skipIf(path === null)("access to the console", () => {
     await page.close();
   });
 
-  test("a proxy that knows its users by a cookie lets the page through", async () => {
+  test("works through a proxy that authenticates by cookie", async () => {
     await using member = await startSingle();
     await new Keys(member.clientUrl).put("/a", "behind");
     const proxy = createServer((request, response) => {
@@ -301,7 +301,7 @@ describe.skipIf(path === null)("access to the console", () => {
     proxy.close();
   });
 
-  test("a read-only console has nothing that writes, works through a proxy, and in no frame of another page", async () => {
+  test("a read-only console hides write controls, works through a proxy, and cannot be framed", async () => {
     await using member = await startSingle(["--ui=read-only"]);
     await using proxy = await newMember("proxy");
     await proxy.spawn(["--proxy=on", ...initialCluster([member])]).logged(/listening for client requests/);
@@ -318,7 +318,7 @@ describe.skipIf(path === null)("access to the console", () => {
     await page.close();
   });
 
-  test("with --ui=off there is nothing", async () => {
+  test("--ui=off returns 404", async () => {
     await using member = await startSingle(["--ui=off"]);
 
     for (const place of ["/ui", "/ui/", "/ui/api/me"]) {

@@ -1,11 +1,11 @@
-// The pages for everybody: light and dark, narrow and wide, read aloud or used without a mouse.
+// Checks accessibility and layout in both themes, on wide and narrow screens.
 
 import axe from "axe-core";
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startSingle, type Member } from "../../kvd/test/harness/member.ts";
-import { Browser, findBrowser } from "./browser.ts";
-import { Keys } from "./keys.ts";
+import { startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { Browser, findBrowser } from "../harness/browser.ts";
+import { Keys } from "../harness/keys.ts";
 
 const path = findBrowser();
 
@@ -15,7 +15,7 @@ interface Violation {
   readonly nodes: readonly { readonly html: string }[];
 }
 
-/** What keeps somebody from using the page, as axe finds it. */
+/** Returns the serious and critical accessibility violations that axe finds. */
 async function faults(page: Page): Promise<readonly string[]> {
   await page.evaluate(axe.source);
   const { violations } = await page.evaluate<{ violations: readonly Violation[] }>("axe.run()");
@@ -24,7 +24,7 @@ async function faults(page: Page): Promise<readonly string[]> {
     .map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join("\n")}`);
 }
 
-describe.skipIf(path === null)("the look of the console", () => {
+describe.skipIf(path === null)("console appearance", () => {
   let server: Member;
   let browser: Browser;
 
@@ -41,10 +41,10 @@ describe.skipIf(path === null)("the look of the console", () => {
   test.each([
     ["#/keys/config/web", "Edit"],
     ["#/keys/config", "New key"],
-    ["#/changes", "Nothing has changed"],
-    ["#/cluster", "The only member is well"],
-    ["#/access", "Authentication is off"],
-  ])("%s has no serious fault, neither light and wide nor dark and narrow", async (place, text) => {
+    ["#/changes", "No changes since"],
+    ["#/cluster", "Healthy: 1 of 1 member"],
+    ["#/access", "Authentication is disabled"],
+  ])("%s has no serious accessibility violation in light/wide or dark/narrow mode", async (place, text) => {
     const page = await browser.open(server.clientUrl, place);
     for (const [colorScheme, width] of [
       ["light", 1440],

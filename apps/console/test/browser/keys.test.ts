@@ -1,12 +1,12 @@
-// Looking at keys and changing them, in a real browser and with a real server.
+// Tests viewing and editing keys with a real browser and server.
 
 import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { startSingle, type Member } from "../../kvd/test/harness/member.ts";
-import { Browser, findBrowser } from "./browser.ts";
-import { Keys } from "./keys.ts";
+import { startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { Browser, findBrowser } from "../harness/browser.ts";
+import { Keys } from "../harness/keys.ts";
 
 const path = findBrowser();
 
@@ -38,7 +38,7 @@ describe.skipIf(path === null)("keys in the console", () => {
   const field = (key: string): Locator => page.getByRole("textbox", { name: `Value of ${key}` });
   const value = (): Locator => page.getByRole("region", { name: "Value" });
 
-  test("a link opens a key and the tree around it, whatever is in its name", async () => {
+  test("a link opens a key with special characters and reveals it in the tree", async () => {
     const odd = "/links/a b?#%41ü😀/<img src=x onerror=alert(1)>";
     await keys.put(odd, "<img src=x onerror=alert(2)>");
     await open(odd);
@@ -50,7 +50,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await page.locator("main img").count()).toBe(0);
   });
 
-  test("JSON on one line is edited over several, and saved on one line, with its digits and its time", async () => {
+  test("edits single-line JSON formatted, and preserves its layout, precision and TTL", async () => {
     const json = '{"id":12345678901234567890,"on":true}';
     await keys.put("/edit/json", json, { ttl: "600" });
     await open("/edit/json");
@@ -65,11 +65,11 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(saved.ttl).toBeGreaterThan(500);
 
     await button("Undo").click();
-    await page.getByText("Taken back.").waitFor();
+    await page.getByText("Undone.").waitFor();
     expect(await keys.node("/edit/json")).toMatchObject({ value: json, ttl: expect.any(Number) });
   });
 
-  test("line ends stay as they were", async () => {
+  test("preserves line endings", async () => {
     await keys.put("/edit/lines", "a\r\nb\r\n");
     await open("/edit/lines");
     await button("Edit").click();
@@ -80,7 +80,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/lines")).value).toBe("a\r\nc\r\n");
   });
 
-  test("Tab indents a text, so that who types on saves nothing half-finished", async () => {
+  test("Tab indents instead of moving the focus to Save", async () => {
     await keys.put("/edit/yaml", "web:\n  port: 80\n");
     await open("/edit/yaml");
     await button("Edit").click();
@@ -97,7 +97,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     await button("Undo").waitFor();
   });
 
-  test("a change by somebody else is said, keeps my text and locks the save; both ways out work", async () => {
+  test("a concurrent change blocks the save until the draft is discarded or overwrites it", async () => {
     await keys.put("/edit/both", "old");
     await open("/edit/both");
     await button("Edit").click();
@@ -106,18 +106,18 @@ describe.skipIf(path === null)("keys in the console", () => {
     await page.getByText("This key was changed while you were editing.").waitFor();
     expect(await field("/edit/both").inputValue()).toBe("mine");
     expect(await button("Save").isDisabled()).toBe(true);
-    await button("Take theirs").click();
+    await button("Discard my draft").click();
     await value().getByText("theirs", { exact: true }).waitFor();
 
     await button("Edit").click();
     await field("/edit/both").fill("mine again");
     await keys.put("/edit/both", "theirs again");
-    await button("Overwrite with mine").click();
+    await button("Overwrite").click();
     await value().getByText("mine again").waitFor();
     expect((await keys.node("/edit/both")).value).toBe("mine again");
   });
 
-  test("what somebody else has changed is seen before it is overwritten, far down in a long value, too", async () => {
+  test("shows a conflicting change at the end of a long value", async () => {
     const beginning = `${"line\n".repeat(1_000)}timeout=`;
     await keys.put("/edit/long", `${beginning}10`);
     await open("/edit/long");
@@ -130,7 +130,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await alert.locator("pre").textContent()).toBe(`${beginning}95`);
   });
 
-  test("a key whose time was renewed meanwhile is no conflict", async () => {
+  test("a TTL refresh is not a conflict", async () => {
     await keys.put("/edit/renewed", "old", { ttl: "100" });
     await open("/edit/renewed");
     await button("Edit").click();
@@ -142,7 +142,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/renewed")).ttl).toBeGreaterThan(500);
   });
 
-  test("a time that somebody gives a key while it is edited stays", async () => {
+  test("keeps a TTL that another client sets during the edit", async () => {
     await keys.put("/edit/timed", "old");
     await open("/edit/timed");
     await button("Edit").click();
@@ -156,7 +156,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/timed")).ttl).toBeGreaterThan(500);
   });
 
-  test("a key that its program renews can be deleted, and that can be taken back", async () => {
+  test("deletes a key whose TTL is being refreshed, and undoes the deletion", async () => {
     await keys.put("/edit/alive", "up", { ttl: "100" });
     await open("/edit/alive");
     await value().waitFor();
@@ -167,13 +167,13 @@ describe.skipIf(path === null)("keys in the console", () => {
     await page.getByText("Deleted alive.").waitFor();
     await expect(keys.node("/edit/alive")).rejects.toThrow("404");
     await button("Undo").click();
-    await page.getByText("Taken back.").waitFor();
+    await page.getByText("Undone.").waitFor();
 
     const { value: text, ttl } = await keys.node("/edit/alive");
     expect([text, (ttl ?? 0) > 500]).toEqual(["up", true]);
   });
 
-  test("a question about a key that is gone is not asked about the next one", async () => {
+  test("the delete dialog does not carry over to the next key", async () => {
     await keys.put("/asked/a", "1");
     await keys.put("/asked/b", "another");
     await open("/asked/a");
@@ -187,7 +187,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await page.getByRole("dialog").count()).toBe(0);
   });
 
-  test("a key that expires while it is edited does not come back for a second", async () => {
+  test("requires a new TTL to recreate a key that expired during the edit", async () => {
     await keys.put("/edit/over", "old", { ttl: "100" });
     await open("/edit/over");
     await page.clock.install();
@@ -195,21 +195,21 @@ describe.skipIf(path === null)("keys in the console", () => {
     await field("/edit/over").fill("mine");
     await keys.renew("/edit/over", 1);
     await page.clock.fastForward(101_000);
-    await button("Create it again with mine").click();
-    await page.getByText("Choose when it shall expire now.").waitFor();
+    await button("Recreate key").click();
+    await page.getByText("Choose a new expiry.").waitFor();
     await page.getByLabel("Expires").selectOption("never");
-    await button("Create it again with mine").click();
+    await button("Recreate key").click();
     await value().getByText("mine").waitFor();
 
     expect((await keys.node("/edit/over")).ttl).toBeUndefined();
   });
 
-  test("a save that comes too late overwrites nothing", async () => {
+  test("a save that loses a race overwrites nothing", async () => {
     await keys.put("/edit/late", "old");
     await open("/edit/late");
     await button("Edit").click();
     await field("/edit/late").fill("mine");
-    // Somebody else writes after the last change that the page has heard of, and before its save.
+    // Another client writes after the page's last event and before its save.
     const held = Promise.withResolvers<void>();
     await page.route("**/v2/keys/edit/late", async (route) => {
       if (route.request().method() === "PUT") await keys.put("/edit/late", "theirs");
@@ -218,18 +218,18 @@ describe.skipIf(path === null)("keys in the console", () => {
     });
     await button("Save").click();
     await held.promise;
-    await button("Overwrite with mine").waitFor();
+    await button("Overwrite").waitFor();
     expect((await keys.node("/edit/late")).value).toBe("theirs");
   });
 
-  test("a text that nobody could save survives the end of the server, and is saved afterwards", async () => {
+  test("a draft survives a server crash and can be saved afterwards", async () => {
     await keys.put("/edit/kept", "old");
     await open("/edit/kept");
     await button("Edit").click();
     await field("/edit/kept").fill("mine");
     await server.crash();
     await button("Save").click();
-    await page.getByRole("alert").getByText("The server does not answer.").waitFor();
+    await page.getByRole("alert").getByText("The server is not responding.").waitFor();
     await server.start();
     await page.getByRole("status").getByText("live").waitFor();
     await button("Save").click();
@@ -238,21 +238,21 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/kept")).value).toBe("mine");
   });
 
-  test("what could not be read while the server was away is there when it is back", async () => {
+  test("retries failed reads after the server restarts", async () => {
     await keys.put("/away/a", "1");
     await open("");
     await page.getByRole("treeitem", { name: "away" }).waitFor();
     await page.getByRole("status").getByText("live").waitFor();
     await server.crash();
     await page.getByRole("treeitem", { name: "away" }).click();
-    await page.getByText("This directory could not be read").waitFor();
+    await page.getByText("Failed to read this directory").waitFor();
     await server.start();
 
     await page.getByRole("treeitem", { name: "a", exact: true }).waitFor();
     await page.getByText("1 entry").waitFor();
   });
 
-  test("a text is not locked up when something else answers a save, as a proxy whose session has ended", async () => {
+  test("a draft stays editable when a proxy's login page responds to the save", async () => {
     await keys.put("/edit/proxied", "old");
     await open("/edit/proxied");
     await button("Edit").click();
@@ -260,7 +260,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     const itsUrl = "**/v2/keys/edit/proxied";
     await page.route(itsUrl, (route) => route.fulfill({ contentType: "text/html", body: "<h1>Log in</h1>" }));
     await button("Save").click();
-    await page.getByRole("alert").getByText("Something else than the server has answered.").waitFor();
+    await page.getByRole("alert").getByText("The response did not come from kvd.").waitFor();
     await page.unroute(itsUrl);
     await button("Save").click();
     await value().getByText("mine").waitFor();
@@ -268,7 +268,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/edit/proxied")).value).toBe("mine");
   });
 
-  test("a server that was set back to a backup shows what it has now", async () => {
+  test("reloads after the server is restored from a backup", async () => {
     await keys.put("/back/a", "old");
     const backup = join(server.dir, "backup");
     await server.process.kill("SIGTERM");
@@ -291,19 +291,19 @@ describe.skipIf(path === null)("keys in the console", () => {
     await value().getByText("newer").waitFor();
   });
 
-  test("a key that is deleted while it is edited can be created again", async () => {
+  test("recreates a key that was deleted during the edit", async () => {
     await keys.put("/edit/gone", "old");
     await open("/edit/gone");
     await button("Edit").click();
     await field("/edit/gone").fill("mine");
     await keys.remove("/edit/gone");
-    await button("Create it again with mine").click();
+    await button("Recreate key").click();
     await value().getByText("mine").waitFor();
 
     expect((await keys.node("/edit/gone")).value).toBe("mine");
   });
 
-  test("a key whose name is not UTF-8 is saved and deleted under that name", async () => {
+  test("saves and deletes a key whose name is not valid UTF-8", async () => {
     const key = "/latin1/caf\udce9";
     await keys.put(key, "old");
     await open(key);
@@ -319,7 +319,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     await expect(keys.node(key)).rejects.toThrow("404");
   });
 
-  test("bytes that are no text are not edited, and downloaded as they are", async () => {
+  test("a binary value cannot be edited and downloads unchanged", async () => {
     await keys.putBytes("/bytes/file", new Uint8Array([255, 0, 10, 65]));
     await open("/bytes/file");
     const download = page.waitForEvent("download");
@@ -329,7 +329,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await button("Edit").count()).toBe(0);
   });
 
-  test("keys are found by name and by value, with the keyboard alone", async () => {
+  test("searches names and values using only the keyboard", async () => {
     await keys.put("/find/needle", "1");
     await keys.put("/find/other", "a needle in it");
     await open("");
@@ -354,12 +354,12 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/find/needle")).value).toBe("2");
   });
 
-  test("what is typed right after something was opened goes there", async () => {
+  test("a dialog or editor takes the focus immediately", async () => {
     await keys.put("/fast", "1");
     await open("/fast");
     await value().waitFor();
 
-    // Ten steps are no time for a picture, or for a key.
+    // Ten microtasks run before any paint or key event.
     const isAsked = await button("Delete").evaluate(async (element) => {
       element.dispatchEvent(new MouseEvent("click", { bubbles: true }));
       for (let step = 0; step < 10; step++) await Promise.resolve();
@@ -375,7 +375,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect([isAsked, focused]).toEqual([true, "Value of /fast"]);
   });
 
-  test("Escape closes a question, but not over a text that was typed into it", async () => {
+  test("Escape closes a dialog unless it contains typed text", async () => {
     await open("");
     await button("New key").click();
     await page.keyboard.press("Escape");
@@ -387,22 +387,22 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await page.getByRole("textbox", { name: "Value" }).inputValue()).toBe("many\nlines");
   });
 
-  test("a new key expires when it should, and a name that exists is refused", async () => {
+  test("creates a key with a TTL and rejects an existing name", async () => {
     await keys.put("/new/taken", "1");
     await open("/new");
     await button("New key").click();
     await page.getByLabel("Name").fill("taken");
     await inDialog("Create").click();
-    await page.getByText("There is a key of this name already.").waitFor();
+    await page.getByText("A key with this name already exists.").waitFor();
     await page.getByLabel("Name").fill("short");
-    await page.getByLabel("Expires after seconds").fill("2");
+    await page.getByLabel("TTL (seconds)").fill("2");
     await inDialog("Create").click();
 
-    await page.getByText(/This key has expired|There is no such key/).waitFor();
+    await page.getByText(/This key has expired|Key not found/).waitFor();
     expect((await keys.node("/new/taken")).value).toBe("1");
   });
 
-  test("a new key has no blanks around its name, and its value is what was typed, on a phone too", async () => {
+  test("trims a new key's name and disables autocapitalization of its value", async () => {
     await keys.put("/pasted/other", "1");
     await open("/pasted");
     await button("New key").click();
@@ -418,23 +418,23 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect(await field("/pasted/db").getAttribute("autocapitalize")).toBe("none");
   });
 
-  test("a directory is deleted after its name was typed, and says how much is in it", async () => {
+  test("deleting a directory shows its key count and requires typing its name", async () => {
     for (const name of ["a", "b", "sub/c"]) await keys.put(`/old/${name}`, "1");
     await open("/old");
     await button("Delete").click();
-    await page.getByText("3 keys in 1 directory below it").waitFor();
+    await page.getByText("3 keys in 1 subdirectory").waitFor();
     expect(await inDialog("Delete").isDisabled()).toBe(true);
     await keys.put("/old/new", "1");
-    await page.getByLabel("Type old to delete it").fill("old");
+    await page.getByLabel("Type old to confirm").fill("old");
     await inDialog("Delete").click();
-    await page.getByText("Keys have come or gone since you were asked.").waitFor();
+    await page.getByText("The directory's contents have changed.").waitFor();
     await inDialog("Delete").click();
 
-    await page.getByText("Deleted old and all below it.").waitFor();
+    await page.getByText("Deleted old and its contents.").waitFor();
     await expect(keys.node("/old")).rejects.toThrow("404");
   });
 
-  test("a directory stays when the question was cancelled before the server had counted", async () => {
+  test("cancelling while the count is pending keeps the directory", async () => {
     await keys.put("/spared/a", "1");
     await open("/spared");
     await button("Delete").click();
@@ -446,7 +446,7 @@ describe.skipIf(path === null)("keys in the console", () => {
       await late.promise;
       await route.continue();
     });
-    await page.getByLabel("Type spared to delete it").fill("spared");
+    await page.getByLabel("Type spared to confirm").fill("spared");
     await inDialog("Delete").click();
     await asked.promise;
     await inDialog("Cancel").click();
@@ -454,13 +454,13 @@ describe.skipIf(path === null)("keys in the console", () => {
     const answered = page.waitForResponse("**/ui/api/count/**");
     late.resolve();
     await (await answered).finished();
-    // What the page asks for afterwards comes behind what it did with the answer.
+    // This request is ordered after anything the page did with that response.
     await page.evaluate(async () => (await fetch("api/me")).text());
 
     expect((await keys.node("/spared/a")).value).toBe("1");
   });
 
-  test("a page that is older than its server asks to be loaded again", async () => {
+  test("asks for a reload after a server upgrade", async () => {
     await open("");
     await page.getByRole("tree").waitFor();
     await page.route("**/ui/api/**", async (route) => {
@@ -471,7 +471,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     await page.getByText("The server was upgraded.").waitFor();
   });
 
-  test("what was exported is imported elsewhere, after a look at the differences", async () => {
+  test("imports an export into another directory after a preview", async () => {
     await keys.put("/from/same", "1");
     await keys.put("/from/sub/changed", "new");
     await open("/from");
@@ -487,13 +487,13 @@ describe.skipIf(path === null)("keys in the console", () => {
     const chooser = page.waitForEvent("filechooser");
     await button("Import").click();
     await (await chooser).setFiles(file);
-    await page.getByText("0 new entries, 1 changed value, 3 entries the same.").waitFor();
+    await page.getByText("0 new entries, 1 changed value, 3 entries unchanged.").waitFor();
     await inDialog("Import").click();
     await page.getByText("Imported 1 entry.").waitFor();
     expect((await keys.node("/to/sub/changed")).value).toBe("new");
   });
 
-  test("an import says that it cannot compare hidden keys, and which of them were there already", async () => {
+  test("an import reports hidden keys and skips those that exist", async () => {
     await keys.put("/hiding/_lock", "theirs");
     await keys.put("/hiding/_value", "not a directory");
     const file = join(server.dir, "hidden.jsonl");
@@ -503,11 +503,11 @@ describe.skipIf(path === null)("keys in the console", () => {
     const chooser = page.waitForEvent("filechooser");
     await button("Import").click();
     await (await chooser).setFiles(file);
-    await page.getByText("1 new entry, 0 changed values, 0 entries the same.").waitFor();
-    await page.getByText("3 hidden entries, with _ in front of a name.").waitFor();
+    await page.getByText("1 new entry, 0 changed values, 0 entries unchanged.").waitFor();
+    await page.getByText("3 hidden entries (names starting with _).").waitFor();
     await inDialog("Import").click();
 
-    const left = "2 keys left as there is something else already: /hiding/_lock, /hiding/_value/below.";
+    const left = "Skipped 2 keys (conflict with existing keys): /hiding/_lock, /hiding/_value/below.";
     await page.getByText(`Imported 2 entries. ${left}`).waitFor();
     expect((await keys.node("/hiding/_lock")).value).toBe("theirs");
     expect((await keys.node("/hiding/_new")).value).toBe("mine");

@@ -1,17 +1,17 @@
-// What others do, seen while it happens: keys, and members that come and go.
+// Tests live updates of keys and cluster status.
 
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../kvd/test/harness/cluster.ts";
-import type { Member } from "../../kvd/test/harness/member.ts";
-import { Browser, findBrowser } from "./browser.ts";
-import { Keys } from "./keys.ts";
+import { startCluster, type TestCluster } from "../../../kvd/test/harness/cluster.ts";
+import type { Member } from "../../../kvd/test/harness/member.ts";
+import { Browser, findBrowser } from "../harness/browser.ts";
+import { Keys } from "../harness/keys.ts";
 
 const path = findBrowser();
-/** More than the server remembers for who comes back. */
+/** Exceeds the server's event history. */
 const MANY = 1_500;
 
-/** Makes a page believe that nobody sees it, or that somebody does again. */
+/** Simulates hiding or showing the tab. */
 async function setHidden(page: Page, isHidden: boolean): Promise<void> {
   await page.evaluate((hidden) => {
     Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
@@ -19,7 +19,7 @@ async function setHidden(page: Page, isHidden: boolean): Promise<void> {
   }, isHidden);
 }
 
-describe.skipIf(path === null)("live in the console", () => {
+describe.skipIf(path === null)("console live updates", () => {
   let cluster: TestCluster;
   let server: Member;
   let browser: Browser;
@@ -40,7 +40,7 @@ describe.skipIf(path === null)("live in the console", () => {
   const watchers = async (): Promise<number> =>
     ((await (await fetch(`${server.clientUrl}/v2/stats/store`)).json()) as { watchers: number }).watchers;
 
-  test("many tabs see the same change, more than a browser has connections", async () => {
+  test("delivers a change to more tabs than the browser has connections", async () => {
     const pages = await Promise.all(
       Array.from({ length: 7 }, () => browser.open(server.clientUrl, "#/keys/seen")),
     );
@@ -51,7 +51,7 @@ describe.skipIf(path === null)("live in the console", () => {
     for (const page of pages) await page.close();
   });
 
-  test("a tab whose worker cannot be fetched is live without it", async () => {
+  test("stays live if the worker fails to load", async () => {
     const page = await browser.context.newPage();
     await page.addInitScript(`
       const create = trustedTypes.createPolicy.bind(trustedTypes);
@@ -66,7 +66,7 @@ describe.skipIf(path === null)("live in the console", () => {
     await page.close();
   });
 
-  test("a tab that comes when the others are hidden says that it is live, too", async () => {
+  test("a new tab goes live while the other tabs are hidden", async () => {
     const first = await browser.open(server.clientUrl, "#/keys/seen");
     await first.clock.install();
     await first.getByRole("status").getByText("live").waitFor();
@@ -80,10 +80,10 @@ describe.skipIf(path === null)("live in the console", () => {
     await second.close();
   });
 
-  test("of many keys a few rows are in the page, the last one is a key away, and a tab that was hidden is right again", async () => {
+  test("virtualizes a large directory and catches up after the tab was hidden", async () => {
     const page = await browser.open(server.clientUrl, "#/keys/many");
     await page.clock.install();
-    await page.getByText("There is no such key.").waitFor();
+    await page.getByText("Key not found.").waitFor();
     await setHidden(page, true);
     await page.clock.fastForward(10_000);
     await expect.poll(watchers, { timeout: 20_000 }).toBe(0);
@@ -104,25 +104,25 @@ describe.skipIf(path === null)("live in the console", () => {
     await page.close();
   });
 
-  test("the state of the cluster is said in words, whatever becomes of its members", async () => {
+  test("reports cluster health as members fail and recover", async () => {
     const page = await browser.open(server.clientUrl, "#/cluster");
     const verdict = (text: string | RegExp): Promise<void> =>
       page.getByRole("main").getByText(text).first().waitFor();
-    await verdict("All 3 members are well");
+    await verdict("Healthy: 3 of 3 members");
     const [, second, third] = cluster.members as [Member, Member, Member];
 
-    third.process.signal("SIGSTOP"); // it takes connections, and never answers
-    await verdict("m3 does not answer");
-    await verdict("No further member may fail.");
+    third.process.signal("SIGSTOP"); // accepts connections but never responds
+    await verdict("m3 is unreachable");
+    await verdict("One more failure loses quorum.");
     await second.crash();
-    await verdict("m2 and m3 do not answer");
-    await verdict("No write succeeds here until 2 of 3 members reach each other.");
+    await verdict("m2 and m3 are unreachable");
+    await verdict("No quorum: writes fail until 2 of 3 members are connected.");
     await page.getByText("1/3 no leader").waitFor();
 
     third.process.signal("SIGCONT");
-    await verdict("m2 does not answer");
+    await verdict("m2 is unreachable");
     await second.start();
-    await verdict("All 3 members are well");
+    await verdict("Healthy: 3 of 3 members");
     expect(browser.complaints).toEqual([]);
   });
 });

@@ -1,4 +1,4 @@
-// A browser with a profile of its own, gone afterwards. Debian's Chromium, or what KV_BROWSER names.
+// Launches Chromium, or the browser in KV_BROWSER, with a temporary profile.
 
 import { accessSync, constants, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { chromium, type BrowserContext, type Page } from "playwright-core";
 
 const NAMES = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
-/** It talks to the server under test and to nobody else. */
+/** Flags that disable the browser's background network traffic. */
 const QUIET = [
   "--disable-gpu",
   "--disable-quic",
@@ -18,7 +18,7 @@ const QUIET = [
   "--disable-sync",
 ];
 
-/** The path of a browser; null when there is none, which is said loudly, or an error if KV_REQUIRE_PEERS=1. */
+/** Returns the browser's path. If there is none, warns and returns null, or throws if KV_REQUIRE_PEERS=1. */
 export function findBrowser(): string | null {
   const folders = (process.env["PATH"] ?? "").split(delimiter);
   const paths = folders.flatMap((folder) => NAMES.map((name) => join(folder, name)));
@@ -41,7 +41,7 @@ function isProgram(path: string): boolean {
 /** A running browser. */
 export class Browser implements AsyncDisposable {
   readonly context: BrowserContext;
-  /** What went wrong in its pages: exceptions, refusals of the content security policy. */
+  /** Uncaught exceptions and Content Security Policy violations from all pages. */
   readonly complaints: string[] = [];
   readonly #profile: string;
 
@@ -59,14 +59,14 @@ export class Browser implements AsyncDisposable {
     const context = await chromium.launchPersistentContext(profile, {
       executablePath: path,
       args: QUIET,
-      // Without its sandbox for root only, for whom it does not start otherwise.
+      // Chromium cannot start with its sandbox as root.
       chromiumSandbox: process.getuid?.() !== 0,
       viewport: { width: 1440, height: 820 },
     });
     return new Browser(context, profile);
   }
 
-  /** A new tab at a place of the console: `#/keys/a`. */
+  /** Opens a new tab at a console route, such as `#/keys/a`. */
   async open(serverUrl: string, place: string = ""): Promise<Page> {
     const page = await this.context.newPage();
     await page.goto(`${serverUrl}/ui/${place}`);

@@ -1,8 +1,8 @@
-// The keys of the server under test, as another client sees and writes them.
+// A minimal keys API client that acts as a concurrent writer in tests.
 
-import { encodeKey } from "../src/keys/path.ts";
+import { encodeKey } from "../../src/keys/path.ts";
 
-/** A key as the server tells it. */
+/** A node in an API response. */
 export interface Node {
   readonly key: string;
   readonly value?: string;
@@ -11,7 +11,6 @@ export interface Node {
   readonly modifiedIndex: number;
 }
 
-/** Another client. */
 export class Keys {
   readonly #url: string;
 
@@ -30,7 +29,7 @@ export class Keys {
     return this.#send(key, "PUT", new URLSearchParams({ value, ...fields }));
   }
 
-  /** Gives a key other seconds to live, of which no watcher hears. */
+  /** Refreshes a key's TTL, which does not notify watchers. */
   async renew(key: string, ttl: number): Promise<void> {
     await this.#send(
       key,
@@ -58,7 +57,7 @@ export class Keys {
     return this.#send(key, "GET", null);
   }
 
-  /** Many keys in one directory: `00000` and so on. */
+  /** Creates `count` keys named `00000`, `00001` and so on. */
   async fill(directory: string, count: number): Promise<void> {
     const names = Array.from({ length: count }, (_, at) => String(at).padStart(5, "0")).values();
     const write = async (): Promise<void> => {
