@@ -1,5 +1,5 @@
-# Alerts for Prometheus, for members that are scraped by a job named kvd. What to do about each of them is in
-# docs/guide/monitoring.md.
+# Prometheus alerts for members and gateways that are scraped by a job named kvd. Each runbook_url is a path in
+# the kv repository; docs/operate/alerts.md shows how to make them absolute.
 
 groups:
   - name: kvd
@@ -9,54 +9,68 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "kvd on {{ $labels.instance }} does not answer"
+          summary: "kvd is down"
+          description: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook_url: "docs/operate/alerts.md#kvddown"
 
       - alert: KvdRestarts
-        # An hour, or nobody hears of a member that the kernel kills every five minutes: it is back before KvdDown.
+        # The one-hour window catches a member that is OOM-killed every few minutes and returns before KvdDown fires.
         expr: changes(process_start_time_seconds{job="kvd"}[1h]) > 3
         labels: { severity: warning }
         annotations:
-          summary: "kvd on {{ $labels.instance }} has been started {{ $value }} times in an hour"
+          summary: "kvd is restarting repeatedly"
+          description: "{{ $labels.instance }} restarted {{ $value }} times in the last hour."
+          runbook_url: "docs/operate/alerts.md#kvdrestarts"
 
       - alert: KvdNoLeader
         expr: etcd_server_has_leader{job="kvd"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: it takes no writes"
+          summary: "Member has no leader"
+          description: "{{ $labels.instance }} has no leader and cannot accept writes."
+          runbook_url: "docs/operate/alerts.md#kvdnoleader"
 
       - alert: KvdWritesFail
         expr: increase(etcd_server_proposals_failed_total{job="kvd"}[5m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has let writes wait without an answer"
+          summary: "Writes are failing"
+          description: "Writes on {{ $labels.instance }} failed or timed out in the last 5 minutes."
+          runbook_url: "docs/operate/alerts.md#kvdwritesfail"
 
       - alert: KvdMemberUnreachable
-        # Only kvd's word counts: an etcd 3 tells of a dead member until its own restart, also once that one is removed.
+        # Ignores etcd 3 members, which report a removed peer as inactive until they restart.
         expr: etcd_network_active_peers{job="kvd"} == 0 and on (job, instance) kv_build_info{job="kvd"}
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot talk to member {{ $labels.Remote }}"
+          summary: "Peer is unreachable"
+          description: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}."
+          runbook_url: "docs/operate/alerts.md#kvdmemberunreachable"
 
       - alert: KvdLeaderChanges
-        # Each restart may move the leader, and who was restarted counts its first one: an upgrade is no trouble.
+        # Subtracts restarts, which can each cause a leader change, so that a rolling upgrade does not fire the alert.
         expr: >
           increase(etcd_server_leader_changes_seen_total{job="kvd"}[15m])
           - scalar(sum(changes(process_start_time_seconds{job="kvd"}[15m])) or vector(0)) > 3
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has seen {{ $value | humanize }} more leaders in 15 minutes than restarts explain"
+          summary: "Leader changes are frequent"
+          description: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes, not counting restarts."
+          runbook_url: "docs/operate/alerts.md#kvdleaderchanges"
 
       - alert: KvdSlowDisk
-        # A sync that hangs is in no histogram before it ends.
+        # A hung fsync does not appear in the histogram until it returns.
         expr: >
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="kvd"}[5m])) > 0.1
           or kv_log_disk_wait_seconds{job="kvd"} > 10
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "syncs of the log take up to {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          summary: "WAL fsyncs are slow"
+          description: "WAL fsyncs on {{ $labels.instance }} take up to {{ $value | humanizeDuration }}."
+          runbook_url: "docs/operate/alerts.md#kvdslowdisk"
 
       - alert: KvdApplyBehind
         expr: >
@@ -65,59 +79,92 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ with $labels.To }}member {{ . }}{{ else }}{{ $labels.instance }}{{ end }} is {{ $value | humanize }} entries behind what is agreed on"
+          summary: "Member is lagging"
+          description: "{{ with $labels.To }}Member {{ . }}{{ else }}{{ $labels.instance }}{{ end }} is {{ $value | humanize }} entries behind."
+          runbook_url: "docs/operate/alerts.md#kvdapplybehind"
 
       - alert: KvdDiskFull
         expr: kv_disk_free_bytes{job="kvd"} < 500e6 + kv_snapshots_size_bytes{job="kvd"}
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanize1024 }}B are left for the log or the snapshots of {{ $labels.instance }}; a full disk ends it"
+          summary: "Disk is nearly full"
+          description: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free for its WAL or snapshots, and exits if the disk fills up."
+          runbook_url: "docs/operate/alerts.md#kvddiskfull"
+
+      - alert: KvdMemoryBudget
+        # The history and the raft log stay within their limits by themselves. Only keys can fill up.
+        expr: kv_memory_used_bytes{job="kvd",area="keys"} / kv_memory_budget_bytes{job="kvd",area="keys"} > 0.8
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Memory budget is nearly used up"
+          description: "Keys use {{ $value | humanizePercentage }} of the memory budget on {{ $labels.instance }}. Writes are rejected at 100%."
+          runbook_url: "docs/operate/alerts.md#kvdmemorybudget"
+
+      - alert: KvdWritesRejected
+        # A large value can be rejected while the keys use far less than the budget.
+        expr: increase(kv_memory_rejected_writes_total{job="kvd"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes exceed the memory budget"
+          description: "{{ $labels.instance }} rejected writes in the last 10 minutes because they exceed the memory budget."
+          runbook_url: "docs/operate/alerts.md#kvdwritesrejected"
 
       - alert: KvdHeapFull
-        # From 0.9 on the member refuses new values, and below 0.85 it takes them again.
-        # Older members tell only the limit, with what V8 needs for young objects.
+        # Covers gateways, older members, and memory outside the budget, such as connections.
+        # Older members report only the heap limit, which includes the young generation.
         expr: >
           nodejs_heap_size_used_bytes{job="kvd"}
           / (kv_heap_room_bytes{job="kvd"} or kv_heap_limit_bytes{job="kvd"} - 96 * 1024 * 1024) > 0.8
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the heap of {{ $labels.instance }} is used; a member refuses new values soon, a gateway ends"
+          summary: "Heap is nearly full"
+          description: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its heap, and aborts if the heap fills up."
+          runbook_url: "docs/operate/alerts.md#kvdheapfull"
 
       - alert: KvdFileDescriptors
-        # With little memory a member takes fewer connections than its descriptors allow.
+        # With a small heap, the connection limit is lower than the file descriptor limit.
         expr: >
           process_open_fds{job="kvd"} / process_max_fds{job="kvd"} > 0.8
           or kv_client_connections{job="kvd"} / kv_client_connections_max{job="kvd"} > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} will soon refuse connections"
+          summary: "Connection limit is nearly reached"
+          description: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors or client connections."
+          runbook_url: "docs/operate/alerts.md#kvdfiledescriptors"
 
       - alert: KvdClocksDiffer
         expr: abs(kv_peer_clock_difference_seconds{job="kvd"}) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "the clocks of {{ $labels.instance }} and member {{ $labels.To }} differ by {{ $value | humanizeDuration }}"
+          summary: "Clock skew between members"
+          description: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ by {{ $value | humanizeDuration }}."
+          runbook_url: "docs/operate/alerts.md#kvdclocksdiffer"
 
       - alert: KvdCertificateExpires
-        # Prometheus itself refuses a certificate that has ended, and would lose sight of the reason at that moment.
+        # Scrapes fail once the certificate expires, so last_over_time keeps the alert firing for a day.
         expr: last_over_time(kv_certificate_expiry_timestamp_seconds{job="kvd"}[1d]) - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "the {{ $labels.kind }} certificate of {{ $labels.instance }}, or its authority, ends in {{ $value | humanizeDuration }}"
+          summary: "Certificate expires soon"
+          description: "The {{ $labels.kind }} certificate of {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}."
+          runbook_url: "docs/operate/alerts.md#kvdcertificateexpires"
 
       - alert: KvdGatewayUnhealthy
         expr: kv_gateway_healthy{job="kvd"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "the gateway {{ $labels.instance }} has no etcd behind it that answers"
+          summary: "Gateway is unhealthy"
+          description: "Gateway {{ $labels.instance }} has no working connection to etcd."
+          runbook_url: "docs/operate/alerts.md#kvdgatewayunhealthy"
 
       - alert: KvdGatewayRefuses
-        # An etcd that is full, or that has got users, answers all the same, and the gateway counts as well.
+        # The gateway stays healthy if etcd is over its quota or denies writes, so this checks the failure rate.
         expr: >
           sum without (method, code) (rate(etcd_http_failed_total{job="kvd", method=~"PUT|POST|DELETE", code=~"5.."}[5m]))
           / sum without (method, code) (rate(etcd_http_received_total{job="kvd", method=~"PUT|POST|DELETE"}[5m])) > 0.1
@@ -125,4 +172,6 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the writes through the gateway {{ $labels.instance }} fail"
+          summary: "Writes through the gateway are failing"
+          description: "{{ $value | humanizePercentage }} of the writes through gateway {{ $labels.instance }} fail."
+          runbook_url: "docs/operate/alerts.md#kvdgatewayrefuses"
