@@ -3,13 +3,13 @@ packages:
   - apps/*
   - docs/api
 
-# Use the pnpm that is there (12 or newer). The pin in package.json is for turbo and for the bootstrap.
+# Accept any installed pnpm 12 or later. The pin in package.json is for turbo and the bootstrap script.
 pmOnFail: ignore
 
-# Packages that may run install scripts: none.
+# No dependency may run install scripts.
 allowBuilds: {}
 
-# One version of everything that more than one package uses.
+# Versions of the dependencies that several packages share.
 catalog:
   "@node-rs/bcrypt": 2.0.0
   undici: 8.12.4

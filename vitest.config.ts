@@ -1,59 +1,43 @@
-// The only test configuration: one project per package and app, one for the repository itself.
-import { globSync } from "node:fs";
+// Defines one vitest project per test suite. A test's folder decides its suite, and the suite's name starts with
+// its tier: `npm test` runs `quick:*`, and `.ci/run` adds `ci:*`. See docs/contributing/testing.md.
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 
 // Packages resolve each other's src/ through this condition, so unit tests need no build.
 const conditions = ["@kv/source"];
 
-// These keep no state in their modules, and one process for all of their files takes half of the time.
-const STATELESS = ["packages/raft", "packages/store"];
+// Both timeouts leave headroom for slow disks and loaded machines.
+const UNIT = { testTimeout: 30_000 };
+const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
-// A unit test takes milliseconds; this is for machines that do much else at the same time.
-const UNIT_TEST_TIMEOUT_MS = 30_000;
+// These packages keep no state in their modules. Running their files in one process halves their test time.
+const STATELESS = "packages/{raft,store}/src/**/*.test.ts";
 
-// Whole-process tests mostly wait, so some files run at the same time; there is room for slow disks and busy machines.
-const PROCESS_TEST_TIMEOUT_MS = 180_000;
+/** The suites by name. scripts/checks/test-tiers.test.mjs checks that each test file is in exactly one. */
+export const SUITES = {
+  "quick:stateless": { include: [STATELESS], isolate: false, ...UNIT },
+  "quick:unit": { include: ["{packages,apps}/*/src/**/*.test.ts"], exclude: [STATELESS], ...UNIT },
+  "quick:repo": {
+    include: ["scripts/{api,checks,release,support}/**/*.test.mjs", "bench/*.test.ts"],
+    ...UNIT,
+  },
+  "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
+  "ci:gateway": { include: ["apps/*/test/{gateway,gateway-faults}/**/*.test.ts"], ...PROCESS },
+  "ci:etcd": { include: ["apps/*/test/etcd/**/*.test.ts"], ...PROCESS },
+  "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },
+  "ci:browser": { include: ["apps/*/test/browser/**/*.test.ts"], ...PROCESS },
+  "ci:e2e": { include: ["scripts/e2e/**/*.test.mjs"], ...PROCESS },
+  "ci:packages": { include: ["packages/*/test/**/*.test.ts"], ...PROCESS },
+};
 
 export default defineConfig({
   resolve: { conditions },
   ssr: { resolve: { conditions, externalConditions: conditions } },
   test: {
-    setupFiles: [join(import.meta.dirname, "scripts/random-inputs.mjs")],
-    projects: [
-      ...globSync(["packages/*", "apps/*"], { cwd: import.meta.dirname }).map((root) => ({
-        extends: true as const,
-        test: {
-          name: root,
-          root,
-          include: ["src/**/*.test.ts"],
-          isolate: !STATELESS.includes(root),
-          testTimeout: UNIT_TEST_TIMEOUT_MS,
-        },
-      })),
-      ...globSync("apps/*/test", { cwd: import.meta.dirname }).map((root) => ({
-        extends: true as const,
-        test: {
-          name: root,
-          root,
-          include: ["**/*.test.ts"],
-          testTimeout: PROCESS_TEST_TIMEOUT_MS,
-          hookTimeout: PROCESS_TEST_TIMEOUT_MS,
-        },
-      })),
-      {
-        extends: true as const,
-        test: {
-          name: "scripts",
-          root: "scripts",
-          include: ["*.test.mjs"],
-          testTimeout: UNIT_TEST_TIMEOUT_MS,
-        },
-      },
-      {
-        extends: true as const,
-        test: { name: "bench", root: "bench", include: ["*.test.ts"], testTimeout: UNIT_TEST_TIMEOUT_MS },
-      },
-    ],
+    setupFiles: [join(import.meta.dirname, "scripts/support/random-inputs.mjs")],
+    projects: Object.entries(SUITES).map(([name, suite]) => ({
+      extends: true as const,
+      test: { name, ...suite },
+    })),
   },
 });

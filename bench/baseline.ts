@@ -1,10 +1,10 @@
-// The part of a result that is kept and compared: ratios to etcd, which mean something on any machine, and for
-// those who know the machine CPU time per request.
+// Summarizes a run for later comparison. Ratios to etcd are comparable across machines; CPU time per request
+// is only meaningful on the same machine.
 
 import type { Outcome } from "./report.ts";
 import type { FanOutOutcome } from "./watchers.ts";
 
-/** Where and with what a result came about. */
+/** The hardware and software versions of a run. */
 export interface Machine {
   readonly cpu: string;
   readonly cpuCount: number;
@@ -12,7 +12,10 @@ export interface Machine {
   readonly etcd: string;
 }
 
-/** One scenario. Ratios are kvd divided by etcd. For `watch` connections are watchers, requests deliveries. */
+/**
+ * The result of one scenario. Ratios are kvd divided by etcd. For `watch`, a connection is a watcher and a
+ * request is a delivered event.
+ */
 export interface BaselineEntry {
   readonly members: number;
   readonly operation: string;
@@ -54,7 +57,7 @@ export function baselineOf(
   return { machine, entries: [...requests, ...watches] };
 }
 
-/** Three digits: no measurement here is worth more, and a baseline is read in diffs. */
+/** Rounds to three significant digits, which exceeds the measurement precision and keeps diffs readable. */
 function rounded(value: number): number {
   return Number(value.toPrecision(3));
 }

@@ -1,4 +1,4 @@
-// Compares the latest results with the recorded ones; exit status 1 when kvd has become worse beside etcd:
+// Compares the latest run with the baseline. Exits with status 1 if kvd has regressed relative to etcd.
 //
 //   pnpm bench:compare [--against bench/baseline.json] [--json bench/results/latest.json]
 
@@ -8,7 +8,6 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import type { Baseline } from "./baseline.ts";
 import { compare, TOLERANCE } from "./comparison.ts";
-import type { Change } from "./comparison.ts";
 
 const { values: options } = parseArgs({
   options: {
@@ -23,16 +22,13 @@ const { comparedCount, unmatched, changes } = compare(baseline, summary);
 const worse = changes.filter(({ isWorse }) => isWorse);
 
 console.log(`baseline: ${JSON.stringify(baseline.machine)}\nlatest:   ${JSON.stringify(summary.machine)}\n`);
-for (const change of changes) console.log(lineOf(change));
+for (const { what, isWorse, before, after } of changes)
+  console.log(`${isWorse ? "worse " : "better"}  ${what}, kvd ÷ etcd: ${before} before, ${after} now`);
 if (unmatched.length > 0) console.log(`not in both, not compared: ${unmatched.join("; ")}`);
 console.log(
-  `${comparedCount} scenarios compared, ${worse.length} figures worse by more than ${TOLERANCE * 100} % beside etcd.`,
+  `${comparedCount} scenarios compared, ${worse.length} ratios worse by more than ${TOLERANCE * 100} % relative to etcd.`,
 );
 process.exitCode = worse.length > 0 || comparedCount === 0 ? 1 : 0;
-
-function lineOf({ what, isWorse, before, after }: Change): string {
-  return `${isWorse ? "worse " : "better"}  ${what}, kvd ÷ etcd: ${before} before, ${after} now`;
-}
 
 function readJson(file: string, remedy: string): unknown {
   try {

@@ -11,13 +11,13 @@ const GET: BaselineEntry = {
   cpuMicroseconds: { etcd: 40, kvd: 16 },
 };
 
-test("ratios that moved by a quarter at most are no change", () => {
+test("ignores ratio changes of up to 25%", () => {
   const latest = result({ ...GET, rateRatio: 1.5, cpuRatio: 0.5 });
 
   expect(compare(result(GET), latest)).toStrictEqual({ comparedCount: 1, unmatched: [], changes: [] });
 });
 
-test("a lower rate beside etcd is worse, a lower CPU time is better", () => {
+test("reports lower throughput as worse and lower CPU time as better", () => {
   const latest = result({ ...GET, rateRatio: 1.49, cpuRatio: 0.29 });
 
   expect(compare(result(GET), latest).changes).toStrictEqual([
@@ -26,19 +26,19 @@ test("a lower rate beside etcd is worse, a lower CPU time is better", () => {
   ]);
 });
 
-test("a higher rate beside etcd is better, a higher CPU time is worse", () => {
+test("reports higher throughput as better and higher CPU time as worse", () => {
   const latest = result({ ...GET, rateRatio: 2.51, cpuRatio: 0.51 });
 
   expect(compare(result(GET), latest).changes.map(({ isWorse }) => isWorse)).toStrictEqual([false, true]);
 });
 
-test("a slower machine with the same ratios is no change", () => {
+test("ignores a slower machine if the ratios are equal", () => {
   const latest = result({ ...GET, cpuMicroseconds: { etcd: 400, kvd: 160 } });
 
   expect(compare(result(GET), latest).changes).toStrictEqual([]);
 });
 
-test("scenarios are told apart by members and connections, and those of one side only are named", () => {
+test("matches scenarios by members and connections and lists unmatched ones", () => {
   const baseline = result(GET, { ...GET, members: 3, rateRatio: 1 });
   const latest = result({ ...GET, connections: 1, rateRatio: 0.1 }, { ...GET, members: 3, rateRatio: 1 });
 
@@ -49,7 +49,7 @@ test("scenarios are told apart by members and connections, and those of one side
   });
 });
 
-test("a ratio that is not a number does not pass", () => {
+test("reports a NaN ratio as a change", () => {
   const latest = result({ ...GET, rateRatio: Number.NaN });
 
   expect(compare(result(GET), latest).changes).toHaveLength(1);

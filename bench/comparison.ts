@@ -1,13 +1,13 @@
-// Two results side by side. Loose on purpose: samples on a shared machine scatter, a real loss shows all the same.
+// Compares two runs. The tolerance is wide because samples on a shared machine are noisy.
 
 import type { Baseline, BaselineEntry } from "./baseline.ts";
 
-/** How far a ratio to etcd may move before it counts. */
+/** The relative change in a ratio that is treated as noise. */
 export const TOLERANCE = 0.25;
 
-/** A ratio of one scenario that moved further than that. */
+/** A ratio that changed by more than the tolerance. */
 export interface Change {
-  /** Scenario and figure in words. */
+  /** Names the scenario and the metric. */
   readonly what: string;
   readonly isWorse: boolean;
   readonly before: number;
@@ -16,7 +16,7 @@ export interface Change {
 
 export interface Comparison {
   readonly comparedCount: number;
-  /** Scenarios that only one of the two has. */
+  /** Scenarios that appear in only one run. */
   readonly unmatched: readonly string[];
   readonly changes: readonly Change[];
 }
@@ -27,15 +27,11 @@ export function compare(baseline: Baseline, latest: Baseline): Comparison {
   const unmatched = [...before.keys(), ...after.keys()].filter(
     (name) => !before.has(name) || !after.has(name),
   );
-  const changes: Change[] = [];
-  let comparedCount = 0;
-  for (const [name, entry] of after) {
+  const compared = [...after].flatMap(([name, entry]) => {
     const old = before.get(name);
-    if (old === undefined) continue;
-    comparedCount++;
-    changes.push(...changesOf(name, old, entry));
-  }
-  return { comparedCount, unmatched, changes };
+    return old === undefined ? [] : [changesOf(name, old, entry)];
+  });
+  return { comparedCount: compared.length, unmatched, changes: compared.flat() };
 }
 
 function changesOf(name: string, before: BaselineEntry, after: BaselineEntry): readonly Change[] {
@@ -47,7 +43,7 @@ function changesOf(name: string, before: BaselineEntry, after: BaselineEntry): r
   ].filter((change) => !isWithin(change.before, change.after));
 }
 
-/** NaN and infinity are never within: a scenario that has no ratio any more must not pass. */
+/** Returns false for NaN and infinity, so a scenario without a valid ratio cannot pass. */
 function isWithin(before: number, after: number): boolean {
   return after >= before * (1 - TOLERANCE) && after <= before * (1 + TOLERANCE);
 }

@@ -1,33 +1,42 @@
-// CPU time of processes and of the machine, from /proc (Linux).
+// Reads process and machine CPU time and memory use from /proc. Linux only.
 
 import { readFileSync } from "node:fs";
 
 /** The kernel's unit for times in /proc: USER_HZ, 100 on all Linux platforms that Node runs on. */
 const TICKS_PER_SECOND = 100;
 
-/** Time that all CPUs together have spent, in seconds since the start of the machine. */
+/** Seconds since boot, summed over all CPUs. */
 export interface MachineTime {
-  /** With work of any kind, interrupts, and other guests of the same host. */
+  /** Includes interrupts and steal time. */
   readonly busySeconds: number;
   readonly totalSeconds: number;
 }
 
-/** User and system time that these processes have used so far, in seconds. */
+/** Returns the total user and system time of these processes, in seconds. */
 export function cpuSeconds(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => sum + processTime(statOf(pid)).ownSeconds, 0);
 }
 
-/** The same of this process and of those of its children that have ended. */
+/** Returns the CPU time of this process and its exited children, in seconds. */
 export function ownCpuSeconds(): number {
   const { ownSeconds, endedChildrenSeconds } = processTime(statOf("self"));
   return ownSeconds + endedChildrenSeconds;
 }
 
-/** What the machine has done so far. */
+/** Returns the total resident memory of these processes. */
+export function residentBytes(pids: readonly number[]): number {
+  return pids.reduce((sum, pid) => {
+    const kibibytes = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"))?.[1];
+    if (kibibytes === undefined) throw new Error(`process ${pid} has no resident memory`);
+    return sum + Number(kibibytes) * 1_024;
+  }, 0);
+}
+
+/** Returns the machine's cumulative CPU time. */
 export function machineTime(stat: string = readFileSync("/proc/stat", "latin1")): MachineTime {
   const line = /^cpu +(.*)$/m.exec(stat)?.[1];
   if (line === undefined) throw new Error("/proc/stat has no line about all CPUs");
-  // Guests of this machine, the last two fields, are in the first two already.
+  // Skip the two guest fields: user and nice already include them.
   const [user = 0, nice = 0, system = 0, idle = 0, iowait = 0, irq = 0, softirq = 0, steal = 0] = line
     .split(" ")
     .map((ticks) => Number(ticks) / TICKS_PER_SECOND);
@@ -35,9 +44,9 @@ export function machineTime(stat: string = readFileSync("/proc/stat", "latin1"))
   return { busySeconds, totalSeconds: busySeconds + idle + iowait };
 }
 
-/** The CPU times in a line of /proc/PID/stat. */
+/** Parses the CPU times from /proc/PID/stat. */
 export function processTime(stat: string): { ownSeconds: number; endedChildrenSeconds: number } {
-  // The name in parentheses may contain blanks; the fields after it start with the third.
+  // The name in parentheses may contain spaces. Field 3 is the first one after it.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   const seconds = (field: number) => Number(fields[field - 3]) / TICKS_PER_SECOND;
   return { ownSeconds: seconds(14) + seconds(15), endedChildrenSeconds: seconds(16) + seconds(17) };

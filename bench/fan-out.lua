@@ -1,8 +1,7 @@
--- Clients that wait for one key. Called as: wrk -s fan-out.lua URL -- PATH
+-- Long polls on one key. Usage: wrk -s fan-out.lua URL -- PATH
 --
--- wrk asks for a delay before each request: the first one of a connection begins its wait, and the second tells that
--- it is over. That costs the client little, so the server is what is measured. The time of the last delivery is printed
--- as one line of JSON.
+-- wrk calls delay() before each request, so a connection's second call marks the delivery of its event. This
+-- keeps the client's overhead low. Prints the time of the last delivery as one line of JSON.
 
 local ffi = require("ffi")
 ffi.cdef [[

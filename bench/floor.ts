@@ -1,44 +1,43 @@
-// The floor: a bare node:net server that gives every request the same answer, one as etcd gives to a read,
-// and does nothing else. What is left to gain below it are the runtime, the kernel and wrk.
+// A bare node:net server that sends one constant etcd-style response. It measures the floor: the cost of
+// Node, the kernel and wrk alone.
 //
 //   node bench/floor.ts PORT HOST
 //
-// Only the first request of a connection is looked at: it may be a wait at the gate, the question how many wait
-// there, or the write that opens it (gate.ts).
+// Only a connection's first request is inspected, to implement the start barrier in gate.ts.
 
 import { createServer } from "node:net";
 import type { Socket } from "node:net";
 import process from "node:process";
 
 const EVENT = `{"action":"get","node":{"key":"/bench/0","value":"${"v".repeat(64)}","modifiedIndex":4,"createdIndex":4}}\n`;
-const ANSWER = Buffer.from(answer(EVENT, "keep-alive"), "latin1");
+const RESPONSE = Buffer.from(response(EVENT, "keep-alive"), "latin1");
 
 let waiting: Socket[] = [];
 
 const server = createServer({ noDelay: true }, (socket) => {
   socket.on("error", () => socket.destroy()); // wrk resets its connections at the end of a run.
-  socket.once("data", (request) => answerFirst(socket, request.toString("latin1")));
+  socket.once("data", (request) => handleFirstRequest(socket, request.toString("latin1")));
 });
 
 server.listen(Number(process.argv[2]), process.argv[3], () => console.error("floor is ready"));
 
-function answerFirst(socket: Socket, request: string): void {
+function handleFirstRequest(socket: Socket, request: string): void {
   if (request.startsWith("GET /v2/stats/store")) {
-    socket.end(answer(`{"watchers":${waiting.length}}`, "close"));
+    socket.end(response(`{"watchers":${waiting.length}}`, "close"));
     return;
   }
   if (request.startsWith("PUT ")) {
-    for (const waiter of waiting) waiter.write(ANSWER);
+    for (const waiter of waiting) waiter.write(RESPONSE);
     waiting = [];
-    socket.end(answer(EVENT, "close"));
+    socket.end(response(EVENT, "close"));
     return;
   }
-  socket.on("data", () => socket.write(ANSWER));
+  socket.on("data", () => socket.write(RESPONSE));
   if (request.includes("?wait=true")) waiting.push(socket);
-  else socket.write(ANSWER);
+  else socket.write(RESPONSE);
 }
 
-function answer(body: string, connection: string): string {
+function response(body: string, connection: string): string {
   return [
     "HTTP/1.1 200 OK",
     "Content-Type: application/json",

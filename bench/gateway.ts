@@ -1,4 +1,4 @@
-// A gateway beside the v2 API of the etcd that it stands before, and writes beside a bare client of the v3 API:
+// Compares a gateway with the v2 API of its upstream etcd, and its writes with a bare v3 client.
 //
 //   pnpm bench:gateway
 
@@ -30,7 +30,7 @@ for (const operation of ["get", "put"] as const) {
   const rates: Record<string, number[]> = { etcd: [], gateway: [], bare: [] };
   for (const url of Object.values(servers)) {
     await fill(url, operation);
-    await rateOf(url, operation); // what is compiled or cached is there afterwards
+    await rateOf(url, operation); // warm-up
   }
   for (let round = 0; round < Number(values.rounds); round++) {
     for (const [name, url] of Object.entries(servers)) rates[name]?.push(await rateOf(url, operation));
@@ -47,7 +47,7 @@ async function rateOf(url: string, operation: "get" | "put"): Promise<number> {
   return sample.requests / sample.seconds;
 }
 
-/** Puts by the gateway's own client of etcd, with nothing around it. */
+/** Measures puts through the gateway's etcd client alone. */
 async function bareRate(endpoint: string): Promise<number> {
   const client = new EtcdClient({ endpoints: [endpoint], tls: () => null, user: null, onEndpoint: () => {} });
   const startMs = performance.now();

@@ -1,11 +1,9 @@
--- What wrk sends. Called as: wrk -s load.lua URL -- OPERATION CONNECTIONS THREADS DIRECTORY
+-- Generates the requests. Usage: wrk -s load.lua URL -- OPERATION CONNECTIONS THREADS DIRECTORY
 --
--- The first request of every connection is a long poll on one key: a gate. bench/gate.ts opens it when
--- all of them wait there, and only then the load begins. So a server that accepts one connection in a turn
--- of its loop accepts them all at rest, and neither rate nor latencies contain that.
+-- Each connection starts with a long poll on one key. bench/gate.ts writes that key once all are waiting, so
+-- connection setup affects neither throughput nor latency.
 --
--- Requests are made before the run as far as possible, so that the generator costs little.
--- The figures of the run are printed as one line of JSON.
+-- Requests are prebuilt where possible, to keep the generator cheap. Prints the results as one line of JSON.
 
 local ffi = require("ffi")
 ffi.cdef [[
@@ -26,8 +24,8 @@ local function write(method, path, value)
   return wrk.format(method, "/v2/keys" .. path, FORM, "value=" .. value)
 end
 
--- `keys`: how many different requests there are; `make` makes one of them. bench/operations.ts has what must be
--- there before. All clients of `cas` write the value that is there already, so no comparison ever fails.
+-- `keys` is the number of distinct requests, and `make` builds one. bench/operations.ts creates the keys they need.
+-- `cas` writes the existing value, so no comparison fails.
 local operations = {
   get = { keys = 1000, make = function(n) return read("/bench/" .. n) end },
   miss = { keys = 1000, make = function(n) return read("/bench-missing/" .. n) end, is_error = true },
@@ -42,7 +40,7 @@ local operations = {
     if n % 10 == 9 then return write("PUT", "/bench/" .. n, VALUE) end
     return read("/bench/" .. n)
   end },
-  -- Each key once, so these requests are made during the run: all is there but the name of the key.
+  -- Each key is written once, so its name is inserted into a template during the run.
   create = { keys = 1, make = function(_, directory)
     return write("PUT", directory .. "/NAME?prevExist=false", VALUE)
   end, is_fresh = true },
@@ -88,7 +86,7 @@ function init(args)
   is_error = operation.is_error or false
   local gate = read("/bench-gate?wait=true")
   local waiting = connections / tonumber(args[3])
-  -- wrk asks the first thread for a request once before the run, to look at it.
+  -- wrk calls request() once on the first thread before the run, to validate it.
   if number == 0 then waiting = waiting + 1 end
   request = function()
     if waiting > 0 then
@@ -101,10 +99,9 @@ function init(args)
   end
 end
 
--- wrk adds to its histogram what it takes for the latencies of requests that stalled ones kept from being sent:
--- each latency again less one interval, less two, and so on down to the interval. That would multiply the waits
--- at the gate; subtracting the count one interval higher undoes it exactly. The waits themselves are the longest
--- of all (gate.ts sees to that), so the percentiles of the others are found by rank.
+-- Undoes wrk's coordinated-omission correction, which would multiply the waits at the start barrier. wrk records
+-- each latency again minus one interval, minus two, and so on; subtracting the count one interval higher reverses
+-- that exactly. The barrier waits are the longest latencies (see gate.ts), so they can be excluded by rank.
 local function percentiles(latency, summary, shares)
   local histogram = ffi.cast("bench_histogram **", latency)[0]
   local per_connection = math.floor(summary.requests / connections)

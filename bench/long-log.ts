@@ -1,14 +1,14 @@
-// A data directory with many keys, none of which is in a snapshot. Written by the library, because a server would take
-// snapshots meanwhile.
+// Builds a data directory whose keys are all in the WAL. It uses the library directly, because a server would
+// take snapshots.
 
 import { encodeRequest } from "../packages/server/src/requests/request-codec.ts";
 import { newRequest } from "../packages/server/src/requests/request.ts";
 import { pathsOf, reopenStorage } from "../packages/wal/src/index.ts";
 
-/** Entries of one save. */
+/** The number of entries per save. */
 const BATCH = 1_000;
 
-/** Adds `count` writes to the log of a lone member that has been stopped. */
+/** Appends `count` writes to the WAL of a stopped single-member cluster. */
 export async function lengthenLog(
   dataDir: string,
   count: number,
@@ -27,7 +27,7 @@ export async function lengthenLog(
   for (let start = 0; start < count; start += BATCH) {
     const entries = Array.from({ length: Math.min(BATCH, count - start) }, (_, i) => entryOf(start + i));
     const next = { ...hardState, commit: lastIndex + start + entries.length };
-    await stable.save({ hardState: next, entries, snapshot: null, mustSync: false, isLone: false });
+    await stable.save({ hardState: next, entries, snapshot: null, mustSync: false });
   }
   await stable.close();
 }

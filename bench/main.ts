@@ -1,9 +1,9 @@
-// kvd against etcd on this machine, in short samples by turns (design/performance.md §14):
+// Compares kvd with etcd on this machine, using short interleaved samples.
 //
 //   pnpm bench [--members 1,3] [--operations get,put] [--connections 1,64] [--watchers 1000,10000] [--all]
-//              [--seconds 1.5] [--rounds 5] [--floor] [--cpus 0] [--etcd COMMAND] [--json bench/results/latest.json] [--record]
+//              [--seconds 1.5] [--rounds 5] [--floor] [--cpus 0] [--etcd COMMAND] [--json FILE] [--record]
 //
-// Needs `etcd` (3.4 or older, for the v2 API) and `wrk` on PATH, and Linux. README.md says what the options mean.
+// Requires Linux, `wrk`, and `etcd` 3.4 or older for the v2 API. README.md explains the options.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -91,7 +91,7 @@ async function measureAll(): Promise<readonly Measurement[]> {
   return taken;
 }
 
-/** New servers each, so that memory is that of the watchers alone. */
+/** Starts a new server for each sample, so that memory growth comes only from the watchers. */
 async function measureFanOuts(): Promise<readonly FanOut[]> {
   const taken: FanOut[] = [];
   for (const count of numbers(options.watchers)) {
@@ -111,7 +111,7 @@ function writeJson(file: string, value: unknown): void {
   writeFileSync(file, `${JSON.stringify(value, null, 2)}\n`);
 }
 
-/** Names from the command line. */
+/** Parses a comma-separated list of operation names. */
 function operations(list: string): readonly Operation[] {
   return list.split(",").map((name) => {
     const operation = OPERATIONS.find((candidate) => candidate === name);
@@ -120,7 +120,7 @@ function operations(list: string): readonly Operation[] {
   });
 }
 
-/** Numbers from the command line; an empty list is none. */
+/** Parses a comma-separated list of numbers, which may be empty. */
 function numbers(list: string): readonly number[] {
   return list === "" ? [] : list.split(",").map(number);
 }

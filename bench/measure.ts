@@ -1,4 +1,4 @@
-// Samples of one operation, the programs by turns.
+// Takes interleaved samples of one operation.
 
 import { startMeter } from "./meter.ts";
 import type { CpuUse } from "./meter.ts";
@@ -11,7 +11,7 @@ import type { Server } from "./servers.ts";
 import { runWrk } from "./wrk.ts";
 import type { Sample } from "./wrk.ts";
 
-/** One sample of one program. Samples of the same round were taken one right after the other. */
+/** One sample of one program. Samples with the same round were taken consecutively. */
 export interface Measurement extends Scenario, Sample, CpuUse {
   readonly program: Program;
   readonly round: number;
@@ -20,20 +20,20 @@ export interface Measurement extends Scenario, Sample, CpuUse {
 export interface MeasureOptions {
   readonly rounds: number;
   readonly seconds: number;
-  /** The CPUs for servers and load generator, as taskset takes them; null: all. */
+  /** A taskset CPU list for the servers and load generator, or null for all CPUs. */
   readonly cpus: string | null;
   readonly floor: boolean;
   readonly etcd: string;
 }
 
-/** The load that compiles and caches what the samples use, before them. */
+/** The load that warms up the JIT and caches before sampling. */
 const WARM_UP = { connectionsMax: 64, seconds: 3 };
 
 let directoryCount = 0;
 
 /**
- * All samples of one operation and cluster size, from new servers: what the operation leaves in memory or on
- * disk burdens no other.
+ * Takes all samples for one operation and cluster size. It starts new servers, so that state left by one
+ * operation cannot affect another.
  */
 export async function measureOperation(
   operation: Operation,
@@ -65,7 +65,7 @@ export async function measureOperation(
   return taken;
 }
 
-/** One run of wrk; what it made is removed after it. */
+/** Runs wrk once, then deletes the keys it created. */
 async function sample(
   server: Server,
   { operation, connections }: Scenario,

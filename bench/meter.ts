@@ -1,20 +1,20 @@
-// What a sample cost: CPU time of the server, and how much of the machine others used meanwhile.
+// Measures the server's CPU time and the foreign load during a sample.
 
 import { cpuSeconds, machineTime, ownCpuSeconds } from "./cpu-time.ts";
 import type { MachineTime } from "./cpu-time.ts";
 
 export interface CpuUse {
-  /** Of all processes of the server. */
+  /** Summed over all server processes. */
   readonly cpuSeconds: number;
-  /** Share of the machine, 0 to 1, that went neither to the server nor to the load generator. */
+  /** The fraction of the machine used by neither the server nor the load generator. */
   readonly foreignShare: number;
 }
 
-/** Starts to measure; the function that it gives ends that, after wrk has ended. */
+/** Starts measuring. Call the returned function after wrk has exited. */
 export function startMeter(serverPids: readonly number[], wrkPid: number): () => CpuUse {
   const machine = machineTime();
   const server = cpuSeconds(serverPids);
-  // wrk counts here as it is now, and among the ended children of this process at the end.
+  // Count wrk's time so far. At the end, its total appears among this process's exited children.
   const own = ownCpuSeconds() + cpuSeconds([wrkPid]);
   return () => {
     const serverSeconds = cpuSeconds(serverPids) - server;
@@ -23,7 +23,10 @@ export function startMeter(serverPids: readonly number[], wrkPid: number): () =>
   };
 }
 
-/** The share of the machine between two moments that was not `ourSeconds`. Never below 0: clocks tick coarsely. */
+/**
+ * Returns the busy fraction of the machine, excluding `ourSeconds`. Clamped to 0 because the counters are
+ * coarse.
+ */
 export function foreignShare(from: MachineTime, to: MachineTime, ourSeconds: number): number {
   const foreign = to.busySeconds - from.busySeconds - ourSeconds;
   return Math.max(0, foreign / (to.totalSeconds - from.totalSeconds));

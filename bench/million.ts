@@ -1,10 +1,9 @@
-// What many keys cost: memory, pauses that somebody else notices while snapshots are written, and a start from a snapshot
-// and from a log.
+// Measures a large key set: memory, latency spikes during snapshots, and startup time from a snapshot and
+// from the WAL.
 //
 //   pnpm bench:million [--keys 1000000] [--seconds 20] [--etcd COMMAND]
 
 import { fork } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -14,7 +13,7 @@ import type { Member } from "../apps/kvd/test/harness/member.ts";
 import { serverCommand } from "../apps/kvd/test/harness/server-process.ts";
 import type { Command } from "../apps/kvd/test/harness/server-process.ts";
 import { until } from "../apps/kvd/test/harness/until.ts";
-import { cpuSeconds } from "./cpu-time.ts";
+import { cpuSeconds, residentBytes } from "./cpu-time.ts";
 import { LightClient } from "./light-client.ts";
 import { lengthenLog } from "./long-log.ts";
 import { DEFAULT_ETCD, etcdCommand } from "./servers.ts";
@@ -29,11 +28,11 @@ const { values: options } = parseArgs({
 const keyCount = Number(options.keys);
 const seconds = Number(options.seconds);
 
-/** Both take a snapshot after 40,000 entries, as kvd waits ten times as long where the state is large. */
+/** Makes both snapshot every 40,000 entries. kvd multiplies the flag by up to ten if the state is large. */
 const SNAPSHOTS = { etcd: "--snapshot-count=40000", kvd: "--snapshot-count=4000" };
 const VALUE = "v".repeat(64);
 const WRITERS = 64;
-/** While the probes run: a busy cluster, and processors that are free for them. */
+/** The background write rate while probing. It leaves CPU headroom for the probes. */
 const WRITES_PER_SECOND = 2_500;
 const START_TIMEOUT_MS = 120_000;
 
@@ -41,8 +40,8 @@ for (const [program, command] of [
   ["etcd", etcdCommand(options.etcd)],
   ["kvd", serverCommand()],
 ] as const) {
-  const figures = await measure(command, SNAPSHOTS[program]);
-  console.log(JSON.stringify({ program, keyCount, ...figures }));
+  const stats = await measure(command, SNAPSHOTS[program]);
+  console.log(JSON.stringify({ program, keyCount, ...stats }));
 }
 console.log(JSON.stringify({ program: "kvd", keyCount, ...(await measureLog()) }));
 
@@ -51,11 +50,11 @@ async function measure(command: Command, snapshots: string): Promise<Record<stri
   const [member] = cluster.members;
   if (member === undefined) throw new Error("no member was started");
   const url = member.clientUrl;
-  const emptyBytes = residentBytes(member.process.pid);
+  const emptyBytes = residentBytes([member.process.pid]);
   let next = 0;
   await using client = new LightClient(url, WRITERS);
   await writeWhile(client, () => (next < keyCount ? next++ : null));
-  const bytesPerKey = Math.round((residentBytes(member.process.pid) - emptyBytes) / keyCount);
+  const bytesPerKey = Math.round((residentBytes([member.process.pid]) - emptyBytes) / keyCount);
 
   const probes = [probe("GET", url), probe("PUT", url), probe("SYNC", `${member.dataDir}.probe`)];
   const endMs = performance.now() + seconds * 1_000;
@@ -77,7 +76,7 @@ async function measure(command: Command, snapshots: string): Promise<Record<stri
   };
 }
 
-/** The start of a kvd whose keys are all in its log. */
+/** Measures startup when all keys are in the WAL. */
 async function measureLog(): Promise<Record<string, number>> {
   await using cluster = await startCluster(1);
   const [member] = cluster.members;
@@ -88,7 +87,7 @@ async function measureLog(): Promise<Record<string, number>> {
   return { logRestartMs: ms, logRestartCpuMs: cpuMs };
 }
 
-/** From the start of the process to the first write: time, and CPU time of the process. */
+/** Measures wall and CPU time from process start to the first write. */
 async function restarted(
   member: Member,
   snapshots: string,
@@ -107,7 +106,10 @@ function keyOf(n: number): string {
   return `/many/${n % 1_000}/${n}`;
 }
 
-/** `next` names the key to write, or ends it; each writer begins a write every `intervalMs`, or as soon as it can. */
+/**
+ * Writes the keys that `next` returns until it returns null. Each writer starts at most one write per
+ * `intervalMs`.
+ */
 async function writeWhile(client: LightClient, next: () => number | null, intervalMs = 0): Promise<void> {
   const writer = async (): Promise<void> => {
     for (let key = next(); key !== null; key = next()) {
@@ -120,7 +122,7 @@ async function writeWhile(client: LightClient, next: () => number | null, interv
   await Promise.all(Array.from({ length: WRITERS }, writer));
 }
 
-/** A client in a process of its own (probe.ts); the result stops it and tells its longest wait. */
+/** Starts probe.ts in a child process. The returned function stops it and resolves to its maximum latency. */
 function probe(kind: string, target: string): () => Promise<number> {
   const child = fork(join(import.meta.dirname, "probe.ts"), [kind, target]);
   return () =>
@@ -129,10 +131,4 @@ function probe(kind: string, target: string): () => Promise<number> {
       child.once("error", reject);
       child.send("stop");
     });
-}
-
-function residentBytes(pid: number): number {
-  const kibibytes = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
-  if (kibibytes === undefined) throw new Error(`process ${pid} has no resident memory`);
-  return Number(kibibytes) * 1_024;
 }

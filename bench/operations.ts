@@ -1,8 +1,8 @@
-// What clients do, and what must be there before. load.lua has the requests.
+// Defines the operations and the keys they need. The requests themselves are in load.lua.
 
 import { keys, put } from "../apps/kvd/test/harness/keys.ts";
 
-/** Values under one directory, with the names 0, 1, 2 and so on. */
+/** A directory of keys named 0, 1, 2 and so on. */
 interface Filling {
   readonly directory: string;
   readonly count: number;
@@ -11,13 +11,13 @@ interface Filling {
 
 interface OperationPlan {
   readonly filling: Filling | null;
-  /** It goes through the log, so the number of members matters. */
+  /** Whether it goes through raft, which makes the cluster size relevant. */
   readonly isReplicated: boolean;
-  /** A read with a small answer: the floor can stand beside it. */
+  /** Set for small reads, which are comparable with the floor. */
   readonly hasFloor?: true;
-  /** Makes new keys; they are removed after each sample. */
+  /** Set if it creates keys. They are deleted after each sample. */
   readonly grows?: true;
-  /** Connections by default; none: all of the sweep. */
+  /** The default connection count. If absent, the whole sweep runs. */
   readonly connections?: number;
 }
 
@@ -33,8 +33,8 @@ const PLANS = {
   cas: { filling: SMALL, isReplicated: true, connections: 64 },
   create: { filling: null, isReplicated: true, grows: true, connections: 64 },
   post: { filling: null, isReplicated: true, grows: true, connections: 64 },
-  // An answer of a megabyte: a few connections keep all CPUs busy, and what more of them have under way at the end
-  // of a sample would be CPU time without a request.
+  // Responses are 1 MB, so a few connections saturate the CPUs. With more, unfinished responses at the end of
+  // a sample would inflate the CPU time per request.
   list: { filling: LIST, isReplicated: false, connections: 4 },
   get64k: { filling: LARGE, isReplicated: false, connections: 16 },
   put64k: { filling: LARGE, isReplicated: true, connections: 16 },
@@ -50,10 +50,10 @@ export function planOf(operation: Operation): OperationPlan {
   return PLANS[operation];
 }
 
-/** Writers at a time: one by one, a cluster of three would take half a minute for the list. */
+/** Concurrent writers. Filling the list sequentially would take 30 s on three members. */
 const WRITERS = 50;
 
-/** Writes what the operation reads or writes over. */
+/** Creates the keys that the operation reads or overwrites. */
 export async function fill(url: string, operation: Operation): Promise<void> {
   const { filling } = planOf(operation);
   if (filling === null) return;
@@ -65,8 +65,8 @@ export async function fill(url: string, operation: Operation): Promise<void> {
   await Promise.all(Array.from({ length: WRITERS }, writer));
 }
 
-/** Removes a directory of a sample. @throws {Error} when it is not there: then the sample did nothing. */
+/** Deletes a sample's directory. @throws {Error} if it is missing, which means the sample wrote nothing. */
 export async function removeAll(url: string, directory: string): Promise<void> {
   const { status, body } = await keys("DELETE", url, `${directory}?recursive=true`);
-  if (status !== 200) throw new Error(`DELETE ${directory} was answered ${status}: ${JSON.stringify(body)}`);
+  if (status !== 200) throw new Error(`DELETE ${directory} returned ${status}: ${JSON.stringify(body)}`);
 }

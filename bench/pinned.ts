@@ -1,8 +1,6 @@
-/** A command line that keeps a program on some CPUs, given as taskset takes them; null: on all. */
-export function pinned(
-  cpus: string | null,
-  program: string,
-  words: readonly string[],
-): readonly [program: string, words: readonly string[]] {
-  return cpus === null ? [program, words] : ["taskset", ["--cpu-list", cpus, program, ...words]];
+import type { Command } from "../apps/kvd/test/harness/server-process.ts";
+
+/** Wraps a command in taskset. If `cpus` is null, returns it unchanged. */
+export function pinned(cpus: string | null, command: Command): Command {
+  return cpus === null ? command : ["taskset", "--cpu-list", cpus, ...command];
 }

@@ -1,8 +1,8 @@
-// One client that asks again and again, a few milliseconds apart, and remembers its longest wait. A process of its own,
-// so that the load of others does not count as the server's.
+// Sends a request every few milliseconds and reports the maximum latency. It runs in its own process, so that
+// the load generator's event loop does not add to the result.
 //
 //   node probe.ts GET|PUT URL
-//   node probe.ts SYNC FILE      no server: what the disk alone takes for a write and its sync
+//   node probe.ts SYNC FILE      measures a write and fsync without a server
 
 import { closeSync, fdatasyncSync, openSync, writeSync } from "node:fs";
 import process from "node:process";
@@ -11,7 +11,7 @@ import { LightClient } from "./light-client.ts";
 
 const [kind = "", target = ""] = process.argv.slice(2);
 const INTERVAL_MS = 5;
-/** Until everything is compiled the client itself is slow. */
+/** Requests to ignore while the client's JIT warms up. */
 const WARM_UP_COUNT = 100;
 
 const stop = new AbortController();

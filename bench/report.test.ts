@@ -23,14 +23,14 @@ test("the ratio is the median of the rounds, not the ratio of the medians", () =
   expect(outcomes[0]).toMatchObject({ rateRatio: 2, etcd: { rate: 100 }, kvd: { rate: 200 }, floor: null });
 });
 
-test("rounds are paired by number, in whatever order they were taken", () => {
+test("pairs samples by round, regardless of their order", () => {
   const [etcd0, kvd0] = round(0, { etcd: 100, kvd: 200 });
   const [etcd1, kvd1] = round(1, { etcd: 1000, kvd: 2000 });
 
   expect(outcomesOf([etcd0, kvd0, kvd1, etcd1])[0]?.rateRatio).toBe(2);
 });
 
-test("rates count from the time measured, CPU time per request in microseconds", () => {
+test("computes the rate from the measured duration and CPU time in microseconds", () => {
   const [etcd, kvd] = round(0, { etcd: 100, kvd: 100 });
 
   const [outcome] = outcomesOf([etcd, { ...kvd, seconds: 2, cpuSeconds: 0.02 }]);
@@ -38,7 +38,7 @@ test("rates count from the time measured, CPU time per request in microseconds",
   expect(outcome).toMatchObject({ rateRatio: 0.5, cpuRatio: 2, kvd: { rate: 50, cpuPerRequest: 200 } });
 });
 
-test("each number of members, operation and connections has an outcome of its own", () => {
+test("reports each combination of members, operation and connections separately", () => {
   const samples = round(0, { etcd: 1, kvd: 1 });
   const other = (change: Partial<Measurement>) => samples.map((sample) => ({ ...sample, ...change }));
 
@@ -52,7 +52,7 @@ test("each number of members, operation and connections has an outcome of its ow
   expect(outcomes).toHaveLength(4);
 });
 
-/** Samples of a second that took 10 ms of CPU time. */
+/** Returns one-second samples that each used 10 ms of CPU time. */
 function round(number: number, requests: { etcd: number; kvd: number }): [Measurement, Measurement] {
   const scenario = { members: 1, operation: "get", connections: 64 } as const;
   const sample = {

@@ -1,11 +1,11 @@
-// From samples to figures: medians of each program, and kvd against etcd.
+// Aggregates samples into per-program medians and ratios of kvd to etcd.
 
 import type { Measurement } from "./measure.ts";
 import { median } from "./median.ts";
 import type { Program, Scenario } from "./scenarios.ts";
 
-/** Medians of one program. The rate is per second, latencies and CPU time are microseconds. */
-export interface Figures {
+/** Medians for one program. The rate is per second; latencies and CPU time are in microseconds. */
+export interface Stats {
   readonly rate: number;
   readonly cpuPerRequest: number;
   readonly p50: number;
@@ -13,14 +13,14 @@ export interface Figures {
   readonly foreignShare: number;
 }
 
-/** What came out of one scenario. The ratios are medians of those of the rounds, kvd divided by etcd. */
+/** The result of one scenario. Each ratio is the median over the rounds of kvd divided by etcd. */
 export interface Outcome extends Scenario {
   readonly rateRatio: number;
   readonly cpuRatio: number;
-  readonly etcd: Figures;
-  readonly kvd: Figures;
-  /** Null where it was not measured. */
-  readonly floor: Figures | null;
+  readonly etcd: Stats;
+  readonly kvd: Stats;
+  /** Null if the floor was not measured. */
+  readonly floor: Stats | null;
 }
 
 /** The outcome of each scenario, in the order of the first samples. */
@@ -29,14 +29,14 @@ export function outcomesOf(measurements: readonly Measurement[]): readonly Outco
   return [...scenarios.values()].map(outcomeOf);
 }
 
-/** Rounds of two programs side by side: the median of what `figure` is for kvd divided by what it is for etcd. */
+/** Returns the median over the rounds of kvd's `metric` divided by etcd's. */
 export function medianRatio<T extends { readonly program: Program; readonly round: number }>(
   samples: readonly T[],
-  figure: (sample: T) => number,
+  metric: (sample: T) => number,
 ): number {
-  const ofEtcd = new Map(samples.filter((s) => s.program === "etcd").map((s) => [s.round, figure(s)]));
+  const ofEtcd = new Map(samples.filter((s) => s.program === "etcd").map((s) => [s.round, metric(s)]));
   const ofKvd = samples.filter((s) => s.program === "kvd");
-  return median(ofKvd.map((sample) => figure(sample) / (ofEtcd.get(sample.round) ?? Number.NaN)));
+  return median(ofKvd.map((sample) => metric(sample) / (ofEtcd.get(sample.round) ?? Number.NaN)));
 }
 
 function outcomeOf(samples: readonly Measurement[]): Outcome {
@@ -51,14 +51,14 @@ function outcomeOf(samples: readonly Measurement[]): Outcome {
     connections,
     rateRatio: medianRatio(samples, rate),
     cpuRatio: medianRatio(samples, cpuPerRequest),
-    etcd: figuresOf(of("etcd")),
-    kvd: figuresOf(of("kvd")),
-    floor: floor.length === 0 ? null : figuresOf(floor),
+    etcd: statsOf(of("etcd")),
+    kvd: statsOf(of("kvd")),
+    floor: floor.length === 0 ? null : statsOf(floor),
   };
 }
 
-function figuresOf(samples: readonly Measurement[]): Figures {
-  const middle = (figure: (sample: Measurement) => number) => median(samples.map(figure));
+function statsOf(samples: readonly Measurement[]): Stats {
+  const middle = (metric: (sample: Measurement) => number) => median(samples.map(metric));
   return {
     rate: middle(rate),
     cpuPerRequest: middle(cpuPerRequest),

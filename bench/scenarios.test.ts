@@ -5,7 +5,7 @@ import type { Scenario, Selection } from "./scenarios.ts";
 
 const DEFAULT: Selection = { members: [1, 3], operations: null, connections: null, all: false };
 
-test("by default every operation is measured at one member, and what goes through the log at three", () => {
+test("by default, runs all operations on one member and replicated ones on three", () => {
   const scenarios = scenariosOf(DEFAULT);
 
   expect(operationsAt(scenarios, 1)).toStrictEqual(OPERATIONS);
@@ -20,7 +20,7 @@ test("by default every operation is measured at one member, and what goes throug
   ]);
 });
 
-test("by default reads and writes are measured from a lone client to a crowd", () => {
+test("by default, sweeps from 1 to 1,000 connections", () => {
   const connections = scenariosOf({ ...DEFAULT, members: [1] })
     .filter(({ operation }) => operation === "put")
     .map((scenario) => scenario.connections);
@@ -28,18 +28,18 @@ test("by default reads and writes are measured from a lone client to a crowd", (
   expect(connections).toStrictEqual([1, 16, 64, 256, 1000]);
 });
 
-test("what is asked for by name is measured, also where it says little", () => {
+test("runs any explicitly selected scenario", () => {
   expect(scenariosOf({ ...DEFAULT, members: [3], operations: ["get"], connections: [2, 4] })).toStrictEqual([
     { members: 3, operation: "get", connections: 2 },
     { members: 3, operation: "get", connections: 4 },
   ]);
 });
 
-test("all of them are every operation at every number of members and connections", () => {
+test("--all runs every combination", () => {
   expect(scenariosOf({ ...DEFAULT, all: true })).toHaveLength(2 * OPERATIONS.length * 5);
 });
 
-test("programs go forth and back by turns, and the floor is beside reads only", () => {
+test("alternates the program order and adds the floor only for reads", () => {
   expect(programsOf("get", 0, { floor: true })).toStrictEqual(["etcd", "kvd", "floor"]);
   expect(programsOf("get", 1, { floor: true })).toStrictEqual(["floor", "kvd", "etcd"]);
   expect(programsOf("put", 1, { floor: true })).toStrictEqual(["kvd", "etcd"]);

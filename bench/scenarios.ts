@@ -1,19 +1,19 @@
-// What is measured: which programs, which operations, from how many connections, against how many members.
+// Selects the programs, operations, connection counts and cluster sizes to measure.
 
 import { OPERATIONS, planOf } from "./operations.ts";
 import type { Operation } from "./operations.ts";
 
-/** etcd and kvd are compared; the floor is what no server in Node can be better than. */
+/** The floor is the lower bound on cost for any Node server. */
 export type Program = "etcd" | "kvd" | "floor";
 
-/** One operation from some connections against a cluster of some members. */
+/** A combination of operation, connection count and cluster size. */
 export interface Scenario {
   readonly members: number;
   readonly operation: Operation;
   readonly connections: number;
 }
 
-/** What was asked for; null: the default. */
+/** The command-line selection. Null means the default. */
 export interface Selection {
   readonly members: readonly number[];
   readonly operations: readonly Operation[] | null;
@@ -21,13 +21,13 @@ export interface Selection {
   readonly all: boolean;
 }
 
-/** From a lone client to a crowd. */
+/** Connection counts for a single member. */
 const SWEEP = [1, 16, 64, 256, 1_000];
 
-/** The sweep again for clusters, whose samples say little more at the other points. */
+/** Connection counts for clusters, where the other points add little. */
 const CLUSTER_SWEEP = [1, 64, 256];
 
-/** By default those that say the most in a quarter of an hour; everything that is asked for by name. */
+/** Returns the selected scenarios. The default set takes about 15 minutes. */
 export function scenariosOf(selection: Selection): readonly Scenario[] {
   return selection.members.flatMap((members) =>
     operationsOf(selection, members).flatMap((operation) =>
@@ -40,7 +40,7 @@ export function scenariosOf(selection: Selection): readonly Scenario[] {
   );
 }
 
-/** The programs of a scenario in the order of one round: forth and back by turns, so that a drift hits both alike. */
+/** Returns the program order for a round. It alternates so that machine drift affects both equally. */
 export function programsOf(
   operation: Operation,
   round: number,
@@ -53,7 +53,7 @@ export function programsOf(
 
 function operationsOf({ operations, all }: Selection, members: number): readonly Operation[] {
   if (operations !== null) return operations;
-  // A local read costs a member of three what it costs a member of one.
+  // The cost of a local read does not depend on the cluster size.
   return OPERATIONS.filter((operation) => all || members === 1 || planOf(operation).isReplicated);
 }
 

@@ -1,4 +1,4 @@
-// The programs that are measured, started and ready.
+// Starts the servers under test.
 
 import { join } from "node:path";
 import process from "node:process";
@@ -9,40 +9,41 @@ import type { Command } from "../apps/kvd/test/harness/server-process.ts";
 import { pinned } from "./pinned.ts";
 import type { Program } from "./scenarios.ts";
 
-/** A program that serves; ended when disposed of. */
+/** A running server or cluster. Disposing of it stops it. */
 export interface Server extends AsyncDisposable {
-  /** All its processes. */
+  /** The IDs of all its processes. */
   readonly pids: readonly number[];
-  /** Where requests go: the leader. */
+  /** Returns the leader's client URL. */
   url(): Promise<string>;
 }
 
 /** How servers are started. */
 export interface ServerOptions {
   readonly members: number;
-  /** The CPUs they may use, as taskset takes them; null: all. */
+  /** A taskset CPU list, or null for all CPUs. */
   readonly cpus: string | null;
-  /** How the other program is called. */
+  /** The command line of the server to compare with. */
   readonly etcd: string;
 }
 
-/** How often a snapshot is written: as etcd 3.4 does by itself. kvd's default is that of 2.3, ten times as often. */
+/**
+ * Gives both servers etcd 3.4's snapshot interval. kvd defaults to etcd 2.3's, which is ten times shorter.
+ */
 const SAME_WORK = "--snapshot-count=100000";
-/** The program to compare with, if no other is named. */
+/** The default server to compare with. */
 export const DEFAULT_ETCD = "etcd --enable-v2=true";
 
-/** A command line as one text: its words are separated by blanks. */
+/** Splits a command line at spaces. */
 export function etcdCommand(text: string): Command {
   const [program = "", ...words] = text.split(" ").filter((word) => word !== "");
   return [program, ...words];
 }
 
-/** Starts one of the programs; the floor has one member always. */
+/** Starts a program and waits until it is ready. The floor is always a single process. */
 export async function startServer(program: Program, { members, cpus, etcd }: ServerOptions): Promise<Server> {
   if (program === "floor") return startFloor(cpus);
-  const [name, ...words] = program === "etcd" ? etcdCommand(etcd) : serverCommand();
-  const [first, rest] = pinned(cpus, name, [...words, SAME_WORK]);
-  const cluster = await startCluster(members, { command: [first, ...rest] });
+  const command = program === "etcd" ? etcdCommand(etcd) : serverCommand();
+  const cluster = await startCluster(members, { command: pinned(cpus, [...command, SAME_WORK]) });
   return {
     pids: cluster.members.map((member) => member.process.pid),
     url: async () => (await cluster.leader()).clientUrl,
@@ -54,8 +55,7 @@ async function startFloor(cpus: string | null): Promise<Server> {
   const host = nextHost();
   const [port] = await freePorts(host, 1);
   const script = join(import.meta.dirname, "floor.ts");
-  const [first, rest] = pinned(cpus, process.execPath, [script]);
-  const floor = new ServerProcess([`${port}`, host], { command: [first, ...rest] });
+  const floor = new ServerProcess([`${port}`, host], { command: pinned(cpus, [process.execPath, script]) });
   await floor.logged(/floor is ready/);
   return {
     pids: [floor.pid],

@@ -1,8 +1,8 @@
-// How long kvctl takes, from its start to its end, beside a Node that does nothing:
+// Compares kvctl's run time with an empty Node program's.
 //
 //   pnpm bench:starts [--rounds 50]
 //
-// By turns, so that a drift of the machine hits all alike. The server answers a constant, so that it adds little.
+// Runs are interleaved to cancel machine drift. The server sends a constant response to keep its share small.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,14 +15,14 @@ import { parseArgs } from "node:util";
 import { median } from "./median.ts";
 
 const KVCTL = join(import.meta.dirname, "../apps/kvctl/dist/main.js");
-const ANSWER = '{"action":"get","node":{"key":"/a","value":"v","modifiedIndex":4,"createdIndex":4}}\n';
+const RESPONSE = '{"action":"get","node":{"key":"/a","value":"v","modifiedIndex":4,"createdIndex":4}}\n';
 
 const { values: options } = parseArgs({ options: { rounds: { type: "string", default: "50" } } });
 const rounds = Number(options.rounds);
 if (!Number.isSafeInteger(rounds) || rounds < 1)
   throw new Error(`--rounds ${options.rounds} is no number above 0`);
 
-const server = createServer((_request, response) => response.end(ANSWER)).listen(0, "127.0.0.1");
+const server = createServer((_request, response) => response.end(RESPONSE)).listen(0, "127.0.0.1");
 await once(server, "listening");
 const address = server.address();
 if (address === null || typeof address === "string") throw new Error("the server does not listen on a port");
@@ -40,7 +40,7 @@ const commands: Readonly<Record<string, readonly string[]>> = {
     "/a",
   ],
 };
-// Compiled code is kept there, as in the user's own.
+// kvctl keeps its compile cache under HOME.
 const home = mkdtempSync(join(tmpdir(), "kvctl-starts-"));
 try {
   const samples = new Map(Object.keys(commands).map((name) => [name, [] as number[]]));
@@ -57,7 +57,7 @@ try {
   server.closeAllConnections();
 }
 
-/** Milliseconds from the start of the process to the end of its output. */
+/** Returns the milliseconds from spawning the process until its output closes. */
 async function runMs(argv: readonly string[]): Promise<number> {
   const startedAtMs = performance.now();
   const child = spawn(process.execPath, argv, { env: { HOME: home }, stdio: ["ignore", "pipe", "inherit"] });

@@ -1,6 +1,6 @@
-// Outcomes as a table in Markdown.
+// Formats results as a Markdown table.
 
-import type { Figures, Outcome } from "./report.ts";
+import type { Stats, Outcome } from "./report.ts";
 
 interface Column {
   readonly title: string;
@@ -30,7 +30,7 @@ const FLOOR_COLUMNS: readonly Column[] = [
   { title: "floor CPU µs", cell: ({ floor }) => floor?.cpuPerRequest.toFixed(1) ?? "" },
 ];
 
-/** One line per scenario; columns of the floor when it was measured anywhere. */
+/** Returns one row per scenario, with floor columns if the floor was measured. */
 export function outcomeTable(outcomes: readonly Outcome[]): string {
   const hasFloor = outcomes.some(({ floor }) => floor !== null);
   const columns = hasFloor ? [...COLUMNS, ...FLOOR_COLUMNS] : COLUMNS;
@@ -43,7 +43,7 @@ export function outcomeTable(outcomes: readonly Outcome[]): string {
     .join("\n");
 }
 
-function latencies({ p50, p99 }: Figures): string {
+function latencies({ p50, p99 }: Stats): string {
   return `${(p50 / 1000).toFixed(2)}/${(p99 / 1000).toFixed(2)}`;
 }
 

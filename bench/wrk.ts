@@ -1,4 +1,4 @@
-// One short run of wrk, the load generator, with load.lua.
+// Runs the wrk load generator with load.lua.
 
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -15,13 +15,13 @@ export interface Load {
   readonly operation: Operation;
   readonly connections: number;
   readonly seconds: number;
-  /** Where operations that make new keys make them. */
+  /** The directory for keys that the operation creates. */
   readonly directory: string;
-  /** The CPUs wrk may use, as taskset takes them; null: all. */
+  /** A taskset CPU list for wrk, or null for all CPUs. */
   readonly cpus: string | null;
 }
 
-/** What wrk saw after the start. Latencies are microseconds. */
+/** wrk's measurements after the start barrier. Latencies are in microseconds. */
 export interface Sample {
   readonly requests: number;
   readonly seconds: number;
@@ -31,24 +31,25 @@ export interface Sample {
 
 const THREADS_MAX = 2;
 
-/** A run is ended by a signal; this only ends one that nobody ends. */
+/** A backstop. Normally SIGINT stops the run. */
 const DURATION_MAX_SECONDS = 300;
 
-/** Slower answers count as failures. */
+/** Slower responses count as failures. */
 const TIMEOUT_SECONDS = 20;
 
 /**
- * Runs wrk. `onStart` is called with its process id when the load is about to begin, the function that it gives
- * when wrk has ended.
+ * Runs wrk. Calls `onStart` with its pid just before the load starts, and the function that it returns after
+ * wrk exits.
  *
- * @throws {Error} when any request failed: such a sample means nothing.
+ * @throws {Error} if any request failed, which invalidates the sample.
  */
 export async function runWrk<T>(
   url: string,
   load: Load,
   onStart: (pid: number) => () => T,
 ): Promise<Sample & T> {
-  const running = run(...pinned(load.cpus, "wrk", wrkWords(url, load)));
+  const [program, ...words] = pinned(load.cpus, ["wrk", ...wrkWords(url, load)]);
+  const running = run(program, words);
   const { child } = running;
   const endedEarly = running.then(({ stdout }) => {
     throw new Error(`wrk ended before the load began:\n${stdout}`);
@@ -78,9 +79,9 @@ function wrkWords(url: string, load: Load): readonly string[] {
 
 function sampleOf(output: string): Sample {
   const line = output.split("\n").find((candidate) => candidate.startsWith("{"));
-  if (line === undefined) throw new Error(`wrk printed no figures:\n${output}`);
+  if (line === undefined) throw new Error(`wrk printed no results:\n${output}`);
   const { errors, ...sample } = JSON.parse(line) as Sample & { readonly errors: number };
   if (errors !== 0) throw new Error(`${errors} of ${sample.requests} requests failed:\n${output}`);
-  if (sample.requests === 0) throw new Error(`no request was answered:\n${output}`);
+  if (sample.requests === 0) throw new Error(`no request completed:\n${output}`);
   return sample;
 }

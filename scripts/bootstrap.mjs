@@ -1,29 +1,28 @@
 #!/usr/bin/env node
-// Lets `npm start`, `npm test` and the other scripts of package.json that call it work in a fresh clone that has only
-// some Node >= 18 and npm. Plain JavaScript, no dependency: it runs before anything is installed.
+// Makes `npm start`, `npm test` and related scripts work in a fresh clone with only Node 18 or later and npm.
+// It runs before anything is installed, so it is plain JavaScript without dependencies.
 //
-//   node scripts/bootstrap.mjs serve [kvd flags]   install, build, run the server
-//   node scripts/bootstrap.mjs test  [turbo flags] install, build, run every test
-//   node scripts/bootstrap.mjs pack                install, build, make the tarballs of kvd and kvctl
-//   node scripts/bootstrap.mjs prepare             the same into release/, when npm installs this from a git URL
-//   node scripts/bootstrap.mjs executable [FILE]   install, make one file of both that needs no Node
+//   node scripts/bootstrap.mjs serve [kvd flags]   install, build and run the server
+//   node scripts/bootstrap.mjs test  [filters]     install, build and run the quick tests
+//   node scripts/bootstrap.mjs pack                install, build and pack kvd and kvctl
+//   node scripts/bootstrap.mjs prepare             build into release/ when npm installs from a git URL
+//   node scripts/bootstrap.mjs executable [FILE]   build a single executable that needs no Node
 //
-// The Node and pnpm already on PATH are used when they are new enough. Otherwise the pinned ones
-// are put in .toolchain/ (from the npm registry, nothing global is touched).
+// It uses the Node and pnpm on PATH if they are recent enough. Otherwise it installs pinned versions from the
+// npm registry into .toolchain/.
 
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
-import { readReports, removeReports, summaryLine } from "./test-summary.mjs";
 
 const ROOT = join(fileURLToPath(import.meta.url), "..", "..");
 const TOOLCHAIN = join(ROOT, ".toolchain");
 const TOOLCHAIN_PROGRAMS = join(TOOLCHAIN, "node_modules", ".bin");
 const NODE_MAJOR_MIN = process.argv[2] === "executable" ? 26 : 24;
 const NODE_VERSION = "26.10.0";
-/** Since version 25 Node's builds for Linux need a library that many systems have only together with a compiler. */
+/** The fallback version. Linux builds of Node 25 and later need libatomic, which many systems lack. */
 const NODE_WITHOUT_LIBATOMIC = "24.24.0";
 const PNPM_MAJOR_MIN = 12;
 const { packageManager } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
@@ -35,40 +34,41 @@ const [command, ...args] = process.argv.slice(2);
 process.env.TURBO_TELEMETRY_DISABLED ??= "1";
 process.env.TURBO_NO_UPDATE_NOTIFIER ??= "1";
 
-// npm hands the user's settings on as variables. There the npm that is run below takes this one for a flag, and refuses it.
+// npm exports user settings as variables. The nested npm would read this one as a flag and reject it.
 delete process.env.npm_config_allow_scripts;
 passOnToPnpm(["registry", "https_proxy", "proxy", "noproxy"]);
 
-// npm runs `prepare` after every install, and says in this variable that it is making a package of a clone.
+// npm runs `prepare` after every install. It sets this variable only when it packs a git dependency.
 const CLONE_BY_NPM = "_PACOTE_NO_PREPARE_";
 if (command === "prepare" && process.env[CLONE_BY_NPM] === undefined) process.exit(0);
-delete process.env[CLONE_BY_NPM]; // or the install below would prepare again, and so on without end
-// With --global npm links to the clone itself, and removes it in the end.
+delete process.env[CLONE_BY_NPM]; // otherwise the install below would recurse
+// With --global, npm links to its temporary clone and then deletes it.
 if (command === "prepare" && process.env.npm_config_global === "true") {
-  fail(`npm cannot install this for the whole machine from its git URL. In a clone of it:
+  fail(`npm cannot install kv globally from its git URL. In a clone, run:
 
   npm run tarballs && npm install --global ./kvd-*.tgz ./kvctl-*.tgz
 `);
 }
 
 ensureToolchain();
-process.env.KV_NODE = versionOf("node"); // part of turbo's cache key: results of one Node are not another's
+process.env.KV_NODE = versionOf("node"); // part of turbo's cache key
 run("pnpm", ["install", "--frozen-lockfile", "--prefer-offline"]);
 if (command === "serve") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   supervise("node", [join(ROOT, "apps", "kvd", "dist", "main.js"), ...args]);
 } else if (command === "test") {
-  test();
+  run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
+  run("pnpm", ["--silent", "run", "test:quick", ...args]);
 } else if (command === "pack") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   for (const program of ["kvd", "kvctl"])
     run("pnpm", ["--dir", `apps/${program}`, "pack", "--pack-destination", ROOT]);
 } else if (command === "executable") {
   run("pnpm", ["exec", "turbo", "run", "build", "--filter=kvd", "--output-logs=errors-only"]);
-  run("node", [join(ROOT, "scripts", "executable", "build.mjs"), ...args]);
+  run("node", [join(ROOT, "scripts", "release", "executable", "build.mjs"), ...args]);
 } else if (command === "prepare") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
-  run("node", [join(ROOT, "scripts", "release-tree.mjs"), join(ROOT, "release")]);
+  run("node", [join(ROOT, "scripts", "release", "release-tree.mjs"), join(ROOT, "release")]);
 } else {
   fail(
     `unknown command ${JSON.stringify(command)}; expected "serve", "test", "pack", "executable" or "prepare"`,
@@ -76,8 +76,8 @@ if (command === "serve") {
 }
 
 /**
- * Settings of npm by which a company's network is left, for pnpm: that reads neither npm's variables nor its file for the
- * whole machine. Only where npm has started this: other package managers name a registry of their own.
+ * Copies npm's registry and proxy settings to pnpm, which reads neither npm's variables nor its global
+ * config. Applies only under npm, because other package managers set their own registry.
  */
 function passOnToPnpm(settings) {
   if (!process.env.npm_config_user_agent?.startsWith("npm/")) return;
@@ -85,24 +85,6 @@ function passOnToPnpm(settings) {
     const setting = /^npm_config_(\w+)$/i.exec(variable)?.[1].toLowerCase();
     if (settings.includes(setting) && value !== "") process.env[`pnpm_config_${setting}`] ??= value;
   }
-}
-
-/** Runs every test, goes on after failures, and ends with one line that sums up all reports. */
-function test() {
-  removeReports(ROOT); // turbo brings back those of results it has cached
-  // Some wait while others compute; more at once would only take each other's time.
-  process.env.TURBO_CONCURRENCY ??= "3";
-  const tasks = ["test", "//#test:repo", "--continue=always"];
-  const { status } = spawnSync("pnpm", ["exec", "turbo", "run", ...tasks, ...args], {
-    cwd: ROOT,
-    stdio: "inherit",
-    shell: WINDOWS,
-  });
-  const total = readReports(ROOT);
-  // A package that did not get as far as a report has failed, too.
-  if (status !== 0 && total.failed === 0) total.failed = 1;
-  process.stdout.write(`\n${summaryLine(total)}\n`);
-  process.exit(total.failed === 0 ? 0 : 1);
 }
 
 function ensureToolchain() {
@@ -122,15 +104,15 @@ function ensureToolchain() {
   if (isNodeOld && isOlderEnough && lacksLibatomic()) fetchWith(NODE_WITHOUT_LIBATOMIC);
   if (isNodeOld && lacksLibatomic()) {
     fail(
-      `the Node in .toolchain/ needs a library that is not there: install libatomic1 (Debian, Ubuntu) or ` +
+      `the Node in .toolchain/ needs a missing library: install libatomic1 (Debian, Ubuntu) or ` +
         `libatomic (Fedora), or a Node ${NODE_MAJOR_MIN} or newer of your own`,
     );
   }
-  // Not before: npm runs with the Node that is found first.
+  // Change PATH last, because npm runs with the first Node on it.
   process.env.PATH = TOOLCHAIN_PROGRAMS + delimiter + process.env.PATH;
 }
 
-/** Puts packages, by name and version, into the toolchain, unless they are there. */
+/** Installs the given [name, version] pairs into the toolchain if they are missing. */
 function fetchTools(tools) {
   if (tools.every(([name, version]) => versionInToolchain(name) === version)) return;
   const specs = tools.map((tool) => tool.join("@"));
@@ -144,12 +126,12 @@ function fetchTools(tools) {
     "--no-audit",
     "--no-fund",
     "--loglevel=error",
-    "--include=optional", // pnpm's program, whatever the user's settings leave out
+    "--include=optional", // pnpm's binary is an optional dependency
     ...(WINDOWS ? [] : ["--ignore-scripts"]),
     ...specs,
   ]);
-  // pnpm's install script puts that program in place. npm runs none where the user's settings forbid it, and from
-  // version 12 on; and it would run this one with the Node that has just been fetched.
+  // Run pnpm's install script, which puts its binary in place. npm 12 and some user settings skip install
+  // scripts, and npm would run it with the Node that was just downloaded.
   if (!WINDOWS && tools.some(([name]) => name === "pnpm"))
     run("node", [join(TOOLCHAIN, "node_modules", "pnpm", "install.js")]);
 }
@@ -170,11 +152,9 @@ function lacksLibatomic() {
 /** The npm package that carries a Node binary for this machine. */
 function nodePackage() {
   const platform = WINDOWS ? "win" : process.platform;
-  // Those in the registry need the C library of most systems; Alpine has another one.
+  // The Node binaries on npm need glibc, so they do not run on Alpine.
   if (platform === "linux" && process.report.getReport().header.glibcVersionRuntime === undefined)
-    fail(
-      `on this system a Node ${NODE_MAJOR_MIN} or newer has to be there: none that could be fetched runs here`,
-    );
+    fail(`install Node ${NODE_MAJOR_MIN} or newer: the builds on npm need glibc`);
   const prefix = process.platform === "darwin" && process.arch === "arm64" ? "node-bin" : "node";
   return `${prefix}-${platform}-${process.arch}`;
 }
@@ -200,10 +180,10 @@ function run(program, argv) {
 }
 
 /**
- * Runs a long-lived child, passing signals to it and its exit status back.
+ * Runs a long-lived child, forwarding signals to it and exiting with its status.
  *
- * `kill <pid of npm>` ends npm and the shell between npm and us, but that shell does not pass the
- * signal on. So the death of our parent counts as SIGTERM too, or the server would be orphaned.
+ * Killing npm also kills the intermediate shell, which does not forward the signal. The parent's exit
+ * therefore counts as SIGTERM, so that the server is not orphaned.
  */
 function supervise(program, argv) {
   const child = spawn(program, argv, { stdio: "inherit", shell: WINDOWS });

@@ -1,4 +1,5 @@
-// The first start in a clone that has to fetch its tools. A shell script stands in for npm, and nothing is fetched.
+// Tests bootstrap.mjs in a fresh clone that must download its tools. A shell script replaces npm, so the
+// tests use no network.
 
 import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -7,29 +8,29 @@ import { dirname, join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
 
-const ROOT = join(import.meta.dirname, "..");
+const ROOT = join(import.meta.dirname, "../..");
 const AS_NODE_20 =
   'data:text/javascript,Object.defineProperty(process,"versions",{value:{...process.versions,node:"20.16.0"}})';
 const MISSING_LIBRARY =
   "error while loading shared libraries: libatomic.so.1: cannot open shared object file";
 
 /**
- * Makes the tarballs where npm puts `fetched` (programs by their path) into node_modules, and runs no install scripts.
- * `then` is what it does in the end, `settings` are the variables of who starts.
+ * Runs `bootstrap.mjs pack` with a fake npm that copies `fetched` (file contents by path) into node_modules
+ * and runs no install scripts. `then` is the fake's last shell command, and `settings` holds the user's
+ * environment variables.
  */
 function firstStart(fetched, then = "", settings = {}) {
   const directory = mkdtempSync(join(tmpdir(), "kv first start "));
   try {
     const clone = join(directory, "clone");
-    for (const file of ["package.json", "scripts/bootstrap.mjs", "scripts/test-summary.mjs"])
-      cpSync(join(ROOT, file), join(clone, file));
+    for (const file of ["package.json", "scripts/bootstrap.mjs"]) cpSync(join(ROOT, file), join(clone, file));
 
     const bin = join(directory, "bin");
     writeProgram(
       join(bin, "npm"),
       `mkdir -p "$3/node_modules" && cp -R "${bin}/fetched/." "$3/node_modules"\n${then}`,
     );
-    writeProgram(join(bin, "pnpm"), "echo 1.0.0"); // too old, and content with everything
+    writeProgram(join(bin, "pnpm"), "echo 1.0.0"); // too old; succeeds for any arguments
     symlinkSync(process.execPath, join(bin, "node"));
     for (const [path, text] of Object.entries(fetched)) writeProgram(join(bin, "fetched", path), text);
 
@@ -41,14 +42,14 @@ function firstStart(fetched, then = "", settings = {}) {
   }
 }
 
-/** JavaScript or a shell script, by its name. */
+/** Writes an executable: JavaScript if the path ends in `.js`, otherwise a shell script. */
 function writeProgram(path, text) {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, path.endsWith(".js") ? text : `#!/bin/sh\n${text}\n`, { mode: 0o755 });
 }
 
-describe.runIf(process.platform === "linux")("a first start", () => {
-  test("puts pnpm's program in place where npm runs no install scripts", () => {
+describe.runIf(process.platform === "linux")("bootstrap in a fresh clone", () => {
+  test("installs the pnpm binary when npm skips install scripts", () => {
     const { status, stdout } = firstStart({ "pnpm/install.js": 'console.log("pnpm is in place");' });
 
     expect({ status, stdout }).toStrictEqual({
@@ -57,16 +58,16 @@ describe.runIf(process.platform === "linux")("a first start", () => {
     });
   });
 
-  test("is not hindered by a list of packages that may run install scripts", () => {
-    const refusesTheList = '[ -z "$npm_config_allow_scripts" ]';
-    const { status } = firstStart({ "pnpm/install.js": "" }, refusesTheList, {
+  test("ignores the user's allowlist of install scripts", () => {
+    const rejectAllowlist = '[ -z "$npm_config_allow_scripts" ]';
+    const { status } = firstStart({ "pnpm/install.js": "" }, rejectAllowlist, {
       npm_config_allow_scripts: "esbuild",
     });
 
     expect(status).toBe(0);
   });
 
-  test("lets pnpm ask the registry that npm asks", () => {
+  test("passes npm's registry setting to pnpm", () => {
     const fetched = { "pnpm/install.js": "", ".bin/pnpm": 'echo "$1 from $pnpm_config_registry"' };
     const { stdout } = firstStart(fetched, "", {
       npm_config_user_agent: "npm/11.0.0 node/v20.16.0 linux x64 workspaces/false",
@@ -76,7 +77,7 @@ describe.runIf(process.platform === "linux")("a first start", () => {
     expect(stdout).toContain("install from https://npm.example.com/");
   });
 
-  test("fetches an older Node where the newest one lacks a library", () => {
+  test("falls back to an older Node if the newest needs a missing library", () => {
     const works = 'case "$*" in *@24.*) printf "#!/bin/sh\\necho v24" > "$3/node_modules/.bin/node";; esac';
     const { status, stderr } = firstStart(
       { "pnpm/install.js": "", ".bin/node": `echo "node: ${MISSING_LIBRARY}" >&2; exit 127` },
@@ -89,7 +90,7 @@ describe.runIf(process.platform === "linux")("a first start", () => {
     });
   });
 
-  test("names the library that no fetched Node can do without", () => {
+  test("reports the missing library if no downloaded Node can start", () => {
     const { status, stderr } = firstStart({
       "pnpm/install.js": "",
       ".bin/node": `echo "node: ${MISSING_LIBRARY}" >&2; exit 127`,

@@ -1,10 +1,10 @@
-// Who may import whom, checked against every manifest and every source file.
+// Checks every manifest and source file against the allowed dependencies between packages.
 
 import { globSync, readFileSync } from "node:fs";
 import { join, posix } from "node:path";
 import { describe, expect, test } from "vitest";
 
-const ROOT = join(import.meta.dirname, "..");
+const ROOT = join(import.meta.dirname, "../..");
 const ANY = null;
 
 /** Allowed imports of each package: from this repository, from npm, and `node:` builtins (null: any). */
@@ -14,54 +14,56 @@ const TABLE = {
   "@kv/wal": {
     kv: ["@kv/raft"],
     npm: ["@node-rs/crc32"],
-    // A socket serves as a lock, and so do locks on files, which only a child process can take; the optional native CRC
-    // is loaded by require.
-    node: ["fs", "fs/promises", "path", "buffer", "module", "net", "child_process"],
+    // The directory lock uses a socket and file locks, which only a child process can take. The optional
+    // native CRC is loaded with require.
+    node: ["fs", "fs/promises", "path", "buffer", "module", "net", "child_process", "timers/promises"],
   },
   "@kv/rafthttp": {
     kv: ["@kv/raft"],
     npm: ["undici"],
-    // Host names are resolved by the package itself, off the thread pool that fsync needs.
+    // The package resolves host names itself, to keep DNS off the thread pool that fsync uses.
     node: ["crypto", "dns", "dns/promises", "net", "stream", "stream/promises", "tls"],
   },
   "@kv/server": {
     kv: ["@kv/raft", "@kv/rafthttp", "@kv/store", "@kv/wal"],
-    // Passwords are stored as bcrypt, and checking one takes 50 ms: native, so that it runs off the event loop. The one in
-    // JavaScript is for where that is not installed.
+    // A bcrypt check takes 50 ms, so the native module runs it off the event loop. bcryptjs is the fallback
+    // if the native module is not installed.
     npm: ["@node-rs/bcrypt", "bcryptjs", "zod"],
     node: ANY,
   },
-  // It is what a server is to its HTTP face: `Server`, on the tree of the store. That face is mounted by kvd, so that
-  // of the server's code only types, the error of member changes, the making of ids and two checks of requests are used.
+  // The gateway implements the `Server` interface on top of the store's tree, and kvd mounts the HTTP API on
+  // it. From @kv/server it uses only types, the membership error, ID generation and two request checks.
   "@kv/gateway": {
     kv: ["@kv/server", "@kv/store"],
     npm: [],
-    // The time that a name takes to be looked up is not counted against etcd.
+    // DNS lookup time does not count towards etcd's timeout.
     node: ["crypto", "dns", "http2", "net", "timers/promises", "tls"],
   },
   "@kv/client": {
     kv: [],
     npm: ["undici", "zod"],
-    // The default transport reads until when the client's own certificate is valid: no server in Node.js says that it is not.
-    node: ["crypto", "dns", "dns/promises", "net", "tls", "fs"],
-    // The test double is the real server (an imitation would agree with itself only). An entry point of its
-    // own and an optional peer: who does not import `@kv/client/testing` neither loads nor installs it.
+    // The default transport reads the client certificate's expiry date, because a Node.js server does not
+    // report an expired certificate to the client.
+    node: ["crypto", "dns", "dns/promises", "events", "net", "tls", "fs"],
+    // The test server is the real server, since a mock could drift from it. It has its own entry point and is
+    // an optional peer dependency, so only users of `@kv/client/testing` install and load it.
     folders: { "src/testing/": ["@kv/server"] },
     peers: ["@kv/server"],
   },
   kvd: {
     kv: ["@kv/client", "@kv/gateway", "@kv/rafthttp", "@kv/server"],
-    // The native parts belong to @kv/wal and @kv/server; they stand here because the bundle of kvd loads them.
+    // The native modules belong to @kv/wal and @kv/server. They are listed here because kvd's bundle loads
+    // them.
     npm: ["@node-rs/bcrypt", "@node-rs/crc32", "pino", "prom-client", "undici", "zod"],
     node: ANY,
   },
-  // A page in a browser. Its npm packages are bundled, so all of them stand among those for development.
+  // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
   "kv-console": { kv: [], npm: ["@preact/signals", "preact"], node: [] },
   kvctl: {
-    // Commands for servers know the client alone. Those for data directories read them as a server does, with its code,
-    // and those that move keys into the v3 keys of gateways write them as a gateway does.
+    // Online commands use only the client. Offline commands read data directories with the server's code, and
+    // migration commands write v3 keys with the gateway's code.
     kv: ["@kv/client", "@kv/gateway", "@kv/raft", "@kv/server", "@kv/store", "@kv/wal"],
-    npm: ["@node-rs/crc32", "cli-table3"],
+    npm: ["@node-rs/crc32", "string-width"],
     node: ANY,
   },
 };
@@ -71,7 +73,7 @@ const packages = globSync(["packages/*/package.json", "apps/*/package.json"], { 
   manifest: JSON.parse(readFileSync(join(ROOT, path), "utf8")),
 }));
 
-test("imports are found at all", () => {
+test("the scanner finds imports", () => {
   const specifiers = packages
     .flatMap(({ folder }) => sourceImports(folder))
     .map(({ specifier }) => specifier);
@@ -80,7 +82,7 @@ test("imports are found at all", () => {
   expect(specifiers).toContain("node:fs/promises");
 });
 
-test("every package has its row in the table", () => {
+test("every package has a row in the table", () => {
   const names = packages.map(({ manifest }) => manifest.name);
 
   expect(new Set(names)).toStrictEqual(new Set(Object.keys(TABLE)));
@@ -89,14 +91,14 @@ test("every package has its row in the table", () => {
 describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   const allowed = TABLE[manifest.name] ?? { kv: [], npm: [], node: [] };
 
-  test("declares no dependency beyond its row", () => {
+  test("declares only allowed dependencies", () => {
     const declared = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies });
 
     expect(declared.filter((name) => ![...allowed.kv, ...allowed.npm].includes(name))).toStrictEqual([]);
     expect(Object.keys(manifest.peerDependencies ?? {})).toStrictEqual(allowed.peers ?? []);
   });
 
-  test("nothing outside imports a folder with a row of its own", () => {
+  test("does not import a restricted folder from outside it", () => {
     for (const own of Object.keys(allowed.folders ?? {})) {
       const outside = sourceImports(folder).filter(({ file }) => !file.startsWith(own));
       const reaching = outside.filter(({ file, specifier }) => {
@@ -107,7 +109,7 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
     }
   });
 
-  test("imports nothing beyond its row", () => {
+  test("imports only allowed modules", () => {
     const wrong = sourceImports(folder).filter(
       ({ file, specifier }) => !isAllowed(specifier, manifest.name, rowOf(file, allowed)),
     );
@@ -116,7 +118,7 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   });
 });
 
-/** All imports of the non-test sources, with the file they stand in. */
+/** Returns every import in the non-test sources, with the importing file. */
 function sourceImports(folder) {
   const files = globSync("src/**/*.{ts,tsx}", { cwd: folder }).filter(
     (file) => !/\.(test|bench)\./.test(file),
@@ -131,7 +133,7 @@ function sourceImports(folder) {
   });
 }
 
-/** The row of the package, with what the folder of the file may import beside it. */
+/** Returns the package's row, extended with the extra imports allowed in the file's folder. */
 function rowOf(file, allowed) {
   const folder = Object.keys(allowed.folders ?? {}).find((prefix) => file.startsWith(prefix));
   return folder === undefined ? allowed : { ...allowed, kv: [...allowed.kv, ...allowed.folders[folder]] };

@@ -1,12 +1,12 @@
-// What the documents name exists: pages, headings, files, flags.
+// Checks that the pages, headings, files and flags that the docs refer to exist.
 
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { dirname, join, normalize } from "node:path";
 import { describe, expect, test } from "vitest";
-import { COMMANDS } from "../apps/kvctl/src/commands.ts";
-import { HELP_FLAG } from "../apps/kvctl/src/flags.ts";
-import { GLOBAL_FLAGS, VERSION_FLAG } from "../apps/kvctl/src/globals.ts";
-import { FLAGS, IGNORED_FLAGS } from "../apps/kvd/src/flags.ts";
+import { COMMANDS } from "../../apps/kvctl/src/commands.ts";
+import { HELP_FLAG } from "../../apps/kvctl/src/cli/flags.ts";
+import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/cli/global-flags.ts";
+import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
 import { documentPaths, readDocument, ROOT } from "./documents.mjs";
 
 const documents = documentPaths().map(readDocument);
@@ -18,36 +18,36 @@ const kvctlFlags = [...GLOBAL_FLAGS, VERSION_FLAG, HELP_FLAG, ...commands.flatMa
   ({ name }) => name,
 );
 
-/** Documents whose sections everybody can look up. */
+/** Public documents whose section numbers a comment may cite. */
 const PUBLIC = /raft paper|thesis|RFC \d+/i;
 
-test("the tables of flags are found", () => {
+test("finds the flag tables", () => {
   expect(kvdFlags).toContain("data-dir");
   expect(kvctlFlags).toContain("swap-with-value");
 });
 
 describe.each(documents)("$path", ({ path, links, spans, blocks }) => {
-  test("links lead to pages and headings that are there", () => {
+  test("links point to existing pages and headings", () => {
     const local = links.filter((target) => !/^[a-z]+:/.test(target));
 
-    expect(local.filter((target) => !leadsSomewhere(path, target))).toStrictEqual([]);
+    expect(local.filter((target) => !linkResolves(path, target))).toStrictEqual([]);
   });
 
-  test("paths of this repository are there", () => {
+  test("repository paths exist", () => {
     const paths = spans.filter((span) =>
       /^(packages|apps|docs|scripts|conformance|bench|\.ci)\/[^\s…]*$/.test(span),
     );
 
-    expect(paths.filter((span) => !isMade(span) && globSync(span, { cwd: ROOT }).length === 0)).toStrictEqual(
-      [],
-    );
+    expect(
+      paths.filter((span) => !isGenerated(span) && globSync(span, { cwd: ROOT }).length === 0),
+    ).toStrictEqual([]);
   });
 
-  test("flags of kvd and kvctl are flags that they have", () => {
+  test("uses only existing kvd and kvctl flags", () => {
     const lines = [...blocks.flatMap(({ content }) => content.replaceAll("\\\n", " ").split("\n")), ...spans];
     const unknown = lines.flatMap((line) => [
-      ...flagsBehind(/(?<![\w/.-])kvd /, line).filter((name) => !kvdFlags.includes(name)),
-      ...flagsBehind(/(?<![\w/.-])kvctl /, line).filter((name) => !kvctlFlags.includes(name)),
+      ...flagsPassedTo(/(?<![\w/.-])kvd /, line).filter((name) => !kvdFlags.includes(name)),
+      ...flagsPassedTo(/(?<![\w/.-])kvctl /, line).filter((name) => !kvctlFlags.includes(name)),
     ]);
 
     expect(unknown).toStrictEqual([]);
@@ -55,16 +55,16 @@ describe.each(documents)("$path", ({ path, links, spans, blocks }) => {
 });
 
 test.each([
-  ["kvd", Object.keys(FLAGS), "docs/guide/configuration.md"],
+  ["kvd", Object.keys(FLAGS), "docs/reference/kvd.md"],
   ["kvctl", kvctlFlags.filter((name) => name.length > 1), "docs/reference/kvctl.md"],
-])("each flag of %s stands on its page, and no other", (_, flags, page) => {
+])("the %s reference lists exactly the program's flags", (_, flags, page) => {
   const { spans } = readDocument(page);
   const named = spans.flatMap((span) => /^--([a-z][\w-]*)/i.exec(span)?.[1] ?? []);
 
   expect(new Set(named)).toStrictEqual(new Set(flags));
 });
 
-describe("comments, which are also what editors show of the packages", () => {
+describe("source comments", () => {
   const sources = globSync(
     ["packages/*/{src,scripts,mutations}/**/*.{ts,mjs}", "apps/*/{src,test}/**/*.{ts,tsx}"],
     {
@@ -72,7 +72,7 @@ describe("comments, which are also what editors show of the packages", () => {
     },
   );
 
-  test("name documents that are there", () => {
+  test("refer only to existing documents", () => {
     const missing = sources.flatMap((path) => {
       const named = readFileSync(join(ROOT, path), "utf8").match(/\bdocs\/[\w/-]+\.md\b/g) ?? [];
       return named.filter((page) => !existsSync(join(ROOT, page))).map((page) => `${path}: ${page}`);
@@ -92,27 +92,27 @@ describe("comments, which are also what editors show of the packages", () => {
   });
 });
 
-function leadsSomewhere(from, target) {
+function linkResolves(from, target) {
   const [file, anchor] = target.split("#", 2);
   const path = file === "" ? from : normalize(join(dirname(from), file));
   if (!existsSync(join(ROOT, path))) return false;
   return anchor === undefined || (anchorsIn.get(path)?.includes(anchor) ?? false);
 }
 
-/** What a build or a run puts there. */
-function isMade(path) {
+/** Reports whether the path is build or test output. */
+function isGenerated(path) {
   return /(^|\/)(dist|results|test-results|docs\/api\/pages)(\/|$)/.test(path);
 }
 
-/** Names of the flags in the part of a command line that belongs to a program. */
-function flagsBehind(program, line) {
+/** Returns the names of the flags passed to `program` in a shell command line. */
+function flagsPassedTo(program, line) {
   const start = line.search(program);
   if (start < 0) return [];
   const [own = ""] = line.slice(start).split(/ -- |[|;&#]/, 1);
   return [...own.matchAll(/\s--?([A-Za-z][\w-]+)/g)].map(([, name]) => name);
 }
 
-test("declarations that are published have no section signs", () => {
+test("published type declarations contain no section signs", () => {
   const files = globSync("packages/*/dist/**/*.d.ts", { cwd: ROOT });
 
   expect(files.length).toBeGreaterThan(0);

@@ -1,26 +1,26 @@
-// Reads the documents of the repository: their links, their headings as GitHub's anchors, the words they set as
-// code, and their examples.
+// Parses the repository's Markdown files into links, GitHub heading anchors, code spans and fenced blocks.
 
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
-export const ROOT = join(import.meta.dirname, "..");
+export const ROOT = join(import.meta.dirname, "../..");
 
-/** Folders that hold documents of others, or none. */
+/** Folders with third-party or generated files. */
 const FOREIGN = /^(node_modules|dist|test-results|pages|\.[a-z]+)$/;
 
-/** All documents that people write here; recordings, changes to be released and changelogs are not among them. */
+/** Lists the Markdown files to check. Skips changesets, changelogs and the descriptions of recorded data. */
 export function documentPaths() {
   return globSync("**/*.md", { cwd: ROOT, exclude: (name) => FOREIGN.test(name) })
     .filter((path) => !/^conformance\/(?!README)|CHANGELOG/.test(path))
     .toSorted();
 }
 
-/** One document, taken apart. Blocks are the fenced ones; spans and links are those of the text around them. */
+/** Parses one document. Code spans and links come only from the text outside fenced blocks. */
 export function readDocument(path) {
   const source = readFileSync(join(ROOT, path), "utf8");
   const blocks = [];
-  const text = source.replaceAll(/^( *)```(.*)\n([^]*?)^\1```$/gm, (whole, _, language, content, at) => {
+  const text = source.replaceAll(/^( *)```(.*)\n([^]*?)^\1```$/gm, (whole, indent, language, body, at) => {
+    const content = body.replaceAll(new RegExp(`^${indent}`, "gm"), ""); // blocks in list items are indented
     blocks.push({ language, content, line: source.slice(0, at).split("\n").length });
     return whole.replaceAll(/[^\n]/g, "");
   });
@@ -30,7 +30,7 @@ export function readDocument(path) {
   return { path, blocks, spans, links, anchors: anchorsOf(text) };
 }
 
-/** What GitHub makes of the headings: lower case, blanks as dashes, no punctuation, repeated ones numbered. */
+/** Computes GitHub's heading anchors: lower case, dashes for spaces, no punctuation, duplicates numbered. */
 function anchorsOf(text) {
   const seen = new Map();
   return [...text.matchAll(/^#{1,6} +(.+?) *$/gm)].map(([, heading]) => {

@@ -1,17 +1,17 @@
-// Deliberate bugs are put into lines of raft's sources, which change. Whether a test notices them takes minutes to see, and is
-// seen by the long suites; that their lines are still there is seen at once.
+// Checks that every raft mutation still matches the source text it replaces. Running the mutations takes
+// minutes, so the long suites do that.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { DRIVER } from "../packages/raft/mutations/driver.mjs";
-import { DURABILITY } from "../packages/raft/mutations/durability.mjs";
-import { ELECTIONS_AND_LOG } from "../packages/raft/mutations/elections-and-log.mjs";
-import { LEASES_AND_PROFILES } from "../packages/raft/mutations/leases-and-profiles.mjs";
-import { MEMBERSHIP_AND_STORAGE } from "../packages/raft/mutations/membership-and-storage.mjs";
-import { STARTS_AND_JOINS } from "../packages/raft/mutations/starts-and-joins.mjs";
+import { DRIVER } from "../../packages/raft/mutations/driver.mjs";
+import { DURABILITY } from "../../packages/raft/mutations/durability.mjs";
+import { ELECTIONS_AND_LOG } from "../../packages/raft/mutations/elections-and-log.mjs";
+import { LEASES_AND_PROFILES } from "../../packages/raft/mutations/leases-and-profiles.mjs";
+import { MEMBERSHIP_AND_STORAGE } from "../../packages/raft/mutations/membership-and-storage.mjs";
+import { STARTS_AND_JOINS } from "../../packages/raft/mutations/starts-and-joins.mjs";
 
-const SOURCES = join(import.meta.dirname, "../packages/raft/src");
+const SOURCES = join(import.meta.dirname, "../../packages/raft/src");
 const MUTATIONS = [
   ELECTIONS_AND_LOG,
   MEMBERSHIP_AND_STORAGE,
@@ -21,7 +21,7 @@ const MUTATIONS = [
   DRIVER,
 ].flat();
 
-test("each deliberate bug has its place in raft's sources", () => {
+test("each mutation matches exactly one location in the raft sources", () => {
   const lost = MUTATIONS.flatMap(({ row, edits }) =>
     edits
       .filter(([file, text]) => readFileSync(join(SOURCES, file), "utf8").split(text).length !== 2)

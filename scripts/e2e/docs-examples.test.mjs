@@ -1,23 +1,38 @@
-// The examples of the documents, typed as they stand there. They need Linux, whose loopback network has more than
-// one address, and the programs that they call.
+// Runs the examples in the docs as written. They need Linux, which has multiple loopback addresses, and the
+// programs they call.
 
 import { spawnSync } from "node:child_process";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { documentPaths, readDocument } from "./documents.mjs";
+import { documentPaths, readDocument } from "../checks/documents.mjs";
 import { Terminal } from "./terminal.mjs";
 
-/** A page takes seconds; this is for machines that do much else. */
+/** A page normally takes seconds. The margin is for loaded machines. */
 const PAGE_TIMEOUT_MS = 300_000;
 
-/** What runs for a page that starts no server itself. */
+/** The server for pages that do not start their own. */
 const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-client-urls http://localhost:2379 \\
   --listen-peer-urls http://localhost:2380 --initial-advertise-peer-urls http://localhost:2380 \\
   --initial-cluster default=http://localhost:2380`;
 
+/** Pages that continue from the state that another page's examples leave. */
+const PREREQUISITES = new Map([["docs/secure/certificate-rotation.md", "docs/secure/tls.md"]]);
+
+/** The cluster for pages that continue from docs/deploy/clustering.md. */
+const CLUSTER = `a$ export ETCD_NAME=a IP=10.0.0.1
+b$ export ETCD_NAME=b IP=10.0.0.2
+c$ export ETCD_NAME=c IP=10.0.0.3
+abc$ export ETCD_DATA_DIR=/var/lib/kvd/default \\
+  ETCD_LISTEN_CLIENT_URLS=http://$IP:2379 ETCD_ADVERTISE_CLIENT_URLS=http://$IP:2379 \\
+  ETCD_LISTEN_PEER_URLS=http://$IP:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$IP:2380 \\
+  ETCD_INITIAL_CLUSTER=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
+a$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379
+abc$ kvd`;
+const NEEDS_CLUSTER = /^docs\/operate\/(membership|rolling-upgrade|backup-restore|disaster-recovery)\.md$/;
+
 const pages = documentPaths()
-  .map(readDocument)
-  .map(({ path, blocks }) => ({ path, blocks: blocks.filter((block) => isExample(path, block)) }))
+  .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);
 
 const isRequired = process.env.KV_REQUIRE_PEERS === "1";
@@ -32,38 +47,39 @@ if (!isRequired && pages.some(isSkipped)) {
 }
 const tried = pages.filter((page) => isRequired || !isSkipped(page));
 
-// Clusters that all start at once take each other's leaders away; a few pages at a time are as quick.
-let freeTurns = 3;
+// Limits concurrency. Starting every cluster at the same time causes leader elections and is no faster.
+let freeSlots = 3;
 const waiting = [];
 
-async function turn() {
-  if (freeTurns > 0) freeTurns--;
+async function acquireSlot() {
+  if (freeSlots > 0) freeSlots--;
   else await new Promise((resolve) => waiting.push(resolve));
 }
 
-function endTurn() {
+function releaseSlot() {
   const next = waiting.shift();
-  if (next === undefined) freeTurns++;
+  if (next === undefined) freeSlots++;
   else next();
 }
 
-test("there are examples", () => {
+test("finds examples", () => {
   expect(pages.map(({ path }) => path)).toContain("README.md");
 });
 
 test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) => {
-  await turn();
+  await acquireSlot();
   try {
     await tryExamples(page);
   } finally {
-    endTurn();
+    releaseSlot();
   }
 });
 
-async function tryExamples({ path, blocks }) {
+async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal();
+  if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) await terminal.run(SERVER);
-  for (const { language, content, line } of blocks) {
+  for (const { path, language, content, line } of blocks) {
     const run = language === "ts" ? terminal.runProgram(content) : terminal.run(content);
     await run.catch((error) => {
       throw new Error(`${path}:${line}: ${error.message}`, { cause: error });
@@ -71,7 +87,14 @@ async function tryExamples({ path, blocks }) {
   }
 }
 
-/** The programs in the READMEs of packages are run by tests of their own. */
+/** Returns the examples of a page, preceded by those of its prerequisite. */
+function examplesOf(path) {
+  const own = readDocument(path).blocks.filter((block) => isExample(path, block));
+  const earlier = PREREQUISITES.has(path) ? examplesOf(PREREQUISITES.get(path)) : [];
+  return [...earlier, ...own.map((block) => Object.assign(block, { path }))];
+}
+
+/** Selects the blocks to run. TypeScript examples in package READMEs have their own tests. */
 function isExample(path, { language }) {
   return language === "console" || (language === "ts" && /^(README|docs\/)/.test(path));
 }

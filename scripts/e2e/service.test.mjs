@@ -1,5 +1,5 @@
-// The files with which kvd runs as a service: what systemd and a linter of container files think of them, and that
-// every variable they set is a flag.
+// Checks the systemd and container files in contrib/: they pass their linters, and every variable they set is
+// a kvd flag.
 
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -19,7 +19,7 @@ import process from "node:process";
 import { validate } from "dockerfile-utils";
 import { expect, test } from "vitest";
 
-const ROOT = join(import.meta.dirname, "..");
+const ROOT = join(import.meta.dirname, "../..");
 const UNIT = readFileSync(join(ROOT, "contrib/systemd/kvd.service"), "utf8");
 const SETTINGS = readFileSync(join(ROOT, "contrib/systemd/kvd.default"), "utf8");
 const IN_PLACE = readFileSync(join(ROOT, "contrib/systemd/etcd-as-kvd.conf"), "utf8");
@@ -28,22 +28,23 @@ const CONTAINER = readFileSync(join(ROOT, "contrib/container/Containerfile"), "u
 const hasSystemd = spawnSync("systemd-analyze", ["--version"]).status === 0;
 if (!hasSystemd) process.stderr.write("SKIPPED: systemd-analyze is not there to check the unit\n");
 
-test.skipIf(!hasSystemd)("systemd finds nothing wrong with the unit", () => {
+test.skipIf(!hasSystemd)("the unit passes systemd-analyze verify", () => {
   const directory = mkdtempSync(join(tmpdir(), "kv-unit-"));
   try {
     const file = join(directory, "kvd.service");
-    // The program need not be installed here.
+    // kvd may not be installed on this machine.
     writeFileSync(file, UNIT.replace("/usr/local/bin/kvd", process.execPath));
     const { status, stderr } = spawnSync("systemd-analyze", ["verify", file], { encoding: "utf8" });
-    expect({ status, said: stderr.split("\n").filter((line) => line.includes("kvd.service")) }).toStrictEqual(
-      { status: 0, said: [] },
-    );
+    expect({
+      status,
+      warnings: stderr.split("\n").filter((line) => line.includes("kvd.service")),
+    }).toStrictEqual({ status: 0, warnings: [] });
   } finally {
     rmSync(directory, { recursive: true });
   }
 });
 
-/** The system calls behind the names of a filter; those with an `@` are groups, which have others in them. */
+/** Expands a system call filter into call names. Names that start with `@` are groups, which can nest. */
 function callsOf(names) {
   return names.flatMap((name) => {
     if (!name.startsWith("@")) return [name];
@@ -55,19 +56,20 @@ function callsOf(names) {
   });
 }
 
-test.skipIf(!hasSystemd)("the unit lets Node protect the code that it compiles", () => {
+test.skipIf(!hasSystemd)("the unit allows the system calls that Node uses to protect compiled code", () => {
   const filter = /^SystemCallFilter=(.+)$/m.exec(UNIT)?.[1] ?? "";
 
-  // Node 20 calls these on every machine whose processor has memory keys; where it may not, SIGSYS ends it without a word.
+  // Node 20 makes these calls on any CPU with memory protection keys. If they are blocked, SIGSYS kills it
+  // without a message.
   expect(callsOf(filter.split(" "))).toEqual(expect.arrayContaining(["pkey_alloc", "pkey_mprotect"]));
 });
 
-test("the unit can be given what ports below 1024 need, as the log advises", () => {
-  // systemd drops without a word what is in AmbientCapabilities= of a drop-in and not in this set.
+test("the unit lets a drop-in grant the capability for ports below 1024", () => {
+  // systemd silently ignores AmbientCapabilities= entries that are not in the bounding set.
   expect(UNIT).toMatch(/^CapabilityBoundingSet=.*\bCAP_NET_BIND_SERVICE\b/m);
 });
 
-test.skipIf(!hasSystemd)("systemd finds nothing wrong with a service of etcd that runs kvd", () => {
+test.skipIf(!hasSystemd)("the drop-in for etcd.service passes systemd-analyze verify", () => {
   const directory = mkdtempSync(join(tmpdir(), "kv-unit-"));
   try {
     const folder = join(directory, "etcd.service.d");
@@ -80,8 +82,8 @@ test.skipIf(!hasSystemd)("systemd finds nothing wrong with a service of etcd tha
     const { status, stderr } = spawnSync("systemd-analyze", ["verify", join(directory, "etcd.service")], {
       encoding: "utf8",
     });
-    const said = stderr.split("\n").filter((line) => /etcd\.service|kvd\.conf/.test(line));
-    expect({ status, said }).toStrictEqual({ status: 0, said: [] });
+    const warnings = stderr.split("\n").filter((line) => /etcd\.service|kvd\.conf/.test(line));
+    expect({ status, warnings }).toStrictEqual({ status: 0, warnings: [] });
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -90,23 +92,24 @@ test.skipIf(!hasSystemd)("systemd finds nothing wrong with a service of etcd tha
 test.each([
   ["the unit", UNIT],
   ["a service of etcd that runs kvd", IN_PLACE],
-])("%s is started again when the disk was full, or the address not there yet", (_name, settings) => {
-  // kvd ends with status 1 then, and Debian's unit for etcd says `on-abnormal`, which means signals. Status 0 has to stay
-  // the end: of a member that was removed. More than five starts in 10 s are the last ones by systemd's defaults.
+])("%s restarts after a full disk or an unavailable address", (_name, settings) => {
+  // kvd exits with status 1 in these cases, but Debian's etcd unit uses `on-abnormal`, which covers only
+  // signals. Status 0 must not restart, because a removed member exits with it. By default, systemd stops
+  // restarting after five starts in 10 s.
   expect(settings).toMatch(/^Restart=on-failure$/m);
   expect(Number(/^RestartSec=(\d+)$/m.exec(settings)?.[1])).toBeGreaterThan(2);
 });
 
-test("a linter finds nothing wrong with the container file", () => {
+test("the Containerfile passes the linter", () => {
   expect(validate(CONTAINER)).toStrictEqual([]);
 });
 
-test("who restores a backup in a container under a wrong name is told, and keeps what is there", () => {
-  const page = readFileSync(join(ROOT, "docs/guide/service.md"), "utf8");
+test("a container restore from a wrong backup path fails and keeps the existing data", () => {
+  const page = readFileSync(join(ROOT, "docs/deploy/docker.md"), "utf8");
   const [, script = ""] = /^ {2}'(cd \/var\/lib\/kvd && .*)' &&$/m.exec(page) ?? [];
   const directory = mkdtempSync(join(tmpdir(), "kv-restore-"));
   try {
-    // Docker makes an empty folder where the one to be mounted is not there.
+    // Docker creates an empty directory if the mount source does not exist.
     for (const name of ["backup", "volume", "volume/default"]) mkdirSync(join(directory, name));
     writeFileSync(join(directory, "volume/default/keys"), "all");
     const here = script
@@ -123,22 +126,22 @@ test("who restores a backup in a container under a wrong name is told, and keeps
   }
 });
 
-test("who starts a container as its file says opens it to nobody else, and keeps the keys", () => {
-  // Guests may do everything by default, and a port that is published for all addresses passes by the firewall of the machine.
+test("the documented run command publishes on loopback only and uses a volume", () => {
+  // Guests have full access by default, and a port published on all addresses bypasses the host firewall.
   const [run = ""] = /^#\s+podman run .*$/m.exec(CONTAINER) ?? [];
 
   expect(run).toMatch(/ --publish 127\.0\.0\.1:2379:2379 /);
   expect(run).toMatch(/ --volume [\w-]+:\/var\/lib\/kvd /);
 });
 
-test("Compose goes on with the volume of a container that was started by hand", () => {
-  const page = readFileSync(join(ROOT, "docs/guide/service.md"), "utf8");
+test("the Compose file uses the same volume as the run command", () => {
+  const page = readFileSync(join(ROOT, "docs/deploy/docker.md"), "utf8");
   const volume = / --volume ([\w-]+):/.exec(CONTAINER)?.[1];
 
   expect(/^volumes:\n  [\w-]+:\n    name: ([\w-]+)$/m.exec(page)?.[1]).toBe(volume);
 });
 
-/** The status of the container's check, when kvd is to listen at `url`. */
+/** Returns the exit status of the container's health check for the listen URL `url`. */
 async function statusOfCheck(url) {
   const check = /^HEALTHCHECK CMD (.*)$/m.exec(CONTAINER)?.[1] ?? "[]";
   const [, ...words] = JSON.parse(check);
@@ -147,13 +150,13 @@ async function statusOfCheck(url) {
   return status;
 }
 
-test("a container is well while its member answers, also that it is not ready, and with https", async () => {
+test("the health check passes on any response, including 503 and with https", async () => {
   const server = createServer((_, response) => response.writeHead(503).end()).listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address();
 
   const plain = await statusOfCheck(`http://0.0.0.0:${port},http://10.0.0.1:${port}`);
-  const secure = await statusOfCheck(`https://127.0.0.1:${port}`); // what it hears is no TLS, but an answer
+  const secure = await statusOfCheck(`https://127.0.0.1:${port}`); // not a TLS response, but the port is open
   server.closeAllConnections();
   await new Promise((closed) => server.close(closed));
   const gone = await statusOfCheck(`http://0.0.0.0:${port}`);
@@ -161,12 +164,12 @@ test("a container is well while its member answers, also that it is not ready, a
   expect({ plain, secure, gone }).toStrictEqual({ plain: 0, secure: 0, gone: 1 });
 });
 
-test("the nightly job takes away its own old backups, and no other copy", () => {
-  const page = readFileSync(join(ROOT, "docs/guide/recovery.md"), "utf8");
+test("the nightly job deletes only its own old backups", () => {
+  const page = readFileSync(join(ROOT, "docs/operate/backup-restore.md"), "utf8");
   const [find = "false"] = /find \/var\/backups .*$/m.exec(page) ?? [];
   const directory = mkdtempSync(join(tmpdir(), "kv-backups-"));
   try {
-    // `cp -a` gives a copy the date of its original: that of the last start of the server.
+    // `cp -a` preserves the original's mtime, which is the time of the server's last start.
     for (const name of ["kvd-2026-11-01-0300", "kvd-before-upgrade", "kvd-2026-12-23-0300"]) {
       mkdirSync(join(directory, name));
       if (!name.includes("12-23")) utimesSync(join(directory, name), 0, 0);
@@ -181,7 +184,7 @@ test("the nightly job takes away its own old backups, and no other copy", () => 
   }
 });
 
-test("every variable that the files set is a flag of kvd", () => {
+test("every variable that the files set is a kvd flag", () => {
   const main = join(ROOT, "apps/kvd/dist/main.js");
   const { stdout } = spawnSync(process.execPath, [main, "--help"], { encoding: "utf8" });
   const variables = `${UNIT}${SETTINGS}${CONTAINER}`.match(/ETCD_[A-Z_]+(?==)/g) ?? [];

@@ -1,17 +1,16 @@
-// Runs the small programs that rebuild situations in which servers and libraries of this kind have failed
-// people. They are kept beside this repository, one file a situation:
+// Runs the fault reproduction scripts, which are kept outside this repository, against the built programs.
 //
-//   node scripts/situations.mjs [FOLDER]
+//   node scripts/e2e/situations.mjs [FOLDER]
 //
-// Each ends with 0 when the product is right, with 1 and a line that says what is wrong, or with 2 where it
-// cannot be tried. Ends with `N passed, N failed`. The programs run on the apps as they are built.
+// A script exits with 0 if kv behaves correctly, 1 if not, and 2 if it cannot run on this machine. Prints
+// `N passed, N failed`.
 
 import { spawnSync } from "node:child_process";
 import { existsSync, globSync } from "node:fs";
 import { basename, join } from "node:path";
 import process from "node:process";
 
-const ROOT = join(import.meta.dirname, "..");
+const ROOT = join(import.meta.dirname, "../..");
 const TIMEOUT_MS = 180_000;
 const CANNOT_TRY = 2;
 
@@ -23,7 +22,7 @@ const env = {
   KVCTL: `${process.execPath} ${join(ROOT, "apps/kvctl/dist/main.js")}`,
 };
 
-if (!existsSync(folder)) process.stderr.write("SKIPPED: the situations are not at hand\n");
+if (!existsSync(folder)) process.stderr.write("SKIPPED: the fault reproductions were not found\n");
 const shell = globSync("*.sh", { cwd: folder }).toSorted();
 const modules = globSync("raft/[0-9]*.mjs", { cwd: folder }).toSorted();
 

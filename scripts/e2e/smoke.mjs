@@ -1,9 +1,7 @@
-// Starts the server the way the README says and looks whether it lives and dies properly:
+// Checks that `npm start` serves requests, passes its flags to kvd, and leaves no server behind when npm is
+// killed. Prints `N passed, N failed`. Runs on Node 18 or later.
 //
-//   node scripts/smoke.mjs
-//
-// `npm start -- flags`, one write and one read, then `kill` of npm: nothing may stay behind.
-// Ends with `N passed, N failed`. Plain JavaScript for Node >= 18, as on a bare machine.
+//   node scripts/e2e/smoke.mjs
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -12,9 +10,10 @@ import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { freePort } from "./free-port.mjs";
+import { freePort } from "../support/free-port.mjs";
+import { memberFlags } from "../support/member-flags.mjs";
 
-const ROOT = join(fileURLToPath(import.meta.url), "..", "..");
+const ROOT = join(fileURLToPath(import.meta.url), "../../..");
 const START_TIMEOUT_MS = 300_000; // the first start installs and builds
 const ATTEMPT_TIMEOUT_MS = 1_000;
 const STOP_TIMEOUT_MS = 10_000;
@@ -22,13 +21,14 @@ const STOP_TIMEOUT_MS = 10_000;
 const clientUrl = `http://127.0.0.1:${await freePort()}`;
 const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const dataDir = mkdtempSync(join(tmpdir(), "kv-smoke-"));
-const npm = spawn("npm", ["start", "--", ...flags()], { cwd: ROOT, stdio: "inherit" });
+const flags = memberFlags({ name: "smoke", dataDir, clientUrl, peerUrl });
+const npm = spawn("npm", ["start", "--", ...flags], { cwd: ROOT, stdio: "inherit" });
 const ended = new Promise((resolve) => npm.on("close", resolve));
 
 const results = [];
 await check("npm start serves a write", START_TIMEOUT_MS, async () => {
   const body = new URLSearchParams({ value: "1" });
-  // A write that comes before the election is never answered well: it is given up and sent again.
+  // A write sent before the first election may hang, so each attempt has a short timeout.
   const signal = AbortSignal.timeout(ATTEMPT_TIMEOUT_MS);
   const response = await fetch(`${clientUrl}/v2/keys/smoke`, { method: "PUT", body, signal });
   return response.ok;
@@ -49,7 +49,7 @@ const failed = results.filter((passed) => !passed).length;
 console.log(`${results.length - failed} passed, ${failed} failed`);
 process.exitCode = failed === 0 ? 0 : 1;
 
-/** Tries until it holds; a refused connection means "not yet". */
+/** Polls until the condition holds or the timeout expires. An error counts as not ready. */
 async function check(claim, timeoutMs, holds) {
   const deadline = Date.now() + timeoutMs;
   let passed = false;
@@ -59,19 +59,4 @@ async function check(claim, timeoutMs, holds) {
   }
   console.log(`${passed ? "ok  " : "FAIL"} ${claim}`);
   results.push(passed);
-}
-
-function flags() {
-  const client = ["--listen-client-urls", clientUrl, "--advertise-client-urls", clientUrl];
-  const peer = ["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl];
-  return [
-    "--name",
-    "smoke",
-    "--data-dir",
-    dataDir,
-    ...client,
-    ...peer,
-    "--initial-cluster",
-    `smoke=${peerUrl}`,
-  ];
 }

@@ -1,36 +1,42 @@
-// Carries out the `console` blocks of documents, as a reader would type them.
+// Runs the `console` blocks in the docs as a reader would type them.
 //
-//   $ kvctl set /a 1         a command on the only machine; what follows is what it prints
-//   a$ kvd --name a …        a server in the foreground of machine a: it goes on running
-//   a2$ kvctl backup …       a command in a second terminal there
-//   abc$ kvd                 the same on each of three machines
-//   ^C                       ends what runs where the last command was typed
+//   $ kvctl set /a 1         a command on the only machine, followed by its expected output
+//   a$ kvd --name a …        a server in the foreground on machine a; it keeps running
+//   a2$ kvctl backup …       a command in a second terminal on machine a
+//   abc$ kvd                 the same command on each of three machines
+//   ^C                       interrupts the server on the previous command's machines
 //
-// Addresses of the examples (10.0.0.1 and so on, and another one for localhost) are loopback addresses of this run alone, and their
-// files are below a directory of its own: /etc is common to the machines, /var/lib belongs to each. `…` in an
-// output stands for anything; indexes and ids are not compared.
+// Example addresses (10.0.0.x and localhost) map to loopback addresses unique to this run, and files go to a
+// temporary directory. The machines share /etc, and each has its own /var. In expected output, `…`
+// matches anything. Indexes and IDs are not compared.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import process from "node:process";
-import { ROOT } from "./documents.mjs";
+import { ROOT } from "../checks/documents.mjs";
 
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 const IS_READY =
   /published (?:\{Name:|local member to cluster)|proxy: listening for client requests|serving the v3 keys/;
 
-/** What a machine that does much else needs; readers have the defaults. */
+/** Longer kvctl timeouts for loaded machines. Readers use the defaults. */
 const MORE_TIME = "--timeout 30s --total-timeout 120s";
 
-/** The last part of its address: who listens at 10.0.0.1 alone is not found there. */
+/**
+ * The last octet of localhost's address. It differs from 10.0.0.1, so a server bound only there is
+ * unreachable on localhost.
+ */
 const LOCALHOST = 250;
+
+/** Stands in for scp. The machines share /etc, so it drops each `host:` prefix and copies locally. */
+const LOCAL_SCP = '#!/bin/sh\nfor path; do shift; set -- "$@" "${path#*:}"; done\nexec cp "$@"\n';
 
 let terminalCount = 0;
 
-/** The commands of one page, one after the other. Dispose of it to end its servers and remove its files. */
+/** Runs the commands of one page in order. Disposing of it kills its servers and removes its files. */
 export class Terminal {
   #directory = mkdtempSync(join(tmpdir(), "kv-docs-"));
   #network = `127.${100 + (terminalCount++ % 100)}.${process.pid % 256}.`;
@@ -40,14 +46,15 @@ export class Terminal {
     for (const folder of ["bin", "etc/kvd"]) mkdirSync(join(this.#directory, folder), { recursive: true });
     this.#install("kvd", "");
     this.#install("kvctl", MORE_TIME);
+    writeFileSync(join(this.#directory, "bin/scp"), LOCAL_SCP, { mode: 0o755 });
     writeFileSync(join(this.#directory, ".curlrc"), "silent\nshow-error\n");
   }
 
-  /** @throws {Error} that shows the command, when it fails or prints something else than the page says. */
+  /** @throws {Error} if a command fails or its output differs from the page. */
   async run(block) {
-    for (const { machines, isBeside, command, output } of stepsOf(block)) {
+    for (const { machines, isSecondTerminal, command, output } of stepsOf(block)) {
       for (const machine of machines) {
-        const step = { machine, isBeside, command, output };
+        const step = { machine, isSecondTerminal, command, output };
         if (command === "^C") await this.#interrupt(step);
         else if (/^(?:kvd|etcd)( |$)/.test(command)) await this.#serve(step);
         else await this.#execute(step);
@@ -55,13 +62,16 @@ export class Terminal {
     }
   }
 
-  /** Runs a program that uses `@kv/client`. @throws {Error} with what it printed, when it fails. */
+  /**
+   * Runs a program that imports `@kv/client`, or `kv/client` as a git install names it.
+   * @throws {Error} with the program's output, if it fails.
+   */
   async runProgram(source) {
-    // Inside of the package its own name leads to it.
+    // Inside the package, the import of its own name resolves.
     const folder = join(ROOT, "packages/client/test-results");
     const path = join(folder, `${basename(this.#directory)}.ts`);
     mkdirSync(folder, { recursive: true });
-    writeFileSync(path, this.#asRun(source, ""));
+    writeFileSync(path, this.#asRun(source.replaceAll('"kv/client', '"@kv/client'), ""));
     try {
       await this.#execute({ machine: "", command: `node ${path}`, output: [] });
     } finally {
@@ -74,7 +84,7 @@ export class Terminal {
     rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  /** A server stays in the foreground of its machine. Lines below the command are looked for in its log. */
+  /** Starts a server in the machine's foreground and waits for the expected lines in its log output. */
   async #serve({ machine, command, output }) {
     await this.#prompt(machine, command);
     const server = new Server(command, this.#spawn(machine, `exec ${command}`));
@@ -84,10 +94,9 @@ export class Terminal {
     }
   }
 
-  async #execute({ machine, isBeside, command, output }) {
-    if (!isBeside) await this.#prompt(machine, command);
-    for (const server of this.#servers.values())
-      await server.until((log) => IS_READY.test(log), "being ready");
+  async #execute({ machine, isSecondTerminal, command, output }) {
+    if (!isSecondTerminal) await this.#prompt(machine, command);
+    for (const server of this.#servers.values()) await server.until((log) => IS_READY.test(log), "readiness");
     const keep = `status=$?\nexport -p >"$KV_ENV"; echo "cd '$PWD'" >>"$KV_ENV"\nexit $status`;
     const child = this.#spawn(machine, `${command}\n${keep}`);
     let printed = "";
@@ -95,7 +104,7 @@ export class Terminal {
     const [status] = await once(child, "close");
     const actual = this.#asWritten(printed, machine).trimEnd();
     const isRight = output.length === 0 ? status === 0 : patternOf(output.join("\n"), true).test(actual);
-    if (!isRight) throw new Error(`${command}\nended with ${status} and printed\n${actual}`);
+    if (!isRight) throw new Error(`${command}\nexited with ${status} and printed\n${actual}`);
   }
 
   async #interrupt({ machine }) {
@@ -105,17 +114,16 @@ export class Terminal {
     this.#servers.delete(machine);
   }
 
-  /** A machine takes the next command when its server has ended, if need be by itself. */
+  /** Waits for the machine's foreground server to exit, so that the next command can run. */
   async #prompt(machine, command) {
-    await this.#servers.get(machine)?.ended(`its end, before ${command}`);
+    await this.#servers.get(machine)?.ended(`exit before ${command}`);
     this.#servers.delete(machine);
   }
 
   #install(program, flags) {
     const path = join(this.#directory, "bin", program);
     const main = join(ROOT, "apps", program, "dist/main.js");
-    writeFileSync(path, `#!/bin/sh\nexec "${process.execPath}" "${main}" ${flags} "$@"\n`);
-    chmodSync(path, 0o755);
+    writeFileSync(path, `#!/bin/sh\nexec "${process.execPath}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
   }
 
   #spawn(machine, command) {
@@ -125,9 +133,9 @@ export class Terminal {
     const env = {
       ...Object.fromEntries(own),
       CURL_HOME: this.#directory,
-      ETCDCTL_ENDPOINTS: `http://${this.#network}${LOCALHOST}:2379`, // as kvctl's own default
+      ETCDCTL_ENDPOINTS: `http://${this.#network}${LOCALHOST}:2379`, // equivalent to kvctl's default
       PATH: `${join(this.#directory, "bin")}${delimiter}${process.env.PATH}`,
-      KV_ENV: join(home, ".env"), // variables and working directory, kept from command to command
+      KV_ENV: join(home, ".env"), // persists variables and cwd between commands
     };
     const script = `exec 2>&1; [ -f "$KV_ENV" ] && . "$KV_ENV"\n${this.#asRun(command, machine)}`;
     return spawn("bash", ["-c", script], { cwd: home, env, stdio: ["ignore", "pipe", "inherit"] });
@@ -137,7 +145,7 @@ export class Terminal {
     return text
       .replaceAll("10.0.0.", this.#network)
       .replaceAll(/localhost|127\.0\.0\.1/g, this.#network + LOCALHOST)
-      .replaceAll(/(?<![\w.])\/var\/lib\//g, `${this.#directory}/machine-${machine}/var/lib/`)
+      .replaceAll(/(?<![\w.])\/var\/(lib|backups)\//g, `${this.#directory}/machine-${machine}/var/$1/`)
       .replaceAll(/(?<![\w.])\/etc\/kvd/g, `${this.#directory}/etc/kvd`);
   }
 
@@ -150,7 +158,7 @@ export class Terminal {
   }
 }
 
-/** A server in the foreground of a machine, and its log. */
+/** A foreground server process and its log output. */
 class Server {
   #command;
   #child;
@@ -168,7 +176,7 @@ class Server {
     });
   }
 
-  /** Waits until the log is as wanted. A server that has ended writes no more. */
+  /** Waits until the log output satisfies `holds`. Throws if the server exits first. */
   async until(holds, what) {
     await this.#wait(() => holds(this.#log) || !this.#isRunning, what);
     if (!holds(this.#log)) throw this.#missing(what);
@@ -188,10 +196,10 @@ class Server {
   }
 
   async #wait(holds, what) {
-    const tooLate = AbortSignal.timeout(PATIENCE_MS);
-    tooLate.addEventListener("abort", () => this.#wake(), { once: true });
+    const deadline = AbortSignal.timeout(TIMEOUT_MS);
+    deadline.addEventListener("abort", () => this.#wake(), { once: true });
     while (!holds()) {
-      if (tooLate.aborted) throw this.#missing(what);
+      if (deadline.aborted) throw this.#missing(what);
       await this.#changed.promise;
     }
   }
@@ -202,11 +210,11 @@ class Server {
   }
 
   #missing(what) {
-    return new Error(`${this.#command}\ndid not come to ${what}:\n${this.#log}`);
+    return new Error(`${this.#command}\ndid not reach ${what}:\n${this.#log}`);
   }
 }
 
-/** Splits a block at its prompts; a command goes on behind a backslash, and in lines that begin with `> `. */
+/** Splits a block at its prompts. A command continues after a backslash and on lines that start with `> `. */
 function stepsOf(block) {
   const steps = [];
   let machines = [""];
@@ -217,16 +225,16 @@ function stepsOf(block) {
     if (isOpen || line.startsWith("> ")) last.command += `\n${line.replace(/^> /, "")}`;
     else if (prompt !== null) {
       machines = prompt[1] === "" ? [""] : prompt[1].split("");
-      steps.push({ machines, isBeside: prompt[2] !== "", command: prompt[3], output: [] });
+      steps.push({ machines, isSecondTerminal: prompt[2] !== "", command: prompt[3], output: [] });
     } else if (line === "^C") steps.push({ machines, command: line, output: [] });
-    else if (last === undefined) throw new Error(`a console block begins with a prompt, not with ${line}`);
+    else if (last === undefined) throw new Error(`a console block must start with a prompt, got: ${line}`);
     else last.output.push(line);
     isOpen = line.endsWith("\\") && (isOpen || prompt !== null || line.startsWith("> "));
   }
   return steps;
 }
 
-/** What a page shows, as a pattern for what was printed. */
+/** Converts a page's expected output to a regular expression. */
 function patternOf(expected, isWhole = false) {
   const pattern = expected
     .trimEnd()

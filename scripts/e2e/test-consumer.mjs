@@ -1,10 +1,10 @@
-// The packages as their users get them: packed, and installed from the tarballs into a project outside of the
-// workspace. There every example of their READMEs must type-check in both kinds of module resolution, with
-// the declarations checked too, must run, and must print what is said here. What a README takes for granted
-// (a server, a second member) stands around its example in consumer/. Two further projects install the client
-// alone, and find no server in it, and raft alone, which needs nothing that Node has: with KV_BUN, the path of a Bun,
-// it does the same there, event by event. With KV_OLDEST_NODE, the path of the oldest Node that the packages promise,
-// the examples run there too. The last line is "N passed, N failed".
+// Tests the packed libraries in projects outside the workspace. Prints `N passed, N failed`.
+//
+// - Each README example must type-check under both module resolutions, run, and print the expected output.
+//   The templates in consumer/ supply what an example assumes, such as a server.
+// - The client must install without the server, and raft must type-check without Node's types.
+// - If KV_BUN names a Bun binary, raft's simulator must produce identical events there.
+// - If KV_OLDEST_NODE names the oldest supported Node, the examples also run on it.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -20,10 +20,10 @@ import {
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import process from "node:process";
-import { freePort } from "./free-port.mjs";
-import { packAll, unexpectedFiles } from "./packed-files.mjs";
+import { freePort } from "../support/free-port.mjs";
+import { packAll, unexpectedFiles } from "../release/packed-files.mjs";
 
-const ROOT = resolve(import.meta.dirname, "..");
+const ROOT = resolve(import.meta.dirname, "../..");
 const TSC = join(ROOT, "node_modules/typescript/bin/tsc");
 const RESOLUTIONS = {
   nodenext: { module: "nodenext" },
@@ -37,7 +37,7 @@ const WITH_NODE = {
 };
 const BROWSER = { lib: ["es2024", "esnext.disposable", "dom"], types: [] };
 
-/** What each file of consumer/ prints when it runs, with everything that differs from run to run left open. */
+/** The expected output of each file in consumer/. */
 const PRINTS = {
   "raft.ts": /^entry \d+: 1\nentry \d+: 3\nentry \d+: 6\n$/,
   "storage.ts": /^5\n$/,
@@ -45,14 +45,14 @@ const PRINTS = {
   "store.ts":
     /^set \/1\/app\/color blue 1\ncompareAndSwap \/1\/app\/color green 2\ntrue 2\n\{"Root":\{.*"CurrentVersion":2\}\n\/1 1\n$/,
   "rafthttp-node.ts": /^5 200\n$/,
-  "rafthttp.ts": /^b has a message of term 7 from a\n$/,
+  "rafthttp.ts": /^received term 7 from a\n$/,
   "server.ts": /^201 \{"action":"set","node":\{"key":"\/hello","value":"world",.*\n\n$/,
-  "client.ts": /^changed by somebody else: \[red != (green|blue)\]\nset \/config\/color blue\n$/,
+  "client.ts": /^blue\n$/,
   "client-recipes.ts": /^the report true\ntrue false\nto: ann@example\.org\n1\n10\.0\.0\.1:80\n$/,
   "client-testing.ts": /a session ends after a minute[^]*pass 1\n[^]*fail 0\n/,
 };
 
-/** Everything that a few simulated clusters did: same seeds, same lines. */
+/** A program that prints the deterministic results of a few simulator seeds. */
 const SIMULATION = `
 import { SIM_PROFILES, simulate } from "@kv/raft/sim";
 for (let seed = 1; seed <= 12; seed++) {
@@ -65,7 +65,7 @@ const OLDEST_NODE = process.env.KV_OLDEST_NODE;
 
 const ALONE = 'import { Client } from "@kv/client"; await new Client({ endpoints: ["a:1"] }).close();';
 
-/** For examples that listen: somebody else may have the usual one. */
+/** Replaces the default port, which may be in use. */
 const port = await freePort();
 
 let passed = 0;
@@ -85,7 +85,9 @@ function run(name, cwd, command, args, prints = /^/) {
   return stdout;
 }
 
-/** A file of consumer/ with the README's blocks in the places that name them, `@kv/store 2` the second of its own. */
+/**
+ * Replaces each marker in a template with a README code block. `@kv/store 2` means the store's second block.
+ */
 function fill(template, packages) {
   return template.replaceAll(/^\/\/ (@kv\/[a-z]+) (\d)$/gm, (_, name, number) => {
     const readme = readFileSync(join(packages, name, "README.md"), "utf8");
@@ -97,7 +99,7 @@ function fill(template, packages) {
   });
 }
 
-/** A project that depends on some of the tarballs; what these need comes from the other tarballs. */
+/** Creates a project that depends on the named packages, resolving all of kv's packages to their tarballs. */
 function createProject(directory, names, tarballs) {
   mkdirSync(directory);
   const urls = Object.fromEntries(Object.entries(tarballs).map(([name, file]) => [name, `file:${file}`]));
@@ -112,7 +114,7 @@ function createProject(directory, names, tarballs) {
   run(`${names.join(", ")}: installed`, directory, "pnpm", install);
 }
 
-/** Files of a project in both kinds of module resolution, with Node's types unless `platform` says what there is. */
+/** Type-checks files under both module resolutions. `platform` selects the ambient types. */
 function typeCheck(what, cwd, files, platform = WITH_NODE) {
   for (const [name, resolution] of Object.entries(RESOLUTIONS)) {
     const compilerOptions = {
@@ -130,7 +132,7 @@ function typeCheck(what, cwd, files, platform = WITH_NODE) {
   }
 }
 
-/** The examples once more, in the JavaScript that the oldest Node understands. */
+/** Compiles the examples to JavaScript and runs them on the oldest supported Node. */
 function runOnOldestNode(cwd, files) {
   const options = [
     "--target",
@@ -146,7 +148,7 @@ function runOnOldestNode(cwd, files) {
   for (const file of files) {
     const name = `the example ${file} runs on the oldest Node`;
     const program = ["--test-reporter=spec", file.replace(/ts$/, "js")];
-    run(name, join(cwd, "oldest"), OLDEST_NODE, program, PRINTS[file]); // not where the first run has left its data
+    run(name, join(cwd, "oldest"), OLDEST_NODE, program, PRINTS[file]); // apart from the first run's data
   }
 }
 

@@ -1,9 +1,8 @@
-// kvd and kvctl as their users get them: packed, installed outside of the checkout with npm and with pnpm, started,
-// written to, read from and stopped.
+// Packs kvd and kvctl, installs them outside the checkout in each documented way, and writes and reads a key.
 //
-//   node scripts/test-install.mjs [PATH...]
+//   node scripts/e2e/test-install.mjs [PATH...]
 //
-// Each PATH is a value of that variable with a Node to try, the present one without any. The last line is
+// Each argument is a PATH value that selects a Node; the default is the current PATH. Prints
 // `N passed, N failed`.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
@@ -22,16 +21,17 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { freePort } from "./free-port.mjs";
-import { filesOf, packApps } from "./packed-files.mjs";
+import { freePort } from "../support/free-port.mjs";
+import { memberFlags } from "../support/member-flags.mjs";
+import { filesOf, packApps } from "../release/packed-files.mjs";
 
-const ROOT = resolve(import.meta.dirname, "..");
+const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
-/** A registry that does not answer is a failure that says so, not a run without end. */
+/** Turns an unresponsive registry into a failure. */
 const INSTALL_TIMEOUT_MS = 300_000;
 const TESTS_AND_MAPS = /\.test\.|\.map$|(?:^|\/)(?:test|src)\//;
 
-/** What the libraries offer, by the names that they have in the one package: `kv/raft/node`. */
+/** The libraries' entry points as the combined package exports them, such as `kv/raft/node`. */
 const entries = globSync("packages/*/package.json", { cwd: ROOT }).flatMap((path) => {
   const { name, exports } = JSON.parse(readFileSync(join(ROOT, path), "utf8"));
   const own = Object.keys(exports).filter((entry) => !entry.endsWith(".json"));
@@ -56,7 +56,7 @@ try {
 console.log(`${count.passed} passed, ${count.failed} failed`);
 process.exitCode = count.failed === 0 ? 0 : 1;
 
-/** The main job on one Node: by npm for the whole machine, by pnpm in a project, and by npx without installing. */
+/** Tests a global npm install, a pnpm project and npx on one Node version. */
 async function tryOn(path, kvd, kvctl) {
   const env = { ...process.env, PATH: path };
   const version = execFileSync("node", ["--version"], { env, encoding: "utf8" }).trim();
@@ -72,7 +72,7 @@ async function tryOn(path, kvd, kvctl) {
 
   const project = mkdtempSync(join(directory, "project-"));
   await check(`${version}: pnpm add`, () => {
-    // pnpm itself wants a newer Node than the programs do.
+    // pnpm needs a newer Node than kvd does.
     install("pnpm", ["add", "--ignore-workspace", kvd, kvctl], { cwd: project });
     return serves(join(project, "node_modules", ".bin"), env);
   });
@@ -84,23 +84,23 @@ async function tryOn(path, kvd, kvctl) {
   });
 }
 
-/** Both programs in one file, where there is no Node. */
+/** Tests the single executable with no Node on PATH. */
 async function tryExecutable() {
   const bin = join(directory, "executable", "bin");
   const tools = join(directory, "executable", "tools");
   for (const folder of [bin, tools]) mkdirSync(folder, { recursive: true });
   const file = join(bin, "kv");
-  await check("the one file is built", () => {
-    execFileSync(process.execPath, [join(ROOT, "scripts/executable/build.mjs"), file]);
+  await check("the executable is built", () => {
+    execFileSync(process.execPath, [join(ROOT, "scripts/release/executable/build.mjs"), file]);
     console.log(`      ${Math.round(statSync(file).size / 1e6)} MB`);
     return true;
   });
   for (const program of ["kvd", "kvctl"]) symlinkSync("kv", join(bin, program));
-  // It takes locks on files for kvd; nothing else is there.
+  // kvd uses perl for file locks. It is the only program on PATH.
   symlinkSync("/usr/bin/perl", join(tools, "perl"));
   const env = { PATH: tools, HOME: directory };
 
-  await check("the one file serves without Node, passwords included", () =>
+  await check("the executable serves without Node, passwords included", () =>
     serves(bin, env, (kvctl) => {
       kvctl("user", "add", "root:secret");
       kvctl("auth", "enable");
@@ -108,24 +108,24 @@ async function tryExecutable() {
       return kvctl("--username", "root:secret", "get", "/hello") === "world\n";
     }),
   );
-  await check("the one file is told by its first argument what to be", () =>
+  await check("the executable selects the program by its first argument", () =>
     execFileSync(file, ["kvctl", "--version"], { env, encoding: "utf8" }).startsWith("kvctl version"),
   );
-  await check("the one file has the licences of what is in it", () =>
+  await check("the executable includes its licences", () =>
     /^zod .* \(MIT\)$/m.test(execFileSync(file, ["licenses"], { env, encoding: "utf8" })),
   );
 }
 
-/** What a package manager says goes on to the screen; it takes from its cache what it has. */
+/** Runs a package manager, preferring its cache and showing its stderr. */
 function install(manager, args, options) {
   const stdio = ["ignore", "ignore", "inherit"];
   execFileSync(manager, [...args, "--prefer-offline"], { ...options, stdio, timeout: INSTALL_TIMEOUT_MS });
 }
 
-/** What a branch for installing from git holds, as a repository of its own. */
+/** Builds the release tree as a git repository and returns its URL. */
 function releaseTree() {
   const tree = join(directory, "tree");
-  execFileSync(process.execPath, [join(ROOT, "scripts/release-tree.mjs"), tree]);
+  execFileSync(process.execPath, [join(ROOT, "scripts/release/release-tree.mjs"), tree]);
   const git = (...args) => execFileSync("git", args, { cwd: tree });
   git("init", "--quiet");
   git("add", "--all");
@@ -146,14 +146,14 @@ async function tryGit(url) {
   await tryProject(url, "npm", ["install"]);
   await tryProject(url, "pnpm", ["add", "--ignore-workspace"]);
   const prefix = mkdtempSync(join(directory, "git-global-"));
-  await check("npm: programs for the whole machine from a git URL", () => {
+  await check("npm: global install from a git URL", () => {
     install("npm", ["install", "--global", "--prefix", prefix, url], { cwd: prefix });
     return serves(join(prefix, "bin"), process.env);
   });
-  // The checkout itself builds what it installs, which takes a minute and needs npm.
+  // Installing the checkout builds it first, which takes a minute and works only with npm.
   const checkout = `git+file://${ROOT}`;
   await tryProject(checkout, "npm", ["install"]);
-  await check("npm: the checkout says how else it gets on the whole machine", () => {
+  await check("npm: a global install of the checkout fails with instructions", () => {
     const args = ["install", "--global", "--prefix", prefix, checkout];
     const { status, stderr } = spawnSync("npm", args, { encoding: "utf8", timeout: INSTALL_TIMEOUT_MS });
     return status !== 0 && stderr.includes("npm run tarballs && npm install --global");
@@ -172,6 +172,14 @@ async function tryProject(url, manager, command) {
     execFileSync(process.execPath, ["--input-type=module", "--eval", imports], { cwd: project });
     return true;
   });
+  await check(`${manager}: the README's client example runs`, () =>
+    serves(join(project, "node_modules", ".bin"), process.env, (_, endpoint) => {
+      const [, example] = /```ts\n([^]*?)```/.exec(readFileSync(join(ROOT, "README.md"), "utf8"));
+      writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
+      const options = { cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
+      return execFileSync(process.execPath, ["example.mjs"], options) === "10.0.0.1:80\n";
+    }),
+  );
 }
 
 function writesAndReads(kvctl) {
@@ -182,22 +190,24 @@ function writesAndReads(kvctl) {
 /**
  * Starts kvd, uses it with kvctl, and stops it.
  *
- * @param {(kvctl: (...words: string[]) => string) => boolean | Promise<boolean>} use
+ * @param {(kvctl: (...words: string[]) => string, endpoint: string) => boolean | Promise<boolean>} use
  */
 async function serves(bin, env, use = writesAndReads) {
   const member = await startMember(bin, env, "first");
   try {
-    // The console lies beside the program, in files that nothing imports.
-    if (!(await isWell(member)) || !(await fetch(`${member.client}/ui/main.js`)).ok) return false;
-    return await use((...args) =>
-      execFileSync(join(bin, "kvctl"), ["--endpoints", member.client, ...args], { env, encoding: "utf8" }),
+    // Check the console too: no import would reveal that its files are missing from the package.
+    if (!(await isHealthy(member)) || !(await fetch(`${member.client}/ui/main.js`)).ok) return false;
+    return await use(
+      (...args) =>
+        execFileSync(join(bin, "kvctl"), ["--endpoints", member.client, ...args], { env, encoding: "utf8" }),
+      member.client,
     );
   } finally {
     await member.stop();
   }
 }
 
-/** Members talk to each other in ways in which a lone one does not talk to itself. */
+/** Adds a second member, to exercise the peer transport. */
 function isJoined(bin, env) {
   return serves(bin, env, async (kvctl) => {
     const peer = await freeUrl();
@@ -205,31 +215,19 @@ function isJoined(bin, env) {
     const cluster = /^ETCD_INITIAL_CLUSTER="(.*)"$/m.exec(added)?.[1];
     const second = await startMember(bin, env, "second", { peer, cluster });
     try {
-      return (await isWell(second)) && writesAndReads(kvctl);
+      return (await isHealthy(second)) && writesAndReads(kvctl);
     } finally {
       await second.stop();
     }
   });
 }
 
-/** A new cluster, or the one to join. */
+/** Starts a new cluster, or joins `cluster` if it is given. */
 async function startMember(bin, env, name, { peer, cluster } = {}) {
   const [client, peerUrl] = [await freeUrl(), peer ?? (await freeUrl())];
-  const flags = {
-    name,
-    "data-dir": mkdtempSync(join(directory, "data-")),
-    "listen-client-urls": client,
-    "advertise-client-urls": client,
-    "listen-peer-urls": peerUrl,
-    "initial-advertise-peer-urls": peerUrl,
-    "initial-cluster": cluster ?? `${name}=${peerUrl}`,
-    "initial-cluster-state": cluster === undefined ? "new" : "existing",
-  };
-  const words = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, value]);
-  const server = spawn(join(bin, "kvd"), words, {
-    env,
-    stdio: ["ignore", "ignore", "inherit"],
-  });
+  const dataDir = mkdtempSync(join(directory, "data-"));
+  const flags = memberFlags({ name, dataDir, clientUrl: client, peerUrl, cluster });
+  const server = spawn(join(bin, "kvd"), flags, { env, stdio: ["ignore", "ignore", "inherit"] });
   const ended = new Promise((done) => server.once("close", done));
   const stop = () => {
     server.kill();
@@ -238,14 +236,9 @@ async function startMember(bin, env, name, { peer, cluster } = {}) {
   return { client, server, stop };
 }
 
-async function isWell({ client, server }) {
+async function isHealthy({ client, server }) {
   const deadline = Date.now() + SERVES_WITHIN_MS;
-  while (
-    !(await fetch(`${client}/health`).then(
-      ({ ok }) => ok,
-      () => false,
-    ))
-  ) {
+  while ((await fetch(`${client}/health`).catch(() => null))?.ok !== true) {
     if (Date.now() > deadline || server.exitCode !== null) return false;
     await delay(100);
   }

@@ -1,5 +1,5 @@
-// The licences of what a bundle takes from npm, as LICENSES.txt beside it: who passes the program on must pass
-// these texts on too. A plugin of apps/*/rolldown.config.ts.
+// A rolldown plugin that writes the licences of bundled npm packages to LICENSES.txt, which must be
+// redistributed with the program.
 
 import { readFileSync, readdirSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
@@ -11,7 +11,7 @@ const RULE = "-".repeat(80);
 const HEADER =
   "This program contains code of the packages below, each under the licence that stands with it.";
 
-/** Writes LICENSES.txt for one build. Of several builds into one folder, only one may have code from npm. */
+/** Returns the plugin. If several builds share an output folder, only one may bundle npm packages. */
 export function bundledLicences() {
   return {
     name: "bundled-licences",
@@ -23,10 +23,9 @@ export function bundledLicences() {
 }
 
 /**
- * The text for all modules that stand below a node_modules, by package name and version, in the same order whatever
- * the order of the modules.
+ * Returns the licence texts for all modules under node_modules, sorted by package name and version.
  *
- * @throws {Error} if a package has neither a licence file nor a `license` in its package.json.
+ * @throws {Error} if a package has neither a licence file nor a `license` field.
  */
 export function licencesOf(modules) {
   const filesByPackage = new Map();
@@ -41,7 +40,7 @@ export function licencesOf(modules) {
   return [HEADER, ...new Set(sections.toSorted())].join(`\n\n${RULE}\n`) + "\n";
 }
 
-/** Licence files from the folder of a module up to that of its package: code from elsewhere brings its own. */
+/** Collects licence files from the module's folder up to the package root. Vendored code has its own. */
 function licenceFiles(packageFolder, moduleFolder) {
   const own = readdirSync(moduleFolder)
     .filter((name) => LICENCE_FILE.test(name))

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { licencesOf } from "./bundled-licences.mjs";
 
-const APPS = join(import.meta.dirname, "..", "apps");
+const APPS = join(import.meta.dirname, "../../apps");
 
 describe.each(["kvctl", "kvd"])("the bundle of %s", (app) => {
   test("has the licence of every package whose code is in it", () => {
@@ -19,7 +19,7 @@ describe.each(["kvctl", "kvd"])("the bundle of %s", (app) => {
   });
 });
 
-describe("the text for a set of modules", () => {
+describe("licencesOf", () => {
   let root;
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), "licences-"));
@@ -34,7 +34,7 @@ describe("the text for a set of modules", () => {
   });
   afterEach(() => rmSync(root, { recursive: true }));
 
-  test("does not depend on the order of the modules, and leaves our own out", () => {
+  test("ignores module order and omits kv's own modules", () => {
     const modules = ["src/main.ts", "node_modules/b/index.js", "node_modules/b/node_modules/@s/a/index.js"];
 
     const text = licences(...modules);
@@ -46,14 +46,14 @@ describe("the text for a set of modules", () => {
     ]);
   });
 
-  test("has the licence of a folder that a package took from elsewhere, if code of that folder is used", () => {
+  test("includes a vendored folder's licence only if its code is bundled", () => {
     expect(licences("node_modules/b/lib/parser/index.js")).toContain(
       "text of b\n\n[lib/parser/LICENSE.md]\n\ntext of b's parser",
     );
     expect(licences("node_modules/b/index.js")).not.toContain("parser");
   });
 
-  test("is refused when a package has neither a licence file nor a licence field", () => {
+  test("throws if a package has neither a licence file nor a licence field", () => {
     write("node_modules/c/package.json", '{ "name": "c", "version": "3.0.0" }');
     write("node_modules/c/index.js", "");
 

@@ -1,14 +1,13 @@
-// What a program is installed with beside itself: its page for man, and completion for shells. Made of the tables of
-// flags and commands that the program reads its own command line by.
+// Generates the man page and shell completions from a program's own flag and command tables.
 //
-//   node scripts/manual-pages.mjs kvd|kvctl    writes into apps/NAME/dist/
+//   node scripts/release/manual-pages.mjs kvd|kvctl    writes into apps/NAME/dist/
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { completionsOf } from "./shell-completion.mjs";
 
-const ROOT = resolve(import.meta.dirname, "..");
+const ROOT = resolve(import.meta.dirname, "../..");
 
 const [name] = process.argv.slice(2);
 const folder = join(ROOT, "apps", name, "dist");
@@ -23,8 +22,8 @@ for (const [shell, script] of Object.entries(made.completions))
   writeFileSync(join(folder, "completion", `${name}.${shell}`), script);
 
 async function kvd() {
-  const { FLAGS } = await import("../apps/kvd/src/flags.ts");
-  const flags = Object.entries(FLAGS).map(([flag, { section: title, initial, isBoolean, description }]) => ({
+  const { DOCUMENTED_FLAGS } = await import("../../apps/kvd/src/config/flags.ts");
+  const flags = DOCUMENTED_FLAGS.map(([flag, { section: title, initial, isBoolean, description }]) => ({
     name: flag,
     title,
     value: isBoolean ? null : initial === "" ? "''" : initial,
@@ -36,10 +35,10 @@ async function kvd() {
     section("SYNOPSIS", `${bold("kvd")} [${italic("flags")}]`),
     section(
       "DESCRIPTION",
-      "Starts a member of a cluster, or takes over the data directory of an etcd 2 where it stands. " +
-        "It runs in the foreground and logs to standard error.",
+      "Starts a cluster member, proxy or gateway. A member can take over an etcd 2 data directory in place. " +
+        "kvd runs in the foreground and logs to standard error.",
     ),
-    ".SH OPTIONS\nBehind each flag stands its default.\n",
+    ".SH OPTIONS\nEach flag is shown with its default value.\n",
     ...titles.map((title) =>
       [
         `.SS ${text(title)}\n`,
@@ -52,12 +51,13 @@ async function kvd() {
     ),
     section(
       "ENVIRONMENT",
-      "Each flag is a variable too: --data-dir is ETCD_DATA_DIR. The command line wins.",
+      "Every flag can be set as an environment variable, such as ETCD_DATA_DIR for --data-dir. " +
+        "Command-line flags take precedence.",
     ),
     section(
       "EXIT STATUS",
-      "0 when the cluster has removed the member, 1 when it cannot start or go on, 2 for a mistake on the " +
-        "command line. A clean stop ends with the signal that asked for it.",
+      "0 if the member was removed from the cluster, 1 if kvd fails to start or hits a fatal error, and 2 for " +
+        "invalid usage. After a graceful shutdown, kvd terminates with the signal that it received.",
     ),
     section("SEE ALSO", `${bold("kvctl")}(1)`),
   ];
@@ -65,17 +65,17 @@ async function kvd() {
 }
 
 async function kvctl() {
-  const { COMMANDS } = await import("../apps/kvctl/src/commands.ts");
-  const { GLOBAL_FLAGS, VERSION_FLAG } = await import("../apps/kvctl/src/globals.ts");
-  const { HELP_FLAG } = await import("../apps/kvctl/src/flags.ts");
-  const { COMPLETION_SCRIPTS } = await import("../apps/kvctl/src/completion-scripts.ts");
+  const { COMMANDS } = await import("../../apps/kvctl/src/commands.ts");
+  const { GLOBAL_FLAGS, VERSION_FLAG } = await import("../../apps/kvctl/src/cli/global-flags.ts");
+  const { HELP_FLAG } = await import("../../apps/kvctl/src/cli/flags.ts");
+  const { COMPLETION_SCRIPTS } = await import("../../apps/kvctl/src/completion/scripts.ts");
   const all = COMMANDS.flatMap((command) =>
     "commands" in command
       ? command.commands.map((one) => ({ ...one, name: `${command.name} ${one.name}` }))
       : [command],
   );
   const parts = [
-    section("NAME", "kvctl \\- a command line for etcd's v2 API"),
+    section("NAME", "kvctl \\- command-line client for the etcd v2 API"),
     section(
       "SYNOPSIS",
       `${bold("kvctl")} [${italic("global flags")}] ${italic("command")} [${italic("flags")}] [${italic("arguments")}]`,
@@ -90,6 +90,19 @@ async function kvctl() {
         ...command.flags.map(flagItem),
       ].join(""),
     ),
+    ".SH EXIT STATUS\n",
+    ...[
+      "success",
+      "invalid usage, or a failed member, user, role or auth command",
+      "no endpoint is reachable",
+      "the data directory is unreadable",
+      "the server returned an error or stopped responding",
+      "the cluster is unhealthy, or the data directory is corrupt",
+      "the subtrees or data directories differ",
+      "the directory contains no member data",
+      "the data directory is incomplete",
+      "the data directory is not ready for etcd 3.6",
+    ].map((meaning, status) => item(bold(String(status)), meaning)),
     section("SEE ALSO", `${bold("kvd")}(1)`),
   ];
   const scripts = Object.entries(COMPLETION_SCRIPTS).map(([shell, script]) => [
@@ -126,7 +139,7 @@ function italic(words) {
   return `\\fI${text(words)}\\fR`;
 }
 
-/** For roff, a backslash begins a command everywhere, and a dot or quote at the start of a line; it reads ASCII. */
+/** Escapes text for roff: backslashes, hyphens, non-ASCII characters, and a leading dot or quote. */
 function text(words) {
   return words
     .replaceAll("\\", "\\e")

@@ -1,4 +1,4 @@
-// What the programs are installed with: the pages for man can be read, and shells understand their completion.
+// Checks that the generated man pages render and that the shells accept the completions.
 
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -6,9 +6,9 @@ import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
 
-const APPS = join(import.meta.dirname, "../apps");
+const APPS = join(import.meta.dirname, "../../apps");
 
-/** Where one is missing that CI has, its tests are skipped and say so. */
+/** Reports whether a program is installed. A missing one skips its tests, or fails them in CI. */
 function isThere(program) {
   if (spawnSync(program, ["--version"]).status === 0) return true;
   if (process.env.KV_REQUIRE_PEERS === "1") throw new Error(`${program} does not run on this machine`);
@@ -16,7 +16,7 @@ function isThere(program) {
   return false;
 }
 
-test.skipIf(!isThere("groff"))("man can show the pages, with every flag", () => {
+test.skipIf(!isThere("groff"))("the man pages render with every flag", () => {
   for (const program of ["kvd", "kvctl"]) {
     const page = join(APPS, program, "dist", `${program}.1`);
     const { status, stderr, stdout } = spawnSync("groff", ["-man", "-ww", "-Tutf8", "-P-cbou", page], {
@@ -40,7 +40,7 @@ test.skipIf(!isThere("bash"))("bash completes the flags of kvd", () => {
   expect(spawnSync("bash", ["-c", script, "bash", file], { encoding: "utf8" }).stdout).toBe("--wal-dir\n");
 });
 
-test.each(["zsh", "fish"].filter(isThere))("%s can read the completion of both programs", (shell) => {
+test.each(["zsh", "fish"].filter(isThere))("%s parses the completions of both programs", (shell) => {
   for (const program of ["kvd", "kvctl"]) {
     const file = join(APPS, program, "dist/completion", `${program}.${shell}`);
     const { status, stderr } = spawnSync(shell, ["-n", file], { encoding: "utf8" });

@@ -1,12 +1,11 @@
-// What Node 20 lacks, as text at the head of a bundle: the programs run there too, and Node 20 is what many machines
-// and images still bring. Syntax is the bundler's part (`transform.target`).
+// Polyfills that let the bundled programs run on Node 20. The bundler lowers the syntax (`transform.target`).
 
 /**
- * The language's library, and what someone is told whose Node is older still: Debian 12 installs 18. For `output.intro` of
- * the bundlers of kvd and kvctl.
+ * The `output.intro` of the kvd and kvctl bundles: a version check and standard library polyfills. The check
+ * matters because Debian 12 ships Node 18.
  *
- * After some thousand calls Buffer.write of 22.7.0 gives "é" one byte, as Latin-1 does: a member would log other keys and
- * values than it was sent, and the others would store those.
+ * Node 22.7.0 is rejected because its optimized Buffer.write encodes "é" as Latin-1. A member would replicate
+ * corrupt keys and values.
  */
 export const OLDER_NODE = `
 if (process.getBuiltinModule === undefined) {
@@ -14,7 +13,7 @@ if (process.getBuiltinModule === undefined) {
   process.exit(1);
 }
 if (process.version === "v22.7.0") {
-  process.stderr.write("Node.js v22.7.0 damages text that is not ASCII: install 22.8 or newer.\\n");
+  process.stderr.write("Node.js v22.7.0 corrupts non-ASCII text: install 22.8 or newer.\\n");
   process.exit(1);
 }
 Promise.withResolvers ??= function () {
@@ -26,8 +25,8 @@ URL.parse ??= (url, base) => (URL.canParse(url, base) ? new URL(url, base) : nul
 `;
 
 /**
- * What undici takes hold of when it is loaded. The first is for workers, of which there are none; the second for
- * answers that nobody sends us.
+ * Stubs for two functions that undici references at load time. kv uses no workers and receives no zstd
+ * responses.
  */
 export const OLDER_NODE_FOR_UNDICI = `
 process.getBuiltinModule("node:worker_threads").markAsUncloneable ??= () => {};

@@ -1,4 +1,4 @@
-// What the programs say on a Node that they cannot run on.
+// Checks the error message on unsupported Node versions.
 
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
@@ -13,9 +13,9 @@ test.each([
   [
     "writes wrong bytes",
     { version: "v22.7.0", getBuiltinModule: () => undefined },
-    "Node.js v22.7.0 damages text that is not ASCII: install 22.8 or newer.\n",
+    "Node.js v22.7.0 corrupts non-ASCII text: install 22.8 or newer.\n",
   ],
-])("on a Node that %s the first line says which one is needed", (_what, node, line) => {
+])("names the required version if Node %s", (_what, node, line) => {
   let said = "";
   const process = {
     ...node,

@@ -1,5 +1,5 @@
-// What a package's tarball holds: README, LICENSE, changelog, examples, guides, and each source that is not a test together
-// with what it compiles to. A file that nobody planned for, and one that is missing, is named.
+// Packs the packages and checks their contents: README, LICENSE, changelog, examples, guides, and every
+// non-test source file with its compiled output.
 
 import { execFileSync } from "node:child_process";
 import { globSync, readFileSync } from "node:fs";
@@ -7,18 +7,18 @@ import { join } from "node:path";
 
 const ALWAYS = ["LICENSE", "README.md", "package.json"];
 const COMPILED = [".js", ".js.map", ".d.ts", ".d.ts.map"];
-/** Sources that are for this repository only, beside tests and what supports them. */
+/** Folders that are not published, in addition to tests and test support. */
 const PRIVATE_FOLDERS = {
   "@kv/raft": /^src\/traces\//,
   "@kv/server": /^src\/(?:http\/)?testing\//,
 };
 
-/** Packs every package into `directory`; the tarballs by package name. */
+/** Packs every library into `directory` and returns the tarball paths by package name. */
 export function packAll(root, directory) {
   return pack(root, "packages/*", directory);
 }
 
-/** Packs the programs into `directory`; the tarballs by name. */
+/** Packs the programs into `directory` and returns the tarball paths by name. */
 export function packApps(root, directory) {
   return pack(root, "apps/*", directory);
 }
@@ -29,7 +29,7 @@ function pack(root, folders, directory) {
     packages.flatMap((path) => {
       const folder = join(root, path, "..");
       const { name, bin, exports } = JSON.parse(readFileSync(join(root, path), "utf8"));
-      // The console is neither a program nor a library: it is a part of kvd.
+      // Skip the console, which ships inside kvd.
       if (bin === undefined && exports === undefined) return [];
       const args = ["pack", "--json", "--pack-destination", directory];
       const { filename } = JSON.parse(execFileSync("pnpm", args, { cwd: folder, encoding: "utf8" }));
@@ -38,13 +38,13 @@ function pack(root, folders, directory) {
   );
 }
 
-/** The files of a tarball, without the `package/` in front. */
+/** Lists a tarball's files without the `package/` prefix. */
 export function filesOf(tarball) {
   const listing = execFileSync("tar", ["-tzf", tarball], { encoding: "utf8" });
   return listing.split("\n").flatMap((line) => (line === "" ? [] : [line.replace(/^package\//, "")]));
 }
 
-/** The files that are too many (`+`) or missing (`-`) in a tarball. */
+/** Lists a tarball's unexpected (`+`) and missing (`-`) files. */
 export function unexpectedFiles(root, name, tarball) {
   const folder = join(root, "packages", name.replace("@kv/", ""));
   const { version } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));

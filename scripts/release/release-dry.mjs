@@ -1,5 +1,5 @@
-// What a release would do, tried out on a copy: the versions and changelogs that the changesets make, and what
-// would be published. Nothing here changes, and nothing leaves this machine.
+// Rehearses a release in a temporary clone and prints the versions, changelogs and tarballs. It changes and
+// publishes nothing.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -8,10 +8,10 @@ import { join, resolve } from "node:path";
 import process from "node:process";
 import { filesOf, packAll, unexpectedFiles } from "./packed-files.mjs";
 
-const ROOT = resolve(import.meta.dirname, "..");
+const ROOT = resolve(import.meta.dirname, "../..");
 const directory = mkdtempSync(join(tmpdir(), "kv-release-"));
 const copy = join(directory, "copy");
-// No settings of the user's; and a checkout that belongs to somebody else, as in a container, is copied too.
+// Ignore the user's git settings, and allow cloning a checkout that another user owns, as in a container.
 const gitConfig = join(directory, "gitconfig");
 writeFileSync(gitConfig, "[safe]\n\tdirectory = *\n");
 const env = { ...process.env, GIT_CONFIG_GLOBAL: gitConfig };
@@ -19,7 +19,7 @@ const quiet = { cwd: copy, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], 
 let problemCount = 0;
 
 try {
-  // The committed state is what a release is made of.
+  // A release contains only committed files.
   execFileSync("git", ["clone", "--quiet", "--local", ROOT, copy], { ...quiet, cwd: ROOT });
   endHistory();
   execFileSync("pnpm", ["install", "--frozen-lockfile", "--prefer-offline"], quiet);
@@ -33,7 +33,7 @@ try {
 }
 if (problemCount > 0) process.exitCode = 1;
 
-/** In a copy of a shallow clone, makes the oldest commits the first: changesets would ask for older ones for ever. */
+/** Makes a shallow clone's oldest commits root commits. Otherwise changesets tries to deepen it forever. */
 function endHistory() {
   const boundary = join(copy, ".git/shallow");
   if (!existsSync(boundary)) return;
@@ -43,7 +43,7 @@ function endHistory() {
   rmSync(boundary);
 }
 
-/** Prints one package: its version before and after, its changelog entry, and its tarball if it has one. */
+/** Prints a package's old and new version, its changelog entry and its tarball, if any. */
 function describe(path, tarballs) {
   const { name, version } = readJson(join(copy, path));
   const before = readJson(join(ROOT, path)).version;

@@ -1,9 +1,9 @@
-// One package with everything in it, ready to run: what a branch for installing from git holds.
+// Builds the combined, prebuilt package for installing from git.
 //
-//   node scripts/release-tree.mjs DIRECTORY
+//   node scripts/release/release-tree.mjs DIRECTORY
 //
-// `kvd` and `kvctl` are its programs; `@kv/client` is imported as `kv/client`, and so on. It has no scripts and builds
-// nothing, so whoever installs it waits for a few files only.
+// It provides `kvd` and `kvctl`, and exports `@kv/client` as `kv/client`, and so on. It has no install
+// scripts.
 
 import { execFileSync } from "node:child_process";
 import { cpSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -12,15 +12,15 @@ import { basename, join, resolve } from "node:path";
 import process from "node:process";
 import { packAll, packApps } from "./packed-files.mjs";
 
-const ROOT = resolve(import.meta.dirname, "..");
-/** For debuggers that read our sources, which are not there. */
+const ROOT = resolve(import.meta.dirname, "../..");
+/** Source maps are omitted because the sources are. */
 const MAPS = /\.map$/;
-/** A specifier of another package, in code and in declarations. */
+/** Matches an `@kv/` import specifier in code or declarations. */
 const SIBLING = /(["'])@kv\/(?=[a-z]+(?:\/[a-z]+)?\1)/g;
 
 const [target] = process.argv.slice(2);
 if (target === undefined) {
-  process.stderr.write("release-tree: where to? node scripts/release-tree.mjs DIRECTORY\n");
+  process.stderr.write("release-tree: where to? node scripts/release/release-tree.mjs DIRECTORY\n");
   process.exit(2);
 }
 makeTree(resolve(target));
@@ -53,7 +53,7 @@ function unpack(tarball, scratch) {
   return { folder, manifest: JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) };
 }
 
-/** Inside of the one package, its parts find each other by its name. */
+/** Rewrites `@kv/` imports to self-references of the combined package. */
 function nameOwnParts(file) {
   const text = readFileSync(file, "utf8");
   writeFileSync(file, text.replaceAll(SIBLING, "$1kv/"));
@@ -80,7 +80,7 @@ function manifestOf(libraries, apps) {
   };
 }
 
-/** The entry points of a library, as parts of the one package. */
+/** Returns a library's entry points as exports of the combined package. */
 function exportsOf(manifest) {
   const name = shortName(manifest);
   return Object.entries(manifest.exports).flatMap(([entry, { types, default: code }]) => {
@@ -90,7 +90,7 @@ function exportsOf(manifest) {
   });
 }
 
-/** What comes from npm; the parts of the package itself need no other. */
+/** Merges the dependency lists, omitting kv's own packages. */
 function merge(lists) {
   const entries = lists.flatMap((list) => Object.entries(list ?? {}));
   return Object.fromEntries(entries.filter(([name]) => !name.startsWith("@kv/")).toSorted());

@@ -1,5 +1,6 @@
-// Ports of 127.0.0.1 for programs that tests start. One that the kernel has chosen and got back may be given out again before the
-// program listens: about one cluster of three in a thousand gets the same port twice. Plain JavaScript for Node >= 18.
+// Allocates loopback ports for processes that tests start. Binding port 0 and closing it is racy: the kernel
+// can reuse the port before the process listens, which affects about one 3-member cluster in a thousand. This
+// file is plain JavaScript for Node >= 18.
 
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
@@ -8,16 +9,16 @@ import { createServer } from "node:net";
 
 const HOST = "127.0.0.1";
 
-/** Below those that kernels choose from, and apart from the ports of the recordings. */
+/** The range is below the ephemeral ports and avoids the ports used in the recordings. */
 const FIRST = 26_000;
 const COUNT = 4_000;
 
-/** A TCP port that nobody listens on, and that no other caller on this machine gets while this process lives. */
+/** Returns an unused TCP port, reserved against other callers on this machine until this process exits. */
 export async function freePort() {
   const start = randomInt(COUNT);
   for (let i = 0; i < COUNT; i++) {
     const port = FIRST + ((start + i) % COUNT);
-    // The UDP port of the same number is the claim: the kernel frees it with the process, however that ends.
+    // The UDP port with the same number acts as a lock. The kernel releases it even if the process crashes.
     const claim = createSocket("udp4").bind(port, HOST).unref();
     if ((await listens(claim)) && (await isVacant(port))) return port;
     claim.close();

@@ -6,10 +6,10 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { freePort } from "./free-port.mjs";
 
-/** So many that chance alone would give some twice. */
+/** Large enough that random choice alone would produce duplicates. */
 const COUNT = 300;
 
-test("no port is given twice, in one process or in two", async () => {
+test("never returns a port twice, within or across processes", async () => {
   const program = `
     import { freePort } from ${JSON.stringify(new URL("free-port.mjs", import.meta.url).href)};
     for (let i = 0; i < ${COUNT}; i++) console.log(String(await freePort()));`;
@@ -21,7 +21,7 @@ test("no port is given twice, in one process or in two", async () => {
   expect(new Set([...ports, ...stdout.trim().split("\n").map(Number)]).size).toBe(2 * COUNT);
 });
 
-test("a server can listen on it", async () => {
+test("returns a port that a server can listen on", async () => {
   const port = await freePort();
 
   await using server = createServer().listen(port, "127.0.0.1");

@@ -1,4 +1,4 @@
-// Property tests draw the same inputs each time, so that a change is judged by the change. KV_SEED draws others.
+// Fixes the seed of property tests so that runs are reproducible. Set KV_SEED to try other inputs.
 
 import process from "node:process";
 import { configureGlobal } from "fast-check";

@@ -1,4 +1,4 @@
-// A lone member: what stands around the example is a disk and a state machine in memory.
+// Provides in-memory storage and a state machine for the single-member README example.
 import { MemoryStorage, parseNodeId } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { MemoryStable, systemClock as raftClock } from "@kv/raft/node";

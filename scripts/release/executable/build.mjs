@@ -1,6 +1,8 @@
-// kvd and kvctl in one file that needs no Node: a Node with both programs inside of it, by its own means.
+// Builds kvd and kvctl into one Node single executable application.
 //
-//   node scripts/executable/build.mjs [FILE]    by default ./kv; apps/kvd must be built, for the console
+//   node scripts/release/executable/build.mjs [FILE]
+//
+// FILE defaults to ./kv. Build apps/kvd first, for the console's files.
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,7 +13,7 @@ import process from "node:process";
 import { build } from "rolldown";
 import { bundledLicences } from "../bundled-licences.mjs";
 
-const ROOT = resolve(import.meta.dirname, "../..");
+const ROOT = resolve(import.meta.dirname, "../../..");
 const ADDON = "bcrypt.node";
 const CONSOLE = "console/";
 
@@ -44,7 +46,7 @@ try {
   rmSync(directory, { recursive: true, force: true });
 }
 
-/** The running Node, on Linux without the names of its functions where there are binutils: a fifth less. */
+/** Returns the Node binary to embed. On Linux, strips its symbols if possible, which saves a fifth. */
 function smallNode() {
   if (process.platform !== "linux") return process.execPath;
   const node = join(directory, "node");
@@ -52,7 +54,7 @@ function smallNode() {
   return spawnSync("strip", [node]).status === 0 ? node : process.execPath;
 }
 
-/** There is no package.json beside the one file. */
+/** Inlines the version, because the executable has no package.json. */
 function ownVersion() {
   return {
     name: "own-version",
@@ -65,18 +67,18 @@ function ownVersion() {
   };
 }
 
-/** The files of the console as `apps/kvd` was built with them, by their names inside. */
+/** Maps asset names to the console's built files. */
 function consoleAssets() {
   const folder = join(ROOT, "apps/kvd/dist/console");
   return Object.fromEntries(readdirSync(folder).map((name) => [CONSOLE + name, join(folder, name)]));
 }
 
-/** They are read from the one file. */
+/** Makes kvd read the console's files from the embedded assets. */
 function consoleInside() {
   return {
     name: "console-inside",
     load: (id) =>
-      /apps[\\/]kvd[\\/]src[\\/]console-files\.ts$/.test(id)
+      /apps[\\/]kvd[\\/]src[\\/]member[\\/]console-files\.ts$/.test(id)
         ? `
 import { getAsset, getAssetKeys, getRawAsset } from "node:sea";
 export const findConsoleFiles = () => async () => ({
@@ -91,7 +93,7 @@ export const findConsoleFiles = () => async () => ({
   };
 }
 
-/** The one native part that has no other: it is written out with the first password, because the system loads files only. */
+/** Loads the native bcrypt addon on first use through a temporary file, because dlopen needs a path. */
 function nativePasswords() {
   const binding = "\0bcrypt-binding";
   return {

@@ -1,12 +1,12 @@
-// The one file: kvd or kvctl, by the name that it is called by, else by its first argument.
+// The single executable's entry point. Runs kvd or kvctl according to argv[0], or else the first argument.
 
 import { basename } from "node:path";
 import process from "node:process";
 import { getAsset } from "node:sea";
 
 const programs = {
-  kvctl: async () => (await import("../../apps/kvctl/src/run.ts")).run(),
-  kvd: () => import("../../apps/kvd/src/main.ts"),
+  kvctl: async () => (await import("../../../apps/kvctl/src/run.ts")).run(),
+  kvd: () => import("../../../apps/kvd/src/main.ts"),
 };
 const isProgram = (name) => Object.hasOwn(programs, name);
 
@@ -23,7 +23,7 @@ else if (isProgram(first)) {
        ${called} kvctl [flags] command [arguments]
        ${called} licenses
 
-Called by the name kvd or kvctl, by a link for example, it needs no such word.
+If invoked as kvd or kvctl, for example through a symlink, it runs that program directly.
 `);
   process.exitCode = 2;
 }

@@ -1,0 +1,47 @@
+// Checks the public API of the built packages. See api/README.md.
+//
+//   main.mjs check            fails if api/current is stale or a released API is broken
+//   main.mjs update           rewrites api/current
+//   main.mjs release NAME     stores the current API in api/releases/NAME
+
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { findBreaks } from "./compatibility.mjs";
+import { generateReports, readReports, writeReports } from "./reports.mjs";
+
+const ROOT = join(import.meta.dirname, "../..");
+const CURRENT = join(ROOT, "api/current");
+const RELEASES = join(ROOT, "api/releases");
+
+const [command, name] = process.argv.slice(2);
+if (command === "update") writeReports(CURRENT, await generateReports(ROOT));
+else if (command === "release" && name !== undefined)
+  writeReports(join(RELEASES, name), await generateReports(ROOT));
+else if (command === "check") {
+  const reports = await generateReports(ROOT);
+  const problems = [...staleReports(reports), ...breaks(reports)];
+  console.log(problems.join("\n") || `${reports.size} entry points match their reports and all releases`);
+  if (problems.length > 0) process.exitCode = 1;
+} else {
+  console.error("usage: main.mjs check | update | release NAME");
+  process.exitCode = 2;
+}
+
+function* staleReports(reports) {
+  const committed = readReports(CURRENT);
+  for (const specifier of new Set([...reports.keys(), ...committed.keys()]))
+    if (reports.get(specifier) !== committed.get(specifier))
+      yield `${specifier}: the API report is stale; run "pnpm api:update" and review the diff`;
+}
+
+function* breaks(reports) {
+  const exceptions = JSON.parse(readFileSync(join(ROOT, "api/exceptions.json"), "utf8"));
+  for (const release of readdirSync(RELEASES)) {
+    const accepted = new Set(
+      exceptions.filter(({ releases }) => releases.includes(release)).flatMap(({ subjects }) => subjects),
+    );
+    for (const [subject, explanation] of findBreaks(readReports(join(RELEASES, release)), reports))
+      if (!accepted.has(subject)) yield `${subject}: breaks release ${release}\n  ${explanation}`;
+  }
+}

@@ -1,0 +1,71 @@
+// A vitest reporter that prints one line per package, details for failures only, and finally
+// `N passed, N failed`, which .ci/run adds up.
+
+import { relative } from "node:path";
+import process from "node:process";
+
+// oxlint-disable-next-line import/no-default-export -- vitest loads a reporter from the default export
+export default class SummaryReporter {
+  #vitest;
+  /** By package: the number of files still running, and the results so far. */
+  #packages = new Map();
+  #consoleLogs = [];
+
+  onInit(vitest) {
+    this.#vitest = vitest;
+  }
+
+  onTestRunStart(specifications) {
+    const groups = Map.groupBy(specifications, (specification) => this.#packageOf(specification));
+    for (const [name, { length }] of groups) this.#packages.set(name, { pending: length, modules: [] });
+  }
+
+  onUserConsoleLog(log) {
+    this.#consoleLogs.push(log);
+  }
+
+  onTestModuleEnd(module) {
+    const name = this.#packageOf(module);
+    const group = this.#packages.get(name);
+    group.modules.push(module);
+    if (--group.pending === 0) this.#print(`${name.padEnd(20)} ${summarize(group.modules)}`);
+  }
+
+  onTestRunEnd(modules, unhandledErrors, reason) {
+    for (const failure of modules.flatMap(failuresIn)) this.#printFailure(failure);
+    if (unhandledErrors.length > 0) this.#vitest.logger.printUnhandledErrors(unhandledErrors);
+    // An interrupted or empty run must not look like a success.
+    const isIncomplete = reason === "interrupted" || modules.length === 0;
+    this.#print(`\n${summarize(modules, unhandledErrors.length + Number(isIncomplete))}`);
+  }
+
+  #printFailure(task) {
+    const file = relative(this.#vitest.config.root, (task.module ?? task).moduleId);
+    this.#print(`\nFAIL ${file}${task.type === "module" ? "" : ` > ${task.fullName}`}`);
+    for (const { taskId, content } of this.#consoleLogs) if (taskId === task.id) this.#print(content);
+    const errors = task.type === "test" ? task.result().errors : task.errors();
+    for (const error of errors) this.#vitest.logger.printError(error, { project: task.project });
+  }
+
+  #packageOf({ moduleId }) {
+    const [top, name] = relative(this.#vitest.config.root, moduleId).split(/[\\/]/);
+    return top === "packages" || top === "apps" ? `${top}/${name}` : top;
+  }
+
+  #print(line) {
+    process.stdout.write(`${line}\n`);
+  }
+}
+
+/** Returns the failed tests, plus the file or `describe` blocks that failed outside a test (import, hook). */
+function failuresIn(module) {
+  const containers = [module, ...module.children.allSuites()];
+  return [...containers.filter((task) => task.errors().length > 0), ...module.children.allTests("failed")];
+}
+
+function summarize(modules, otherFailures = 0) {
+  const count = (state) => modules.flatMap((module) => [...module.children.allTests(state)]).length;
+  const failed = modules.flatMap(failuresIn).length + otherFailures;
+  const skipped = count("skipped");
+  return `${count("passed")} passed, ${failed} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`;
+}
