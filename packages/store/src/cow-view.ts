@@ -19,6 +19,8 @@ export interface NodeFields {
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
+  /** The ID of the file's lease, if it has one. */
+  readonly lease?: string | undefined;
 }
 
 /** The tree at one store index. The view accumulates overwritten data until it is closed. */

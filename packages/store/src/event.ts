@@ -13,6 +13,14 @@ export type Action =
   | "compareAndDelete"
   | "expire";
 
+/** The consecutive store indexes of changes that were applied atomically. */
+export interface EventGroup {
+  /** The index of the first change. */
+  readonly from: number;
+  /** The index of the last change. */
+  readonly through: number;
+}
+
 /**
  * The result of an operation. Events for writes and expirations also go to the history and to watchers.
  *
@@ -26,6 +34,10 @@ export class StoreEvent {
   readonly etcdIndex: number;
   /** Whether the write only refreshed a TTL. Such events are recorded but not sent to watchers. */
   readonly refresh: boolean;
+  /** The first index of the event's transaction or ended lease. For a single write, it equals `etcdIndex`. */
+  readonly groupFrom: number;
+  /** The last index of the event's transaction or ended lease. For a single write, it equals `etcdIndex`. */
+  readonly groupThrough: number;
   /** Lets callers cache the serialized event for all watchers. The store does not use it. */
   encoded: string | null;
 
@@ -34,13 +46,15 @@ export class StoreEvent {
     node: NodeExtern,
     prevNode: NodeExtern | null,
     etcdIndex: number,
-    options: { readonly refresh: boolean },
+    options: { readonly refresh: boolean; readonly group?: EventGroup | null },
   ) {
     this.action = action;
     this.node = node;
     this.prevNode = prevNode;
     this.etcdIndex = etcdIndex;
     this.refresh = options.refresh;
+    this.groupFrom = options.group?.from ?? etcdIndex;
+    this.groupThrough = options.group?.through ?? etcdIndex;
     this.encoded = null;
   }
 

@@ -21,7 +21,7 @@ export type { Rules } from "./preconditions.ts";
 
 // Results.
 export { StoreEvent } from "./event.ts";
-export type { Action } from "./event.ts";
+export type { Action, EventGroup } from "./event.ts";
 export type { NodeExtern, Now } from "./node-extern.ts";
 export { WATCHER_QUEUE_LIMIT } from "./watcher.ts";
 export type { Watcher } from "./watcher.ts";

@@ -11,9 +11,11 @@ import { formatTimestamp } from "./timestamp.ts";
 export type JsonPart = string | { readonly value: string };
 
 /** Returns an event with full store paths, in the form that it has in the history of a snapshot. */
-export function eventToJsonParts({ action, node, prevNode, refresh }: StoreEvent): readonly JsonPart[] {
+export function eventToJsonParts(event: StoreEvent): readonly JsonPart[] {
+  const { action, node, prevNode, refresh, groupFrom, groupThrough } = event;
   const parts = [`{"action":"${action}","node":`, ...nodeToJsonParts(node)];
   if (prevNode !== null) parts.push(',"prevNode":', ...nodeToJsonParts(prevNode));
+  if (groupFrom < groupThrough) parts.push(`,"groupFrom":${groupFrom},"groupThrough":${groupThrough}`);
   parts.push(refresh ? ',"refresh":true}' : "}");
   return parts;
 }
@@ -28,6 +30,7 @@ function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   let out = node.dir ? ',"dir":true' : "";
   if (node.expiration !== null) out += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) out += `,"ttl":${node.ttl}`;
+  if (node.lease !== undefined) out += `,"lease":${quoteStored(node.lease)}`;
   if (node.modifiedIndex !== 0) out += `,"modifiedIndex":${node.modifiedIndex}`;
   if (node.createdIndex !== 0) out += `,"createdIndex":${node.createdIndex}`;
   return node.value === null ? [`${key}${out}}`] : [`${key},"value":`, { value: node.value }, `${out}}`];

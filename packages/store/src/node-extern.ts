@@ -17,6 +17,8 @@ export interface NodeExtern {
   readonly nodes: readonly NodeExtern[] | null;
   readonly modifiedIndex: number;
   readonly createdIndex: number;
+  /** The ID of the file's lease. Absent if it has none. */
+  readonly lease?: string | undefined;
 }
 
 /** The clock used to compute `ttl`. It never affects the tree. */

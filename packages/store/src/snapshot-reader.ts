@@ -217,18 +217,25 @@ function isConsistent(history: HistoryState): boolean {
 
 function readEvent(reader: JsonReader, values: ValueInterner): StoreEvent {
   const found: { action?: string; node?: NodeExtern; prevNode?: NodeExtern | null; refresh?: boolean } = {};
+  const group = { from: 0, through: 0 };
   reader.object((name) => {
     if (name === "action") found.action = reader.string();
     else if (name === "node") found.node = readExtern(reader, values);
     else if (name === "prevNode") found.prevNode = reader.acceptNull() ? null : readExtern(reader, values);
     else if (name === "refresh") found.refresh = reader.boolean();
+    else if (name === "groupFrom") group.from = reader.integer();
+    else if (name === "groupThrough") group.through = reader.integer();
     else reader.skip();
   });
   const action = required(reader, found.action, "action");
   if (!isAction(action)) throw shapeError(reader, "an event without a known action");
   const node = required(reader, found.node, "node");
   const refresh = found.refresh ?? false;
-  return new StoreEvent(action, node, found.prevNode ?? null, node.modifiedIndex, { refresh });
+  const isGrouped = group.from !== 0 || group.through !== 0;
+  if (isGrouped && (group.from > node.modifiedIndex || group.through < node.modifiedIndex))
+    throw shapeError(reader, "an event outside its group");
+  const options = { refresh, group: isGrouped ? group : null };
+  return new StoreEvent(action, node, found.prevNode ?? null, node.modifiedIndex, options);
 }
 
 function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
@@ -242,18 +249,20 @@ function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
     modifiedIndex: 0,
     createdIndex: 0,
   };
+  let lease = null as string | null;
   reader.object((name) => {
     if (name === "key") node.key = reader.string();
     else if (name === "value") node.value = reader.acceptNull() ? null : reader.string();
     else if (name === "dir") node.dir = reader.boolean();
     else if (name === "expiration") node.expiration = readTime(reader, reader.string());
     else if (name === "ttl") node.ttl = reader.integer();
+    else if (name === "lease") lease = reader.string();
     else if (name === "modifiedIndex") node.modifiedIndex = reader.integer();
     else if (name === "createdIndex") node.createdIndex = reader.integer();
     else reader.skip();
   });
   if (node.value !== null) node.value = values.textOf(node.key, node.modifiedIndex, node.value);
-  return node;
+  return lease === null ? node : { ...node, lease };
 }
 
 function readStats(reader: JsonReader): StoreStats {

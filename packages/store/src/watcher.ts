@@ -135,11 +135,11 @@ export class QueuedWatcher implements Watcher {
   }
 
   /**
-   * Queues a live event, or ends the watch if its consumer is too slow. It never ends between events that
-   * share an index, because a client resuming at the next index would miss the rest.
+   * Queues a live event, or ends the watch if its consumer is too slow. It never ends inside a group or between
+   * events that share an index, because a client resuming at the next index would miss the rest.
    */
   offer(event: StoreEvent): void {
-    if (this.#isFull() && this.#queue.at(-1)?.node.modifiedIndex !== event.node.modifiedIndex) {
+    if (this.#isFull() && this.#queue.at(-1)?.groupThrough !== event.groupThrough) {
       this.end();
       return;
     }
