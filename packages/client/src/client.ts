@@ -11,12 +11,16 @@ import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
+import { readFeatures } from "./kv/features.ts";
+import type { Features } from "./kv/features.ts";
+import { readChunks, sendJson } from "./kv/request.ts";
+import type { JsonRequestOptions } from "./kv/request.ts";
 import { cancellable } from "./cancellable-iterator.ts";
 import { Members } from "./members.ts";
 import { cleanKey } from "./percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
 import type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
-import { decode } from "./decoder.ts";
+import { decode, jsonDecoder } from "./decoder.ts";
 import { healthDecoder, versionDecoder } from "./schemas.ts";
 import type { Version } from "./schemas.ts";
 import { Stats } from "./stats.ts";
@@ -231,6 +235,41 @@ export class Client {
    */
   follow(key: string, options: FollowOptions = {}): AsyncGenerator<FollowEvent, never, void> {
     return cancellable(options.signal, (signal) => follow(this, key, { ...options, signal }));
+  }
+
+  /**
+   * Returns the `/kv/` features of the responding server. etcd and older versions of kvd have none. Members
+   * can differ during a rolling upgrade.
+   */
+  features(options: ServerOptions = {}): Promise<Features> {
+    return readFeatures(this.#requester, options);
+  }
+
+  /**
+   * Sends a request to a `/kv/` route that has no method of its own, and returns the parsed JSON response.
+   * `path` must be percent-encoded, and the client's `prefix` does not apply.
+   *
+   * @throws {EtcdError} if the server rejects the request, with code 605 if no endpoint serves the route
+   */
+  async request(
+    method: "GET" | "PUT" | "POST" | "DELETE",
+    path: string,
+    options: JsonRequestOptions = {},
+  ): Promise<unknown> {
+    return decode(jsonDecoder, await sendJson(this.#requester, method, path, options));
+  }
+
+  /**
+   * Sends a GET like {@link request} and yields the response body in chunks, without a size limit. The client
+   * fails over, and `timeoutMs` applies, only until the response headers arrive.
+   *
+   * @throws {ClientError} E_CONNECTION if the response is truncated, or E_TIMEOUT if it stalls for 60 s
+   */
+  download(path: string, options: ServerOptions = {}): AsyncGenerator<Uint8Array, void, void> {
+    const { endpoint, timeoutMs } = options;
+    return cancellable(options.signal, (signal) =>
+      readChunks(this.#watchDeps, { path, endpoint, options: { timeoutMs, signal } }),
+    );
   }
 
   /** Returns the server version and the cluster version. */

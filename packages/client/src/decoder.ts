@@ -1,7 +1,7 @@
 // Validates response bodies against their schemas. Code past this boundary trusts the result.
 
 // zod's functional API is tree-shakable, which reduces startup time.
-import type * as z from "zod/mini";
+import * as z from "zod/mini";
 import { ClientError } from "./errors.ts";
 
 /** Returns the schema for one response type. */
@@ -12,6 +12,9 @@ export function decoder<T>(make: () => z.ZodMiniType<T>): Decoder<T> {
   let schema: z.ZodMiniType<T> | null = null;
   return () => (schema ??= make());
 }
+
+/** Accepts any valid JSON. */
+export const jsonDecoder: Decoder<unknown> = decoder(() => z.custom((value) => value !== undefined));
 
 /**
  * Parses and validates a response body.

@@ -120,7 +120,7 @@ export class EtcdError extends Error {
     this.etcdCause = fields.etcdCause;
     this.index = fields.index;
     this.status = fields.status;
-    this.outcomeUnknown = fields.status >= 500;
+    this.outcomeUnknown = fields.status >= 500 && fields.errorCode !== EtcdErrorCode.NotImplemented;
     this.endpoint = fields.endpoint;
     this.attempts = fields.attempts;
   }
@@ -158,6 +158,12 @@ export const EtcdErrorCode = {
   Unauthorized: 110,
   RaftInternal: 300,
   EventIndexCleared: 401,
+  FeatureLevelTooLow: 600,
+  LeaseNotFound: 601,
+  LimitExceeded: 602,
+  DirectoryChanged: 603,
+  NotLeader: 604,
+  NotImplemented: 605,
 } as const;
 
 /** Returns whether `error` is an EtcdError with one of `codes`. */

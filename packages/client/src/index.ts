@@ -22,6 +22,8 @@ export type {
   SetOptions,
   WriteOptions,
 } from "./keys.ts";
+export type { Features } from "./kv/features.ts";
+export type { JsonRequestOptions } from "./kv/request.ts";
 export type { Members } from "./members.ts";
 export type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
 export type { RaftPosition, ServerOptions, Stats } from "./stats.ts";

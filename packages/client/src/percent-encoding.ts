@@ -80,7 +80,8 @@ function encode(value: Value, safe: ByteSet, blank: string): string {
   return encoded.toString("latin1");
 }
 
-function textBytes(text: string): Uint8Array {
+/** Returns the bytes that a string represents. */
+export function textBytes(text: string): Uint8Array {
   if (text.isWellFormed()) return Buffer.from(text, "utf8");
   const chunks: Buffer[] = [];
   for (const character of text) {

@@ -160,3 +160,10 @@ async function readRequest(request: IncomingMessage): Promise<SeenRequest> {
     body,
   };
 }
+
+/** Reads an iterable to its end. */
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const collected: T[] = [];
+  for await (const item of items) collected.push(item);
+  return collected;
+}

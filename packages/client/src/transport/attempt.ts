@@ -67,6 +67,7 @@ export class Attempts {
     let isOpened = false;
     let mayBeSent = false;
     let hasHead = false;
+    let isStreaming = false;
     const inflight: InflightRequest = {
       endpoint,
       needsLeader: needsLeader(request),
@@ -98,7 +99,17 @@ export class Attempts {
       this.#failover.recordResponse(inflight, response.status);
       if (longPoll !== undefined || timeoutCovers === "head") cancelTimer();
       if (isSuccess(response.status)) longPoll?.onHead(response.header, () => end("abandoned"));
-      const text = await readBody(response, responseLimitBytes);
+      let text = "";
+      if (request.consume !== undefined && isSuccess(response.status)) {
+        cancelTimer();
+        isStreaming = true;
+        await request.consume({
+          endpoint,
+          response,
+          aborted: controller.signal,
+          abandon: () => end("abandoned"),
+        });
+      } else text = await readBody(response, responseLimitBytes);
       return { endpoint, status: response.status, header: response.header, body: text };
     } catch (cause) {
       throwIfEnded(signal, closed);
@@ -107,7 +118,10 @@ export class Attempts {
       if (!isOpened) throw cause;
       const error = failureOf(cause, { ending, endpoint, timeoutMs, mayBeSent });
       // An oversized response would be just as large on another endpoint.
-      return { error, isFinal: error.code === "E_TOO_LARGE" || (hasHead && longPoll !== undefined) };
+      return {
+        error,
+        isFinal: error.code === "E_TOO_LARGE" || isStreaming || (hasHead && longPoll !== undefined),
+      };
     } finally {
       this.#failover.end(inflight);
       cancelTimer();

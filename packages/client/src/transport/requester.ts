@@ -2,13 +2,14 @@
 //
 //   not sent (refused, no route, certificate)     try the next endpoint
 //   outcome unknown (timeout, reset), or 5xx      try the next endpoint if idempotent, otherwise fail
+//   the endpoint lacks this /kv/ route            try the next endpoint
 //   any other response                            done
 //
 // After the last endpoint, it backs off and starts again, up to `rounds` times. It never resends a
 // non-idempotent write that may have been applied. attempt.ts makes each attempt, and failover.ts detects
 // hung endpoints.
 
-import { ClientError, EtcdError } from "../errors.ts";
+import { ClientError, EtcdError, EtcdErrorCode } from "../errors.ts";
 import type { Attempt } from "../errors.ts";
 import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
@@ -19,7 +20,7 @@ import type { Endpoints } from "./endpoints.ts";
 import { Failover } from "./failover.ts";
 import { backoffMs, isRetryable, isProxyStatus, markTransient } from "./retry.ts";
 import { parseServerError } from "../schemas.ts";
-import type { Transport } from "./transport.ts";
+import type { Transport, TransportResponse } from "./transport.ts";
 
 export type { ApiResponse } from "./attempt.ts";
 
@@ -74,6 +75,21 @@ export interface ApiRequest {
   readonly longPoll?: {
     readonly onHead: (header: (name: string) => string | null, abandon: () => void) => void;
   };
+  /**
+   * Reads the body of a 2xx response as a stream, without a timeout or a size limit. If it rejects, the
+   * request fails and is not retried.
+   */
+  readonly consume?: (stream: OpenResponse) => Promise<void>;
+}
+
+/** A successful response whose body has not been read. */
+export interface OpenResponse {
+  readonly endpoint: string;
+  readonly response: TransportResponse;
+  /** Aborts when the request is cancelled or abandoned. */
+  readonly aborted: AbortSignal;
+  /** Cancels the request as if the endpoint had hung. */
+  readonly abandon: () => void;
 }
 
 /** Options for {@link Requester}. */
@@ -191,6 +207,12 @@ export class Requester {
         endpoints.recordResponse(endpoint, isEnded);
         return { reply: outcome };
       }
+      if (lacksRoute(request, outcome)) {
+        // The endpoint stays pinned, because it still serves /v2.
+        attempts.push(statusAttempt(outcome));
+        if (remaining.length > 0) continue;
+        return { error: notImplemented(request, outcome, attempts), mayRepeat: false };
+      }
       if (outcome.status < 500 && !isProxyUnavailable(outcome)) {
         return { error: responseError(outcome, attempts, request.key, earlier), mayRepeat: false };
       }
@@ -235,6 +257,34 @@ function isEtcdResponse({ header }: ApiResponse): boolean {
  */
 function isProxyUnavailable(reply: ApiResponse): boolean {
   return isProxyStatus(reply.status) && !isEtcdResponse(reply);
+}
+
+/** Returns whether a /kv/ request reached etcd, an older kvd, or a gateway that does not offer the route. */
+function lacksRoute({ path }: ApiRequest, { status, body }: ApiResponse): boolean {
+  if (!path.startsWith("/kv/") || (status !== 404 && status !== 501)) return false;
+  const errorCode = parseServerError(body)?.errorCode ?? null;
+  return status === 404 ? errorCode === null : errorCode === EtcdErrorCode.NotImplemented;
+}
+
+function notImplemented(
+  { path, key }: ApiRequest,
+  reply: ApiResponse,
+  attempts: readonly Attempt[],
+): EtcdError {
+  const { status, endpoint } = reply;
+  const route = path.split(/[/?]/, 3).join("/");
+  const fields = parseServerError(reply.body);
+  return new EtcdError({
+    message: "Not implemented",
+    etcdCause: `${endpoint} does not serve ${route}; it may be etcd or an older kvd`,
+    index: null,
+    ...(status === 501 ? fields : null),
+    errorCode: EtcdErrorCode.NotImplemented,
+    status,
+    endpoint,
+    attempts,
+    key,
+  });
 }
 
 function responseError(

@@ -88,7 +88,7 @@ export function isProxyStatus(status: number | null | undefined): boolean {
  * failing.
  */
 export function isRetryable(error: unknown): error is ClientError | EtcdError {
-  if (error instanceof EtcdError) return error.status >= 500 || transient.has(error);
+  if (error instanceof EtcdError) return error.outcomeUnknown || transient.has(error);
   if (!(error instanceof ClientError)) return false;
   if (transient.has(error)) return true;
   if (["E_UNREACHABLE", "E_TIMEOUT", "E_CONNECTION"].includes(error.code)) return true;

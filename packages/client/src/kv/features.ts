@@ -1,0 +1,26 @@
+// Feature detection (GET /kv/features).
+
+import * as z from "zod/mini";
+import { decode, decoder } from "../decoder.ts";
+import type { Decoder } from "../decoder.ts";
+import type { ServerOptions } from "../stats.ts";
+import type { Requester } from "../transport/requester.ts";
+import { sendJson } from "./request.ts";
+
+/** What a server offers beyond the v2 API. */
+export interface Features {
+  /** The cluster's feature level. Writing transactions and leases need level 1. */
+  readonly level: number;
+  /** The names of the server's features, such as `watch` and `list`. */
+  readonly features: readonly string[];
+}
+
+const featuresDecoder: Decoder<Features> = decoder(() =>
+  z.object({ level: z.int(), features: z.array(z.string()) }),
+);
+
+/** See {@link Client.features}. */
+export async function readFeatures(requester: Requester, options: ServerOptions): Promise<Features> {
+  const reply = await sendJson(requester, "GET", "/kv/features", { ...options, accept: [404] });
+  return reply.status === 404 ? { level: 0, features: [] } : decode(featuresDecoder, reply);
+}
