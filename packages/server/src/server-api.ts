@@ -159,6 +159,14 @@ export interface Server {
   do(request: Request, context?: RequestContext): Result | Promise<Result>;
 
   /**
+   * Resolves when the local store has every write that completed before the call, so that a local read is
+   * linearizable. Without it, `/kv/` serves only reads with `stale=true`.
+   *
+   * @throws {EtcdError} 300 on timeout or shutdown.
+   */
+  readBarrier?(context?: RequestContext): Promise<void>;
+
+  /**
    * A fast path for reading a file at a normalized store path from the local store. Returns null, without
    * counting a read, if the file is missing, has a TTL, or has a value longer than `valueUnitsMax`.
    */

@@ -44,7 +44,7 @@ import {
 } from "./cluster/reconfig-check.ts";
 import { Replica } from "./replica/replica.ts";
 import { validateRequest } from "./requests/validate-request.ts";
-import type { Request } from "./requests/request.ts";
+import { newRequest, type Request } from "./requests/request.ts";
 import {
   type RequestContext,
   MemberError,
@@ -288,6 +288,15 @@ export class EtcdServer implements Server, AsyncDisposable {
         break;
     }
     throw new EtcdError(ErrorCode.InvalidField, "clients cannot send SYNC", 0);
+  }
+
+  async readBarrier(context?: RequestContext): Promise<void> {
+    try {
+      // Any small file will do. The quorum reads of one event-loop iteration share a raft entry.
+      await this.do(newRequest("QGET", "/0/version"), context);
+    } catch (error) {
+      if (!(error instanceof EtcdError) || error.errorCode !== ErrorCode.KeyNotFound) throw error;
+    }
   }
 
   names(path: string): readonly string[] {

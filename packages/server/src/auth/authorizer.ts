@@ -7,6 +7,7 @@ import type { AuthStore } from "./auth-store.ts";
 import { parseCredentials } from "./credentials.ts";
 import type { AuthFailureLog, Origin } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
+import { covers } from "./permissions.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
 import type { User } from "./user.ts";
 
@@ -103,6 +104,18 @@ export class Guard {
       isRoot: roles.includes(ROOT_ROLE_NAME),
       ...this.#patternsOf(roles),
     };
+  }
+
+  /**
+   * Checks an identity's access to a clean key. Unlike in `mayAccess`, guests too need a prefix pattern for a
+   * recursive request. `/dir/*` covers `/dir` itself, as it does in v2 for a key sent as `/dir/`.
+   */
+  permits(identity: Identity, access: KeyAccess, from: Sender | null = null): boolean {
+    if (identity.isRoot) return true;
+    for (const pattern of access.isWrite ? identity.write : identity.read)
+      if (covers(pattern, access.key, access) || covers(pattern, `${access.key}/`, access)) return true;
+    this.#failures?.permissionDenied(identity.name, access, from);
+    return false;
   }
 
   #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write"> {

@@ -17,6 +17,8 @@ import { clusterIdHeader, keyErrorResponse, messageResponse, notFound, textRespo
 import { healthHandler } from "./health.ts";
 import type { KeyMetrics } from "./keys/key-metrics.ts";
 import { KeysHandler } from "./keys/keys.ts";
+import { kvRouter } from "./kv/router.ts";
+import { ROUTES } from "./kv/routes.ts";
 import { logLevelHandler } from "./log-level.ts";
 import { machinesHandler } from "./machines.ts";
 import { metricsHandler } from "./metrics.ts";
@@ -51,6 +53,7 @@ export interface ClientHandlerDeps {
 const KEYS = "/v2/keys";
 const MEMBERS = "/v2/members";
 const AUTH = "/v2/auth";
+const KV = "/kv";
 const UI = "/ui";
 /** The path prefix of peer traffic. */
 const RAFT = "/raft";
@@ -78,6 +81,11 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const keys = new KeysHandler(server, deps, guard);
   const members = new MembersHandler(server, { logger, guard });
   const auth = new AuthHandler(server, { store: authStore, guard, logger });
+  const kvDeps = { server, guard, logger, now: deps.now };
+  const kv = kvRouter(
+    ROUTES.flatMap((routesOf) => routesOf(kvDeps)),
+    kvDeps,
+  );
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],
     ["/v2/stats/leader", leaderStatsHandler(server)],
@@ -115,6 +123,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (isAtOrBelow(path, KEYS)) return keys.handle(request, path.slice(KEYS.length));
     if (isAtOrBelow(path, MEMBERS)) return members.handle(request, path.slice(MEMBERS.length));
     if (isAtOrBelow(path, AUTH)) return auth.handle(request, path.slice(AUTH.length));
+    if (isAtOrBelow(path, KV)) return kv(request);
     if (isAtOrBelow(path, UI)) return ui(request);
     if (isAtOrBelow(path, RAFT)) return wrongPort;
     return exact.get(path)?.(request) ?? notFound();
@@ -122,7 +131,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const { readiness } = server;
   if (readiness === undefined) return handle;
   const handleWhenReady = whenReady(readiness, handle, ({ path }, cause) =>
-    isAtOrBelow(path, KEYS)
+    isAtOrBelow(path, KEYS) || isAtOrBelow(path, KV)
       ? keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, cause, 0), server.clusterId)
       : messageResponse(503, cause, [clusterIdHeader(server.clusterId)]),
   );

@@ -1,0 +1,35 @@
+// Checks the permissions of a /kv/ request. The password is verified once, however many keys it touches.
+
+import type { HttpRequest } from "@kv/rafthttp/http";
+import { ErrorCode, EtcdError } from "@kv/store";
+import type { Guard, Identity } from "../../auth/authorizer.ts";
+import type { KeyAccess } from "../../auth/role.ts";
+
+/** An authenticated user or a guest, with the permissions that it had at authentication. */
+export class Caller {
+  readonly identity: Identity;
+  readonly #guard: Guard;
+  readonly #request: HttpRequest;
+
+  /** @throws {EtcdError} 110 if the credentials are invalid. */
+  constructor(identity: Identity, guard: Guard, request: HttpRequest) {
+    if (identity.kind === "refused") throw unauthorized();
+    this.identity = identity;
+    this.#guard = guard;
+    this.#request = request;
+  }
+
+  /** @throws {EtcdError} 110 unless the caller may access the clean key. */
+  require(access: KeyAccess): void {
+    if (!this.#guard.permits(this.identity, access, this.#request)) throw unauthorized();
+  }
+
+  /** @throws {EtcdError} 110 unless the caller has the role `root` or auth is disabled. */
+  requireRoot(): void {
+    if (!this.identity.isRoot) throw unauthorized();
+  }
+}
+
+function unauthorized(): EtcdError {
+  return new EtcdError(ErrorCode.Unauthorized, "Insufficient credentials", 0);
+}

@@ -1,0 +1,77 @@
+// Parses and validates the query parameters and JSON bodies of the /kv/ API. Invalid input is error 209.
+
+import { isUtf8 } from "node:buffer";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { z } from "zod";
+import { decodeFormText, describeBadEscape, findBadEscape } from "../percent.ts";
+
+/** Causes quote the client's input, so they are truncated. */
+const CAUSE_MAX_UNITS = 200;
+
+/** The query of a route that has no parameters. */
+export const NO_PARAMETERS: z.ZodType<object> = z.strictObject({});
+
+/** A query parameter that is `true` or `false`. Default: false. */
+export const flag: z.ZodType<boolean, string | undefined> = z
+  .enum(["true", "false"], "expected true or false, once")
+  .transform((text) => text === "true")
+  .default(false);
+
+/** A query parameter that is a non-negative safe integer. */
+export const integer: z.ZodType<number, string> = z
+  .string("expected one value")
+  .refine(
+    (text) => /^\d+$/.test(text) && Number.isSafeInteger(Number(text)),
+    "expected a non-negative integer",
+  )
+  .transform(Number);
+
+/** A query parameter that may occur any number of times. */
+export function repeated<T>(schema: z.ZodType<T>): z.ZodType<T[]> {
+  return z.preprocess((values) => [values].flat(), z.array(schema)).default([]);
+}
+
+/** Returns error 209. */
+export function invalidField(cause: string): EtcdError {
+  return new EtcdError(ErrorCode.InvalidField, cause.slice(0, CAUSE_MAX_UNITS).toWellFormed(), 0);
+}
+
+/** Parses a raw query. The schema sees a string for each parameter, or an array if it is repeated. */
+export function parseQuery<T>(query: string, schema: z.ZodType<T>): T {
+  const bad = findBadEscape(query);
+  if (bad >= 0) throw invalidField(describeBadEscape(query, bad));
+  const values = new Map<string, string | string[]>();
+  for (const pair of query.split("&")) {
+    if (pair === "") continue;
+    const end = pair.includes("=") ? pair.indexOf("=") : pair.length;
+    const name = decodeFormText(pair.slice(0, end));
+    const value = decodeFormText(pair.slice(end + 1));
+    const earlier = values.get(name);
+    if (Array.isArray(earlier)) earlier.push(value);
+    else values.set(name, earlier === undefined ? value : [earlier, value]);
+  }
+  return validate(Object.fromEntries(values), schema, "parameter");
+}
+
+/** Parses a JSON body. An empty body counts as `{}`. */
+export function parseBody<T>(body: Buffer, schema: z.ZodType<T>): T {
+  if (!isUtf8(body)) throw invalidField("the body is not valid UTF-8");
+  let value: unknown;
+  try {
+    value = body.length === 0 ? {} : JSON.parse(body.toString("utf8"));
+  } catch {
+    throw invalidField("the body is not valid JSON");
+  }
+  return validate(value, schema, "field");
+}
+
+function validate<T>(value: unknown, schema: z.ZodType<T>, noun: "parameter" | "field"): T {
+  const result = schema.safeParse(value);
+  if (result.success) return result.data;
+  const { issues } = result.error;
+  // A misspelled name also makes a required field look missing, so report the unknown name first.
+  const unknown = issues.find((issue) => issue.code === "unrecognized_keys");
+  if (unknown !== undefined)
+    throw invalidField(`unknown ${noun} ${z.core.toDotPath([...unknown.path, unknown.keys[0] ?? ""])}`);
+  throw invalidField(`${z.core.toDotPath(issues[0]?.path ?? []) || "body"}: ${issues[0]?.message}`);
+}

@@ -1,0 +1,154 @@
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { z } from "zod";
+import type { HttpHandler } from "@kv/rafthttp/http";
+import { AuthStore } from "../../auth/auth-store.ts";
+import { Guard } from "../../auth/authorizer.ts";
+import { Passwords } from "../../auth/passwords.ts";
+import { newRequest } from "../../requests/request.ts";
+import type { EtcdServer } from "../../server.ts";
+import { clientHandler } from "../client-handler.ts";
+import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+import { keyFields, keyOf, textField, valueFields, valueOf } from "./coding.ts";
+import { flag, integer, repeated } from "./params.ts";
+import type { Route } from "./route.ts";
+import { kvRouter } from "./router.ts";
+
+const query = z.strictObject({ on: flag, n: integer.optional(), many: repeated(z.string()) });
+const pair = z.strictObject({ ...keyFields, ...valueFields });
+
+const routes: Route[] = [
+  {
+    method: "GET",
+    path: "/kv/query/:id",
+    feature: "a",
+    handle: (call) => call.json([call.param, call.query(query)]),
+  },
+  { method: "PUT", path: "/kv/absent", feature: "b", handle: null },
+  {
+    method: "POST",
+    path: "/kv/echo",
+    feature: "a",
+    async handle(call) {
+      const body = await call.body(pair, 100);
+      return call.json({ ...textField("key", keyOf(body)), ...textField("value", valueOf(body) ?? "") });
+    },
+  },
+  {
+    method: "GET",
+    path: "/kv/read/*",
+    async handle(call) {
+      const { on } = call.query(query);
+      (await call.caller()).require({ key: call.param, isWrite: false, recursive: on });
+      await call.readBarrier();
+      return call.json({});
+    },
+  },
+];
+
+let server: EtcdServer;
+let handler: HttpHandler;
+
+beforeAll(async () => {
+  server = await startedServer();
+  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
+  const guard = new Guard(new AuthStore(server, passwords), passwords);
+  handler = kvRouter(routes, { server, guard, logger: silentLogger, now: () => 0n });
+});
+afterAll(() => server.close());
+
+async function send(method: string, url: string, options?: FakeRequestOptions): Promise<[number, unknown]> {
+  const response = await handler(fakeRequest(method, url, options));
+  return [response.status, JSON.parse(await bodyOf(response))];
+}
+
+describe("the /kv/ router", () => {
+  it("is mounted on the client port", async () => {
+    const response = await clientHandler(server)(fakeRequest("GET", "/kv/features"));
+    expect(JSON.parse(await bodyOf(response))).toMatchObject({ level: 0, features: expect.any(Array) });
+  });
+
+  it("lists each supported feature once and returns 605 for an unsupported route", async () => {
+    expect(await send("GET", "/kv/features")).toEqual([200, { level: 0, features: ["a"] }]);
+    expect(await send("PUT", "/kv/absent")).toMatchObject([501, { errorCode: 605, cause: "PUT /kv/absent" }]);
+  });
+
+  it("returns 404 for an unknown path and 405 for another method", async () => {
+    expect((await handler(fakeRequest("GET", "/kv/query/a/b"))).status).toBe(404);
+    const response = await handler(fakeRequest("GET", "/kv/echo"));
+    expect([response.status, headerOf(response, "Allow")]).toEqual([405, "POST"]);
+  });
+
+  it("parses path and query parameters", async () => {
+    expect(await send("GET", "/kv/query/x")).toEqual([200, ["x", { on: false, many: [] }]]);
+    expect(await send("GET", "/kv/query/x?on=true&n=7&many=a%20b&many=c&many=")).toEqual([
+      200,
+      ["x", { on: true, n: 7, many: ["a b", "c", ""] }],
+    ]);
+  });
+
+  it.each([
+    ["other=1", "unknown parameter other"],
+    ["on=yes", "on: expected true or false, once"],
+    ["n=1&n=2", "n: expected one value"],
+    ["n=-1", "n: expected a non-negative integer"],
+    ["n=9007199254740992", "n: expected a non-negative integer"],
+    ["n=%zz", 'invalid URL escape "%zz"'],
+  ])("rejects the query %s", async (text, cause) => {
+    expect(await send("GET", `/kv/query/x?${text}`)).toMatchObject([400, { errorCode: 209, cause }]);
+  });
+
+  it.each([
+    [
+      { key: "a//b/", value: "é\n" },
+      { key: "/a/b", value: "é\n" },
+    ],
+    [
+      { keyBase64: "L2E=", valueBase64: "/wA=" },
+      { key: "/a", valueBase64: "/wA=" },
+    ],
+    [{ keyBase64: "L/8=" }, { keyBase64: "L/8=", value: "" }],
+  ])("decodes and encodes %j", async (sent, received) => {
+    expect(await send("POST", "/kv/echo", { body: JSON.stringify(sent) })).toEqual([200, received]);
+  });
+
+  it.each([
+    ["{", "the body is not valid JSON"],
+    ['{"kye":"/a"}', "unknown field kye"],
+    ["", "expected either key or keyBase64"],
+    ['{"key":"/a","keyBase64":"L2E="}', "expected either key or keyBase64"],
+    ['{"key":"/a","value":"","valueBase64":""}', "expected either value or valueBase64"],
+    ['{"key":""}', "key is empty"],
+    ['{"key":"/../2/users"}', "key has a . or .. component: /../2/users"],
+    ['{"key":"/\\udc80"}', "key: expected valid Unicode"],
+    ['{"keyBase64":"*"}', "keyBase64: expected base64"],
+  ])("rejects the body %s", async (body, cause) => {
+    expect(await send("POST", "/kv/echo", { body })).toMatchObject([400, { errorCode: 209, cause }]);
+  });
+
+  it("returns 602 for a body above the limit", async () => {
+    expect(await send("POST", "/kv/echo", { body: " ".repeat(101) })).toMatchObject([
+      413,
+      { errorCode: 602 },
+    ]);
+  });
+
+  it("shares one raft entry among concurrent read barriers", async () => {
+    const proposals = (): number => server.metrics().proposal.counts.reduce((sum, count) => sum + count);
+    const before = proposals();
+    await Promise.all(Array.from({ length: 50 }, () => server.readBarrier()));
+    expect(proposals() - before).toBe(1);
+  });
+
+  it("requires a prefix pattern for a recursive request, also from guests", async () => {
+    const guest = { role: "guest", permissions: { kv: { read: ["/exact", "/dir/*"], write: [] } } };
+    await server.do({ ...newRequest("PUT", "/2/roles/guest"), val: JSON.stringify(guest) });
+    await server.do({ ...newRequest("PUT", "/2/enabled"), val: "true" });
+    const urls = ["/exact", "/exact?on=true", "/dir?on=true", "/dir/a?on=true", "/directory", "/other"];
+    const responses = await Promise.all(urls.map((url) => send("GET", `/kv/read${url}`)));
+    expect(responses.map(([status]) => status)).toEqual([200, 401, 200, 200, 401, 401]);
+    const headers = { authorization: `Basic ${btoa("nobody:secret")}` };
+    expect(await send("GET", "/kv/read/exact", { headers })).toMatchObject([401, { errorCode: 110 }]);
+  });
+});
