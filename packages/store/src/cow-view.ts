@@ -54,8 +54,8 @@ export class CowView implements ChangeListener {
 
   beforeChange(node: StoreNode): void {
     if (!this.existed(node) || this.#images.has(node)) return;
-    const { createdIndex, modifiedIndex, expiration, value } = node;
-    this.#images.set(node, { createdIndex, modifiedIndex, expiration, value });
+    const { createdIndex, modifiedIndex, expiration, value, lease } = node;
+    this.#images.set(node, { createdIndex, modifiedIndex, expiration, value, lease });
   }
 
   beforeRemove(node: StoreNode): void {

@@ -13,6 +13,13 @@ export type {
   WatchOptions,
 } from "./options.ts";
 
+// Transactions and leases.
+export type { Transaction, TxnCheck, TxnFailure, TxnResult, TxnWrite } from "./txn/transaction.ts";
+export { findOverlap } from "./txn/planner.ts";
+export { LEASE_LIMITS } from "./txn/leases.ts";
+export type { LeaseFailure, Leases } from "./txn/leases.ts";
+export type { Lease } from "./txn/lease-table.ts";
+
 // Mirroring an external store.
 export { StoreImage } from "./image.ts";
 export type { ImageFile } from "./image.ts";
@@ -34,7 +41,7 @@ export type { NodeFields } from "./cow-view.ts";
 export type { WalkedNode } from "./walk.ts";
 
 // Memory accounting.
-export { DIRECTORY_BYTES, eventBytes, FILE_BYTES, stringBytes } from "./memory-cost.ts";
+export { DIRECTORY_BYTES, eventBytes, FILE_BYTES, LEASE_BYTES, stringBytes } from "./memory-cost.ts";
 
 // Errors.
 export { ErrorCode, EtcdError, messageOf, statusOf, StoreDataError } from "./errors.ts";

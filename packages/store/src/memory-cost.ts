@@ -7,11 +7,14 @@ import type { StoreEvent } from "./event.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import type { StoreNode } from "./node.ts";
 
-/** A file without the characters of its name and value: 150 bytes, plus a TTL and a sliced-string header. */
+/** A file without the characters of its name and value: 150 bytes, plus a TTL or lease and a sliced-string header. */
 export const FILE_BYTES = 220;
 
 /** A directory without the characters of its name: a node and its child table. */
 export const DIRECTORY_BYTES = 400;
+
+/** A lease without its owner's name: the record, its ID, two map entries and a small set of files. */
+export const LEASE_BYTES = 400;
 
 /** An event with two nodes, without the characters of their keys and values. */
 const EVENT_BYTES = 400;

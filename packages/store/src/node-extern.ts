@@ -29,7 +29,7 @@ const INT64_MAX = (1n << 63n) - 1n;
 
 /** Copies a node without its children. */
 export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
-  return {
+  const extern = {
     key,
     value: node.children === null ? node.value : null,
     dir: node.children !== null,
@@ -39,6 +39,7 @@ export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
     modifiedIndex: node.modifiedIndex,
     createdIndex: node.createdIndex,
   };
+  return node.lease === undefined ? extern : { ...extern, lease: node.lease };
 }
 
 /** Copies a node with its visible children, or with all visible descendants if `recursive`. */

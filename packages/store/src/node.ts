@@ -12,6 +12,8 @@ export interface NodeView {
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
+  /** The ID of the file's lease, if it has one. */
+  readonly lease?: string | undefined;
   /** Null for a file. */
   readonly children: ReadonlyMap<string, NodeView> | null;
 }
@@ -30,6 +32,8 @@ export class StoreNode {
   children: ChildMap | null;
   /** The node's position in the TTL heap, or -1 if it is not in the heap. */
   heapPosition: number;
+  /** The ID of the file's lease, if it has one. */
+  lease: string | undefined;
 
   constructor(
     name: string,
@@ -46,6 +50,7 @@ export class StoreNode {
     this.value = value;
     this.children = children;
     this.heapPosition = -1;
+    this.lease = undefined;
   }
 
   get isDirectory(): boolean {

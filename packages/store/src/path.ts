@@ -49,6 +49,11 @@ export function isHiddenBelow(path: string, directory: string): boolean {
   return path.includes("/_", directory.length === 1 ? 0 : directory.length);
 }
 
+/** Returns the name of the in-order key that is created at `index`. */
+export function inOrderName(index: number): string {
+  return index.toString().padStart(20, "0");
+}
+
 /** Returns the number of components in a path, or -1 if it is not clean. */
 function cleanDepth(path: string): number {
   const length = path.length;

@@ -11,6 +11,8 @@ import { newStats, STAT_NAMES, type StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { readTime, TreeReader } from "./tree-reader.ts";
 import type { Tree } from "./tree.ts";
+import { readLease } from "./txn/lease-json.ts";
+import type { Lease } from "./txn/lease-table.ts";
 
 /** The parsed content of a snapshot. */
 export interface SnapshotState {
@@ -23,6 +25,9 @@ export interface SnapshotState {
 
 /** The number of events parsed per slice. */
 const SLICE_EVENTS = 32;
+
+/** The number of leases parsed per slice. */
+const SLICE_LEASES = 1_024;
 
 const ACTIONS: ReadonlySet<string> = new Set<Action>([
   "get",
@@ -83,8 +88,12 @@ type Slices<Result> = Generator<"slice" | "more", Result, void>;
 
 function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   const found: Partial<SnapshotStateFields> = {};
+  const leases: Lease[] = [];
+  let leaseClockMs = 0;
   yield* object(reader, function* (name) {
     if (name === "Root") found.tree = yield* readTree(reader);
+    else if (name === "Leases") yield* readLeases(reader, leases);
+    else if (name === "LeaseClock") leaseClockMs = yield* whole(reader, () => reader.integer());
     else if (name === "WatcherHub")
       found.history = yield* readHub(reader, new ValueInterner(found.tree ?? null));
     else yield* whole(reader, () => readMember(reader, name, found));
@@ -97,6 +106,9 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   if (history.size > 0 && history.lastIndex > index) {
     throw shapeError(reader, "an event history that goes beyond the store index");
   }
+  tree.leases.clockMs = leaseClockMs;
+  for (const lease of leases) tree.leases.put(lease);
+  if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
   return { tree, history, stats: found.stats ?? newStats(), index, version: found.version ?? 0 };
 }
 
@@ -140,6 +152,14 @@ function* readTree(reader: JsonReader): Slices<Tree> {
     yield isShort ? "more" : "slice";
   }
   return nodes.tree;
+}
+
+function* readLeases(reader: JsonReader, leases: Lease[]): Slices<void> {
+  yield* whole(reader, () => reader.enterArray());
+  while (yield* whole(reader, () => reader.nextItem())) {
+    leases.push(yield* whole(reader, () => readLease(reader)));
+    if (leases.length % SLICE_LEASES === 0) yield "slice";
+  }
 }
 
 function readMember(reader: JsonReader, name: string, found: Partial<SnapshotStateFields>): void {

@@ -6,11 +6,13 @@ import { eventToJsonParts, statsToJson } from "./json.ts";
 import type { HistoryState } from "./event-history.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
-import { CowView } from "./cow-view.ts";
+import { CowView, type NodeFields } from "./cow-view.ts";
 import { chunkEnd, quoteStored } from "./quote-json.ts";
 import type { StoreStats } from "./stats.ts";
 import { formatTimestamp, ZERO_TIME } from "./timestamp.ts";
 import type { Tree } from "./tree.ts";
+import { leaseToJson } from "./txn/lease-json.ts";
+import type { Lease } from "./txn/lease-table.ts";
 
 /** A slice ends at this size. A chunk can exceed it by at most one node or event. */
 const SLICE_BYTES = 256 * 1024;
@@ -35,6 +37,7 @@ const MODIFIED_INDEX = ascii(',"ModifiedIndex":');
 const EXPIRE_TIME = ascii(',"ExpireTime":"');
 const VALUE = ascii('","Value":');
 const NEVER_AND_VALUE = ascii(`,"ExpireTime":"${ZERO_TIME}","Value":`);
+const LEASE = ascii(',"Lease":');
 const CHILDREN = ascii(',"Children":{');
 const NO_CHILDREN = ascii(',"Children":null}');
 const END_OF_DIRECTORY = ascii("}}");
@@ -68,6 +71,8 @@ export class FrozenStore {
   readonly #root: StoreNode;
   readonly #view: CowView;
   readonly #parts: FrozenParts;
+  readonly #leases: readonly Lease[];
+  readonly #leaseClockMs: number;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
   #reuseBuffer = false;
   #items = 0;
@@ -83,6 +88,8 @@ export class FrozenStore {
     this.#root = tree.root;
     this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
+    this.#leases = [...tree.leases.leases.values()];
+    this.#leaseClockMs = tree.leases.clockMs;
   }
 
   /**
@@ -114,6 +121,7 @@ export class FrozenStore {
     this.#isEncoding = true;
     try {
       yield* this.#encodeTree();
+      yield* this.#encodeLeases();
       yield* this.#encodeHistory();
       const { index, stats, version } = this.#parts;
       this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)},"CurrentVersion":${version}}`);
@@ -131,7 +139,7 @@ export class FrozenStore {
   *#encodeTree(): Generator<Uint8Array | null, void, void> {
     const out = this.#out;
     out.raw(ROOT);
-    out.string(this.#putFields(this.#root));
+    out.string(this.#putFields(this.#root).value);
     out.raw(CHILDREN);
     const frames: Frame[] = [
       { children: yield* this.#childrenOf(this.#root), prefix: ROOT_PREFIX, isEmpty: true },
@@ -151,9 +159,13 @@ export class FrozenStore {
         out.escaped(node.name);
         const pathEnd = out.length;
         const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
-        const value = this.#putFields(node);
+        const { value, lease } = this.#putFields(node);
         if (value.length <= VALUE_CHUNK_UNITS) out.string(value);
         else yield* this.#encodeLongValue(value);
+        if (lease !== undefined) {
+          out.raw(LEASE);
+          out.string(lease);
+        }
         if (prefix === null) out.raw(NO_CHILDREN);
         else {
           out.raw(CHILDREN);
@@ -162,6 +174,18 @@ export class FrozenStore {
       }
       if (this.#isSliceFull()) yield this.#endSlice();
     }
+  }
+
+  /** Writes nothing for a store that has never used leases, so that its snapshot equals etcd's. */
+  *#encodeLeases(): Generator<Uint8Array | null, void, void> {
+    if (this.#leaseClockMs === 0 && this.#leases.length === 0) return;
+    this.#out.text(`,"LeaseClock":${this.#leaseClockMs},"Leases":[`);
+    for (const [position, lease] of this.#leases.entries()) {
+      if (position > 0) this.#out.raw(COMMA);
+      this.#out.text(leaseToJson(lease));
+      if (this.#isSliceFull()) yield this.#endSlice();
+    }
+    this.#out.text("]");
   }
 
   *#encodeHistory(): Generator<Uint8Array | null, void, void> {
@@ -201,10 +225,11 @@ export class FrozenStore {
     }
   }
 
-  /** Writes a node from the closing quote of its path up to its value, and returns that value. */
-  #putFields(node: StoreNode): string {
+  /** Writes a node from the closing quote of its path up to its value, and returns its fields. */
+  #putFields(node: StoreNode): NodeFields {
     const out = this.#out;
-    const { createdIndex, modifiedIndex, expiration, value } = this.#view.fieldsOf(node);
+    const fields = this.#view.fieldsOf(node);
+    const { createdIndex, modifiedIndex, expiration } = fields;
     out.raw(CREATED_INDEX);
     out.number(createdIndex);
     out.raw(MODIFIED_INDEX);
@@ -215,7 +240,7 @@ export class FrozenStore {
       out.text(formatTimestamp(expiration));
       out.raw(VALUE);
     }
-    return value;
+    return fields;
   }
 
   #isSliceFull(): boolean {

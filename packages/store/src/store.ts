@@ -1,6 +1,6 @@
 // The v2 store: the entry point of this package.
 //
-//   request ─► Store ─► Tree          nodes and their TTL order
+//   request ─► Store ─► Tree          nodes, their TTL order and their leases
 //                 ├───► EventHistory  the last 1,000 events
 //                 └───► WatcherHub    registered watchers
 //
@@ -8,7 +8,7 @@
 
 import { assert } from "./assert.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
-import { StoreEvent, type Action } from "./event.ts";
+import { StoreEvent, type Action, type EventGroup } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
 import { FrozenStore } from "./snapshot-writer.ts";
 import type { StoreImage } from "./image.ts";
@@ -28,13 +28,16 @@ import type {
   UpdateOptions,
   WatchOptions,
 } from "./options.ts";
-import { canonicalPath } from "./path.ts";
+import { canonicalPath, inOrderName } from "./path.ts";
 import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { pathsBelow, type Tree } from "./tree.ts";
+import { Leases, type LeasedFile } from "./txn/leases.ts";
+import { planTransaction, type Step } from "./txn/planner.ts";
+import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import { walk, type WalkedNode } from "./walk.ts";
 import { QueuedWatcher, type Watcher } from "./watcher.ts";
 import { WatcherHub } from "./watcher-hub.ts";
@@ -47,6 +50,8 @@ const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
  * assumed to have existed.
  */
 const REMEMBERED_PATHS_MAX = 10_000;
+
+const NANOS_PER_SECOND = 1_000_000_000n;
 
 const PLAIN = { refresh: false };
 
@@ -64,8 +69,12 @@ const PLAIN = { refresh: false };
 export class Store {
   /** Checks whether a write would succeed, without applying it. */
   readonly rules: Rules;
+  /** The leases. A file joins one through `transact`, and any other write or a removal detaches it. */
+  readonly leases: Leases;
   readonly #now: Now;
   readonly #hub = new WatcherHub();
+  /** The group that is being applied. */
+  #group: EventGroup | null = null;
   #history = new EventHistory();
   #historyLimitBytes = Number.POSITIVE_INFINITY;
   /** The snapshot format version, stored as `CurrentVersion`. */
@@ -76,6 +85,10 @@ export class Store {
     const namespaces = namespacePaths(options.namespaces);
     this.rules = new Rules(new Set(["/", ...namespaces]));
     addNamespaces(this.rules.tree, namespaces);
+    this.leases = new Leases(
+      () => this.rules.tree,
+      (action, files) => this.#removeLeased(action, files),
+    );
   }
 
   /** The number of successful writes and expirations so far: `X-Etcd-Index`. */
@@ -93,9 +106,9 @@ export class Store {
     return this.rules.tree.size.valueChars;
   }
 
-  /** Estimated memory of all keys and directories. After a large directory is removed, it falls with each `reclaim`. */
+  /** Estimated memory of all keys, directories and leases. After a large directory is removed, it falls with each `reclaim`. */
   get treeBytes(): number {
-    return this.rules.tree.size.sizeBytes;
+    return this.rules.tree.size.sizeBytes + this.rules.tree.leases.sizeBytes;
   }
 
   /** Estimated memory of the event history. */
@@ -263,6 +276,23 @@ export class Store {
   }
 
   /**
+   * Applies all writes of a transaction if its checks hold and every write can succeed, and otherwise none. The
+   * writes take consecutive indexes and form one event group. A failure is returned, not thrown.
+   */
+  transact(txn: Transaction): TxnResult {
+    const reads = txn.reads.map((path) => {
+      const node = this.rules.tree.look(path);
+      return node === null ? null : externOf(node, path, this.#now);
+    });
+    const plan = planTransaction(this.rules, txn);
+    if (!Array.isArray(plan)) return { index: this.index, reads, writes: [], failure: plan };
+    const steps = plan.filter(({ modifiedIndex }) => modifiedIndex !== null);
+    this.#applyGroup(steps, (step) => this.#applyStep(step, txn.time));
+    const writes = plan.map(({ path, modifiedIndex }) => ({ path, modifiedIndex }));
+    return { index: this.index, reads, writes, failure: null };
+  }
+
+  /**
    * Removes every node that expires at or before `cutoff`, earliest first, with one index and one event each.
    *
    * Keys never expire on their own. `cutoff` should be the leader's time, replicated through the raft log.
@@ -301,7 +331,7 @@ export class Store {
   }
 
   /**
-   * Returns a copy-on-write view of the store in constant time. Until the view is encoded or closed, each
+   * Returns a copy-on-write view of the store. It copies only the list of leases. Until the view is encoded or closed, each
    * write first saves the data that it overwrites.
    */
   freeze(): FrozenStore {
@@ -413,6 +443,38 @@ export class Store {
     }
   }
 
+  /** Applies changes that take one index each as one event group. */
+  #applyGroup<Change>(changes: readonly Change[], apply: (change: Change) => void): void {
+    this.#group = { from: this.index + 1, through: this.index + changes.length };
+    for (const change of changes) apply(change);
+    this.#group = null;
+    this.#hub.endGroup();
+  }
+
+  #applyStep({ op, path, node: old, write }: Step, time: UnixNanos): void {
+    const { tree, stats } = this.rules;
+    if (op === "delete") {
+      assert(old !== null, "a delete that takes an index has a node");
+      stats.deleteSuccess++;
+      this.#remove("delete", old, path);
+      return;
+    }
+    const { value, ttl, lease } = write;
+    const index = this.index + 1;
+    const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
+    const prevNode = old === null ? null : externOf(old, path, this.#now);
+    if (old !== null) tree.replaceFile(old, value, expiration, index);
+    const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
+    if (lease !== null) tree.leases.attach(node, lease);
+    stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
+    this.#record(op === "set" ? "set" : "create", externOf(node, path, this.#now), prevNode, false);
+  }
+
+  #removeLeased(action: "delete" | "expire", files: readonly LeasedFile[]): void {
+    this.rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
+    this.#applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
+  }
+
   #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
     const prevNode = externOf(node, path, this.#now);
     const index = this.rules.index + 1;
@@ -428,7 +490,7 @@ export class Store {
     this.rules.tree.remove(node);
     const index = ++this.rules.index;
     const shown = removedExternOf(node, path, { index, isExpiry: action === "expire" });
-    const event = new StoreEvent(action, shown, prevNode, index, PLAIN);
+    const event = new StoreEvent(action, shown, prevNode, index, { refresh: false, group: this.#group });
     const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
     this.#history.add(event, remembered);
     if (this.#hub.count === 0) return event;
@@ -441,7 +503,7 @@ export class Store {
   /** Advances the index, records the event and notifies watchers. */
   #record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
     this.rules.index++;
-    const event = new StoreEvent(action, node, prevNode, this.rules.index, { refresh });
+    const event = new StoreEvent(action, node, prevNode, this.rules.index, { refresh, group: this.#group });
     this.#history.add(event, null);
     if (!refresh) this.#hub.notify(event, null);
     return event;
@@ -480,8 +542,4 @@ function isSameFile(a: StoreNode | null, b: StoreNode | null): boolean {
 
 function permanentIfAncient(expiration: UnixNanos | null): UnixNanos | null {
   return expiration !== null && expiration < EARLIEST_EXPIRATION ? null : expiration;
-}
-
-function inOrderName(index: number): string {
-  return index.toString().padStart(20, "0");
 }

@@ -133,6 +133,7 @@ function readField(reader: JsonReader, field: string, node: StoreNode): void {
   else if (field === "ModifiedIndex") node.modifiedIndex = reader.integer();
   else if (field === "ExpireTime") node.expiration = readExpireTime(reader);
   else if (field === "Value") node.value = reader.string();
+  else if (field === "Lease") node.lease = reader.string();
   // Path is derived from the names, and the ACL field of etcd 2.0 is obsolete.
   else reader.skip();
 }

@@ -1,4 +1,4 @@
-// The node tree and its mutations. It handles paths, TTL order and copy-on-write listeners. Index assignment,
+// The node tree and its mutations. It handles paths, TTL order, leases and copy-on-write listeners. Index assignment,
 // events and watchers are in store.ts. Hot path.
 
 import { assert } from "./assert.ts";
@@ -7,6 +7,7 @@ import { newDirectory, pathOf, StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { TreeSize } from "./tree-size.ts";
 import { TtlHeap } from "./ttl-heap.ts";
+import { LeaseTable } from "./txn/lease-table.ts";
 
 /** Is notified of every change to a node. */
 export interface ChangeListener {
@@ -42,6 +43,7 @@ const COPIED_SLICE_LENGTH = 12;
 export class Tree {
   readonly root: StoreNode;
   readonly expiring: TtlHeap = new TtlHeap();
+  readonly leases: LeaseTable = new LeaseTable();
   readonly size: TreeSize = new TreeSize();
   /** The open copy-on-write views. Usually empty. */
   readonly listeners: Set<ChangeListener> = new Set();
@@ -57,6 +59,7 @@ export class Tree {
   placed(node: StoreNode): void {
     this.size.added(node);
     if (node.expiration !== null) this.expiring.add(node);
+    if (node.lease !== undefined) this.leases.attach(node, node.lease);
   }
 
   /**
@@ -151,12 +154,14 @@ export class Tree {
     return node;
   }
 
-  /** Updates a node's value and TTL. For a directory, only the TTL changes. */
+  /** Updates a node's value and TTL, and detaches it from its lease. For a directory, only the TTL changes. */
   write(node: StoreNode, value: string, expiration: UnixNanos | null, index: number): void {
     for (const listener of this.listeners) listener.beforeChange(node);
     // modifiedIndex is part of the heap order, so remove the node before changing it.
     this.expiring.remove(node);
     if (node.children === null) {
+      this.leases.forget(node);
+      node.lease = undefined;
       this.size.rewritten(node.value, value);
       node.value = value;
       node.modifiedIndex = index;
@@ -171,7 +176,7 @@ export class Tree {
     node.createdIndex = index;
   }
 
-  /** Removes a node from its parent, and its whole subtree from the TTL heap. */
+  /** Removes a node from its parent, and its whole subtree from the TTL heap and the leases. */
   remove(node: StoreNode): void {
     assert(node.parent !== null, "the root is never removed");
     for (const listener of this.listeners) listener.beforeRemove(node);
@@ -188,6 +193,7 @@ export class Tree {
   /** Throws if a link, a heap entry or an index is wrong. For tests. */
   checkInvariants(): void {
     this.expiring.checkInvariants();
+    this.leases.checkInvariants(nodesFrom(this.root));
     const size = new TreeSize();
     let expiringCount = 0;
     for (const node of nodesFrom(this.root)) {
@@ -214,11 +220,13 @@ export class Tree {
   #forgetExpirations(node: StoreNode): void {
     if (node.children === null) {
       this.expiring.remove(node);
+      this.leases.forget(node);
       return;
     }
     for (const gone of nodesFrom(node)) {
-      if (this.expiring.size === 0) return;
+      if (this.expiring.size === 0 && !this.leases.hasFiles) return;
       this.expiring.remove(gone);
+      this.leases.forget(gone);
     }
   }
 }

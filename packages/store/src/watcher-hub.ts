@@ -16,6 +16,8 @@ const LONG_PATH = 4_096;
 export class WatcherHub implements WatcherOwner {
   readonly #byPath = new Map<string, Set<QueuedWatcher>>();
   #count = 0;
+  /** The watchers to wake when the current event group is complete. */
+  readonly #deferred = new Set<QueuedWatcher>();
 
   /** The number of registered watchers. */
   get count(): number {
@@ -59,10 +61,25 @@ export class WatcherHub implements WatcherOwner {
 
   /**
    * Queues an event for the watchers of its key, its ancestors and `removedPaths`, the descendants of a
-   * removed directory. `onReady` callbacks run only after the event is queued everywhere.
+   * removed directory. `onReady` callbacks run only after the event, or the last event of its group, is queued
+   * everywhere. A callback therefore never sees half a transaction.
    */
   notify(event: StoreEvent, removedPaths: Iterable<string> | null): void {
     if (this.#count === 0) return;
+    const ready = this.#offerEverywhere(event, removedPaths);
+    if (event.groupFrom === event.groupThrough) wake(ready);
+    else for (const watcher of ready) this.#deferred.add(watcher);
+  }
+
+  /** Wakes the watchers that have received events of a group. Call it after the group's last event. */
+  endGroup(): void {
+    if (this.#deferred.size === 0) return;
+    const ready = [...this.#deferred];
+    this.#deferred.clear();
+    wake(ready);
+  }
+
+  #offerEverywhere(event: StoreEvent, removedPaths: Iterable<string> | null): readonly QueuedWatcher[] {
     const ready: QueuedWatcher[] = [];
     if (removedPaths !== null) {
       for (const path of removedPaths) this.#offerRemoval(event, path, ready);
@@ -71,14 +88,14 @@ export class WatcherHub implements WatcherOwner {
     if (key.length > LONG_PATH) {
       for (const path of this.#byPath.keys())
         if (path === key || isBelow(key, path)) this.#offerAt(event, path, ready);
-      return wake(ready);
+      return ready;
     }
     this.#offerAt(event, "/", ready);
     for (let end = key.indexOf("/", 1); end !== -1; end = key.indexOf("/", end + 1)) {
       this.#offerAt(event, key.slice(0, end), ready);
     }
     if (key.length > 1) this.#offerAt(event, key, ready);
-    wake(ready);
+    return ready;
   }
 
   /** Notifies all watchers of a removed directory's descendant, even a hidden one. */

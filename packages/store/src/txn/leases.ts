@@ -1,0 +1,163 @@
+// Grants, renews, revokes and expires leases.
+//
+// Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
+// stands still while the cluster has no leader, and wall clocks never affect it.
+
+import { compareText } from "../byte-strings.ts";
+import { pathOf, type StoreNode } from "../node.ts";
+import type { UnixNanos } from "../timestamp.ts";
+import type { Tree } from "../tree.ts";
+import type { Lease } from "./lease-table.ts";
+
+/** The limits of leases. They affect the result of applying an entry, so changing one needs a new feature level. */
+export const LEASE_LIMITS = {
+  /** The most leases in a store. */
+  count: 65_536,
+  /** The most files on one lease: half the event history, so that watchers can follow its expiry. */
+  keys: 512,
+  /** The most that one tick advances the lease clock. Each deadline includes it, to cover the tick in progress. */
+  tickMs: 1_000,
+} as const;
+
+/** After a tick has removed this many files, the remaining leases wait for the next tick. */
+const EXPIRED_FILES_PER_TICK = 1_024;
+
+const NANOS_PER_SECOND = 1_000_000_000n;
+
+/**
+ * The reason why a lease operation failed. `lease-not-found` includes another user's lease, `lease-exists` is an ID
+ * collision, and the others mean that one of {@link LEASE_LIMITS} was reached.
+ */
+export type LeaseFailure = "lease-not-found" | "lease-exists" | "too-many-leases" | "too-many-keys";
+
+/** A file and its full path. */
+export interface LeasedFile {
+  readonly node: StoreNode;
+  readonly path: string;
+}
+
+/** Removes files as one event group. */
+type RemoveFiles = (action: "delete" | "expire", files: readonly LeasedFile[]) => void;
+
+/**
+ * The leases of a store. Only removed files take a store index.
+ *
+ * A `user` argument is compared with the lease's owner. Pass null for a caller that may use every lease.
+ */
+export class Leases {
+  readonly #tree: () => Tree;
+  readonly #removeFiles: RemoveFiles;
+
+  /** @internal */
+  constructor(tree: () => Tree, removeFiles: RemoveFiles) {
+    this.#tree = tree;
+    this.#removeFiles = removeFiles;
+  }
+
+  /** The number of leases. */
+  get size(): number {
+    return this.#tree().leases.leases.size;
+  }
+
+  /** The lease clock: the sum of all ticks. */
+  get clockMs(): number {
+    return this.#tree().leases.clockMs;
+  }
+
+  /** Returns a lease, or null if it does not exist or belongs to another user. */
+  get(id: string, user: string | null): Lease | null {
+    return this.#tree().leases.usable(id, user);
+  }
+
+  /** Returns all leases, oldest grant first. */
+  all(): readonly Lease[] {
+    return [...this.#tree().leases.leases.values()];
+  }
+
+  /** Returns the full paths of a lease's files in byte order. */
+  keysOf(id: string): readonly string[] {
+    return this.#sortedFiles(id).map(({ path }) => path);
+  }
+
+  /** Returns the whole seconds for which a lease is certain to last without a renewal. */
+  remainingSeconds(lease: Lease): number {
+    return Math.max(0, Math.floor((lease.deadlineMs - LEASE_LIMITS.tickMs - this.clockMs) / 1_000));
+  }
+
+  /** Creates a lease of `ttl` seconds. */
+  grant(id: string, ttl: number, owner: string | null): Lease | LeaseFailure {
+    const { leases } = this.#tree().leases;
+    if (leases.has(id)) return "lease-exists";
+    return leases.size >= LEASE_LIMITS.count ? "too-many-leases" : this.#start(id, ttl, owner);
+  }
+
+  /** Restarts a lease's TTL. This also saves a lease that is overdue but has not been removed yet. */
+  renew(id: string, user: string | null): Lease | LeaseFailure {
+    const lease = this.get(id, user);
+    return lease === null ? "lease-not-found" : this.#start(lease.id, lease.ttl, lease.owner);
+  }
+
+  /** Removes a lease and deletes its files. */
+  revoke(id: string, user: string | null): Lease | LeaseFailure {
+    const lease = this.get(id, user);
+    if (lease === null) return "lease-not-found";
+    this.#end(lease, "delete");
+    return lease;
+  }
+
+  /**
+   * Advances the lease clock by up to `LEASE_LIMITS.tickMs`, and expires leases in the order of deadline and ID.
+   *
+   * @returns The number of expired leases.
+   */
+  advanceClock(elapsedMs: number): number {
+    const table = this.#tree().leases;
+    table.clockMs += Math.min(elapsedMs, LEASE_LIMITS.tickMs);
+    // Renewals far outnumber ticks, so one scan per tick is cheaper than keeping a heap in order.
+    const due: Lease[] = [];
+    for (const lease of table.leases.values()) if (lease.deadlineMs <= table.clockMs) due.push(lease);
+    due.sort((a, b) => a.deadlineMs - b.deadlineMs || (a.id < b.id ? -1 : 1));
+    let [leaseCount, fileCount] = [0, 0];
+    for (const lease of due) {
+      if (fileCount >= EXPIRED_FILES_PER_TICK) break;
+      fileCount += this.#end(lease, "expire");
+      leaseCount++;
+    }
+    return leaseCount;
+  }
+
+  /**
+   * Removes all leases and resets the clock. Each leased file instead expires one lease TTL after `now`. This
+   * takes no index and records no event, so use it only offline, to restore a backup.
+   */
+  replaceWithTtls(now: UnixNanos): void {
+    const tree = this.#tree();
+    for (const lease of this.all()) {
+      const expiration = now + BigInt(lease.ttl) * NANOS_PER_SECOND;
+      for (const node of tree.leases.filesOf(lease.id))
+        tree.write(node, node.value, expiration, node.modifiedIndex);
+      tree.leases.delete(lease);
+    }
+    tree.leases.clockMs = 0;
+  }
+
+  #start(id: string, ttl: number, owner: string | null): Lease {
+    const table = this.#tree().leases;
+    const lease = { id, ttl, deadlineMs: table.clockMs + ttl * 1_000 + LEASE_LIMITS.tickMs, owner };
+    table.put(lease);
+    return lease;
+  }
+
+  /** Returns the number of removed files. */
+  #end(lease: Lease, action: "delete" | "expire"): number {
+    const files = this.#sortedFiles(lease.id);
+    if (files.length > 0) this.#removeFiles(action, files);
+    this.#tree().leases.delete(lease);
+    return files.length;
+  }
+
+  #sortedFiles(id: string): readonly LeasedFile[] {
+    const files = Array.from(this.#tree().leases.filesOf(id), (node) => ({ node, path: pathOf(node) }));
+    return files.toSorted((a, b) => compareText(a.path, b.path));
+  }
+}
