@@ -7,15 +7,27 @@
 
 /** The header name, in lower case. Its value is a capability level; each level includes the lower ones. */
 export const CAPABILITY_HEADER = "x-kv-raft";
-/** Level 1: understands all network messages of `@kv/raft`, including pre-votes. */
-export const CAPABILITY_LEVEL = "1";
+/**
+ * Level 1: understands all network messages of `@kv/raft`, including pre-votes. Level 2: also applies the
+ * entries of feature level 1.
+ */
+export const CAPABILITY_LEVEL = "2";
 
 /** The messages that a member understands: all those of `@kv/raft`, or only those of etcd 2.x. */
 export type PeerProtocol = "kv" | "etcd2";
 
 /** Maps the value of the capability header to the sender's protocol. */
 export function protocolOf(header: string | readonly string[] | undefined): PeerProtocol {
-  return typeof header === "string" && /^[1-9]\d{0,8}$/.test(header) ? "kv" : "etcd2";
+  return capabilityOf(header) > 0 ? "kv" : "etcd2";
+}
+
+/** Returns the highest feature level that the sender of a capability header supports. */
+export function maxFeatureLevelOf(header: string | readonly string[] | undefined): number {
+  return Math.max(0, capabilityOf(header) - 1);
+}
+
+function capabilityOf(header: string | readonly string[] | undefined): number {
+  return typeof header === "string" && /^[1-9]\d{0,8}$/.test(header) ? Number(header) : 0;
 }
 
 /**

@@ -3,7 +3,7 @@
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { decodeMessage, parseNodeId } from "@kv/raft/codec";
-import { CAPABILITY_LEVEL, CAPABILITY_HEADER, protocolOf } from "./capabilities.ts";
+import { CAPABILITY_LEVEL, CAPABILITY_HEADER, maxFeatureLevelOf, protocolOf } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import { reasonOf } from "./errors.ts";
 import { POST_LIMIT_BYTES } from "./frames.ts";
@@ -171,7 +171,8 @@ function openStream(context: HandlerContext, request: HttpRequest): HttpResponse
   if (request.header("x-raft-to") !== context.id) return errorResponse(412, "to field mismatch", headers);
   const dialect = protocolOf(request.header(CAPABILITY_HEADER));
   const process = request.header(PROCESS_HEADER) ?? "";
-  peer.dialled({ process, dialect, address: request.remote.address });
+  const maxFeatureLevel = maxFeatureLevelOf(request.header(CAPABILITY_HEADER));
+  peer.dialled({ process, dialect, maxFeatureLevel, address: request.remote.address });
   return { status: 200, headers, body: peer.attach(kind, dialect, request.signal) };
 }
 

@@ -34,6 +34,7 @@ interface Dialler {
   /** The process ID header, or "" if it is absent. */
   readonly process: string;
   readonly dialect: PeerProtocol;
+  readonly maxFeatureLevel: number;
   readonly address: string;
 }
 
@@ -58,6 +59,7 @@ export class Peer {
   #attachedAt = 0;
   #droppedCount = 0;
   #checksProposalTerm = true;
+  #maxFeatureLevel = 0;
   #isStopped = false;
 
   /** @throws {TransportError} E_URL */
@@ -108,6 +110,11 @@ export class Peer {
     return this.#messageWriter !== null && this.#isMessageWriterForKv;
   }
 
+  /** The highest feature level that the peer supports, or null unless it is active and has a stream open. */
+  get maxFeatureLevel(): number | null {
+    return this.#messageWriter === null || this.activeSince === null ? null : this.#maxFeatureLevel;
+  }
+
   /** Records the protocol of a request from the peer. */
   observe(dialect: PeerProtocol): void {
     this.#capabilities.observe(dialect);
@@ -123,7 +130,8 @@ export class Peer {
   }
 
   /** Records the sender of a stream request, and warns if two processes run as this peer. */
-  dialled({ process, dialect, address }: Dialler): void {
+  dialled({ process, dialect, maxFeatureLevel, address }: Dialler): void {
+    this.#maxFeatureLevel = maxFeatureLevel;
     this.#checksProposalTerm = process !== "" || dialect !== "kv";
     const otherAddress = this.#processes.observe(process, address);
     if (otherAddress === null) return;

@@ -190,6 +190,11 @@ export class HttpTransport implements AsyncDisposable {
     return this.#peers.get(id)?.dialect ?? null;
   }
 
+  /** Returns the highest feature level that a peer supports, or null if it is not connected. */
+  maxFeatureLevel(id: NodeId): number | null {
+    return this.#peers.get(id)?.maxFeatureLevel ?? null;
+  }
+
   /**
    * Returns the protocol of a remote that is not a peer, such as a leader that joined while this member was
    * down.

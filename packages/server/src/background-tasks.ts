@@ -63,6 +63,8 @@ export class BackgroundTasks {
       logger,
       isLeader: () => replica.leadership.isOwn,
       fetchServerVersion: (member) => this.#serverVersionOf(member),
+      wantedFeatureLevel: config.featureLevel ?? 0,
+      maxFeatureLevel: (id) => replica.transport.maxFeatureLevel(id),
     });
     this.#cancels = [
       every(clock, SWEEP_INTERVAL_MS, () => replica.proposals.sweep()),
@@ -70,6 +72,9 @@ export class BackgroundTasks {
       every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
       every(clock, SYNC_INTERVAL_MS, () => replica.compatMode.changed()),
       every(clock, VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()),
+      every(clock, SWEEP_INTERVAL_MS, () => {
+        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
+      }),
       every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
       every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
       every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
@@ -79,8 +84,13 @@ export class BackgroundTasks {
     void this.#publish(
       () => replica.cluster.member(replica.id),
       () => {
-        deps.onPublished();
-        health.run("ready");
+        const becomeReady = (): void => {
+          deps.onPublished();
+          health.run("ready");
+        };
+        // Clients of a new single member must not see the level that it is about to leave.
+        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
+        else becomeReady();
       },
     );
   }
@@ -88,6 +98,11 @@ export class BackgroundTasks {
   /** Checks the member versions immediately after an election win. */
   becameLeader(): void {
     void this.#monitor.check();
+  }
+
+  /** See `VersionMonitor.raiseFeatureLevel`. */
+  raiseFeatureLevel(level: number): Promise<void> {
+    return this.#monitor.raiseFeatureLevel(level, this.#deps.replica.store.index);
   }
 
   stop(): void {

@@ -51,6 +51,12 @@ export interface ServerConfig {
    * Announces an etcd 3 version, so that the member can serve v2 data in an etcd 3 cluster. Default: false.
    */
   readonly etcd3Peers: boolean;
+  /**
+   * The feature level that this member raises the cluster to while it is the leader, once every member is
+   * connected and supports it. Level 1 cannot be undone, and etcd cannot read its data. Default: 0, which
+   * leaves the level unchanged.
+   */
+  readonly featureLevel?: 0 | 1;
 }
 
 /** The options of `createServer`. Only `name` and `dataDir` are required. */
@@ -83,6 +89,7 @@ export function withDefaults({
   forceNewCluster = false,
   takeOverV3Data = false,
   etcd3Peers = false,
+  featureLevel = 0,
 }: ServerOptions): ServerConfig {
   // JavaScript callers have no compiler to catch these.
   for (const [option, value] of Object.entries({ name, dataDir })) {
@@ -113,6 +120,8 @@ export function withDefaults({
   check(heartbeatMs > 0, "heartbeatMs must be above 0");
   check(electionMs >= 2 * heartbeatMs, "electionMs must be at least twice heartbeatMs");
   check(["new", "existing"].includes(initialClusterState), 'initialClusterState must be "new" or "existing"');
+  check(featureLevel === 0 || featureLevel === 1, "featureLevel must be 0 or 1");
+  check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");
   return {
     name,
     dataDir,
@@ -135,6 +144,7 @@ export function withDefaults({
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
+    featureLevel,
   };
 }
 

@@ -1,6 +1,7 @@
 // Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
 
 import { NONE, type NodeId } from "@kv/raft";
+import { featureLevelOf } from "./cluster/feature-level.ts";
 import type { Logger } from "./logger.ts";
 import type { Bootstrapped } from "./start/bootstrap.ts";
 import { reasonOf } from "./errors.ts";
@@ -35,7 +36,9 @@ export class LifecycleLog {
   /** `previous` is null the first time. */
   versionSet(version: string, previous: string | null): void {
     const now = release(version);
-    if (previous === null) this.#logger.notice(`set the initial cluster version to ${now}`);
+    const level = featureLevelOf(version);
+    if (level > 0) this.#logger.notice("raised the feature level", { level });
+    else if (previous === null) this.#logger.notice(`set the initial cluster version to ${now}`);
     else this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
   }
 

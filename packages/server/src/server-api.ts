@@ -132,6 +132,8 @@ export interface Server {
   readonly version: string;
   /** The cluster version, such as `2.3.0`, or null while it is undecided. */
   readonly clusterVersion: string | null;
+  /** The feature level that this member has applied. Absent means 0. */
+  readonly featureLevel?: number;
   /**
    * How often all keys have been reloaded from an external source. A reload may restore an earlier state,
    * after which indexes can be reused. Absent if the server never reloads.
@@ -206,6 +208,14 @@ export interface Server {
    * @throws {MemberError}
    */
   updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void>;
+
+  /**
+   * Permanently raises the cluster's feature level. Resolves when this member has applied the change, or
+   * immediately if the level has been reached.
+   *
+   * @throws {KvError | EtcdError} Code 600 if a member is disconnected or too old, 209 for an unknown level, or 300.
+   */
+  raiseFeatureLevel?(level: number): Promise<void>;
 
   /** Returns a copy of the data of `/v2/stats/self`. */
   selfStats(): SelfStats;

@@ -16,6 +16,7 @@ import { waitUntilReady } from "./wait-ready.ts";
 import { LifecycleLog } from "./lifecycle-log.ts";
 import { systemClock, type Clock } from "./clock.ts";
 import {
+  RELEASE,
   releaseOf,
   REMOVED_STOP_DELAY_MS,
   requestTimeoutMs,
@@ -59,6 +60,8 @@ import {
   type Server,
 } from "./server-api.ts";
 import { Stats } from "./stats/stats.ts";
+import { MAX_FEATURE_LEVEL } from "./cluster/feature-level.ts";
+import { clusterVersionOf } from "./cluster/versions.ts";
 import { parsePeerUrls } from "./cluster/urls.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
@@ -201,6 +204,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       }),
       past: this.#digest,
       members: () => this.#replica.cluster.members(),
+      clusterVersion: () => this.#replica.cluster.version,
     });
     this.#pollStatuses = statusPoller(this, { clock, logger, config });
     this.#tasks = new BackgroundTasks({
@@ -241,7 +245,12 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   get clusterVersion(): string | null {
-    return this.#replica.cluster.version;
+    // Clients of the v2 API choose their behaviour by this version. Only peers see that of a feature level.
+    return this.featureLevel > 0 ? clusterVersionOf(RELEASE.version) : this.#replica.cluster.version;
+  }
+
+  get featureLevel(): number {
+    return this.#replica.cluster.featureLevel;
   }
 
   members(): readonly Member[] {
@@ -356,6 +365,13 @@ export class EtcdServer implements Server, AsyncDisposable {
     // Existence is checked when the change is applied, because the local membership may be stale.
     const member = newMember(id, parsePeerUrls(peerUrls));
     await this.#replica.membership.change(ConfChangeType.UpdateNode, id, member);
+  }
+
+  async raiseFeatureLevel(level: number): Promise<void> {
+    if (!Number.isInteger(level) || level < 0 || level > MAX_FEATURE_LEVEL)
+      throw new EtcdError(ErrorCode.InvalidField, `level must be from 0 to ${MAX_FEATURE_LEVEL}`, 0);
+    if (!this.#readiness.mayRead) await waitUntilReady(this.#readiness, undefined);
+    await this.#tasks.raiseFeatureLevel(level);
   }
 
   selfStats(): SelfStats {

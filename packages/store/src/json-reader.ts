@@ -186,6 +186,11 @@ export class JsonReader {
     return true;
   }
 
+  /** Whether a string comes next. */
+  isAtString(): boolean {
+    return this.#peek() === 0x22;
+  }
+
   boolean(): boolean {
     const isTrue = this.#peek() === 0x74;
     this.#word(isTrue ? "true" : "false");

@@ -21,6 +21,7 @@ export interface SnapshotState {
   readonly stats: StoreStats;
   readonly index: number;
   readonly version: number;
+  readonly featureLevel: number;
 }
 
 /** The number of events parsed per slice. */
@@ -109,7 +110,8 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   tree.leases.clockMs = leaseClockMs;
   for (const lease of leases) tree.leases.put(lease);
   if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
-  return { tree, history, stats: found.stats ?? newStats(), index, version: found.version ?? 0 };
+  const { stats = newStats(), version = 0, featureLevel = 0 } = found;
+  return { tree, history, stats, index, version, featureLevel };
 }
 
 type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState[K] };
@@ -165,8 +167,16 @@ function* readLeases(reader: JsonReader, leases: Lease[]): Slices<void> {
 function readMember(reader: JsonReader, name: string, found: Partial<SnapshotStateFields>): void {
   if (name === "CurrentIndex") found.index = reader.integer();
   else if (name === "Stats") found.stats = readStats(reader);
-  else if (name === "CurrentVersion") found.version = reader.integer();
+  else if (name === "CurrentVersion") Object.assign(found, readVersion(reader));
   else reader.skip();
+}
+
+/** Reads etcd's number, or `"kvN"` for feature level N. */
+function readVersion(reader: JsonReader): Pick<SnapshotState, "version" | "featureLevel"> {
+  if (!reader.isAtString()) return { version: reader.integer(), featureLevel: 0 };
+  const level = /^kv([1-9]\d{0,8})$/.exec(reader.string())?.[1];
+  if (level === undefined) throw shapeError(reader, "expected a snapshot version");
+  return { version: 2, featureLevel: Number(level) };
 }
 
 function required<T>(reader: JsonReader, value: T | undefined, name: string): T {

@@ -46,6 +46,8 @@ const END_OF_DIRECTORY = ascii("}}");
 export interface FrozenParts {
   readonly index: number;
   readonly version: number;
+  /** Replaces `version` if it is above 0. */
+  readonly featureLevel?: number;
   readonly history: HistoryState;
   readonly stats: StoreStats;
 }
@@ -123,7 +125,8 @@ export class FrozenStore {
       yield* this.#encodeTree();
       yield* this.#encodeLeases();
       yield* this.#encodeHistory();
-      const { index, stats, version } = this.#parts;
+      const { index, stats, featureLevel = 0 } = this.#parts;
+      const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;
       this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)},"CurrentVersion":${version}}`);
       yield this.#out.take(this.#reuseBuffer);
     } finally {

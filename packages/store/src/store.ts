@@ -71,6 +71,11 @@ export class Store {
   readonly rules: Rules;
   /** The leases. A file joins one through `transact`, and any other write or a removal detaches it. */
   readonly leases: Leases;
+  /**
+   * The feature level that snapshots are marked with. Above 0, `CurrentVersion` is a string such as `"kv1"`,
+   * which etcd and older releases fail to parse. Recovering from a snapshot sets it.
+   */
+  featureLevel = 0;
   readonly #now: Now;
   readonly #hub = new WatcherHub();
   /** The group that is being applied. */
@@ -338,6 +343,7 @@ export class Store {
     return new FrozenStore(this.rules.tree, {
       index: this.#reachedIndex(),
       version: this.#version,
+      featureLevel: this.featureLevel,
       history: this.#history.state(),
       stats: { ...this.rules.stats },
     });
@@ -370,6 +376,7 @@ export class Store {
   #take(state: SnapshotState): void {
     this.rules.stats = state.stats;
     this.#version = state.version;
+    this.featureLevel = state.featureLevel;
     this.#replace(state.tree, new EventHistory(state.history), state.index);
   }
 

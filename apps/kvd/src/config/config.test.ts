@@ -30,6 +30,7 @@ test("uses etcd's defaults without flags", () => {
       forceNewCluster: false,
       takeOverV3Data: false,
       etcd3Peers: false,
+      featureLevel: 0,
     },
     listenPeerUrls: ["http://localhost:2380", "http://localhost:7001"],
     listenClientUrls: ["http://localhost:2379", "http://localhost:4001"],

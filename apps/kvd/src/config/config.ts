@@ -128,6 +128,9 @@ export function configFrom(flags: FlagSet): KvdConfig {
   checkElection(flags.get("heartbeat-interval"), flags.get("election-timeout"));
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   assertSupported(flags);
+  const featureLevel = flags.get("feature-level") === "1" ? 1 : 0;
+  if (featureLevel > 0 && flags.get("etcd3-peers"))
+    throw verifyError("--feature-level=1 cannot be combined with --etcd3-peers");
 
   const name = flags.get("name");
   const server: ServerConfig = Object.freeze({
@@ -149,6 +152,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     forceNewCluster: flags.get("force-new-cluster"),
     takeOverV3Data: flags.get("take-over-v3-data"),
     etcd3Peers: flags.get("etcd3-peers"),
+    featureLevel,
   });
   return Object.freeze({
     server,
@@ -218,6 +222,7 @@ const NON_GATEWAY_FLAGS: readonly FlagName[] = [
   "force-new-cluster",
   "take-over-v3-data",
   "etcd3-peers",
+  "feature-level",
   "root-password-file",
 ];
 

@@ -19,9 +19,9 @@ test("every default is empty or valid for its flag", () => {
 test("defines every flag of etcd 2.3.8", () => {
   const gateway = Object.keys(FLAGS).filter((name) => name.startsWith("gateway"));
   // Counted by help section, followed by the four etcd 0.4 names. http-engine, log-format, take-over-v3-data,
-  // etcd3-peers, ui, root-password-file and the gateway flags are specific to kvd. host-whitelist and
+  // etcd3-peers, feature-level, ui, root-password-file and the gateway flags are specific to kvd. host-whitelist and
   // enable-v2 come from etcd 3.4.
-  expect(Object.keys(FLAGS)).toHaveLength(14 + 10 + 6 + 10 + 3 + 1 + 3 + 3 + 4 + 2 + 1 + gateway.length);
+  expect(Object.keys(FLAGS)).toHaveLength(14 + 11 + 6 + 10 + 3 + 1 + 3 + 3 + 4 + 2 + 1 + gateway.length);
 });
 
 test.each([["-name", "x"], ["--name", "x"], ["-name=x"], ["--name=x"], ["--name=y", "--name", "x"]])(

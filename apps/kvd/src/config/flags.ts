@@ -110,6 +110,11 @@ const TABLE = {
   ),
   "discovery-proxy": clustering(text, "", "HTTP proxy for requests to the discovery service"),
   "discovery-srv": clustering(text, "", "DNS domain whose SRV records are used to bootstrap the cluster"),
+  "feature-level": clustering(
+    word(["0", "1"]),
+    "0",
+    "raise the cluster to this feature level; 1 enables transactions and leases, and cannot be undone",
+  ),
   "strict-reconfig-check": clustering(
     boolean,
     "false",

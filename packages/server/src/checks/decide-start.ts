@@ -2,6 +2,7 @@
 // does not respond proves nothing, because that is normal while a cluster starts.
 
 import type { NodeId } from "@kv/raft";
+import { featureLevelOf } from "../cluster/feature-level.ts";
 import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import { RELEASE, type Release } from "../config.ts";
 import { StartError, type ErrorFields, type StartErrorCode } from "../errors.ts";
@@ -83,7 +84,7 @@ const RULES: readonly Rule[] = [
     when: ({ versions }, { release = RELEASE }, probes) =>
       versions?.cluster
         ? isLowerRelease(versions.cluster, release.minCluster) ||
-          isLowerRelease(release.version, versions.cluster)
+          (featureLevelOf(versions.cluster) === 0 && isLowerRelease(release.version, versions.cluster))
         : !probes.some((other) => other.versions?.cluster),
   },
   {

@@ -4,6 +4,7 @@
 import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
+import { featureLevelOf } from "./feature-level.ts";
 import { isLearnerIn, parseAttributes, parseRaftAttributes, raftAttributesJson } from "./member.ts";
 import { MemberError, type Member } from "../server-api.ts";
 import { ClusterDataError } from "../errors.ts";
@@ -58,9 +59,14 @@ export class Cluster {
     this.#options = options;
   }
 
-  /** `2.3.0`, or null while undecided. */
+  /** `2.3.0`, `100.1.0` at feature level 1, or null while undecided. */
   get version(): string | null {
     return this.#version;
+  }
+
+  /** The feature level at the applied index. It never decreases. */
+  get featureLevel(): number {
+    return this.#store.featureLevel;
   }
 
   /** Sorted by numeric ID. */
@@ -91,6 +97,7 @@ export class Cluster {
     for (const node of childrenWithIds(this.#store, REMOVED)) this.#removed.add(idOf(node));
     const version = this.#valueOf(VERSION_PATH);
     this.#version = version === null ? null : this.#acceptVersion(version);
+    this.#store.featureLevel = featureLevelOf(this.#version);
   }
 
   /** Validates an addition. @throws {MemberError} */
@@ -170,13 +177,17 @@ export class Cluster {
    * Updates the cache for an unconditional PUT, before the store applies it.
    *
    * @returns false if the PUT must be dropped, as etcd 2.3.8 drops any that looks like a removed member's
-   * attributes.
+   * attributes. A version that would not raise a feature level above 0 is dropped too.
    * @throws {ClusterDataError} if it sets an unsupported cluster version.
    */
   beforePut(path: string, value: string): boolean {
     if (path === VERSION_PATH) {
       const previous = this.#version;
+      // A leader may propose etcd's version, or the same level, while another member raises the level.
+      if (this.featureLevel > 0 && featureLevelOf(value) <= this.featureLevel && !requiresNewerKvd(value))
+        return false;
       this.#version = this.#acceptVersion(value);
+      this.#store.featureLevel = featureLevelOf(this.#version);
       if (this.#version !== null) this.#options.onVersion(value, previous);
       return true;
     }
@@ -203,7 +214,7 @@ export class Cluster {
       throw new ClusterDataError(message, { code, clusterVersion: version });
     }
     const { ownVersion, forgetsNewerVersions } = this.#options;
-    if (!isLowerRelease(ownVersion, version)) return version;
+    if (featureLevelOf(version) > 0 || !isLowerRelease(ownVersion, version)) return version;
     if (forgetsNewerVersions) return null;
     const hint = "use --etcd3-peers alongside etcd 3 members, or --take-over-v3-data if all members are kvd";
     throw new ClusterDataError(

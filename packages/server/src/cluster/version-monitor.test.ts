@@ -50,6 +50,8 @@ async function proposed(
     logger: rememberingLogger([]),
     isLeader: () => isLeader,
     fetchServerVersion: (member) => Promise.resolve(peers[Number(member.id) - 2] ?? null),
+    wantedFeatureLevel: 0,
+    maxFeatureLevel: () => 1,
   });
   await Promise.all([monitor.check(), monitor.check()]);
   return values;

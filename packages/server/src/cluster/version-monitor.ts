@@ -1,7 +1,10 @@
-// The leader sets the cluster version to the lowest version among the members.
+// The leader sets the cluster version to the lowest version among the members, or to the version of
+// the configured feature level once all members support it.
 
 import type { NodeId } from "@kv/raft";
-import type { Release } from "../config.ts";
+import { KvError, KvErrorCode } from "../kv-error.ts";
+import { RELEASE, type Release } from "../config.ts";
+import { clusterVersionAt } from "./feature-level.ts";
 import type { Cluster } from "./cluster.ts";
 import { VERSION_PATH } from "./cluster.ts";
 import type { Logger } from "../logger.ts";
@@ -20,6 +23,10 @@ export interface VersionMonitorDeps {
   readonly isLeader: () => boolean;
   /** The server version of a member, or null when it cannot be reached. */
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
+  /** The feature level that the leader raises the cluster to. */
+  readonly wantedFeatureLevel: number;
+  /** The highest feature level that a member supports, or null if it is not connected. */
+  readonly maxFeatureLevel: (id: NodeId) => number | null;
 }
 
 /** Checks the members' versions and raises the cluster version. Runs at most one check at a time. */
@@ -40,24 +47,73 @@ export class VersionMonitor {
     return this.#running;
   }
 
+  /** Whether the configured feature level is above the cluster's, and nothing prevents raising it. */
+  get mayRaiseFeatureLevel(): boolean {
+    const { cluster, wantedFeatureLevel } = this.#deps;
+    return wantedFeatureLevel > cluster.featureLevel && this.#obstacleTo(wantedFeatureLevel) === null;
+  }
+
+  /**
+   * Raises the feature level, on any member. Does nothing if the cluster has reached it.
+   *
+   * @throws {KvError | EtcdError} Code 600 with the obstacle as its cause, or 300 on timeout.
+   */
+  async raiseFeatureLevel(level: number, etcdIndex: number): Promise<void> {
+    if (this.#deps.cluster.featureLevel >= level) return;
+    const obstacle = this.#obstacleTo(level);
+    if (obstacle !== null) throw new KvError(KvErrorCode.LevelTooLow, obstacle, etcdIndex);
+    await this.#propose(clusterVersionAt(level));
+  }
+
+  /** Returns the reason why the cluster cannot move to a feature level, or null. */
+  #obstacleTo(level: number): string | null {
+    const { cluster, id, release, maxFeatureLevel } = this.#deps;
+    if (release.version !== RELEASE.version) return "restart all members without --etcd3-peers first";
+    if (cluster.member(id) === null) return "this member has not joined the cluster yet";
+    for (const member of cluster.members()) {
+      const supported = member.id === id ? level : maxFeatureLevel(member.id);
+      const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
+      if (supported === null) return `member ${name} is not connected: start it or remove it first`;
+      if (supported < level) return `member ${name} runs etcd or an older kvd: upgrade it first`;
+    }
+    return null;
+  }
+
   async #update(): Promise<void> {
-    const { cluster, proposals, logger, release } = this.#deps;
-    const lowest = await this.#lowestVersion();
-    const current = cluster.version;
-    // If a peer is unreachable, an undecided cluster gets the minimum version and a decided one is unchanged.
-    const wanted =
-      lowest === null ? (current === null ? release.minCluster : null) : clusterVersionOf(lowest);
-    if (wanted === null || (current !== null && !isLowerRelease(current, wanted))) return;
-    const request = newRequest("PUT", VERSION_PATH);
-    request.val = wanted;
+    const { cluster, logger, wantedFeatureLevel } = this.#deps;
+    // Above level 0, the members' etcd versions no longer matter.
+    const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel;
+    const lowest = isPolled ? await this.#lowestVersion() : null;
+    const wanted = this.mayRaiseFeatureLevel
+      ? clusterVersionAt(wantedFeatureLevel)
+      : this.#versionFor(lowest);
+    if (wanted === null || (cluster.version !== null && !isLowerRelease(cluster.version, wanted))) return;
     try {
-      await proposals.propose(request);
+      await this.#propose(wanted);
     } catch (error) {
       logger.warn("cannot propose the cluster version", {
         code: "version-proposal-failed",
         version: wanted,
         reason: reasonOf(error),
       });
+    }
+  }
+
+  /** If a peer is unreachable, an undecided cluster gets the minimum version and a decided one is unchanged. */
+  #versionFor(lowest: string | null): string | null {
+    if (lowest !== null) return clusterVersionOf(lowest);
+    return this.#deps.cluster.version === null ? this.#deps.release.minCluster : null;
+  }
+
+  async #propose(version: string): Promise<void> {
+    const { cluster, proposals } = this.#deps;
+    const request = newRequest("PUT", VERSION_PATH);
+    request.val = version;
+    try {
+      await proposals.propose(request);
+    } catch (error) {
+      // The entry is dropped if another member has raised the feature level first.
+      if (cluster.version === null || isLowerRelease(cluster.version, version)) throw error;
     }
   }
 

@@ -2,6 +2,7 @@
 
 import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp";
 import { ClusterDataError } from "../errors.ts";
+import { featureLevelOf, MAX_FEATURE_LEVEL } from "./feature-level.ts";
 
 const UNREADABLE: Version = { major: 0, minor: 0, patch: 0 };
 
@@ -27,9 +28,11 @@ export const NEWER_KVD_REQUIRED = {
   message: "the cluster version requires a newer kvd: upgrade kvd and kvctl",
 } as const;
 
-/** Cluster versions from 100 up are reserved for later kv data formats. No flag overrides them. */
+/** Whether a cluster version is from 100 up and not a supported feature level. No flag overrides this. */
 export function requiresNewerKvd(clusterVersion: string | null): boolean {
-  return clusterVersion !== null && versionIn(clusterVersion).major >= 100;
+  if (clusterVersion === null || versionIn(clusterVersion).major < 100) return false;
+  const level = featureLevelOf(clusterVersion);
+  return level === 0 || level > MAX_FEATURE_LEVEL;
 }
 
 /** Whether restoring a snapshot or applying an entry failed because the data requires a newer release. */

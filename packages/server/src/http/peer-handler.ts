@@ -20,6 +20,8 @@ export interface PeerHandlerOptions {
   readonly past?: () => LogDigest;
   /** Returns the members as stored, if that differs from what clients see. */
   readonly members?: () => readonly Member[];
+  /** Returns the cluster version as stored, which stops older programs from joining above feature level 0. */
+  readonly clusterVersion?: () => string | null;
 }
 
 /**
@@ -29,12 +31,25 @@ export interface PeerHandlerOptions {
 export function peerHandler(
   server: Pick<Server, "clusterId" | "version" | "clusterVersion" | "members">,
   transport: HttpHandler,
-  { readiness, status, past, members = () => server.members() }: PeerHandlerOptions = {
+  {
+    readiness,
+    status,
+    past,
+    clusterVersion = () => server.clusterVersion,
+    members = () => server.members(),
+  }: PeerHandlerOptions = {
     readiness: null,
     status: null,
   },
 ): HttpHandler {
-  const version = versionHandler(server);
+  const version = versionHandler({
+    get version() {
+      return server.version;
+    },
+    get clusterVersion() {
+      return clusterVersion();
+    },
+  });
   const serve: HttpHandler = (request) => {
     if (request.path === "/version") return version(request);
     if (request.method !== "GET") return methodNotAllowed("GET");

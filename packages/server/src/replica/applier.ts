@@ -16,6 +16,7 @@ import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEv
 import { assert } from "../assert.ts";
 import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
 import type { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
+import { ClusterDataError } from "../errors.ts";
 import type { IdGenerator } from "../requests/id-generator.ts";
 import { decodeMemberContext, learnerStepOf } from "../cluster/member.ts";
 import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
@@ -41,7 +42,7 @@ export interface ApplierDeps {
   readonly requests: Pick<Wait<Request, Result>, "take">;
   readonly membership: Pick<ConfChangeProposer, "settle">;
   readonly members: MembershipObserver;
-  /** Called for an entry that is not a v2 request. Such an entry is skipped. */
+  /** Called for an entry that is not a v2 request. Such an entry is skipped at feature level 0 and fatal above. */
   readonly onForeignEntry: (index: number) => void;
   /**
    * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
@@ -112,6 +113,10 @@ export class Applier {
     // (request-codec.test.ts).
     const request = waiter?.value ?? requestIn(data);
     if (request === null) {
+      if (this.#deps.cluster.featureLevel > 0) {
+        const message = "cannot apply an entry with an unknown method";
+        throw new ClusterDataError(message, { code: "unknown-entry", raftIndex: index });
+      }
       this.#deps.onForeignEntry(index);
       return;
     }

@@ -188,6 +188,7 @@ export class Replica {
         catchUpEntries: config.snapshotCatchUpEntries,
         logger,
         freeze: () => this.store.freeze(),
+        featureLevel: () => this.cluster.featureLevel,
         confState: () => this.node.appliedConfState,
         save: (index, confState, state, keep) =>
           this.node.createSnapshot({ index, confState, data: state, ...keep }),

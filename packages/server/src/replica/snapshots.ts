@@ -35,6 +35,8 @@ export interface SnapshotsDeps {
   readonly logLimitBytes: () => number;
   readonly logger: Logger;
   readonly freeze: () => FrozenStore;
+  /** The applied feature level. Raising it triggers a snapshot, which older programs cannot load. */
+  readonly featureLevel?: () => number;
   /** The configuration as of the applied index. */
   readonly confState: () => ConfState;
   /** Writes the snapshot as it is encoded, and compacts the raft log that it covers. */
@@ -64,6 +66,8 @@ export class Snapshots {
   /** The memory of the entries that the snapshot in progress will release. */
   #coveredBytes = 0;
   #stateBytes: number;
+  /** The feature level of the last snapshot. */
+  #featureLevel: number;
   #taking: Promise<void> | null = null;
 
   /**
@@ -73,6 +77,7 @@ export class Snapshots {
     this.#deps = deps;
     this.#lastIndex = lastIndex;
     this.#stateBytes = stateBytes;
+    this.#featureLevel = this.#appliedLevel;
   }
 
   /** Counts applied entries and returns the size of their payloads. Call it with all entries, before `applied`. */
@@ -103,6 +108,7 @@ export class Snapshots {
     this.#deps.logger.info("start to snapshot", { applied: index, lastSnapshot: this.#lastIndex });
     this.#coveredBytes = this.#memoryBytes(index);
     this.#lastIndex = index;
+    this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
     const confState = this.#deps.confState();
     this.#taking = this.#take(index, confState, this.#deps.freeze())
@@ -116,12 +122,17 @@ export class Snapshots {
   received(index: number): void {
     this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
     this.#lastIndex = Math.max(this.#lastIndex, index);
+    this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
   }
 
   /** Resolves when no snapshot is in progress. */
   async settle(): Promise<void> {
     await this.#taking;
+  }
+
+  get #appliedLevel(): number {
+    return this.#deps.featureLevel?.() ?? 0;
   }
 
   /** Returns the memory of the entries from the last snapshot through `index`. */
@@ -134,6 +145,7 @@ export class Snapshots {
   // SNAPSHOT_LOG_BYTES.
   #isDue(index: number): boolean {
     const { snapshotCount, logLimitBytes } = this.#deps;
+    if (this.#appliedLevel > this.#featureLevel) return true;
     if (this.#memoryBytes(index) > logLimitBytes() * TRIGGER_RATIO) return true;
     if (this.#logBytes > Math.max(SNAPSHOT_LOG_BYTES, this.#stateBytes)) return true;
     const entryCount = index - this.#lastIndex;

@@ -12,6 +12,8 @@ export interface MemoryServerConfig {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
+  /** The feature level. Default: 0. */
+  readonly featureLevel?: 0 | 1;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.
@@ -50,8 +52,15 @@ export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint)
 }
 
 /** Fills in the defaults of a member on disk. */
-export function memoryServerConfig({ name, advertiseClientUrls }: MemoryServerConfig): ServerConfig {
-  return withDefaults({ name, advertiseClientUrls, dataDir: "", initialAdvertisePeerUrls: PEER_URLS });
+export function memoryServerConfig(config: MemoryServerConfig): ServerConfig {
+  const { name, advertiseClientUrls, featureLevel = 0 } = config;
+  return withDefaults({
+    name,
+    advertiseClientUrls,
+    featureLevel,
+    dataDir: "",
+    initialAdvertisePeerUrls: PEER_URLS,
+  });
 }
 
 function noSnapshotData(): never {

@@ -10,7 +10,10 @@ import type { KvDeps, Route } from "./route.ts";
 
 /** Creates the handler for all paths under `/kv/`. */
 export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
-  const table = [featuresRoute(routes), ...routes].map((route) => ({ route, pattern: patternOf(route) }));
+  const table = [featuresRoute(routes, deps), ...routes].map((route) => ({
+    route,
+    pattern: patternOf(route),
+  }));
   return (request) => {
     const allowed: string[] = [];
     for (const { route, pattern } of table) {
@@ -24,7 +27,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
   };
 }
 
-function featuresRoute(routes: readonly Route[]): Route {
+function featuresRoute(routes: readonly Route[], { server }: KvDeps): Route {
   const features = [
     ...new Set(routes.flatMap(({ feature, handle }) => (handle === null ? [] : (feature ?? [])))),
   ];
@@ -33,7 +36,7 @@ function featuresRoute(routes: readonly Route[]): Route {
     path: "/kv/features",
     handle(call) {
       call.query(NO_PARAMETERS);
-      return call.json({ level: 0, features });
+      return call.json({ level: server.featureLevel ?? 0, features });
     },
   };
 }
