@@ -1,5 +1,6 @@
 // Defines one vitest project per test suite. A test's folder decides its suite, and the suite's name starts with
 // its tier: `npm test` runs `quick:*`, and `.ci/run` adds `ci:*`. See docs/contributing/testing.md.
+import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 
@@ -10,13 +11,19 @@ const conditions = ["@kv/source"];
 const UNIT = { testTimeout: 30_000 };
 const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
-// These packages keep no state in their modules. Running their files in one process halves their test time.
-const STATELESS = "packages/{raft,store}/src/**/*.test.ts";
+// Unit test files share worker processes, because importing the sources again for each file takes as long as the
+// tests. A file that replaces modules, timers or globals gets its own process.
+const UNIT_TESTS = "{packages,apps}/*/src/**/*.test.ts";
+const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname }).filter((file) =>
+  /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubEnv|stubGlobal)\(/.test(
+    readFileSync(join(import.meta.dirname, file), "utf8"),
+  ),
+);
 
 /** The suites by name. scripts/checks/test-tiers.test.mjs checks that each test file is in exactly one. */
 export const SUITES = {
-  "quick:stateless": { include: [STATELESS], isolate: false, ...UNIT },
-  "quick:unit": { include: ["{packages,apps}/*/src/**/*.test.ts"], exclude: [STATELESS], ...UNIT },
+  "quick:unit": { include: [UNIT_TESTS], exclude: ISOLATED, isolate: false, ...UNIT },
+  "quick:isolated": { include: ISOLATED, ...UNIT },
   "quick:repo": {
     include: ["scripts/{api,checks,release,support}/**/*.test.mjs", "bench/*.test.ts"],
     ...UNIT,
