@@ -1,7 +1,7 @@
 // A member's timers. Every member publishes its attributes, times out proposals, purges old files and runs
 // diagnostics. The leader also proposes SYNC entries and the cluster version.
 
-import type { NodeId } from "@kv/raft";
+import { Role, type NodeId } from "@kv/raft";
 import { fetchVersion, type FetchOptions } from "@kv/rafthttp";
 import { every, type Clock } from "./clock.ts";
 import {
@@ -19,8 +19,8 @@ import { attributesJson } from "./cluster/member.ts";
 import { publishedUrls } from "./cluster/placeholder-urls.ts";
 import { publish } from "./cluster/publish.ts";
 import type { Replica } from "./replica/replica.ts";
-import { encodeRequest } from "./requests/request-codec.ts";
-import { newRequest } from "./requests/request.ts";
+import { encodeSync } from "./requests/request-codec.ts";
+import { LeaseTicker } from "./txn/lease-ticker.ts";
 import type { Member } from "./server-api.ts";
 import { VersionMonitor } from "./cluster/version-monitor.ts";
 import { reasonOf } from "./errors.ts";
@@ -45,6 +45,7 @@ export interface BackgroundTasksDeps {
 export class BackgroundTasks {
   readonly #deps: BackgroundTasksDeps;
   readonly #monitor: VersionMonitor;
+  readonly #leaseTicker: LeaseTicker;
   readonly #cancels: readonly (() => void)[];
   #isStopped = false;
   #isPurging = false;
@@ -65,6 +66,13 @@ export class BackgroundTasks {
       fetchServerVersion: (member) => this.#serverVersionOf(member),
       wantedFeatureLevel: config.featureLevel ?? 0,
       maxFeatureLevel: (id) => replica.transport.maxFeatureLevel(id),
+    });
+    this.#leaseTicker = new LeaseTicker({
+      now: () => clock.now(),
+      leaderTerm() {
+        const { role, term } = replica.node.status();
+        return role === Role.Leader ? term : null;
+      },
     });
     this.#cancels = [
       every(clock, SWEEP_INTERVAL_MS, () => replica.proposals.sweep()),
@@ -95,8 +103,9 @@ export class BackgroundTasks {
     );
   }
 
-  /** Checks the member versions immediately after an election win. */
+  /** Starts the lease clock and checks the member versions immediately after an election win. */
   becameLeader(): void {
+    this.#leaseTicker.observeTerm();
     void this.#monitor.check();
   }
 
@@ -148,16 +157,15 @@ export class BackgroundTasks {
   }
 
   /**
-   * Proposes the leader's time. It alone drives expiry, so all members expire the same keys at the same
-   * index.
+   * Proposes the leader's time and lease tick. They alone drive expiry, so all members expire the same keys
+   * at the same index.
    */
   #sync(): void {
     const { replica, clock } = this.#deps;
     if (!replica.leadership.isOwn) return;
-    const request = newRequest("SYNC", "");
-    request.time = clock.unixNanos();
-    // Fire and forget: the next SYNC makes up for a lost one.
-    replica.node.submit(encodeRequest(request));
+    const leaseTickMs = replica.cluster.featureLevel > 0 ? this.#leaseTicker.tick() : 0;
+    // Fire and forget: the next SYNC makes up for a lost time, and a lost tick only extends the leases.
+    replica.node.submit(encodeSync(clock.unixNanos(), leaseTickMs));
   }
 
   async #purge(): Promise<void> {

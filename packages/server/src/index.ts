@@ -32,6 +32,8 @@ export type {
   SelfStats,
   Server,
 } from "./server-api.ts";
+export type { LeaseService, TxnService } from "./txn/txn-api.ts";
+export type { TxnCounts } from "./txn/txn-applier.ts";
 export { MemberError } from "./server-api.ts";
 export {
   newRequest,

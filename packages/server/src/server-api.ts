@@ -4,6 +4,7 @@ import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats, type Watcher } from "@kv/store";
 import type { MemberStatus } from "./cluster/member-status.ts";
 import type { Request } from "./requests/request.ts";
+import type { LeaseService, TxnService } from "./txn/txn-api.ts";
 
 /** A member as clients see it. The URL lists are sorted. `name` is empty until the member has started. */
 export interface Member {
@@ -144,6 +145,10 @@ export interface Server {
    * unapplied entries just after a start. Absent if the server is always ready.
    */
   readonly readiness?: Readiness;
+  /** Transactions. Without them, `POST /kv/txn` fails with error 605. */
+  readonly txn?: TxnService;
+  /** Leases. Without them, `/kv/leases` fails with error 605. */
+  readonly leases?: LeaseService;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 

@@ -62,6 +62,8 @@ import {
 import { Stats } from "./stats/stats.ts";
 import { MAX_FEATURE_LEVEL } from "./cluster/feature-level.ts";
 import { clusterVersionOf } from "./cluster/versions.ts";
+import type { LeaseService, TxnService } from "./txn/txn-api.ts";
+import { TxnProposer } from "./txn/txn-proposer.ts";
 import { parsePeerUrls } from "./cluster/urls.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
@@ -76,7 +78,7 @@ export interface ServerDeps {
   readonly clock?: Clock;
   /** Default: the real file system. */
   readonly fileSystem?: FileSystem;
-  /** Returns a random integer in [0, n), for election timeouts and request IDs. Default: `crypto.randomInt`. */
+  /** Returns a random integer in [0, n), for election timeouts and IDs. Default: `crypto.randomInt`. */
   readonly random?: (n: number) => number;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
@@ -138,6 +140,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   /** Resolves when the member has stopped, or rejects with the fatal error that stopped it. */
   readonly stopped: Promise<StopReason>;
   readonly readiness: Readiness;
+  readonly txn: Required<TxnService>;
+  readonly leases: LeaseService;
 
   readonly #config: ServerConfig;
   readonly #clock: Clock;
@@ -171,11 +175,12 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.#lifecycle = new LifecycleLog(deps.logger);
     this.#stats = new Stats(config.name, this.id, clock);
     this.#lifecycle.started(started, this.version);
+    const random = deps.random ?? ((n) => randomInt(n));
     this.#replica = new Replica(config, started, {
       logger,
       rootLogger: deps.logger,
       clock,
-      random: deps.random ?? ((n) => randomInt(n)),
+      random,
       stats: this.#stats,
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       events: {
@@ -193,6 +198,8 @@ export class EtcdServer implements Server, AsyncDisposable {
       hasOwnState: () => this.#replica.hasOwnState,
     });
     this.readiness = this.#readiness;
+    const { store, proposals } = this.#replica;
+    this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
     this.#digest = () => digestLog(started.memory);
     this.peerHandler = peerHandler(this, this.#replica.transport.handler, {
       // The initial members of a new cluster query each other before there is a leader, and all have the same

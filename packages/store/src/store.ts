@@ -285,7 +285,7 @@ export class Store {
    * writes take consecutive indexes and form one event group. A failure is returned, not thrown.
    */
   transact(txn: Transaction): TxnResult {
-    const reads = txn.reads.map((path) => {
+    const reads = txn.reads.map(canonicalPath).map((path) => {
       const node = this.rules.tree.look(path);
       return node === null ? null : externOf(node, path, this.#now);
     });

@@ -7,6 +7,7 @@ import { addKeyMetrics, byAction, writesOf } from "./keys.ts";
 import { addStateMetrics } from "./gauges.ts";
 import type { Observed, State } from "./gauges.ts";
 import { addMemoryMetrics } from "./memory.ts";
+import { addTxnMetrics } from "./txn.ts";
 import { addProcessMetrics } from "./process.ts";
 import { MirrorRegistry } from "./prometheus.ts";
 
@@ -27,6 +28,7 @@ export class MetricsPage {
     for (const add of [addServer, addMessages, addDisk, addStore]) add(this.#registry, now);
     addStateMetrics(this.#registry, observed, state);
     addMemoryMetrics(this.#registry, () => now().memory);
+    addTxnMetrics(this.#registry, now);
     addProcessMetrics(this.#registry);
   }
 

@@ -111,9 +111,7 @@ export class Guard {
    * recursive request. `/dir/*` covers `/dir` itself, as it does in v2 for a key sent as `/dir/`.
    */
   permits(identity: Identity, access: KeyAccess, from: Sender | null = null): boolean {
-    if (identity.isRoot) return true;
-    for (const pattern of access.isWrite ? identity.write : identity.read)
-      if (covers(pattern, access.key, access) || covers(pattern, `${access.key}/`, access)) return true;
+    if (isPermitted(identity, access)) return true;
     this.#failures?.permissionDenied(identity.name, access, from);
     return false;
   }
@@ -162,6 +160,14 @@ export class Guard {
     }
     return false;
   }
+}
+
+/** Like `Guard.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
+export function isPermitted(identity: Identity, access: KeyAccess): boolean {
+  if (identity.isRoot) return true;
+  for (const pattern of access.isWrite ? identity.write : identity.read)
+    if (covers(pattern, access.key, access) || covers(pattern, `${access.key}/`, access)) return true;
+  return false;
 }
 
 function isAbandoned(sender: Sender, startMs: number): boolean {

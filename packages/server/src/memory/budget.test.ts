@@ -2,6 +2,7 @@ import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import type { LogFields, Logger } from "../logger.ts";
 import { newRequest, type Request } from "../requests/request.ts";
+import { newTxnRequest } from "../txn/txn-request.ts";
 import { MemoryBudget } from "./budget.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 
@@ -136,4 +137,19 @@ test.each([
   [SMALL_CONTAINER, false],
 ])("warns at start about the limits %j: %s", (limits, isTooLow) => {
   expect(new TestMember(limits).codes.includes("memory-limit-too-low")).toBe(isTooLow);
+});
+
+test("a full budget rejects grants and transactions that add data, but not overwrites", () => {
+  const member = new TestMember(SMALL_HEAP);
+  member.fill("x".repeat(90_000));
+  for (let i = 0; member.write(`/1/${i}`, ""); i++);
+  const write = { op: "set", value: "v", ttl: 0, lease: null, owner: null, recursive: false } as const;
+  const admits = (...paths: string[]): boolean =>
+    member.budget.admit(newTxnRequest({ writes: paths.map((path) => ({ ...write, path })) })) !== null;
+
+  expect(admits("/1/dir/0", "/1/dir/1")).toBe(true);
+  expect(admits("/1/dir/0", "/1/another-key")).toBe(false);
+  expect(
+    member.budget.admit(newTxnRequest({ leaseOps: [{ op: "grant", lease: "", ttl: 1, owner: null }] })),
+  ).toBeNull();
 });

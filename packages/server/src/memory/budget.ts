@@ -8,10 +8,11 @@
 
 import type { Store } from "@kv/store";
 import type { Logger } from "../logger.ts";
+import type { Proposal } from "../requests/proposals.ts";
 import type { Request } from "../requests/request.ts";
 import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
-import { valueBytes, writeBytes } from "./write-cost.ts";
+import { txnBytes, valueBytes, writeBytes } from "./write-cost.ts";
 
 /** Smaller writes are not tracked while they are in flight. The connection limit bounds their total. */
 const TRACKED_BYTES = 4_096;
@@ -99,13 +100,13 @@ export class MemoryBudget {
   }
 
   /**
-   * Decides whether a PUT or POST may be proposed.
+   * Decides whether a PUT, a POST or a TXN that adds data may be proposed.
    *
    * @returns null if the write is rejected. Otherwise the bytes that were reserved for it, often 0, which the caller
    * must `release` when the write has been applied or has failed.
    */
-  admit(request: Request): number | null {
-    const costBytes = writeBytes(request);
+  admit(request: Proposal): number | null {
+    const costBytes = request.method === "TXN" ? txnBytes(request) : writeBytes(request);
     if (costBytes > this.#headroomBytes() && !this.#fitsAfterAll(request, costBytes)) {
       this.#countRejection(costBytes);
       return null;
@@ -135,14 +136,16 @@ export class MemoryBudget {
    * Checks a write exactly, after the estimate has failed. An overwrite that does not grow its value is admitted even
    * above the limit: locks and service registrations are renewed that way, and would otherwise expire.
    */
-  #fitsAfterAll({ method, path, val }: Request, costBytes: number): boolean {
-    const { store } = this.#deps;
-    store.reclaim();
-    const existing = method === "PUT" ? store.peekNode(path) : null;
-    if (existing === null) return costBytes <= this.#headroomBytes();
-    if (val === "") return true;
-    const newBytes = valueBytes(val);
-    const growthBytes = newBytes - valueBytes(existing.value);
+  #fitsAfterAll(request: Proposal, costBytes: number): boolean {
+    this.#deps.store.reclaim();
+    let [growthBytes, newBytes] = [costBytes, 0];
+    for (const write of possibleOverwrites(request)) {
+      const existing = this.#deps.store.peekNode(write.path);
+      if (existing === null) continue;
+      newBytes += valueBytes(write.val);
+      // An overwrite that shrinks frees nothing for the other writes, because the value may change meanwhile.
+      growthBytes += Math.max(0, valueBytes(write.val) - valueBytes(existing.value)) - writeBytes(write);
+    }
     if (growthBytes > Math.max(0, this.#headroomBytes())) return false;
     const inFlightBytes = this.#inFlightBytes * this.#inFlightWeight;
     return newBytes < TRACKED_BYTES || inFlightBytes <= this.#limit.keysBytes * OVERWRITE_RATIO;
@@ -161,4 +164,9 @@ export class MemoryBudget {
       limitBytes: this.#limit.keysBytes,
     });
   }
+}
+
+function possibleOverwrites(request: Proposal): readonly Pick<Request, "path" | "val">[] {
+  if (request.method !== "TXN") return request.method === "PUT" ? [request] : [];
+  return request.writes.filter(({ op }) => op === "set").map(({ path, value }) => ({ path, val: value }));
 }

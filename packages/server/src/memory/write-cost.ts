@@ -4,11 +4,13 @@ import {
   DIRECTORY_BYTES,
   chunkEnd,
   FILE_BYTES,
+  LEASE_BYTES,
   QUOTED_UNIT_MAX_BYTES,
   quoteJson,
   stringBytes,
 } from "@kv/store";
 import type { Request } from "../requests/request.ts";
+import type { TxnRequest } from "../txn/txn-request.ts";
 
 /** The missing parent directories of a path this short cost a few KiB at most, and are not counted in advance. */
 const SHORT_PATH_UNITS = 64;
@@ -20,6 +22,15 @@ const PIECE_UNITS = 64 * 1024;
 export function writeBytes({ path, val }: Pick<Request, "path" | "val">): number {
   const pathBytes = path.length <= SHORT_PATH_UNITS ? stringBytes(path) : expandedPathBytes(path);
   return FILE_BYTES + pathBytes + valueBytes(val);
+}
+
+/** Returns the memory that the grants and writes of a TXN request add, as `writeBytes` does. */
+export function txnBytes({ writes, leaseOps }: TxnRequest): number {
+  let sizeBytes = 0;
+  for (const { op } of leaseOps) if (op === "grant") sizeBytes += LEASE_BYTES;
+  for (const { op, path, value } of writes)
+    if (op !== "delete") sizeBytes += writeBytes({ path, val: value });
+  return sizeBytes;
 }
 
 /**

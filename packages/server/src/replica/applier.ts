@@ -21,7 +21,10 @@ import type { IdGenerator } from "../requests/id-generator.ts";
 import { decodeMemberContext, learnerStepOf } from "../cluster/member.ts";
 import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
 import type { Request } from "../requests/request.ts";
-import { MemberError, resultOf, type Member, type Result } from "../server-api.ts";
+import { MemberError, resultOf, type Member } from "../server-api.ts";
+import type { Applied, Proposal } from "../requests/proposals.ts";
+import { TxnApplier } from "../txn/txn-applier.ts";
+import { decodeTxnRequest } from "../txn/txn-codec.ts";
 import type { Wait, Waiter } from "../requests/wait.ts";
 
 /** Receives applied membership changes, in order to update the transport or stop a removed member. */
@@ -39,7 +42,7 @@ export interface ApplierDeps {
   readonly store: Store;
   readonly cluster: Cluster;
   readonly ids: IdGenerator;
-  readonly requests: Pick<Wait<Request, Result>, "take">;
+  readonly requests: Pick<Wait<Proposal, Applied>, "take">;
   readonly membership: Pick<ConfChangeProposer, "settle">;
   readonly members: MembershipObserver;
   /** Called for an entry that is not a v2 request. Such an entry is skipped at feature level 0 and fatal above. */
@@ -54,11 +57,13 @@ export interface ApplierDeps {
 export class Applier {
   index: number;
   term: number;
+  readonly txns: TxnApplier;
   readonly #deps: ApplierDeps;
   readonly #idHalves = new Uint32Array(2);
 
   constructor(deps: ApplierDeps, applied: { readonly index: number; readonly term: number }) {
     this.#deps = deps;
+    this.txns = new TxnApplier(deps.store);
     this.index = applied.index;
     this.term = applied.term;
   }
@@ -110,8 +115,9 @@ export class Applier {
       : -1;
     const waiter = suffix < 0 ? null : this.#deps.requests.take(suffix);
     // Skip decoding if the waiter holds the request: the bytes decode to the same value
-    // (request-codec.test.ts).
-    const request = waiter?.value ?? requestIn(data);
+    // (request-codec.test.ts). A TXN entry is always decoded, so it need not have this property.
+    const own = waiter?.value;
+    const request = own === undefined || own.method === "TXN" ? requestIn(data) : own;
     if (request === null) {
       if (this.#deps.cluster.featureLevel > 0) {
         const message = "cannot apply an entry with an unknown method";
@@ -126,7 +132,12 @@ export class Applier {
       for (const reader of waiter.joined) this.#execute(reader.value, reader);
   }
 
-  #execute(request: Request, waiter: Waiter<Request, Result> | null): void {
+  #execute(request: Proposal, waiter: Waiter<Proposal, Applied> | null): void {
+    if (request.method === "TXN") {
+      const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : []);
+      waiter?.resolve(outcome);
+      return;
+    }
     let done: StoreEvent | Listing | null = null;
     try {
       // Every member counts a quorum read, but only the one with a waiter executes it.
@@ -165,6 +176,7 @@ export class Applier {
         return store.read(request.path, { recursive: request.recursive, sorted: request.sorted });
       case "SYNC":
         store.deleteExpired(request.time);
+        if (request.leaseTickMs !== undefined) this.txns.tick(request.leaseTickMs);
         return null;
       case "GET":
       case "HEAD":
@@ -260,10 +272,10 @@ function expirationOf(request: Request): bigint | null {
   return request.expiration === 0n ? null : request.expiration;
 }
 
-/** Decodes an entry's request. Returns null if the bytes are not a v2 request. */
-function requestIn(data: Uint8Array): Request | null {
+/** Decodes an entry's request. Returns null if the bytes are neither a v2 request nor a TXN. */
+function requestIn(data: Uint8Array): Proposal | null {
   try {
-    return decodeRequest(data);
+    return decodeTxnRequest(data) ?? decodeRequest(data);
   } catch (error) {
     if (error instanceof RaftError && error.code === "E_CODEC") return null;
     throw error;

@@ -7,6 +7,8 @@ import { Proposals, type ProposalsDeps } from "./proposals.ts";
 import { decodeRequest } from "./request-codec.ts";
 import { newRequest } from "./request.ts";
 import { resultOf } from "../server-api.ts";
+import { decodeTxnRequest } from "../txn/txn-codec.ts";
+import { newTxnRequest } from "../txn/txn-request.ts";
 
 type Outcome = ReturnType<ProposalsDeps["submit"]>;
 
@@ -210,6 +212,26 @@ test("rejects key writes but allows cluster and auth writes when memory is full"
   expect(pathsOf(submitted)).toEqual(["/0/version", "/2", "/2/enabled"]);
 });
 
+test("rejects sets and grants but allows deletes, renewals and revocations when memory is full", async () => {
+  const { proposals, submitted } = proposalsOn("ok", { admit: () => null });
+  const fields = { path: "/1/a", value: "", ttl: 0, lease: "0".repeat(16), owner: null, recursive: false };
+  const requests = [
+    ...(["set", "append", "delete"] as const).map((op) => newTxnRequest({ writes: [{ ...fields, op }] })),
+    ...(["grant", "renew", "revoke"] as const).map((op) => newTxnRequest({ leaseOps: [{ ...fields, op }] })),
+  ];
+
+  const settled = Promise.allSettled(requests.map((request) => proposals.proposeTxn(request, null)));
+  proposals.stop();
+  await settled;
+
+  const entries = submitted.map(decodeTxnRequest);
+  expect(entries.map((txn) => (txn?.writes[0] ?? txn?.leaseOps[0])?.op)).toEqual([
+    "delete",
+    "renew",
+    "revoke",
+  ]);
+});
+
 test("the memory reserved for a write is released when the write fails", async () => {
   const released: number[] = [];
   const { proposals } = proposalsOn("ok", { admit: () => 5_000, release: (bytes) => released.push(bytes) });
@@ -342,8 +364,8 @@ describe("quorum reads", () => {
 
     expect(submitted.map((data) => decodeRequest(data)?.path)).toEqual(["/1/a", "/1/d"]);
     const shared = proposals.take(1);
-    expect(shared?.value.path).toBe("/1/a");
-    expect(shared?.joined?.map(({ value }) => value.path)).toEqual(["/1/b", "/1/c"]);
+    expect(shared?.value).toMatchObject({ path: "/1/a" });
+    expect(shared?.joined).toMatchObject([{ value: { path: "/1/b" } }, { value: { path: "/1/c" } }]);
     expect(proposals.take(2)?.joined).toBeNull();
   });
 

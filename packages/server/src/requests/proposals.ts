@@ -25,6 +25,8 @@ import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "./request-codec.ts";
 import { newRequest, type Request } from "./request.ts";
 import type { RequestContext, Result } from "../server-api.ts";
+import { encodeTxnRequest } from "../txn/txn-codec.ts";
+import type { TxnOutcome, TxnRequest } from "../txn/txn-request.ts";
 import { Wait, type Sent, type Waiters } from "./wait.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
@@ -59,6 +61,12 @@ interface Mark {
   readonly before: Set<number>;
 }
 
+/** A request that goes through the raft log. */
+export type Proposal = Request | TxnRequest;
+
+/** The result of an applied proposal: a `TxnOutcome` for a `TxnRequest`, otherwise a `Result`. */
+export type Applied = Result | TxnOutcome;
+
 export interface ProposalsDeps {
   readonly ids: IdGenerator;
   readonly timeoutMs: number;
@@ -78,7 +86,7 @@ export interface ProposalsDeps {
   /** Returns etcd's timeout message for a request that started at `startMs`. */
   readonly timeoutCause: (startMs: number) => string;
   /** Reserves memory for a write, as `MemoryBudget.admit` does. If omitted, every write is admitted. */
-  readonly admit?: (request: Request) => number | null;
+  readonly admit?: (request: Proposal) => number | null;
   /** Releases a reservation of `admit`. */
   readonly release?: (reservedBytes: number) => void;
   /** How far the local clock lags behind the clock that expires keys. Default: 0. */
@@ -87,7 +95,7 @@ export interface ProposalsDeps {
 
 /** The pending proposals of one member. */
 export class Proposals {
-  readonly waiting: Wait<Request, Result> = new Wait();
+  readonly waiting: Wait<Proposal, Applied> = new Wait();
   /** Time from proposal to apply. Reads that share an entry count once. */
   readonly durations: DurationHistogram = slowHistogram();
   /** Number of client requests that timed out. */
@@ -139,13 +147,23 @@ export class Proposals {
    * @throws {TypeError} like `validateRequest`.
    */
   propose(request: Request, caller: RequestContext | null = null): Promise<Result> {
+    return this.#propose(request, caller) as Promise<Result>;
+  }
+
+  /** Like `propose`, for a TXN request that is within the limits. Takes ownership of the request. */
+  proposeTxn(request: TxnRequest, caller: RequestContext | null): Promise<TxnOutcome> {
+    if (request.time !== 0n) request.time = this.adjustForClockSkew(request.time);
+    return this.#propose(request, caller) as Promise<TxnOutcome>;
+  }
+
+  #propose(request: Proposal, caller: RequestContext | null): Promise<Applied> {
     const { ids, admit } = this.#deps;
     if (this.#stopped) return Promise.reject(stoppedError());
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
     }
     const isRead = request.method === "QGET";
-    const own = validateRequest(request);
+    const own = request.method === "TXN" ? request : validateRequest(request);
     const reservedBytes = admit !== undefined && bringsValue(own) ? admit(own) : 0;
     if (reservedBytes === null) return Promise.reject(fullError());
     // If the process was paused, the shared entry may have timed out within its iteration.
@@ -154,7 +172,8 @@ export class Proposals {
     const suffix = ids.nextSuffix();
     request.idHigh = own.idHigh = ids.high(suffix);
     request.idLow = own.idLow = suffix % TWO_32;
-    if (own.expiration !== 0n) own.expiration = this.adjustForClockSkew(own.expiration);
+    if (own.method !== "TXN" && own.expiration !== 0n)
+      own.expiration = this.adjustForClockSkew(own.expiration);
     // Register a read without its caller: other callers share the entry, so one disconnect must not cancel
     // it.
     const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller);
@@ -167,7 +186,7 @@ export class Proposals {
   }
 
   /** Removes and returns the waiters for an entry that is being applied, or null if there are none. */
-  take(suffix: number): Waiters<Request, Result> | null {
+  take(suffix: number): Waiters<Proposal, Applied> | null {
     if (suffix === this.#mark?.suffix) this.#markApplied(this.#mark);
     const waiter = this.waiting.take(suffix);
     const nowMs = this.#deps.now();
@@ -262,7 +281,7 @@ export class Proposals {
     return BigInt.asIntN(64, instant + BigInt(Math.round(behindMs)) * NANOS_PER_MS);
   }
 
-  #releaseWhenSettled(result: Promise<Result>, reservedBytes: number): void {
+  #releaseWhenSettled(result: Promise<Applied>, reservedBytes: number): void {
     const release = (): void => this.#deps.release?.(reservedBytes);
     result.then(release, release);
   }
@@ -295,7 +314,7 @@ export class Proposals {
     });
   }
 
-  #share(suffix: number, request: Request): void {
+  #share(suffix: number, request: Proposal): void {
     this.#sharedSuffix = suffix;
     this.#deps.defer(() => {
       this.#sharedSuffix = -1;
@@ -308,7 +327,7 @@ export class Proposals {
   }
 
   /** Resubmits lost proposals. Pending socket input must have been read, so that disconnects are known. */
-  #repeat(lost: readonly Sent<Request>[]): void {
+  #repeat(lost: readonly Sent<Proposal>[]): void {
     let isTaken = true; // after one rejection, the rest would be rejected too
     for (const { id, value, caller } of lost) {
       if (caller !== null && isCancelled(caller)) {
@@ -328,7 +347,7 @@ export class Proposals {
    * Submits a write that arrived during a process pause, unless its client has disconnected and may have
    * retried elsewhere. The disconnect is read one iteration after the request.
    */
-  #submitIfWanted(suffix: number, request: Request, caller: RequestContext): void {
+  #submitIfWanted(suffix: number, request: Proposal, caller: RequestContext): void {
     const { defer } = this.#deps;
     defer(() =>
       defer(() => {
@@ -339,16 +358,18 @@ export class Proposals {
     );
   }
 
-  #submit(suffix: number, request: Request): void {
+  #submit(suffix: number, request: Proposal): void {
     const outcome = this.#offer(suffix, request);
     if (outcome === "dropped") this.#requeue(suffix);
     else if (outcome !== "ok")
       this.waiting.reject(suffix, outcome === "busy" ? overloadedError : stoppedError);
   }
 
-  #offer(suffix: number, request: Request): SubmitOutcome {
+  #offer(suffix: number, request: Proposal): SubmitOutcome {
     this.#mark?.before.delete(suffix); // it is now sent after the mark
-    const outcome = this.#deps.submit(encodeRequest(request));
+    const outcome = this.#deps.submit(
+      request.method === "TXN" ? encodeTxnRequest(request) : encodeRequest(request),
+    );
     if (outcome !== "ok") return outcome;
     this.#sent(suffix, this.#deps.term());
     if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
@@ -370,14 +391,18 @@ export class Proposals {
  * Reports whether a write counts against the memory budget. Cluster writes are small and essential. Auth
  * writes are exempt so that a client that fills the memory can have its permissions revoked.
  */
-function bringsValue(request: Request): boolean {
+function bringsValue(request: Proposal): boolean {
+  if (request.method === "TXN")
+    return (
+      request.writes.some(({ op }) => op !== "delete") || request.leaseOps.some(({ op }) => op === "grant")
+    );
   const { method, path } = request;
   return (method === "PUT" || method === "POST") && !isOfCluster(request) && !path.startsWith("/2");
 }
 
 /** Reports whether a request is internal to the cluster. */
-function isOfCluster({ path }: Request): boolean {
-  return path.startsWith("/0/");
+function isOfCluster(request: Proposal): boolean {
+  return request.method !== "TXN" && request.path.startsWith("/0/");
 }
 
 function fullError(): EtcdError {

@@ -4,7 +4,7 @@
 // scalars are written even if zero and optional fields only if set.
 
 import { Buffer, isUtf8 } from "node:buffer";
-import { Reader, Slab } from "@kv/raft/codec";
+import { Reader, Slab, Writer } from "@kv/raft/codec";
 import { bytesToText, textToBytes } from "@kv/store";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";
 
@@ -17,6 +17,8 @@ const SCRATCH_BYTES = 64 * 1024;
 const LONG_TEXT_BYTES = 65_536;
 /** From this length, count the bytes of a string instead of estimating them. */
 const COUNTED_UNITS = 4_096;
+
+const LEASE_TICK_FIELD = 101;
 
 const slab = new Slab();
 const scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES);
@@ -60,6 +62,16 @@ export function encodeRequest(request: Request): Uint8Array {
   const bytes = slab.cut(at);
   out.copy(bytes, 0, 0, at);
   return bytes;
+}
+
+/** Encodes a SYNC entry. A `leaseTickMs` above 0 also advances the lease clock, and needs feature level 1. */
+export function encodeSync(time: bigint, leaseTickMs: number): Uint8Array {
+  const bytes = encodeRequest({ ...newRequest("SYNC", ""), time });
+  if (leaseTickMs === 0) return bytes;
+  const writer = new Writer(bytes.length);
+  writer.raw(bytes);
+  writer.uint64(LEASE_TICK_FIELD, leaseTickMs);
+  return writer.take();
 }
 
 /**
@@ -160,6 +172,9 @@ function readRequest(bytes: Uint8Array): Request | null {
       case 17:
         request.refresh = reader.bool();
         break;
+      case LEASE_TICK_FIELD:
+        request.leaseTickMs = Number(reader.uint64OrBigint());
+        break;
       default:
         reader.skip();
     }
@@ -190,8 +205,8 @@ function nestedRequest(bytes: Uint8Array): Uint8Array | null {
   return null;
 }
 
-// Returns a copy, so that a stored value does not retain the entry's buffer.
-function readText(reader: Reader, view: Buffer): string {
+/** Reads a byte string. Returns a copy, so that a stored value does not retain the entry's buffer. */
+export function readText(reader: Reader, view: Buffer): string {
   const start = reader.bytesStart();
   const end = reader.position;
   if (start === end) return "";

@@ -44,6 +44,8 @@ export interface Request {
   stream: boolean;
   /** null if unset, in which case the field is not encoded. */
   refresh: boolean | null;
+  /** The milliseconds by which a SYNC advances the lease clock. Set only in decoded entries. */
+  leaseTickMs?: number;
   /** Already encoded bytes of very long strings in this request. */
   encodedTexts?: ReadonlyMap<string, Uint8Array>;
 }

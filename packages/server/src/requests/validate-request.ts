@@ -11,7 +11,7 @@ import type { Request, Uint64 } from "./request.ts";
  * The most that one key may cost, summed over the full paths of all its levels. This allows a 1 MB key in a few
  * directories, or 1,000 levels with names of 12 characters.
  */
-const KEY_MAX_BYTES = 8 * 1024 * 1024;
+export const KEY_MAX_BYTES: number = 8 * 1024 * 1024;
 
 /** No path this short can reach `KEY_MAX_BYTES`. */
 const UNCHECKED_PATH_UNITS = 1_024;

@@ -47,6 +47,8 @@ export function collectMetrics(replica: Replica, stats: Stats, counts: Counts): 
           ? null
           : Math.max(0, commit - (progress[other.id]?.match ?? 0)),
     })),
+    txns: replica.applier.txns.counts(),
+    leaseCount: store.leases.size,
     keyCount: store.fileCount,
     valueChars: store.valueChars,
     store: store.stats(),

@@ -5,6 +5,7 @@ import type { NodeId } from "@kv/raft";
 import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
 import type { MemoryMetrics } from "../memory/budget.ts";
+import type { TxnCounts } from "../txn/txn-applier.ts";
 
 /** Bucket bounds in seconds: 1 ms, doubled 13 times. */
 const SLOW_BOUNDS: readonly number[] = doubled(0.001, 14);
@@ -122,6 +123,10 @@ export interface ServerMetrics {
   readonly store: StoreStats;
   /** The memory budget and its use. `EtcdServer` always reports it. */
   readonly memory?: MemoryMetrics;
+  /** Applied transactions and lease operations. `EtcdServer` always reports them. */
+  readonly txns?: TxnCounts;
+  /** The number of leases. `EtcdServer` always reports it. */
+  readonly leaseCount?: number;
 }
 
 function doubled(first: number, count: number): readonly number[] {

@@ -79,6 +79,11 @@ export class Leases {
     return this.#sortedFiles(id).map(({ path }) => path);
   }
 
+  /** Returns the number of a lease's files. */
+  keyCountOf(id: string): number {
+    return this.#tree().leases.filesOf(id).size;
+  }
+
   /** Returns the whole seconds for which a lease is certain to last without a renewal. */
   remainingSeconds(lease: Lease): number {
     return Math.max(0, Math.floor((lease.deadlineMs - LEASE_LIMITS.tickMs - this.clockMs) / 1_000));

@@ -5,7 +5,7 @@
 
 import { ErrorCode, EtcdError } from "../errors.ts";
 import type { StoreNode } from "../node.ts";
-import { inOrderName, isBelow } from "../path.ts";
+import { canonicalPath, inOrderName, isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import { LEASE_LIMITS } from "./leases.ts";
 import type { Transaction, TxnCheck, TxnFailure, TxnWrite } from "./transaction.ts";
@@ -25,8 +25,9 @@ export interface Step extends Extent {
 /** Returns one step per write, with in-order names resolved, or the first failure. */
 export function planTransaction(rules: Rules, { checks, writes }: Transaction): Step[] | TxnFailure {
   for (const [position, check] of checks.entries()) {
-    if (holds(check, rules.tree.look(check.path))) continue;
-    const reason = new EtcdError(ErrorCode.CompareFailed, check.path, rules.index);
+    const path = canonicalPath(check.path);
+    if (holds(check, rules.tree.look(path))) continue;
+    const reason = new EtcdError(ErrorCode.CompareFailed, path, rules.index);
     return { part: "check", position, reason };
   }
   const steps: Step[] = [];
@@ -53,7 +54,8 @@ export function planTransaction(rules: Rules, { checks, writes }: Transaction): 
  */
 export function findOverlap(writes: readonly TxnWrite[]): TxnFailure | null {
   const earlier: Extent[] = [];
-  for (const { op, path, recursive } of writes) {
+  for (const { op, path: rawPath, recursive } of writes) {
+    const path = canonicalPath(rawPath);
     // No clean path has a component that starts with a slash, so this stands for any unused name.
     const extent = { op, path: op === "append" ? `${path}//${earlier.length}` : path, recursive };
     if (overlaps(extent.path, earlier))
@@ -76,7 +78,7 @@ function holds(check: TxnCheck, node: StoreNode | null): boolean {
 /** @throws {EtcdError} If the write would fail. */
 function planWrite(rules: Rules, write: TxnWrite, earlier: readonly Step[], index: number): Step {
   const { op, recursive } = write;
-  const path = op === "append" ? `${write.path === "/" ? "" : write.path}/${inOrderName(index)}` : write.path;
+  const path = canonicalPath(op === "append" ? `${write.path}/${inOrderName(index)}` : write.path);
   if (overlaps(path, earlier)) throw overlapError(write.path, rules.index);
   // A delete that finds nothing clears nothing: an ancestor of its path may be a file.
   const isCleared = earlier.some((step) => step.node !== null && clears(step, path));

@@ -1,4 +1,4 @@
-// The input and result of `Store.transact`. All paths are clean and include the namespace.
+// The input and result of `Store.transact`. Paths include the namespace and are cleaned.
 
 import type { EtcdError } from "../errors.ts";
 import type { NodeExtern } from "../node-extern.ts";

@@ -88,6 +88,7 @@ export function nodeJson(node: NodeExtern): string {
   if (node.dir) json += `,"dir":true`;
   if (node.expiration !== null) json += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) json += `,"ttl":${node.ttl}`;
+  if (node.lease !== undefined) json += `,"lease":"${node.lease}"`;
   return `${json},"modifiedIndex":${node.modifiedIndex},"createdIndex":${node.createdIndex}}`;
 }
 
@@ -95,6 +96,7 @@ function textJson(name: "key" | "value", value: string): string {
   return value.isWellFormed() ? `"${name}":${JSON.stringify(value)}` : `"${name}Base64":"${toBase64(value)}"`;
 }
 
-function toBase64(value: string): string {
+/** Encodes a byte string as base64. */
+export function toBase64(value: string): string {
   return Buffer.from(textToBytes(value)).toString("base64");
 }

@@ -1,10 +1,14 @@
 // The route table of the /kv/ API.
 
 import { levelRoutes } from "./level.ts";
+import { leaseRoutes } from "./leases.ts";
 import type { KvDeps, Route } from "./route.ts";
+import { txnRoutes } from "./txn.ts";
 
 /** Each entry creates the routes of one feature. `GET /kv/features` lists the features in this order. */
 export const ROUTES: readonly ((deps: KvDeps) => readonly Route[])[] = [
   // One feature per line.
   levelRoutes,
+  txnRoutes,
+  leaseRoutes,
 ];

@@ -1,0 +1,113 @@
+import { describe, expect, it } from "vitest";
+import { set, TestApi } from "./txn.test.support.ts";
+
+const UNKNOWN = "0123456789abcdef";
+
+describe("/kv/leases", () => {
+  it("keeps keys for the TTL after a renewal, and at most 1.5 s longer", async () => {
+    await using api = await TestApi.start();
+    const id = await api.grant(3);
+    await api.txn({ writes: [set("/a", { lease: id })] });
+    await api.advance(2_900);
+    expect(await api.send(`POST /kv/leases/${id}/renew`)).toEqual([200, { id, ttl: 3 }]);
+    expect(api.server.etcdIndex).toBe(4);
+    await api.advance(3_000);
+    expect(api.server.peek("/1/a")).toBe("v");
+    await api.advance(1_500);
+    expect(await api.send("GET /v2/keys/a?wait=true&waitIndex=5")).toEqual([
+      200,
+      {
+        action: "expire",
+        node: { key: "/a", modifiedIndex: 5, createdIndex: 4 },
+        prevNode: { key: "/a", value: "v", modifiedIndex: 4, createdIndex: 4 },
+      },
+    ]);
+    expect(await api.send(`POST /kv/leases/${id}/renew`)).toMatchObject([404, { errorCode: 601, cause: id }]);
+    expect(api.server.metrics().txns).toMatchObject({ granted: 1, renewed: 1, expired: 1 });
+  });
+
+  it("shows and revokes a lease, whose keys a v2 write detaches", async () => {
+    await using api = await TestApi.start();
+    const lease = await api.grant(10);
+    const binary = { op: "set", keyBase64: "L/8=", value: "", lease };
+    await api.txn({ writes: [set("/b", { lease }), set("/a", { lease }), set("/c", { lease }), binary] });
+    await api.send("PUT /v2/keys/c", "value=mine");
+    expect(await api.txn({ reads: [{ key: "/a" }] })).toMatchObject([200, { reads: [{ lease }] }]);
+    expect(await api.send(`GET /kv/leases/${lease}`)).toEqual([
+      200,
+      { id: lease, ttl: 10, remaining: 10, keys: ["/a", "/b"], keysBase64: ["L/8="] },
+    ]);
+    expect(await api.send("GET /kv/leases")).toEqual([
+      200,
+      { leases: [{ id: lease, ttl: 10, remaining: 10, keyCount: 3 }] },
+    ]);
+    expect(await api.send(`DELETE /kv/leases/${lease}`)).toEqual([200, { id: lease, index: 11 }]);
+    expect(api.server.names("/1")).toEqual(["c"]);
+    expect(await api.txn({ writes: [set("/d"), set("/e", { lease })] })).toMatchObject([
+      404,
+      { errorCode: 601, cause: lease, failed: { write: 1 } },
+    ]);
+  });
+
+  it("batches concurrent renewals, each of which succeeds or fails on its own", async () => {
+    await using api = await TestApi.start();
+    const id = await api.grant(10);
+    const { raftIndex } = api.server;
+    const ids = Array.from({ length: 1_500 }, (_, i) => (i % 2 === 0 ? id : UNKNOWN));
+    const replies = Promise.all(ids.map((each) => api.send(`POST /kv/leases/${each}/renew`)));
+    await api.advance(10);
+    expect((await replies).map(([status]) => status)).toEqual(ids.map((each) => (each === id ? 200 : 404)));
+    expect(api.server.raftIndex).toBe(raftIndex + 2);
+  });
+
+  it("rejects bad input before it enters the raft log", async () => {
+    await using api = await TestApi.start();
+    const { raftIndex } = api.server;
+    const cases: [string, object | undefined, number][] = [
+      ["POST /kv/leases", {}, 209],
+      ["POST /kv/leases", { ttl: 0 }, 209],
+      ["POST /kv/leases", { ttl: 1.5 }, 209],
+      ["POST /kv/leases", { ttl: 1, id: UNKNOWN }, 209],
+      ["POST /kv/leases", { ttl: 86_401 }, 602],
+      [`POST /kv/leases/${UNKNOWN}/renew`, { ttl: 5 }, 209],
+      [`POST /kv/leases/${UNKNOWN}/renew?ttl=5`, undefined, 209],
+      ["POST /kv/leases/xyz/renew", undefined, 601],
+      ["DELETE /kv/leases/xyz", undefined, 601],
+    ];
+    for (const [line, body, errorCode] of cases)
+      expect((await api.send(line, body))[1]).toMatchObject({ errorCode });
+    expect(api.server.raftIndex).toBe(raftIndex);
+  });
+
+  it("lets only the owner and root use a lease", async () => {
+    await using api = await TestApi.start();
+    const ownerless = await api.grant(10);
+    await api.txn({ writes: [set("/public/a", { lease: ownerless }), set("/secret", { lease: ownerless })] });
+    await api.enableAuth();
+    const [hers, roots] = [await api.grant(10, "alice"), await api.grant(10, "root")];
+    const statusOf = async (line: string, user?: string): Promise<number> => {
+      const reply = api.send(line, undefined, user);
+      await api.advance(10);
+      return (await reply)[0];
+    };
+
+    for (const line of ["GET /kv/leases/ID", "POST /kv/leases/ID/renew", "DELETE /kv/leases/ID"]) {
+      expect(await statusOf(line.replace("ID", roots), "alice")).toBe(404);
+      expect(await statusOf(line.replace("ID", hers))).toBe(404);
+    }
+    expect((await api.txn({ writes: [set("/alice/a", { lease: roots })] }, "alice"))[0]).toBe(404);
+    expect((await api.txn({ writes: [set("/alice/a", { lease: hers })] }, "alice"))[0]).toBe(200);
+    expect(await statusOf(`POST /kv/leases/${hers}/renew`, "alice")).toBe(200);
+    expect(await statusOf("GET /kv/leases", "alice")).toBe(401);
+    expect((await api.send("POST /kv/leases", { ttl: 10 }))[0]).toBe(401);
+
+    // A guest can renew a lease without an owner, but cannot use it to list or delete protected keys.
+    expect(await statusOf(`POST /kv/leases/${ownerless}/renew`)).toBe(200);
+    expect((await api.send(`GET /kv/leases/${ownerless}`))[1]["keys"]).toEqual(["/public/a"]);
+    expect(await statusOf(`DELETE /kv/leases/${ownerless}`)).toBe(401);
+
+    api.lines.length = 0;
+    for (const id of [roots, hers]) expect(await statusOf(`DELETE /kv/leases/${id}`, "root")).toBe(200);
+    expect(api.lines).toEqual([": deleted"]);
+  });
+});

@@ -1,0 +1,89 @@
+// Serves POST /kv/txn. A transaction with writes goes through raft. One without is a local read after a read barrier.
+
+import type { HttpResponse } from "@kv/rafthttp/http";
+import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
+import { z } from "zod";
+import { assert } from "../../assert.ts";
+import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { leaseError } from "../../txn/lease-errors.ts";
+import type { TxnService } from "../../txn/txn-api.ts";
+import { TXN_MAX_BYTES } from "../../txn/txn-limits.ts";
+import { nextIteration, SLICE_UNITS } from "../keys/time-slicing.ts";
+import type { KvCall } from "./call.ts";
+import type { Caller } from "./caller.ts";
+import { clientKey, nodeJson, textField } from "./coding.ts";
+import { leaseUserOf } from "./leases.ts";
+import { flag, invalidField } from "./params.ts";
+import type { KvDeps, Route } from "./route.ts";
+import { txnBody } from "./txn-body.ts";
+
+type Txn = Omit<Transaction, "time">;
+
+const query = z.strictObject({ stale: flag });
+
+/** Returns the route of transactions. */
+export function txnRoutes({ server: { txn } }: KvDeps): Route[] {
+  const handle = txn === undefined ? null : (call: KvCall) => serve(call, txn);
+  return [{ method: "POST", path: "/kv/txn", feature: "txn", handle }];
+}
+
+async function serve(call: KvCall, service: TxnService): Promise<HttpResponse> {
+  const { stale } = call.query(query);
+  const txn = await call.body(txnBody, TXN_MAX_BYTES);
+  const caller = await call.caller();
+  authorize(caller, txn);
+  if (txn.writes.length > 0) {
+    if (stale) throw invalidField("stale is only for transactions without writes");
+    if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
+    const owner = leaseUserOf(caller.identity);
+    const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
+    return respond(call, txn, await service.commit({ ...txn, writes }, call.request));
+  }
+  if (!stale) {
+    await call.readBarrier();
+    authorize(await call.caller(), txn);
+  }
+  return respond(call, txn, service.read(txn));
+}
+
+function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
+  for (const path of [...checks.map((check) => check.path), ...reads])
+    caller.require({ key: clientKey(path), isWrite: false, recursive: false });
+  for (const { path, recursive } of writes)
+    caller.require({ key: clientKey(path), isWrite: true, recursive });
+}
+
+function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnResult): HttpResponse {
+  if (failure === null) {
+    const written = writes.map(({ path, modifiedIndex }) => ({
+      ...textField("key", clientKey(path)),
+      modifiedIndex: modifiedIndex ?? undefined,
+    }));
+    return withReads(call.json({ index, writes: written }), reads);
+  }
+  const { part, position, reason } = failure;
+  const error =
+    typeof reason === "string" ? leaseError(reason, txn.writes[position]?.lease ?? "", index) : reason;
+  return withReads(call.error(error, { failed: { [part]: position } }), reads);
+}
+
+/** Adds `reads` to a JSON response. Large values are streamed, because 128 of them can exceed the heap. */
+function withReads(response: HttpResponse, reads: readonly (NodeExtern | null)[]): HttpResponse {
+  assert(typeof response.body === "string", "a JSON response has a text body");
+  const head = `${response.body.slice(0, -"}\n".length)},"reads":[`;
+  const units = reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0);
+  const body = units > SLICE_UNITS ? streamReads(head, reads) : `${head}${reads.map(readJson).join(",")}]}\n`;
+  return { ...response, body };
+}
+
+async function* streamReads(head: string, reads: readonly (NodeExtern | null)[]): AsyncGenerator<string> {
+  for (const [position, node] of reads.entries()) {
+    yield `${position === 0 ? head : ","}${readJson(node)}`;
+    await nextIteration();
+  }
+  yield "]}\n";
+}
+
+function readJson(node: NodeExtern | null): string {
+  return node === null ? "null" : nodeJson(node);
+}

@@ -1,0 +1,59 @@
+// Applies TXN entries and lease ticks to the store, and counts their results. Hot path.
+
+import type { Lease, LeaseFailure, Store } from "@kv/store";
+import type { LeaseOp, TxnOutcome, TxnRequest } from "./txn-request.ts";
+
+/** Counts of what a member has applied since it started, including the entries that it replayed. */
+export interface TxnCounts {
+  /** Transactions whose writes were applied. */
+  readonly committed: number;
+  /** Transactions with writes that were rejected by a check or an invalid write. */
+  readonly rejected: number;
+  /** Leases granted. */
+  readonly granted: number;
+  /** Successful renewals. */
+  readonly renewed: number;
+  /** Leases revoked. */
+  readonly revoked: number;
+  /** Leases that expired. */
+  readonly expired: number;
+}
+
+const COUNTERS = { grant: "granted", renew: "renewed", revoke: "revoked" } as const;
+
+/** The part of the state machine that feature level 1 adds. */
+export class TxnApplier {
+  readonly #store: Store;
+  readonly #counts = { committed: 0, rejected: 0, granted: 0, renewed: 0, revoked: 0, expired: 0 };
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  /** Returns a copy of the counts. */
+  counts(): TxnCounts {
+    return { ...this.#counts };
+  }
+
+  /** Applies a decoded entry. `reads` are those of the local client that waits for it. */
+  apply({ leaseOps, checks, writes, time }: TxnRequest, reads: readonly string[]): TxnOutcome {
+    const leases = leaseOps.map((op) => {
+      const result = this.#applyLeaseOp(op);
+      if (typeof result !== "string") this.#counts[COUNTERS[op.op]]++;
+      return result;
+    });
+    const txn = this.#store.transact({ checks, reads, writes, time });
+    if (writes.length > 0) this.#counts[txn.failure === null ? "committed" : "rejected"]++;
+    return { txn, leases };
+  }
+
+  /** Applies the lease tick of a SYNC entry. */
+  tick(elapsedMs: number): void {
+    this.#counts.expired += this.#store.leases.advanceClock(elapsedMs);
+  }
+
+  #applyLeaseOp({ op, lease, ttl, owner }: LeaseOp): Lease | LeaseFailure {
+    const { leases } = this.#store;
+    return op === "grant" ? leases.grant(lease, ttl, owner) : leases[op](lease, owner);
+  }
+}

@@ -1,0 +1,140 @@
+// Validates transactions and lease operations and proposes them as TXN entries.
+//
+// Renewals are the bulk of lease traffic, and an entry costs far more than the renewal in it, so they are batched.
+// Hot path: `renew`.
+
+import {
+  findOverlap,
+  LEASE_LIMITS,
+  type Lease,
+  type Store,
+  type Transaction,
+  type TxnResult,
+} from "@kv/store";
+import type { Clock } from "../clock.ts";
+import { requireFeatureLevel } from "../cluster/feature-level.ts";
+import type { Proposals } from "../requests/proposals.ts";
+import type { RequestContext, Server } from "../server-api.ts";
+import { waitUntilReady } from "../wait-ready.ts";
+import { leaseError } from "./lease-errors.ts";
+import type { LeaseService, TxnService } from "./txn-api.ts";
+import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "./txn-limits.ts";
+import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "./txn-request.ts";
+
+/** The least time between two batches of renewals, and so the longest that a renewal waits for its batch. */
+const RENEWAL_INTERVAL_MS = 10;
+
+/** A batch of this many renewals is proposed immediately. It takes about a millisecond to apply. */
+const RENEWAL_BATCH_MAX = 1_024;
+
+export interface TxnProposerDeps {
+  readonly server: Pick<Server, "featureLevel" | "etcdIndex" | "readiness">;
+  readonly store: Store;
+  readonly proposals: Pick<Proposals, "proposeTxn">;
+  readonly clock: Clock;
+  /** Returns a random integer in [0, n). */
+  readonly random: (n: number) => number;
+}
+
+/** Renewals that will share an entry. */
+interface Batch {
+  readonly leaseOps: LeaseOp[];
+  readonly outcome: PromiseWithResolvers<TxnOutcome>;
+}
+
+/** A member's transactions and leases. */
+export class TxnProposer implements TxnService, LeaseService {
+  readonly local: LeaseService["local"];
+  readonly #deps: TxnProposerDeps;
+  #batch: Batch | null = null;
+  #flushedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: TxnProposerDeps) {
+    this.#deps = deps;
+    this.local = deps.store.leases;
+  }
+
+  read({ checks, reads }: Pick<Transaction, "checks" | "reads">): TxnResult {
+    return this.#deps.store.transact({ checks, reads, writes: [], time: 0n });
+  }
+
+  async commit(txn: Omit<Transaction, "time">, context?: RequestContext): Promise<TxnResult> {
+    checkTxnLimits(txn);
+    const failure = findOverlap(txn.writes);
+    if (failure !== null) return { index: this.#deps.store.index, reads: [], writes: [], failure };
+    // Copy the lists, because the request is encoded again if it is retried.
+    const [checks, reads, writes] = [[...txn.checks], [...txn.reads], [...txn.writes]];
+    const request = newTxnRequest({ checks, reads, writes, time: this.#deps.clock.unixNanos() });
+    return (await this.#propose(request, context)).txn;
+  }
+
+  async grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease> {
+    const { store, random } = this.#deps;
+    checkLeaseTtl(ttl);
+    const lease = [0, 1]
+      .map(() =>
+        random(2 ** 32)
+          .toString(16)
+          .padStart(8, "0"),
+      )
+      .join("");
+    // The store checks this too, but clients that retry should not fill the raft log.
+    if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", lease, store.index);
+    const request = newTxnRequest({ leaseOps: [{ op: "grant", lease, ttl, owner }] });
+    return leaseIn(await this.#propose(request, context), 0, lease);
+  }
+
+  async renew(id: string, user: string | null): Promise<Lease> {
+    this.#checkId(id);
+    const batch = (this.#batch ??= this.#newBatch());
+    const count = batch.leaseOps.push({ op: "renew", lease: id, ttl: 0, owner: user });
+    if (count === RENEWAL_BATCH_MAX) this.#flush(batch);
+    return leaseIn(await batch.outcome.promise, count - 1, id);
+  }
+
+  async revoke(
+    id: string,
+    user: string | null,
+    context?: RequestContext,
+  ): ReturnType<LeaseService["revoke"]> {
+    this.#checkId(id);
+    const request = newTxnRequest({ leaseOps: [{ op: "revoke", lease: id, ttl: 0, owner: user }] });
+    const outcome = await this.#propose(request, context);
+    return { lease: leaseIn(outcome, 0, id), index: outcome.txn.index };
+  }
+
+  #checkId(id: string): void {
+    if (!LEASE_ID.test(id)) throw leaseError("lease-not-found", id.slice(0, 32), this.#deps.store.index);
+  }
+
+  /** Starts a batch. If renewals are rare, it is proposed in the next event-loop iteration. */
+  #newBatch(): Batch {
+    const { clock } = this.#deps;
+    const batch: Batch = { leaseOps: [], outcome: Promise.withResolvers() };
+    const delayMs = Math.ceil(this.#flushedAtMs + RENEWAL_INTERVAL_MS - clock.now());
+    if (delayMs > 0) clock.after(delayMs, () => this.#flush(batch));
+    else clock.defer(() => this.#flush(batch));
+    return batch;
+  }
+
+  #flush(batch: Batch): void {
+    if (this.#batch !== batch) return; // it was full
+    this.#batch = null;
+    this.#flushedAtMs = this.#deps.clock.now();
+    batch.outcome.resolve(this.#propose(newTxnRequest({ leaseOps: batch.leaseOps })));
+  }
+
+  async #propose(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
+    const { server, proposals } = this.#deps;
+    // The feature level is unknown until the WAL has been replayed.
+    if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);
+    requireFeatureLevel(server, 1);
+    return proposals.proposeTxn(request, context ?? null);
+  }
+}
+
+function leaseIn({ leases, txn }: TxnOutcome, position: number, id: string): Lease {
+  const result = leases[position] ?? "lease-not-found";
+  if (typeof result === "string") throw leaseError(result, id, txn.index);
+  return result;
+}
