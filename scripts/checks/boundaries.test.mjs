@@ -54,7 +54,7 @@ const TABLE = {
     kv: ["@kv/client", "@kv/gateway", "@kv/rafthttp", "@kv/server"],
     // The native modules belong to @kv/wal and @kv/server. They are listed here because kvd's bundle loads
     // them.
-    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "pino", "prom-client", "undici", "zod"],
+    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "pino", "prom-client", "undici", "yaml", "zod"],
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.

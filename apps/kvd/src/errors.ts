@@ -7,6 +7,7 @@ export type KvdErrorCode =
   | "E_USAGE" // the command line cannot be parsed
   | "E_VERIFY" // flags conflict
   | "E_ENVIRONMENT" // an ETCD_ variable has an invalid value
+  | "E_CONFIG_FILE" // the configuration file is unreadable or invalid
   | "E_UNSUPPORTED" // a flag requests a feature that kvd lacks
   | "E_CLUSTER" // the initial cluster is invalid or cannot be resolved
   | "E_LISTEN" // an address cannot be bound

@@ -4,9 +4,11 @@
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { systemClock } from "@kv/server";
+import { checkConfig } from "./check-config.ts";
+import { readConfigFile } from "./config/config-file.ts";
 import { configFrom } from "./config/config.ts";
 import type { KvdConfig } from "./config/config.ts";
-import { setFlagsFromEnvironment } from "./config/environment.ts";
+import { etcdVariables, setFlagsFromEnvironment } from "./config/environment.ts";
 import { KvdError } from "./errors.ts";
 import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
 import { flagList, USAGE, versionLines } from "./config/help.ts";
@@ -26,6 +28,7 @@ import { start } from "./start.ts";
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
 const STANDARD_ERROR = 2;
+const FILE_VARIABLE = "ETCD_CONFIG_FILE";
 /** The maximum delay of a Node.js timer. */
 const FOREVER_MS = 2 ** 31 - 1;
 
@@ -43,14 +46,35 @@ async function main(args: readonly string[]): Promise<void> {
     const [stray] = rest;
     if (stray !== undefined) throw new KvdError("E_VERIFY", `'${stray}' is not a valid flag`);
     if (flags.get("version")) return print(`${versionLines().join("\n")}\n`);
-    setFlagsFromEnvironment(flags, process.env, logger.child({ pkg: "flags" }));
-    const config = configFrom(flags);
-    logger = loggerFrom(flags);
+    const path = flags.get("config-file") || (process.env[FILE_VARIABLE] ?? "");
+    if (path === "") setFlagsFromEnvironment(flags, process.env, logger.child({ pkg: "flags" }));
+    const settings = path === "" ? flags : await readConfigFile(path);
+    const config = configFrom(settings);
+    logger = loggerFrom(settings);
+    if (path !== "") logConfigFile(settings, flags, logger.child({ pkg: "flags" }));
     exitOnUncaughtErrors(logger);
-    await run(config, logger);
+    if (!flags.get("check-config")) return await run(config, logger);
+    await checkConfig(config, logger.child({ pkg: "etcdmain" }));
+    output.flush();
+    print("configuration is valid\n");
   } catch (error) {
     fail(error, logger.child({ pkg: "etcdmain" }));
   }
+}
+
+/** Logs the file's path, its ignored keys, and the flags and variables that it overrides. */
+function logConfigFile(file: FlagSet, commandLine: FlagSet, log: Logger): void {
+  log.info("loaded configuration file", { path: file.get("config-file") });
+  for (const name of file.ignored) warnIgnoredFlag(log, name);
+  const ignored = [
+    ...[...commandLine.texts.keys()].map((name) => `--${name}`),
+    ...etcdVariables(process.env),
+  ].filter((name) => !["--config-file", "--check-config", FILE_VARIABLE].includes(name));
+  if (ignored.length === 0) return;
+  log.warn("flags and variables are ignored because a configuration file is set", {
+    code: "config-file-overrides",
+    ignored: ignored.join(","),
+  });
 }
 
 /** Runs the server until it stops on its own. Signal handlers exit the process directly. */

@@ -45,6 +45,7 @@ export {
 
 // HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
+export { probeResponse, type ProbeChecks } from "./http/health.ts";
 export { requestListener, type RequestListener } from "./http/request-listener.ts";
 export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
@@ -62,6 +63,7 @@ export type { FollowerStatus, MemberStatus } from "./cluster/member-status.ts";
 
 // URL parsing and member IDs, compatible with etcd
 export { memberId } from "./cluster/member.ts";
+export { validateInitialCluster } from "./start/new-cluster.ts";
 export { parseInitialCluster, parseUrls, UrlError } from "./cluster/urls.ts";
 
 // File system

@@ -106,7 +106,8 @@ const DEFAULT_SNAPSHOT_COUNT = 10_000;
 export function configFrom(flags: FlagSet): KvdConfig {
   if (BOOTSTRAP_FLAGS.filter((name) => flags.isSet(name)).length > 1) {
     throw verifyError(
-      'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"',
+      'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"' +
+        flags.locate(BOOTSTRAP_FLAGS),
     );
   }
   defaultBindAddress(flags, "peer-");
@@ -119,13 +120,13 @@ export function configFrom(flags: FlagSet): KvdConfig {
   if (!mayBecomeProxy(flags) && flags.isSet("listen-client-urls") && !flags.isSet("advertise-client-urls")) {
     throw new KvdError(
       "E_VERIFY",
-      "-advertise-client-urls is required when -listen-client-urls is set explicitly",
+      `-advertise-client-urls is required when -listen-client-urls is set explicitly${flags.locate(["listen-client-urls"])}`,
       {
         hint: "When listening on specific address(es), this etcd process must advertise accessible url(s) to each connected client.",
       },
     );
   }
-  checkElection(flags.get("heartbeat-interval"), flags.get("election-timeout"));
+  checkElection(flags);
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   assertSupported(flags);
   const featureLevel = flags.get("feature-level") === "1" ? 1 : 0;
@@ -249,13 +250,16 @@ function gatewayOf(flags: FlagSet): GatewayConfig | null {
   };
   if (endpoints.length === 0) {
     const orphan = GATEWAY_FLAGS.find((name) => flags.isSet(name));
-    if (orphan !== undefined) throw verifyError(`-${orphan} requires -gateway`);
+    if (orphan !== undefined) throw verifyError(`-${orphan} requires -gateway${flags.locate([orphan])}`);
     return null;
   }
   const conflicting = NON_GATEWAY_FLAGS.find((name) => flags.isSet(name));
-  if (conflicting !== undefined) throw verifyError(`-${conflicting} cannot be used with -gateway`);
+  if (conflicting !== undefined)
+    throw verifyError(`-${conflicting} cannot be used with -gateway${flags.locate([conflicting])}`);
   if ((user === "") !== (passwordFile === ""))
-    throw verifyError("-gateway-user and -gateway-password-file must be set together");
+    throw verifyError(
+      `-gateway-user and -gateway-password-file must be set together${flags.locate(["gateway-user", "gateway-password-file"])}`,
+    );
   return { endpoints, prefix, isPrefixUnnamed: !flags.isSet("gateway-prefix"), tls, user, passwordFile };
 }
 
@@ -290,7 +294,8 @@ function defaultBindAddress(flags: FlagSet, prefix: FlagPrefix): void {
 function urlsOf(flags: FlagSet, name: keyof typeof ADDRESS_FLAGS, prefix: FlagPrefix): readonly string[] {
   const address = ADDRESS_FLAGS[name];
   if (!flags.isSet(address)) return flags.get(name);
-  if (flags.isSet(name)) throw verifyError(`Set only one of flags -${name} and -${address}`);
+  if (flags.isSet(name))
+    throw verifyError(`Set only one of flags -${name} and -${address}${flags.locate([name, address])}`);
   const isHttps = flags.get(`${prefix}cert-file`) !== "" || flags.get(`${prefix}key-file`) !== "";
   return [`${isHttps ? "https" : "http"}://${flags.get(address)}`];
 }
@@ -300,14 +305,19 @@ function mayBecomeProxy(flags: FlagSet): boolean {
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
 }
 
-function checkElection(heartbeatMs: number, electionMs: number): void {
+function checkElection(flags: FlagSet): void {
+  const heartbeatMs = flags.get("heartbeat-interval");
+  const electionMs = flags.get("election-timeout");
+  const where = flags.locate(["election-timeout", "heartbeat-interval"]);
   if (ELECTION_HEARTBEATS_MIN * heartbeatMs > electionMs) {
     throw verifyError(
-      `-election-timeout[${electionMs}ms] should be at least as 5 times as -heartbeat-interval[${heartbeatMs}ms]`,
+      `-election-timeout[${electionMs}ms] should be at least as 5 times as -heartbeat-interval[${heartbeatMs}ms]${where}`,
     );
   }
   if (electionMs > ELECTION_MAX_MS) {
-    throw verifyError(`-election-timeout[${electionMs}ms] is too long, and should be set less than 50000ms`);
+    throw verifyError(
+      `-election-timeout[${electionMs}ms] is too long, and should be set less than 50000ms${where}`,
+    );
   }
 }
 
@@ -334,12 +344,14 @@ function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
 
 /**
  * Returns the initial cluster. The default value takes the member's name; with discovery it lists only this
- * member.
+ * member. A configuration file gets etcd 3's default, which is this member at its advertised URLs.
  */
 function initialClusterOf(flags: FlagSet, advertised: readonly string[]): string {
   const given = flags.get("initial-cluster");
   const name = flags.get("name") || "default";
-  if (flags.get("discovery") !== "") return advertised.map((url) => `${name}=${url}`).join(",");
+  const isFileDefault = flags.get("config-file") !== "" && !flags.isSet("initial-cluster");
+  if (flags.get("discovery") !== "" || isFileDefault)
+    return advertised.map((url) => `${name}=${url}`).join(",");
   return given === FLAGS["initial-cluster"].initial ? given.replaceAll("default=", `${name}=`) : given;
 }
 
@@ -347,9 +359,13 @@ function initialClusterOf(flags: FlagSet, advertised: readonly string[]): string
 function assertSupported(flags: FlagSet): void {
   if (!flags.get("enable-pprof") && flags.get("enable-v2")) return;
   const flag = flags.get("enable-pprof") ? "--enable-pprof" : "--enable-v2=false";
-  throw new KvdError("E_UNSUPPORTED", `${flag} is not supported by this version of kvd`, {
-    fields: { code: "unsupported-setting" },
-  });
+  throw new KvdError(
+    "E_UNSUPPORTED",
+    `${flag} is not supported by this version of kvd${flags.locate(["enable-v2"])}`,
+    {
+      fields: { code: "unsupported-setting" },
+    },
+  );
 }
 
 function verifyError(message: string): KvdError {

@@ -10,7 +10,6 @@ function read(variable: string, value: string): readonly string[] {
 }
 
 test.each([
-  ["ETCD_CONFIG_FILE", "/etc/etcd.yml"],
   ["ETCD_EXPERIMENTAL_ENABLE_V2V3", "/v2"],
   ["ETCD_DISCOVERY_SRV_NAME", "blue"],
   ["ETCD_DISCOVERY_TOKEN", "token"],
@@ -40,5 +39,5 @@ test.each([
 });
 
 test("an empty variable counts as unset", () => {
-  expect(read("ETCD_CONFIG_FILE", "")).toStrictEqual([]);
+  expect(read("ETCD_CLIENT_CRL_FILE", "")).toStrictEqual([]);
 });

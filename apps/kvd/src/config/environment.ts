@@ -5,13 +5,14 @@ import { KvdError } from "../errors.ts";
 import { quote, warnIgnoredFlag } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { isEtcd3Flag, isSafeToIgnore, substituteFor } from "./etcd3-flags.ts";
-import { FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
+import { COMMAND_FLAGS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { Logger } from "../log/logger.ts";
 import { nearest } from "./suggest.ts";
 
 const PREFIX = "ETCD_";
 /** A likely mistake by users who know only the program's name. */
 const WRONG_PREFIX = "KVD_";
+const VARIABLE_FLAGS = Object.keys(FLAGS).filter((name) => !COMMAND_FLAGS.includes(name));
 
 /**
  * Sets the flags that were not given on the command line from their variables, and logs what it used.
@@ -24,7 +25,7 @@ export function setFlagsFromEnvironment(
   environment: NodeJS.ProcessEnv,
   logger: Logger,
 ): void {
-  const names = [...Object.keys(FLAGS), ...IGNORED_FLAGS, ...REMOVED_FLAGS].toSorted();
+  const names = [...VARIABLE_FLAGS, ...IGNORED_FLAGS, ...REMOVED_FLAGS].toSorted();
   const shadowed = new Set(names.filter((name) => isGiven(flags, name)).map(variableOf));
   const known = new Set(names.map(variableOf));
   let problem: KvdError | null = null;
@@ -71,6 +72,11 @@ export function setFlagsFromEnvironment(
   if (problem !== null) throw problem;
 }
 
+/** Returns the names of the ETCD_ variables that are set. */
+export function etcdVariables(environment: NodeJS.ProcessEnv): readonly string[] {
+  return Object.keys(environment).filter((name) => name.startsWith(PREFIX) && environment[name] !== "");
+}
+
 /** Variables whose values are not logged. etcd container images pass passwords to their scripts this way. */
 const SECRET = /PASS|SECRET|TOKEN|CREDENTIAL/;
 /** Some etcd container images enable authentication when this variable is set. */
@@ -92,7 +98,7 @@ function hintFor(variable: string, value: string): string | null {
   if (variable === IMAGE_ROOT_PASSWORD) return "this does not enable authentication; run kvctl auth enable";
   const name = flagOf(variable);
   if (isEtcd3Flag(name)) return substituteFor(name, value);
-  const suggestion = nearest(name, Object.keys(FLAGS));
+  const suggestion = nearest(name, VARIABLE_FLAGS);
   return suggestion === null ? null : `did you mean ${variableOf(suggestion)}?`;
 }
 

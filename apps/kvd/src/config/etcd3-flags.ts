@@ -35,6 +35,7 @@ const IGNORED = [
   "metrics",
   "pre-vote",
   "quota-backend-bytes",
+  "self-signed-cert-validity",
   "unsafe-no-fsync",
 ];
 
@@ -48,7 +49,6 @@ const UNSUPPORTED: Readonly<Record<string, string>> = {
   "cipher-suites": "set cipher suites through Node.js: NODE_OPTIONS=--tls-cipher-list=LIST",
   "client-cert-allowed-hostname": NAMES,
   "client-crl-file": CRL,
-  "config-file": "kvd does not read configuration files; use flags or ETCD_* environment variables",
   "discovery-endpoints": V3_DISCOVERY,
   "discovery-srv-name": "kvd does not support SRV name suffixes; use --initial-cluster",
   "discovery-token": V3_DISCOVERY,
@@ -60,6 +60,7 @@ const UNSUPPORTED: Readonly<Record<string, string>> = {
   "peer-cert-allowed-cn": NAMES,
   "peer-cert-allowed-hostname": NAMES,
   "peer-crl-file": CRL,
+  "tls-max-version": "limit the TLS version through Node.js: NODE_OPTIONS=--tls-max-v1.2",
   "tls-min-version": "the minimum TLS version of kvd is always TLS1.2",
 };
 
@@ -96,6 +97,7 @@ export function substituteFor(name: string, value: string): string | null {
   if (value === "") return null;
   if (BOOLEANS.has(name) && boolean.safeParse(value).data === false) return null;
   if (name === "tls-min-version" && value === "TLS1.2") return null;
+  if (name === "tls-max-version" && value === "TLS1.3") return null;
   return UNSUPPORTED[name] ?? null;
 }
 

@@ -17,11 +17,16 @@ test("every default is empty or valid for its flag", () => {
 });
 
 test("defines every flag of etcd 2.3.8", () => {
-  const gateway = Object.keys(FLAGS).filter((name) => name.startsWith("gateway"));
-  // Counted by help section, followed by the four etcd 0.4 names. http-engine, log-format, take-over-v3-data,
-  // etcd3-peers, feature-level, ui, root-password-file and the gateway flags are specific to kvd. host-whitelist and
-  // enable-v2 come from etcd 3.4.
-  expect(Object.keys(FLAGS)).toHaveLength(14 + 11 + 6 + 10 + 3 + 1 + 3 + 3 + 4 + 2 + 1 + gateway.length);
+  const names = `name data-dir wal-dir snapshot-count heartbeat-interval election-timeout listen-peer-urls
+    listen-client-urls max-snapshots max-wals cors initial-advertise-peer-urls initial-cluster
+    initial-cluster-state initial-cluster-token advertise-client-urls discovery discovery-fallback
+    discovery-proxy discovery-srv strict-reconfig-check proxy proxy-failure-wait proxy-refresh-interval
+    proxy-dial-timeout proxy-write-timeout proxy-read-timeout cert-file key-file client-cert-auth
+    trusted-ca-file ca-file peer-cert-file peer-key-file peer-client-cert-auth peer-trusted-ca-file
+    peer-ca-file debug log-package-levels force-new-cluster enable-pprof version experimental-v3demo
+    experimental-gRPC-addr experimental-auto-compaction-retention addr bind-addr peer-addr peer-bind-addr`;
+
+  expect(Object.keys(FLAGS)).toEqual(expect.arrayContaining(names.split(/\s+/)));
 });
 
 test.each([["-name", "x"], ["--name", "x"], ["-name=x"], ["--name=x"], ["--name=y", "--name", "x"]])(
@@ -131,7 +136,7 @@ describe("an etcd 3.4 command line", () => {
     ["--client-crl-file", "revoked.pem"],
     ["--auto-tls"],
     ["--auto-tls=T"],
-    ["--config-file=false"],
+    ["--client-crl-file=false"],
     ["--peer-cert-allowed-cn=member"],
     ["--listen-metrics-urls", "http://127.0.0.1:2381"],
   ])("is rejected if it uses the unsupported flag %s", (...args) => {

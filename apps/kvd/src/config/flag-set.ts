@@ -12,6 +12,7 @@ import type { ConfigWarning } from "./types.ts";
 /** Holds flag values and tracks which flags were set. If a flag is repeated, the last value wins. */
 export class FlagSet {
   readonly #texts = new Map<FlagName, string>();
+  readonly #origins = new Map<FlagName, string>();
   /** The ignored flags that were set, in order. */
   readonly ignored: string[] = [];
   /** Warnings about arguments that parse but look like mistakes, for the caller to log. */
@@ -19,6 +20,17 @@ export class FlagSet {
 
   isSet(name: FlagName): boolean {
     return this.#texts.has(name);
+  }
+
+  /** The flags that are set, with their values in command-line syntax. */
+  get texts(): ReadonlyMap<FlagName, string> {
+    return this.#texts;
+  }
+
+  /** Returns a suffix for an error message with the lines that set these flags, or "" if no file did. */
+  locate(names: readonly FlagName[]): string {
+    const origins = names.flatMap((name) => this.#origins.get(name) ?? []);
+    return origins.length === 0 ? "" : ` (${origins.join(", ")})`;
   }
 
   /**
@@ -33,9 +45,10 @@ export class FlagSet {
   /**
    * Sets a flag. `name` may also be an ignored or removed flag.
    *
+   * @param origin The file, line and key, if the value comes from a configuration file.
    * @returns the reason why the value is invalid, or null.
    */
-  set(name: string, value: string): string | null {
+  set(name: string, value: string, origin?: string): string | null {
     if (IGNORED_FLAGS.has(name)) {
       this.ignored.push(name);
       return null;
@@ -45,6 +58,7 @@ export class FlagSet {
     const result = FLAGS[name].schema.safeParse(value);
     if (!result.success) return result.error.issues[0]?.message ?? "invalid value";
     this.#texts.set(name, value);
+    if (origin !== undefined) this.#origins.set(name, origin);
     return null;
   }
 
@@ -142,9 +156,9 @@ function suggestionFor(name: string): string | undefined {
 }
 
 export function warnIgnoredFlag(logger: Pick<Logger, "warn">, name: string): void {
-  const message = isEtcd3Flag(name)
-    ? "flag ignored: this etcd 3 setting has no effect in kvd"
-    : `flag "-${name}" is no longer supported - ignoring.`;
+  const message = IGNORED_FLAGS.has(name)
+    ? `flag "-${name}" is no longer supported - ignoring.`
+    : "flag ignored: this etcd 3 setting has no effect in kvd";
   logger.warn(message, { code: "flag-ignored", flag: `--${name}` });
 }
 

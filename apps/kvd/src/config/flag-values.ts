@@ -94,3 +94,8 @@ export const ipAddress = z.string().transform((address, context) => {
   context.addIssue("bad port in address specification");
   return z.NEVER;
 });
+
+/** Whether the schema parses a comma-separated list. */
+export function isListSchema(schema: unknown): boolean {
+  return [urlList, optionalUrlList, origins, hostNames].some((one) => one === schema);
+}

@@ -1,5 +1,6 @@
 // The flag table, which includes every flag of etcd 2.3.8. It drives command-line parsing (flag-set.ts),
-// environment variables (environment.ts) and the help text (help.ts).
+// environment variables (environment.ts), the configuration file (config-file.ts) and the help text
+// (help.ts).
 
 import type { z } from "zod";
 import {
@@ -223,6 +224,12 @@ const TABLE = {
     "run alongside etcd 3.4 members during a rolling migration; v2 data only",
   ),
   "root-password-file": unsafe(text, "", "reset the password of the root user to the contents of this file"),
+  "config-file": general(
+    text,
+    "",
+    "path to a YAML configuration file in etcd's format; other flags and variables are then ignored",
+  ),
+  "check-config": general(boolean, "false", "validate the settings and certificates, then exit"),
   "enable-pprof": general(boolean, "false", "not supported"),
   version: general(boolean, "false", "print the version and exit"),
 
@@ -259,6 +266,14 @@ export const FLAGS: { readonly [Name in FlagName]: Flag<FlagValues[Name]> } = TA
 export const DOCUMENTED_FLAGS: readonly (readonly [name: string, flag: Flag<unknown>])[] = Object.entries(
   FLAGS,
 ).filter(([name]) => name !== "enable-pprof");
+
+/** Flags that select what kvd does. A variable must not trigger them by accident. */
+export const COMMAND_FLAGS: readonly string[] = ["check-config"] satisfies FlagName[];
+
+/** The flags that a configuration file can set. */
+export const SETTING_NAMES: readonly string[] = Object.keys(FLAGS).filter(
+  (name) => ![...COMMAND_FLAGS, "config-file", "version"].includes(name),
+);
 
 /** etcd 0.4 flags that are accepted and ignored. */
 export const IGNORED_FLAGS: ReadonlySet<string> = new Set([

@@ -35,8 +35,8 @@ etcd 0.4 flags that are accepted and ignored:
 ${ignored}
 
 etcd 3.4 flags that tune v3 storage, gRPC or logging are ignored with a warning.
-Every flag can be set as an environment variable, such as ETCD_DATA_DIR for --data-dir.
-Command-line flags take precedence.
+Every setting can be given as an environment variable, such as ETCD_DATA_DIR for --data-dir.
+Command-line flags take precedence. With --config-file, only the file applies.
 `;
 }
 

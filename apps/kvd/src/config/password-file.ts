@@ -4,6 +4,7 @@ import { readFile } from "node:fs/promises";
 import { KvdError } from "../errors.ts";
 import type { FlagName } from "./flags.ts";
 import { isSystemError } from "../log/system-error.ts";
+import { decodeText } from "./text-file.ts";
 
 /**
  * Reads a password file as kvctl does, stripping a byte-order mark, trailing newlines and trailing blank
@@ -20,17 +21,11 @@ export async function readPassword(path: string, flag: FlagName): Promise<string
       cause: error,
     });
   });
-  const password = new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/[\r\n]\s*$/, "");
+  const password = decodeText(bytes).replace(/[\r\n]\s*$/, "");
   if (password === "") {
     throw new KvdError("E_PASSWORD_FILE", "password file is empty", {
       fields: { code: "password-file-empty", flag: `--${flag}`, path },
     });
   }
   return password;
-}
-
-/** Detects UTF-16 by the byte-order mark that editors and PowerShell write. */
-function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
-  if (first === 0xff && second === 0xfe) return "utf-16le";
-  return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";
 }

@@ -8,7 +8,7 @@ const requestFor = (path: string): HttpRequest => ({ path }) as HttpRequest;
 const response = (status: number): HttpResponse => ({ status, headers: [], body: null });
 
 test("holds requests until serve is called, except for paths with an early response", async () => {
-  const late = lateHandler(new Map([["/health", response(503)]]));
+  const late = lateHandler(({ path }) => (path === "/health" ? response(503) : null));
   const waiting = late.handle(requestFor("/v2/keys/a"));
 
   expect(late.handle(requestFor("/health"))).toEqual(response(503));

@@ -32,11 +32,13 @@ export interface LateHandler {
   serve(handler: HttpHandler): void;
 }
 
-/** Creates a handler that holds requests until `serve` is called. Paths in `earlyResponses` do not wait. */
-export function lateHandler(earlyResponses: ReadonlyMap<string, HttpResponse> = new Map()): LateHandler {
+/** Creates a handler that holds requests until `serve` is called. `respondEarly` may serve them first. */
+export function lateHandler(
+  respondEarly: (request: HttpRequest) => ReturnType<HttpHandler> | null = () => null,
+): LateHandler {
   const ready = Promise.withResolvers<HttpHandler>();
   const whenReady = async (request: HttpRequest): Promise<HttpResponse> => (await ready.promise)(request);
-  let current: HttpHandler = (request) => earlyResponses.get(request.path) ?? whenReady(request);
+  let current: HttpHandler = (request) => respondEarly(request) ?? whenReady(request);
   return {
     handle: (request) => current(request),
     serve(handler) {
@@ -44,6 +46,15 @@ export function lateHandler(earlyResponses: ReadonlyMap<string, HttpResponse> = 
       ready.resolve(handler);
     },
   };
+}
+
+/** @throws {KvdError} `E_LISTEN` if the port of a listen URL is out of range. */
+export function checkPort(url: string): void {
+  const { port } = addressOf(url);
+  if (port > PORT_MAX)
+    throw new KvdError("E_LISTEN", `listen tcp: address ${port}: invalid port`, {
+      fields: { code: "listen-port-invalid" },
+    });
 }
 
 /** The peer listeners or the client listeners of a process. */
@@ -75,10 +86,7 @@ export class Listeners {
   async listen(urls: readonly string[], handler: HttpHandler, tls: TlsOptions | null = null): Promise<void> {
     for (const url of urls) {
       const { host, port } = addressOf(url);
-      if (port > PORT_MAX)
-        throw new KvdError("E_LISTEN", `listen tcp: address ${port}: invalid port`, {
-          fields: { code: "listen-port-invalid" },
-        });
+      checkPort(url);
       const urlTls = isSecure(url) ? tls : null;
       if (isSecure(url) && urlTls === null)
         throw new KvdError("E_TLS", "https URL has no certificate", {

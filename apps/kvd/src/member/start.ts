@@ -2,9 +2,9 @@
 // fault produces the same first error.
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { HttpResponse } from "@kv/rafthttp/http";
-import { clientHandler, createServer, KeyMetrics, systemClock } from "@kv/server";
-import type { EtcdServer } from "@kv/server";
+import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import { clientHandler, createServer, KeyMetrics, probeResponse, systemClock } from "@kv/server";
+import type { EtcdServer, ProbeChecks } from "@kv/server";
 import { isLocalAddress, isLoopback, isWildcardAddress } from "../config/listen-url.ts";
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";
@@ -37,9 +37,6 @@ import type { Running } from "../running.ts";
 const CLOSE_GRACE_MS = 60_000;
 const POLL_INTERVAL_MS = 100;
 
-/**
- * /health responds during startup, so that a supervisor does not kill a member that is loading a large state.
- */
 const STARTING: HttpResponse = {
   status: 503,
   headers: [
@@ -48,6 +45,20 @@ const STARTING: HttpResponse = {
   ],
   body: '{"health": "false"}\n',
 };
+
+const starting = (): string => "member is starting";
+const STARTING_CHECKS: ProbeChecks = {
+  livez: { serializable_read: () => null },
+  readyz: { serializable_read: starting, linearizable_read: starting, non_learner: starting },
+};
+
+/**
+ * Serves the health endpoints during startup, so that a supervisor does not kill a member that is loading a
+ * large state or waiting for DNS.
+ */
+function respondWhileStarting(request: HttpRequest): HttpResponse | Promise<HttpResponse> | null {
+  return request.path === "/health" ? STARTING : probeResponse(request, STARTING_CHECKS);
+}
 
 /**
  * Starts a member and begins to serve.
@@ -65,7 +76,7 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
   const limits = openConnectionLimits(log);
   const peers = new Listeners("peers", config.httpEngine, { limit: limits.peers, logger: log });
   let clients: ClientListeners | undefined;
-  const [forPeers, forClients] = [lateHandler(), lateHandler(new Map([["/health", STARTING]]))];
+  const [forPeers, forClients] = [lateHandler(), lateHandler(respondWhileStarting)];
   const hasPeerTls = config.peerTls.certFile !== "" || config.listenPeerUrls.some(isSecure);
   maybeTrustSystem(config.clientTls, hasPeerTls ? config.peerTls : null, log);
   const certificates: Certificates[] = [];

@@ -1,11 +1,14 @@
-// Handles a proxy's requests. It serves its own config endpoint and forwards the rest, with failover.
+// Handles a proxy's requests. It serves its own config and probe endpoints and forwards the rest, with failover.
 
+import { buffer } from "node:stream/consumers";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import { probeResponse } from "@kv/server";
+import type { ProbeChecks } from "@kv/server";
 import type { Logger } from "../log/logger.ts";
 import type { ProxyEndpoints } from "./endpoints.ts";
 import { UpstreamError } from "./upstream.ts";
-import type { Upstream } from "./upstream.ts";
+import type { Upstream, UpstreamRequest } from "./upstream.ts";
 
 export interface ProxyHandlerDeps {
   readonly endpoints: Pick<ProxyEndpoints, "available" | "markFailed" | "putLast">;
@@ -32,11 +35,42 @@ export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
     if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
     // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
-    return forward(request, deps);
+    return probeResponse(request, proxyChecks(request, deps)) ?? forward(request, deps);
   };
 }
 
-async function forward(request: HttpRequest, deps: ProxyHandlerDeps): Promise<HttpResponse> {
+/**
+ * Returns the checks of /livez and /readyz. Forwarding these paths would restart the proxy whenever the
+ * cluster is down, and etcd 2 members do not serve them.
+ */
+function proxyChecks(probe: HttpRequest, deps: ProxyHandlerDeps): ProbeChecks {
+  const get = async (path: string): Promise<string | null> => {
+    const { method, headers, remote, signal } = probe;
+    const request = {
+      method,
+      headers,
+      remote,
+      signal,
+      path,
+      rawPath: path,
+      query: "",
+      body: () => new Uint8Array(),
+    };
+    const { status, body } = await forward(request, deps);
+    // A streamed body holds its connection until it is consumed.
+    if (body instanceof Object && Symbol.asyncIterator in body) await buffer(body);
+    return status === 200 ? null : `GET ${path} through the proxy returned ${status}`;
+  };
+  return {
+    livez: {},
+    readyz: { serializable_read: () => get("/version"), linearizable_read: () => get("/health") },
+  };
+}
+
+async function forward(
+  request: UpstreamRequest & Pick<HttpRequest, "body">,
+  deps: ProxyHandlerDeps,
+): Promise<HttpResponse> {
   const candidates = deps.endpoints.available;
   if (candidates.length === 0) return failure(503, "zero endpoints currently available");
   let body: Uint8Array;

@@ -10,6 +10,12 @@ import type { ErrorFields } from "@kv/server";
 import { Agent, errors } from "undici";
 import type { UpstreamTimeouts } from "../config/types.ts";
 
+/** The parts of a request that are forwarded, apart from its body. */
+export type UpstreamRequest = Pick<
+  HttpRequest,
+  "method" | "path" | "rawPath" | "query" | "headers" | "remote" | "signal"
+>;
+
 /** A member did not return a usable response. */
 export class UpstreamError extends Error {
   override readonly name = "UpstreamError";
@@ -87,7 +93,7 @@ export class Upstream {
    *
    * @throws {UpstreamError} if there is no response, or `request.signal.reason` if the client disconnects.
    */
-  async send(endpoint: string, request: HttpRequest, body: Uint8Array): Promise<HttpResponse> {
+  async send(endpoint: string, request: UpstreamRequest, body: Uint8Array): Promise<HttpResponse> {
     const stalled = new AbortController();
     let cancelTimer: (() => void) | undefined;
     const stopTimer = (): void => cancelTimer?.();
@@ -157,7 +163,7 @@ function timedBody(body: Uint8Array, startTimer: () => void): Readable {
   });
 }
 
-function headersFor(request: HttpRequest, length: number): string[] {
+function headersFor(request: UpstreamRequest, length: number): string[] {
   const headers: string[] = [];
   const forwarded: string[] = [];
   for (const [name, value] of request.headers) {

@@ -14,7 +14,7 @@ import { AuthHandler } from "./auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./clean-path.ts";
 import { debugVarsHandler } from "./debug-vars.ts";
 import { clusterIdHeader, keyErrorResponse, messageResponse, notFound, textResponse } from "./responses.ts";
-import { healthHandler } from "./health.ts";
+import { healthHandler, isProbePath, probeResponse, serverChecks } from "./health.ts";
 import type { KeyMetrics } from "./keys/key-metrics.ts";
 import { KeysHandler } from "./keys/keys.ts";
 import { kvRouter } from "./kv/router.ts";
@@ -86,6 +86,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     ROUTES.flatMap((routesOf) => routesOf(kvDeps)),
     kvDeps,
   );
+  const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],
     ["/v2/stats/leader", leaderStatsHandler(server)],
@@ -126,7 +127,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (isAtOrBelow(path, KV)) return kv(request);
     if (isAtOrBelow(path, UI)) return ui(request);
     if (isAtOrBelow(path, RAFT)) return wrongPort;
-    return exact.get(path)?.(request) ?? notFound();
+    return exact.get(path)?.(request) ?? probeResponse(request, checks) ?? notFound();
   };
   const { readiness } = server;
   if (readiness === undefined) return handle;
@@ -139,6 +140,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     readiness.isReady ||
     request.method === "OPTIONS" ||
     ALWAYS_SERVED.has(request.path) ||
+    isProbePath(request.path) ||
     isAtOrBelow(request.path, RAFT) ||
     isAlwaysServed(request.path)
       ? handle(request)

@@ -23,19 +23,10 @@ const RESTARTING_PEER_TIMEOUT_MS = 10_000;
 
 /** Validates the initial cluster, computes its IDs and checks that it is not running. @throws {StartError} */
 export async function planNewCluster(config: ServerConfig, logger: Logger): Promise<StartPlan> {
-  const { name, initialClusterToken: token, initialAdvertisePeerUrls: advertised } = config;
+  const { name, initialClusterToken: token } = config;
   const cluster = readInitialCluster(config);
   const ownUrls = cluster.get(name) ?? [];
-  if (!(await sameUrls(ownUrls, advertised))) {
-    // Cloned or unnamed machines share a name, which merges their URLs into one member.
-    const isNameShared =
-      ownUrls.length > advertised.length && advertised.every((url) => ownUrls.includes(url));
-    const wanted = advertised.map((url) => `${name}=${url}`).join(",");
-    throw configError(
-      `--initial-cluster must include ${wanted} given --initial-advertise-peer-urls=${advertised.join(",")}`,
-      { code: isNameShared ? "duplicate-member-name" : "initial-cluster-url-mismatch" },
-    );
-  }
+  await checkOwnUrls(config, ownUrls);
   const members = [...cluster]
     .map(([memberName, urls]) => newMember(memberId(urls, token, null), urls, memberName))
     .toSorted((a, b) => compareNodeIds(a.id, b.id));
@@ -50,6 +41,31 @@ export async function planNewCluster(config: ServerConfig, logger: Logger): Prom
   const peers = members.map((member) => ({ id: member.id, context: encodeMemberContext(member) }));
   // With `known`, the member can respond to a vote request that arrives before the first entries are applied.
   return { ...ids, peers, known: members };
+}
+
+/**
+ * Checks that a member without data could start from `initialCluster`. It may resolve host names, but
+ * contacts no peer.
+ *
+ * @throws {StartError} `E_CLUSTER_CONFIG`
+ */
+export async function validateInitialCluster(config: ServerConfig): Promise<void> {
+  const ownUrls = readInitialCluster(config).get(config.name) ?? [];
+  if (config.initialClusterState === "new") await checkOwnUrls(config, ownUrls);
+}
+
+async function checkOwnUrls(config: ServerConfig, ownUrls: readonly string[]): Promise<void> {
+  const { name, initialAdvertisePeerUrls: advertised } = config;
+  if (!(await sameUrls(ownUrls, advertised))) {
+    // Cloned or unnamed machines share a name, which merges their URLs into one member.
+    const isNameShared =
+      ownUrls.length > advertised.length && advertised.every((url) => ownUrls.includes(url));
+    const wanted = advertised.map((url) => `${name}=${url}`).join(",");
+    throw configError(
+      `--initial-cluster must include ${wanted} given --initial-advertise-peer-urls=${advertised.join(",")}`,
+      { code: isNameShared ? "duplicate-member-name" : "initial-cluster-url-mismatch" },
+    );
+  }
 }
 
 /** Parses --initial-cluster, with the checks that bootstrapping and joining share. @throws {StartError} */

@@ -1,0 +1,157 @@
+// Reads flags from a file in etcd 3's YAML format. As in etcd, the file replaces all other flags and
+// variables. Unlike etcd, kvd rejects unknown and repeated keys: a mistyped `data-dir` would start an empty
+// member, and a misplaced `client-cert-auth` would leave the cluster open.
+
+import { z } from "zod";
+import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
+import { FlagSet, quote } from "./flag-set.ts";
+import { isListSchema } from "./flag-values.ts";
+import { FLAGS, isFlag, SETTING_NAMES } from "./flags.ts";
+import { nearest } from "./suggest.ts";
+import { invalidConfigFile, readYamlFile } from "./yaml-file.ts";
+import type { YamlEntry } from "./yaml-file.ts";
+
+const CLIENT_SECTION = "client-transport-security";
+const PEER_SECTION = "peer-transport-security";
+
+const TLS_KEYS = ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"];
+
+/** The flag that each key of a section sets. */
+const SECTIONS: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
+  [
+    CLIENT_SECTION,
+    new Map([
+      ...TLS_KEYS.map((key) => [key, key] as const),
+      ["allowed-hostname", "client-cert-allowed-hostname"],
+    ]),
+  ],
+  [
+    PEER_SECTION,
+    new Map([
+      ...TLS_KEYS.map((key) => [key, `peer-${key}`] as const),
+      ["allowed-cn", "peer-cert-allowed-cn"],
+      ["allowed-hostname", "peer-cert-allowed-hostname"],
+    ]),
+  ],
+]);
+
+/** The booleans of YAML 1.1, which etcd's parser accepts in addition to true and false. */
+const YAML_TRUE = /^(?:y|yes|on)$/i;
+const YAML_FALSE = /^(?:n|no|off|false)$/i;
+
+const single = z.string({ error: "expected a single value" });
+const list = z
+  .union([z.string(), z.array(z.string()).transform((items) => items.join(","))], {
+    error: "expected a value or a list of values",
+  })
+  // A list that is folded over several lines has spaces after its commas.
+  .transform((text) => text.replaceAll(/\s*,\s*/g, ","));
+
+/**
+ * Returns the flags that the file sets. A key with an empty value counts as unset.
+ *
+ * @throws {KvdError} `E_CONFIG_FILE`, with the file, line and key of the first error.
+ */
+export async function readConfigFile(path: string): Promise<FlagSet> {
+  const entries = await readYamlFile(path);
+  // A template that rendered nothing must not start an empty member with the defaults.
+  if (entries.length === 0) throw invalidConfigFile(`${path}: file has no settings`);
+  const flags = new FlagSet();
+  flags.set("config-file", path);
+  rejectDuplicates(entries);
+  const cipherSuites = entries.find((entry) => entry.key === "cipher-suites" && !isEmpty(entry));
+  for (const entry of entries.filter((one) => one !== cipherSuites)) {
+    const section = SECTIONS.get(entry.key);
+    if (section !== undefined) setSection(flags, entry, section);
+    else if (!isEmpty(entry)) setFlag(flags, topLevelFlag(entry), entry);
+  }
+  if (cipherSuites === undefined) return flags;
+  // etcd 3.6's sample file lists cipher suites, which restrict nothing until a certificate is set.
+  if (flags.isSet("cert-file") || flags.isSet("peer-cert-file"))
+    setFlag(flags, cipherSuites.key, cipherSuites);
+  else flags.ignored.push(cipherSuites.key);
+  return flags;
+}
+
+function rejectDuplicates(entries: readonly YamlEntry[]): void {
+  const seen = new Map<string, string>();
+  for (const entry of entries.filter((one) => !isEmpty(one))) {
+    const first = seen.get(entry.key);
+    if (first !== undefined) reject(entry, `already set at ${first}`);
+    seen.set(entry.key, entry.location);
+  }
+}
+
+function isEmpty({ value, entries }: YamlEntry): boolean {
+  if (entries !== null) return entries.length === 0;
+  return value === null || value === "" || (Array.isArray(value) && value.length === 0);
+}
+
+function setSection(flags: FlagSet, section: YamlEntry, names: ReadonlyMap<string, string>): void {
+  if (isEmpty(section)) return;
+  if (section.entries === null) reject(section, "expected indented keys, such as cert-file");
+  rejectDuplicates(section.entries);
+  for (const entry of section.entries.filter((one) => !isEmpty(one))) {
+    const name = names.get(entry.key);
+    const nested = { ...entry, key: `${section.key}.${entry.key}` };
+    if (name !== undefined) setFlag(flags, name, nested);
+    else rejectUnknown(nested, nearest(entry.key, [...names.keys()]));
+  }
+}
+
+function topLevelFlag(entry: YamlEntry): string {
+  for (const [section, names] of SECTIONS) {
+    const [key] = [...names].find(([, name]) => name === entry.key) ?? [];
+    if (key === undefined) continue;
+    const place = section === CLIENT_SECTION ? `${CLIENT_SECTION} or ${PEER_SECTION}` : section;
+    reject(entry, `not a top-level key; indent it as ${key} under ${place}`);
+  }
+  if (SETTING_NAMES.includes(entry.key) || isEtcd3Flag(entry.key)) return entry.key;
+  if (isFlag(entry.key)) reject(entry, "allowed only on the command line");
+  return rejectUnknown(entry, nearest(entry.key, [...SETTING_NAMES, ...SECTIONS.keys()]));
+}
+
+function setFlag(flags: FlagSet, name: string, entry: YamlEntry): void {
+  const text = flagText(name, entry);
+  if (isEtcd3Flag(name)) {
+    const substitute = substituteFor(name, text);
+    if (substitute !== null) reject(entry, `not supported: ${substitute}`);
+    flags.ignored.push(name);
+    return;
+  }
+  // etcd's sample file enables pprof, so the key must not prevent startup as the flag does.
+  if (name === "enable-pprof") {
+    if (text !== "false") flags.ignored.push(name);
+    return;
+  }
+  // The sample also spells out this default, and etcd 3 requires certificates regardless if a CA is set.
+  // Treating it as an explicit opt-out would open a cluster that kvd takes over.
+  if (name.endsWith("client-cert-auth") && text === "false") return;
+  const problem = flags.set(name, text, `${entry.location}: ${entry.key}`);
+  if (problem === null) return;
+  const expected = isBoolean(name) ? "expected true or false" : "expected a whole number";
+  reject(entry, `invalid value ${quote(text)}: ${problem === "parse error" ? expected : problem}`);
+}
+
+/** Converts a value to the flag's command-line syntax. */
+function flagText(name: string, entry: YamlEntry): string {
+  const isList = !isFlag(name) || name === "initial-cluster" || isListSchema(FLAGS[name].schema);
+  const { data: text, error } = (isList ? list : single).safeParse(entry.value);
+  if (error !== undefined) reject(entry, error.issues[0]?.message ?? "invalid value");
+  if (text.includes("\uFFFD")) reject(entry, "value is not valid UTF-8");
+  if (!isBoolean(name)) return text;
+  if (YAML_TRUE.test(text)) return "true";
+  return YAML_FALSE.test(text) ? "false" : text;
+}
+
+function isBoolean(name: string): boolean {
+  return isFlag(name) ? FLAGS[name].isBoolean : isEtcd3Boolean(name);
+}
+
+function rejectUnknown(entry: YamlEntry, suggestion: string | null): never {
+  return reject(entry, suggestion === null ? "unknown key" : `unknown key; did you mean ${suggestion}?`);
+}
+
+function reject({ location, key }: YamlEntry, reason: string): never {
+  throw invalidConfigFile(`${location}: ${key}: ${reason}`);
+}
