@@ -68,9 +68,24 @@ const OPERATION_KINDS = [
   "delete",
 ] as const;
 
+/** At feature level 1, these take the place of about half of the v2 operations. */
+const TXN_KINDS = [
+  "transfer",
+  "transfer",
+  "transfer",
+  "overwrite",
+  "overwrite",
+  "grant",
+  "grant",
+  "renew",
+  "renew",
+  "renew",
+  "revoke",
+] as const;
+
 /** A client request. The client retries it once on the next member if it gets no response. */
 export interface Operation {
-  readonly kind: (typeof OPERATION_KINDS)[number] | "watch" | "poll" | "burst";
+  readonly kind: (typeof OPERATION_KINDS | typeof TXN_KINDS)[number] | "watch" | "poll" | "burst";
   readonly target: number;
   /** Selects the key, and other details that depend on the kind. */
   readonly variant: number;
@@ -81,7 +96,7 @@ export interface Operation {
 export type Action = { readonly number: number; readonly atMs: number } & Step;
 type Step = { readonly fault: Fault } | { readonly operation: Operation };
 
-export function drawShape(random: RandomStream): Shape {
+export function drawShape(random: RandomStream, seed: number): Shape {
   return {
     memberCount: random.pick([3, 3, 3, 3, 4, 5]),
     latencyMs: random.pick([1, 1, 10, 40]),
@@ -93,14 +108,17 @@ export function drawShape(random: RandomStream): Shape {
       maxSnapshots: random.pick([1, 5]),
       maxWals: random.pick([1, 5]),
       initialClusterToken: `token-${random.below(1_000)}`,
+      // Two seeds in five. A rule instead of a draw shows which regression seeds run at which level.
+      featureLevel: seed % 5 === 2 || seed % 5 === 4 ? 1 : 0,
     },
   };
 }
 
-export function drawPlan(random: RandomStream): Action[] {
+export function drawPlan(random: RandomStream, { options }: Shape): Action[] {
+  const kinds = options.featureLevel === 1 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
   const steps: (Step & { atMs: number })[] = [];
   const at = (): number => random.below(PLAN_END_MS);
-  const operate = (atMs: number, kind: Operation["kind"] = random.pick(OPERATION_KINDS)): void => {
+  const operate = (atMs: number, kind: Operation["kind"] = random.pick(kinds)): void => {
     const timeoutMs = random.pick([300, 1_000, 10_000]);
     const operation = { kind, target: random.below(60), variant: random.below(1_000), timeoutMs };
     steps.push({ atMs: Math.max(0, atMs), operation });

@@ -43,8 +43,10 @@ export interface SimulationResult {
 /** Runs a simulation until it completes or violates an invariant. */
 export async function simulate({ seed, keep, print }: SimulationOptions): Promise<SimulationResult> {
   const world = new World(seed, print ?? null);
-  const shape = drawShape(world.random("shape"));
-  const actions = drawPlan(world.random("plan")).filter(({ number }) => keep?.includes(number) ?? true);
+  const shape = drawShape(world.random("shape"), seed);
+  const actions = drawPlan(world.random("plan"), shape).filter(
+    ({ number }) => keep?.includes(number) ?? true,
+  );
   const cluster = new SimCluster(world, shape);
   const faults = new Faults(cluster);
   const workload = new Workload(cluster);

@@ -4,6 +4,7 @@
 import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { requestTimeoutMs } from "../../src/config.ts";
+import { KvError } from "../../src/kv-error.ts";
 import type { RequestContext } from "../../src/server-api.ts";
 import type { EtcdServer } from "../../src/server.ts";
 import type { World } from "../environment/world.ts";
@@ -20,7 +21,7 @@ const DETECTED_PAUSE_MS = 600;
  */
 export type Outcome<T> =
   | { readonly kind: "ok"; readonly value: T; readonly from: Incarnation }
-  | { readonly kind: "rejected"; readonly error: EtcdError; readonly from: Incarnation }
+  | { readonly kind: "rejected"; readonly error: EtcdError | KvError; readonly from: Incarnation }
   | { readonly kind: "unknown" | "dropped" };
 
 export interface CallOptions {
@@ -110,7 +111,7 @@ async function outcomeOf<T>(from: Incarnation, request: () => T | Promise<T>): P
   try {
     return { kind: "ok", value: await request(), from };
   } catch (error) {
-    if (!(error instanceof EtcdError)) throw error;
+    if (!(error instanceof EtcdError || error instanceof KvError)) throw error;
     return error.errorCode === ErrorCode.RaftInternal
       ? { kind: "unknown" }
       : { kind: "rejected", error, from };

@@ -15,6 +15,7 @@ export class EventLog {
   readonly #events: (StoreEvent | undefined)[] = [];
   readonly #indexByValue = new Map<string, number>();
   readonly #dropped = new Set<string>();
+  readonly #required: string[] = [];
   readonly #listeners: ((event: StoreEvent) => void)[] = [];
   #valueCount = 0;
 
@@ -59,6 +60,18 @@ export class EventLog {
     if (this.has(value)) this.#appliedAfterDrop(value);
   }
 
+  /** Records that the write of `value` was acknowledged, for a response that contains no event. */
+  require(value: string): void {
+    this.#required.push(value);
+  }
+
+  /** Checks that every required write has an event. */
+  check(): void {
+    const lost = this.isComplete ? this.#required.find((value) => !this.has(value)) : undefined;
+    if (lost !== undefined)
+      this.#world.violate("lost-write", `value ${lost} was acknowledged but has no event`);
+  }
+
   has(value: string): boolean {
     return this.#indexByValue.has(value);
   }
@@ -89,10 +102,13 @@ export class EventLog {
   }
 }
 
-function isSame({ action, node }: StoreEvent, other: StoreEvent): boolean {
+function isSame({ action, node, groupFrom, groupThrough }: StoreEvent, other: StoreEvent): boolean {
   const { key, value, expiration, createdIndex } = other.node;
   return (
     action === other.action &&
+    groupFrom === other.groupFrom &&
+    groupThrough === other.groupThrough &&
+    node.lease === other.node.lease &&
     node.key === key &&
     node.value === value &&
     node.expiration === expiration &&

@@ -19,6 +19,7 @@ export class Replicas {
   readonly #context: WorkloadContext;
   readonly #samples = new Map<Incarnation, Sample>();
   readonly #etcdIndexByRaftIndex = new Map<number, number>();
+  readonly #leasesByRaftIndex = new Map<number, string>();
   readonly #stateByEtcdIndex = new Map<number, string>();
   /** The time at which each event was first seen. */
   readonly #seen: { readonly atMs: number; readonly index: number }[] = [];
@@ -74,7 +75,23 @@ export class Replicas {
       const leaderSinceMs = previous?.leaderTerm === leaderTerm ? previous.leaderSinceMs : world.nowMs;
       this.#samples.set(member, { etcdIndex, leaderTerm, leaderSinceMs });
       if (etcdIndex !== previous?.etcdIndex) this.#compare(member);
+      this.#compareLeases(member);
     }
+  }
+
+  /** Leases change without a store index. The remaining time of each also reveals the lease clock. */
+  #compareLeases({ server, machine }: Incarnation): void {
+    const { raftIndex, leases } = server;
+    const { local } = leases;
+    const state = JSON.stringify(
+      local.all().map((lease) => [lease, local.remainingSeconds(lease), local.keysOf(lease.id)]),
+    );
+    if ((this.#leasesByRaftIndex.get(raftIndex) ?? state) !== state)
+      this.#context.world.violate(
+        "same-state",
+        `the leases of ${machine.name} differ at raft index ${raftIndex}`,
+      );
+    this.#leasesByRaftIndex.set(raftIndex, state);
   }
 
   #compare(member: Incarnation): void {
@@ -102,8 +119,8 @@ function read({ server }: Incarnation, path: string): NodeExtern {
   return eventOf(result).node;
 }
 
-function stateOf({ key, value, expiration, modifiedIndex, createdIndex, nodes }: NodeExtern): string {
-  let state = `${key} ${value} ${expiration} ${modifiedIndex} ${createdIndex}\n`;
+function stateOf({ key, value, expiration, lease, modifiedIndex, createdIndex, nodes }: NodeExtern): string {
+  let state = `${key} ${value} ${expiration} ${lease} ${modifiedIndex} ${createdIndex}\n`;
   for (const node of nodes ?? []) state += stateOf(node);
   return state;
 }

@@ -7,7 +7,9 @@ import { Clients, type Outcome } from "./clients.ts";
 import { requestOf, type WorkloadContext } from "./context.ts";
 import { EventLog } from "./event-log.ts";
 import { Keys, type Attempt } from "./keys.ts";
+import { Leases } from "./leases.ts";
 import { Replicas } from "./replicas.ts";
+import { Transfers } from "./transfers.ts";
 import { Ttls } from "./ttls.ts";
 import { Watches } from "./watches.ts";
 
@@ -17,6 +19,8 @@ export class Workload {
   readonly #replicas: Replicas;
   readonly #keys: Keys;
   readonly #ttls: Ttls;
+  readonly #transfers: Transfers;
+  readonly #leases: Leases;
   readonly #watches: Watches;
   #pendingCount = 0;
 
@@ -32,6 +36,8 @@ export class Workload {
     this.#replicas = new Replicas(context);
     this.#keys = new Keys(context);
     this.#ttls = new Ttls(context, this.#keys, this.#replicas);
+    this.#transfers = new Transfers(context);
+    this.#leases = new Leases(context, this.#transfers, this.#replicas);
     this.#watches = new Watches(context);
   }
 
@@ -65,6 +71,9 @@ export class Workload {
   /** Checks the invariants that need the whole history. All members must have converged. */
   check(): void {
     this.#keys.check();
+    this.#context.log.check();
+    this.#transfers.check();
+    this.#leases.check();
     this.#watches.check();
     this.#replicas.check();
   }
@@ -83,6 +92,13 @@ export class Workload {
       case "ttl":
       case "refresh":
         return this.#ttls.set(attempt, kind === "refresh");
+      case "transfer":
+      case "overwrite":
+        return this.#transfers[kind](attempt);
+      case "grant":
+      case "renew":
+      case "revoke":
+        return this.#leases[kind](attempt);
       case "checkExpiry":
         break;
     }
