@@ -11,9 +11,11 @@ import {
   memberId,
   MemberError,
   RELEASE,
+  systemClock,
   waitUntilReady,
   type RequestContext,
   type FollowerStats,
+  type LocalState,
   type Logger,
   type Member,
   type RaftStatus,
@@ -22,8 +24,17 @@ import {
   type Result,
   type SelfStats,
   type Server,
+  type TxnService,
 } from "@kv/server";
-import { cleanPath, ErrorCode, EtcdError, Listing, type StoreEvent, type StoreStats } from "@kv/store";
+import {
+  cleanPath,
+  ErrorCode,
+  EtcdError,
+  Listing,
+  type Store,
+  type StoreEvent,
+  type StoreStats,
+} from "@kv/store";
 import { CALL_TIMEOUT_MS, EtcdClient, type EtcdUser } from "./etcd/client.ts";
 import type { EtcdHosts, EtcdTls } from "./etcd/connection.ts";
 import { RpcError } from "./etcd/errors.ts";
@@ -77,6 +88,8 @@ export interface GatewayOptions {
   readonly supportsCutover?: boolean;
   /** @deprecated Use {@link supportsCutover}. */
   readonly isGated?: boolean;
+  /** The memory for the events from which `/kv/watch` can resume, up to an eighth of the heap. Default: 32 MiB. */
+  readonly watchHistoryBytes?: number | undefined;
   /** Returns the wall-clock time in Unix nanoseconds. */
   readonly now: () => bigint;
   readonly logger: Logger;
@@ -102,6 +115,11 @@ export class Gateway implements Server, AsyncDisposable {
   /** Derived from the prefix, so it is the same on all gateways and is known before etcd responds. */
   readonly clusterId: string;
   readonly readiness: Readiness;
+  readonly localState: LocalState;
+  /** Read-only transactions, evaluated on the mirror. */
+  readonly txn: TxnService = {
+    read: (txn) => this.#servingStore().transact({ ...txn, writes: [], time: 0n }),
+  };
   /** Resolves when the gateway is ready or closed. Rejects if it can never start. */
   readonly started: Promise<void>;
   /** Admits key and auth requests, which may have to be proxied to etcd's v2 API. */
@@ -154,6 +172,16 @@ export class Gateway implements Server, AsyncDisposable {
       now,
     };
     this.#mirror = new Mirror(layout, this.#revisions, now);
+    this.#mirror.limitWatchHistory(options.watchHistoryBytes);
+    this.localState = {
+      store: this.#mirror.store,
+      clock: systemClock,
+      outage: () => {
+        if (this.#mirror.controlKeys.servesV2) return "unavailable";
+        if (this.#isClosed) return "stopping";
+        return this.isHealthy() ? null : "no-leader";
+      },
+    };
     const planner = new Planner(this.#mirror, layout);
     const leases = new Leases(this.#client, now);
     this.#quorumReader = new QuorumReader({
@@ -234,8 +262,7 @@ export class Gateway implements Server, AsyncDisposable {
       const own = { ...request };
       return waitUntilReady(this.#readiness, context).then(() => this.do(own, context));
     }
-    const { store, controlKeys } = this.#mirror;
-    if (controlKeys.servesV2) throw raftError("etcdserver: the keys were rolled back to etcd's v2 API");
+    const store = this.#servingStore();
     switch (request.method) {
       case "GET":
       case "HEAD":
@@ -255,6 +282,16 @@ export class Gateway implements Server, AsyncDisposable {
       case "SYNC":
     }
     throw new EtcdError(ErrorCode.InvalidField, `${request.method} is not a client method`, 0);
+  }
+
+  async readBarrier(context?: RequestContext): Promise<void> {
+    if (!this.#readiness.isReady) await waitUntilReady(this.#readiness, context);
+    try {
+      await this.#quorumReader.barrier();
+    } catch (error) {
+      this.#errorLog.report(error);
+      throw etcdErrorOf(error);
+    }
   }
 
   peek(path: string): string | null {
@@ -332,6 +369,12 @@ export class Gateway implements Server, AsyncDisposable {
   /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  #servingStore(): Store {
+    const { store, controlKeys } = this.#mirror;
+    if (controlKeys.servesV2) throw raftError("etcdserver: the keys were rolled back to etcd's v2 API");
+    return store;
   }
 
   #memberChangeError(id: Member["id"]): MemberError {

@@ -72,6 +72,23 @@ export class QuorumReader {
     throw this.#timeout();
   }
 
+  /**
+   * Waits for the mirror to reach etcd's current revision.
+   *
+   * @throws {EtcdError | RpcError}
+   */
+  async barrier(): Promise<void> {
+    const { client, layout, mirror, revisions, isFollowing } = this.#deps;
+    const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
+    const seen = revisions.revision;
+    const { header } = await client.range({ key: layout.offset, end: null, countOnly: true });
+    await this.#catchUp(header.revision, deadlineMs);
+    if (header.revision < seen || !isFollowing() || mirror.controlKeys.servesV2)
+      throw raftError("etcdserver: the gateway is reloading or no longer serves the keys");
+    if (revisions.revision < header.revision)
+      throw raftError("etcdserver: etcd rejected the gateway's read barrier; use stale=true");
+  }
+
   /** Returns etcd's current index if the compares hold, and null otherwise. */
   async #indexIfComparesHold(compares: readonly Compare[]): Promise<number | null> {
     const { client, mirror } = this.#deps;

@@ -19,6 +19,11 @@ export interface ServerConfig {
   readonly snapshotCatchUpEntries?: number;
   /** The size at which the WAL starts a new segment. Default: 64 MB, or less if memory is limited. */
   readonly walSegmentBytes?: number | null;
+  /**
+   * The memory for the events from which `/kv/watch` can resume. The memory budget may lower it. With 0, only the
+   * 1,000 events of the v2 history are kept. Default: 32 MiB.
+   */
+  readonly watchHistoryBytes?: number;
   readonly heartbeatMs: number;
   readonly electionMs: number;
   /** The number of snapshot files to retain; 0 retains all. Default: 5. */
@@ -74,6 +79,7 @@ export function withDefaults({
   snapshotCount = 10_000,
   snapshotCatchUpEntries = CATCH_UP.keepEntries,
   walSegmentBytes = null,
+  watchHistoryBytes = WATCH_HISTORY_BYTES,
   heartbeatMs = 100,
   electionMs = 1_000,
   maxSnapshots = 5,
@@ -114,6 +120,7 @@ export function withDefaults({
     snapshotCatchUpEntries,
     maxSnapshots,
     maxWals,
+    watchHistoryBytes,
   }))
     check(value >= 0, `${option} must be a non-negative number`);
   check(walSegmentBytes === null || walSegmentBytes > 0, "walSegmentBytes must be above 0");
@@ -129,6 +136,7 @@ export function withDefaults({
     snapshotCount,
     snapshotCatchUpEntries,
     walSegmentBytes,
+    watchHistoryBytes,
     heartbeatMs,
     electionMs,
     maxSnapshots,
@@ -171,6 +179,9 @@ export const CATCH_UP: { readonly keepEntries: number; readonly keepBytes: numbe
  * The raft log size that triggers a snapshot before `snapshotCount` is reached, unless the store is larger.
  */
 export const SNAPSHOT_LOG_BYTES: number = 64 * 1024 * 1024;
+
+/** The default of `watchHistoryBytes`: about 60,000 small events. */
+export const WATCH_HISTORY_BYTES: number = 32 * 1024 * 1024;
 
 /** How often the leader proposes a SYNC entry with its time, which expires keys. */
 export const SYNC_INTERVAL_MS = 500;

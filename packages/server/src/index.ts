@@ -34,6 +34,8 @@ export type {
 } from "./server-api.ts";
 export type { LeaseService, TxnService } from "./txn/txn-api.ts";
 export type { TxnCounts } from "./txn/txn-applier.ts";
+export type { LocalState, Outage } from "./streams/local-state.ts";
+export type { StreamMetrics } from "./streams/metrics.ts";
 export { MemberError } from "./server-api.ts";
 export {
   newRequest,

@@ -5,6 +5,7 @@ import { Listing, type NodeFields, type StoreEvent, type StoreStats, type Watche
 import type { MemberStatus } from "./cluster/member-status.ts";
 import type { Request } from "./requests/request.ts";
 import type { LeaseService, TxnService } from "./txn/txn-api.ts";
+import type { LocalState } from "./streams/local-state.ts";
 
 /** A member as clients see it. The URL lists are sorted. `name` is empty until the member has started. */
 export interface Member {
@@ -149,6 +150,8 @@ export interface Server {
   readonly txn?: TxnService;
   /** Leases. Without them, `/kv/leases` fails with error 605. */
   readonly leases?: LeaseService;
+  /** Enables `/kv/watch` and `/kv/list`. */
+  readonly localState?: LocalState;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 

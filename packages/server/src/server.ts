@@ -64,6 +64,7 @@ import { MAX_FEATURE_LEVEL } from "./cluster/feature-level.ts";
 import { clusterVersionOf } from "./cluster/versions.ts";
 import type { LeaseService, TxnService } from "./txn/txn-api.ts";
 import { TxnProposer } from "./txn/txn-proposer.ts";
+import type { LocalState } from "./streams/local-state.ts";
 import { parsePeerUrls } from "./cluster/urls.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
@@ -142,6 +143,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly readiness: Readiness;
   readonly txn: Required<TxnService>;
   readonly leases: LeaseService;
+  readonly localState: LocalState;
 
   readonly #config: ServerConfig;
   readonly #clock: Clock;
@@ -200,6 +202,14 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.readiness = this.#readiness;
     const { store, proposals } = this.#replica;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
+    this.localState = {
+      store,
+      clock,
+      outage: () => {
+        if (this.#closing !== null || this.#replica.node.status().isFailed) return "stopping";
+        return this.#replica.leadership.leaderlessMs >= 2 * config.electionMs ? "no-leader" : null;
+      },
+    };
     this.#digest = () => digestLog(started.memory);
     this.peerHandler = peerHandler(this, this.#replica.transport.handler, {
       // The initial members of a new cluster query each other before there is a leader, and all have the same

@@ -1,6 +1,6 @@
 // Collects a directory's children as of a copy-on-write view, in steps of a few milliseconds each.
 
-import type { StoreNode } from "./node.ts";
+import { isHiddenName, type StoreNode } from "./node.ts";
 import type { CowView } from "./cow-view.ts";
 import { SortedRuns } from "./sorted-runs.ts";
 import { compareText } from "./byte-strings.ts";
@@ -14,18 +14,42 @@ export interface Children {
   next(): StoreNode | null;
 }
 
+/** Selects the `count` smallest visible names from `first` on, so that a page does not sort a whole directory. */
+export class NameRange {
+  readonly #first: string;
+  readonly #count: number;
+  /** An upper bound of the selected names, once enough names have been seen. */
+  #last: string | null = null;
+
+  constructor(first: string, count: number) {
+    this.#first = first;
+    this.#count = count;
+  }
+
+  mayInclude(name: string): boolean {
+    if (this.#last !== null && compareText(name, this.#last) > 0) return false;
+    return !isHiddenName(name) && compareText(name, this.#first) >= 0;
+  }
+
+  /** Lowers the upper bound, given sorted nodes that passed `mayInclude`. */
+  narrow(run: readonly StoreNode[]): void {
+    this.#last = run[this.#count - 1]?.name ?? this.#last;
+  }
+}
+
 /** Collects the children that `directory` had in `view`, in byte order if `sorted`. Yields after each run. */
 export function* childrenAt(
   view: CowView,
   directory: StoreNode,
   sorted: boolean,
+  range: NameRange | null = null,
 ): Generator<void, Children, void> {
-  const gathered = sorted ? new SortedChildren() : new UnsortedChildren();
+  const gathered = sorted ? new SortedChildren(range) : new UnsortedChildren();
   let run: StoreNode[] = [];
+  let visited = 0;
   for (const child of directory.children?.values() ?? []) {
-    if (!view.existed(child)) continue;
-    run.push(child);
-    if (run.length < RUN_LENGTH) continue;
+    if (view.existed(child) && (range === null || range.mayInclude(child.name))) run.push(child);
+    if (++visited % RUN_LENGTH !== 0) continue;
     gathered.add(run);
     run = [];
     // The iterator resumes after concurrent writes. Removed children become ghosts, and new ones are skipped.
@@ -47,14 +71,21 @@ export function* childrenAt(
  */
 class SortedChildren implements Children {
   readonly #runs = new SortedRuns<StoreNode>(byName);
+  readonly #range: NameRange | null;
   #last: StoreNode | null = null;
 
+  constructor(range: NameRange | null) {
+    this.#range = range;
+  }
+
   add(run: readonly StoreNode[]): void {
-    this.#runs.add(run.toSorted(run.some(hasSurrogates) ? byName : byNameUnits));
+    const sorted = run.toSorted(run.some(hasSurrogates) ? byName : byNameUnits);
+    this.#range?.narrow(sorted);
+    this.#runs.add(sorted);
   }
 
   addGhosts(ghosts: readonly StoreNode[]): void {
-    this.add(ghosts);
+    this.add(ghosts.filter(({ name }) => this.#range?.mayInclude(name) ?? true));
   }
 
   next(): StoreNode | null {

@@ -36,6 +36,8 @@ export type RemovedPaths = ReadonlySet<string> | null;
 
 /** Stores recent events so that a watch can start from a past index. */
 export class EventHistory {
+  /** Receives each evicted event and its cost. */
+  onEvict: ((event: StoreEvent, sizeBytes: number) => void) | null = null;
   readonly #events: (StoreEvent | null)[];
   /** For each directory removal, the paths that it removed. Parallel to `#events`. */
   readonly #removed: RemovedPaths[];
@@ -71,6 +73,16 @@ export class EventHistory {
   /** Returns an empty history in which all events up to `index` count as cleared. */
   static after(index: number): EventHistory {
     return new EventHistory({ ...emptyHistory(), startIndex: index + 1, lastIndex: index });
+  }
+
+  /** The index from which the history is complete, or 0 if there has been no event. */
+  get startIndex(): number {
+    return this.#startIndex;
+  }
+
+  /** The byte limit of the events. */
+  get limitBytes(): number {
+    return this.#limitBytes;
   }
 
   /** The index of the newest event. */
@@ -155,6 +167,24 @@ export class EventHistory {
     return found;
   }
 
+  /** Iterates over all events from index `since` on. */
+  *from(since: number): Generator<StoreEvent, void, void> {
+    for (let offset = this.#offsetOf(since); offset < this.#size; offset++)
+      yield this.#events[(this.#front + offset) % this.#events.length]!;
+  }
+
+  /** Reports whether `scan` would return an event, which may have been evicted, for a watch on `path`. */
+  matches(event: StoreEvent, path: string, recursive: boolean): boolean {
+    if (event.refresh || !matches(event, null, path, recursive)) return false;
+    if (event.node.key.length >= path.length) return true;
+    return matches(event, this.#removed[this.#events.indexOf(event)] ?? null, path, recursive);
+  }
+
+  /** Evicts the events before `index`. */
+  evictBefore(index: number): void {
+    for (let count = this.#offsetOf(index); count > 0; count--) this.#evictOldest();
+  }
+
   #trimEvents(): void {
     while (this.#eventBytes > this.#limitBytes && this.#size > 1) this.#evictOldest();
   }
@@ -171,12 +201,14 @@ export class EventHistory {
 
   #evictOldest(): void {
     const slot = this.#front;
-    this.#startIndex = (this.#events[slot]?.node.modifiedIndex ?? 0) + 1;
+    const event = this.#events[slot]!;
+    this.#startIndex = event.node.modifiedIndex + 1;
     this.#events[slot] = null;
     this.#eventBytes -= this.#eventCosts[slot]!;
     this.#forgetRemovedPaths(slot);
     this.#front = (slot + 1) % this.#events.length;
     this.#size--;
+    this.onEvict?.(event, this.#eventCosts[slot]!);
   }
 
   #forgetRemovedPaths(slot: number): void {

@@ -33,10 +33,11 @@ export type { NodeExtern, Now } from "./node-extern.ts";
 export { WATCHER_QUEUE_LIMIT } from "./watcher.ts";
 export type { Watcher } from "./watcher.ts";
 export { HISTORY_CAPACITY } from "./event-history.ts";
+export type { ChangeLog } from "./history/change-log.ts";
 export type { StoreStats } from "./stats.ts";
 export type { FrozenStore } from "./snapshot-writer.ts";
 export { Listing } from "./listing.ts";
-export type { ListingSink } from "./listing.ts";
+export type { ListingSink, Page } from "./listing.ts";
 export type { NodeFields } from "./cow-view.ts";
 export type { WalkedNode } from "./walk.ts";
 

@@ -3,10 +3,11 @@
 
 import { assert } from "./assert.ts";
 import type { ChildMap } from "./child-map.ts";
-import { childrenAt, type Children } from "./cow-children.ts";
+import { childrenAt, NameRange, type Children } from "./cow-children.ts";
 import { secondsUntil, type Now } from "./node-extern.ts";
 import { isHiddenName, type StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
+import { isBelow } from "./path.ts";
 import type { Tree } from "./tree.ts";
 
 /** The work per slice, in nodes. It takes 2 to 3 ms including serialization. */
@@ -28,15 +29,26 @@ export interface ListingSink {
   leave(fields: NodeFields): void;
 }
 
+/** The part of a sorted listing that a reader needs. The listing may still have nodes before and after it. */
+export interface Page {
+  /** The clean path after which the page starts, or null to start at the beginning. */
+  readonly after: string | null;
+  /** The number of nodes, or Infinity. */
+  readonly count: number;
+}
+
 /** Selects the nodes of a listing. */
 export interface ListingOptions {
   /** The directory's clean path. */
   readonly path: string;
   readonly recursive: boolean;
   readonly sorted: boolean;
+  readonly page?: Page | null;
 }
 
 interface Frame {
+  /** The name of the child that leads to the start of the page, or "" if the page starts elsewhere. */
+  readonly first: string;
   readonly directory: StoreNode;
   readonly children: Children;
 }
@@ -90,7 +102,11 @@ export class Listing {
   }
 
   *#walk(sink: ListingSink): Generator<void, void, void> {
-    const { recursive, sorted } = this.#options;
+    const { recursive, sorted, path, page = null } = this.#options;
+    const after = page?.after ?? path;
+    const afterNames = isBelow(after, path) ? after.slice(path.length).split("/").filter(Boolean) : [];
+    // The child that leads to `after` does not count towards the page.
+    const count = (page?.count ?? Number.POSITIVE_INFINITY) + 1;
     const frames: Frame[] = [];
     let entered: StoreNode | null = this.#directory;
     let name = "";
@@ -99,10 +115,10 @@ export class Listing {
         const fields = this.#view.fieldsOf(entered);
         sink.enter(name, fields, this.#ttlOf(fields));
         if (recursive || frames.length === 0) {
-          frames.push({
-            directory: entered,
-            children: yield* childrenAt(this.#view, entered, sorted),
-          });
+          const first = name === (frames.at(-1)?.first ?? "") ? (afterNames[frames.length] ?? "") : "";
+          const range = sorted && page !== null ? new NameRange(first, count) : null;
+          const children = yield* childrenAt(this.#view, entered, sorted, range);
+          frames.push({ first, directory: entered, children });
         } else sink.leave(fields);
         entered = null;
       }

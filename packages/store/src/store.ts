@@ -11,8 +11,9 @@ import { EtcdError, ErrorCode } from "./errors.ts";
 import { StoreEvent, type Action, type EventGroup } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
 import { FrozenStore } from "./snapshot-writer.ts";
+import { ChangeLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
-import { isLarge, Listing } from "./listing.ts";
+import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
 import { isHiddenName, pathOf, type NodeView, type StoreNode } from "./node.ts";
 import { expandedExternOf, externOf, removedExternOf, type NodeExtern, type Now } from "./node-extern.ts";
@@ -76,6 +77,8 @@ export class Store {
    * which etcd and older releases fail to parse. Recovering from a snapshot sets it.
    */
   featureLevel = 0;
+  /** The v2 history, extended by older events if it is given a limit. */
+  readonly changes: ChangeLog;
   readonly #now: Now;
   readonly #hub = new WatcherHub();
   /** The group that is being applied. */
@@ -87,6 +90,7 @@ export class Store {
 
   constructor(options: StoreOptions) {
     this.#now = options.now;
+    this.changes = new ChangeLog(this.#history);
     const namespaces = namespacePaths(options.namespaces);
     this.rules = new Rules(new Set(["/", ...namespaces]));
     addNamespaces(this.rules.tree, namespaces);
@@ -118,7 +122,7 @@ export class Store {
 
   /** Estimated memory of the event history. */
   get historyBytes(): number {
-    return this.#history.sizeBytes;
+    return this.changes.sizeBytes;
   }
 
   /**
@@ -130,6 +134,7 @@ export class Store {
   limitHistory(limitBytes: number): void {
     this.#historyLimitBytes = limitBytes;
     this.#history.limit(limitBytes);
+    this.changes.trim();
   }
 
   /** Releases some nodes of removed directories, in less than a millisecond. `deleteExpired` does the same. */
@@ -145,12 +150,12 @@ export class Store {
 
   /**
    * Like {@link get}, but returns a large directory as a `Listing` that can be iterated while writes
-   * continue. The caller must iterate to its end or close it.
+   * continue. The caller must iterate to its end or close it. A sorted listing may skip nodes outside `page`.
    */
-  read(rawPath: string, { recursive, sorted }: GetOptions): StoreEvent | Listing {
+  read(rawPath: string, { recursive, sorted }: GetOptions, page: Page | null = null): StoreEvent | Listing {
     const path = canonicalPath(rawPath);
     const node = this.#findToRead(path);
-    const options = { path, recursive, sorted };
+    const options = { path, recursive, sorted, page };
     return isLarge(node, recursive)
       ? new Listing(this.rules.tree, node, this.#reachedIndex(), options, this.#now)
       : this.#eventOf(node, path, options);
@@ -417,8 +422,9 @@ export class Store {
     this.rules.tree = tree;
     this.#history = history;
     this.rules.index = index;
+    this.changes.replace(history, seen > 0 && index >= seen && history.startIndex <= seen + 1);
     if (this.#hub.count > 0) this.#hub.catchUp((watcher) => this.#missedBy(watcher, before, seen));
-    history.limit(this.#historyLimitBytes);
+    this.limitHistory(this.#historyLimitBytes);
   }
 
   /** Returns the counters and the current number of watchers. */

@@ -21,6 +21,7 @@ test("uses etcd's defaults without flags", () => {
       electionMs: 1_000,
       maxSnapshots: 5,
       maxWals: 5,
+      watchHistoryBytes: 33_554_432,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",
       initialClusterState: "new",
       initialClusterToken: "etcd-cluster",

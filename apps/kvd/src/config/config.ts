@@ -143,6 +143,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     electionMs: flags.get("election-timeout"),
     maxSnapshots: flags.get("max-snapshots"),
     maxWals: flags.get("max-wals"),
+    watchHistoryBytes: flags.get("watch-history-bytes"),
     initialCluster,
     initialClusterState: flags.get("initial-cluster-state"),
     // With discovery, IDs derive from the discovery URL instead of the cluster token.

@@ -65,6 +65,11 @@ const TABLE = {
   ),
   "max-snapshots": member(unsigned, "5", "number of snapshot files to retain; 0 retains all"),
   "max-wals": member(unsigned, "5", "number of WAL files to retain; 0 retains all"),
+  "watch-history-bytes": member(
+    unsigned,
+    "33554432",
+    "memory for the events from which /kv/watch can resume",
+  ),
   "http-engine": member(
     word(["kv", "node"]),
     "kv",

@@ -19,6 +19,12 @@ const FAILED_MS = 5_000;
 
 const KEYS_OR_USERS = /^\/v2\/(?:keys|auth)(?:\/|$)/;
 
+const NOT_FOUND: HttpResponse = {
+  status: 404,
+  headers: [["Content-Type", "text/plain; charset=utf-8"]],
+  body: "404 page not found\n",
+};
+
 const WAIT = /(?:^|&)wait=(?:true|1|t)/i;
 const QUORUM = /(?:^|&)quorum=(?:true|1|t)/i;
 
@@ -62,6 +68,9 @@ export function throughGate(
     return response instanceof Promise ? response : guardFastPath(response);
   };
 
+  /** Until the keys are migrated, the gateway lacks the /kv/ API, as etcd does. Clients then use v2. */
+  const routeKv: HttpHandler = (request) => (gate.api === "v2" ? NOT_FOUND : local(request));
+
   /** Disables the GET fast path, which bypasses this router, once the keys move back to v2. */
   const guardFastPath = (response: HttpResponse): HttpResponse => {
     const { status, headers, body, again } = response;
@@ -70,11 +79,12 @@ export function throughGate(
   };
 
   return (request) => {
-    if (!KEYS_OR_USERS.test(request.path) || request.method === "OPTIONS") return local(request);
-    if (readiness.isReady) return route(request);
+    const serve = KEYS_OR_USERS.test(request.path) ? route : request.path.startsWith("/kv/") ? routeKv : null;
+    if (serve === null || request.method === "OPTIONS") return local(request);
+    if (readiness.isReady) return serve(request);
     return readiness
       .wait("state", request.signal)
-      .then((reason) => (reason === null ? route(request) : errorResponse(reason)));
+      .then((reason) => (reason === null ? serve(request) : errorResponse(reason)));
   };
 }
 

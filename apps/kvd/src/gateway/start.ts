@@ -1,6 +1,7 @@
 // Starts a gateway, which serves clients from an etcd cluster and has no data directory or peer listener.
 // This module is loaded on demand.
 
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { Gateway } from "@kv/gateway";
 import { systemHosts } from "@kv/rafthttp";
 import { clientHandler, KeyMetrics, systemClock } from "@kv/server";
@@ -65,11 +66,14 @@ export async function startGateway(
     name: config.server.name,
     clientUrls: config.server.advertiseClientUrls,
     supportsCutover: true,
+    watchHistoryBytes: config.server.watchHistoryBytes,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "gateway" }),
   });
   const metrics = new KeyMetrics();
+  const shutdown = new AbortController();
   const local = clientHandler(gateway, {
+    shutdown: shutdown.signal,
     getFastPath: true,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "etcdhttp" }),
@@ -114,6 +118,8 @@ export async function startGateway(
     async close() {
       clientTls.close();
       etcdTls.close();
+      shutdown.abort();
+      await nextIteration(); // lets watch streams write their last event
       // Drain first, so that clients can finish their requests and fail over while the gateway still works.
       await clients.drain(gateway.members().length > 1 ? DRAIN_MS : 0);
       const closed = clients.close(FLUSH_MS);

@@ -1,6 +1,7 @@
 // Starts a member. The listeners, data directory and server are opened in etcd's order, so that the same
 // fault produces the same first error.
 
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { clientHandler, createServer, KeyMetrics, probeResponse, systemClock } from "@kv/server";
@@ -120,7 +121,9 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
       clients: limits.clients,
       diskUsage: sharedDiskUsage(config.server),
     };
+    const shutdown = new AbortController();
     const handler = clientHandler(server, {
+      shutdown: shutdown.signal,
       getFastPath: true,
       now: () => systemClock.unixNanos(),
       logger: logger.child({ pkg: "etcdhttp" }),
@@ -147,6 +150,8 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
         // Drain clients while the member still works, then close the client port. The server transfers
         // leadership and finishes pending requests, which needs the peer connections, so they close last.
         for (const set of certificates) set.close();
+        shutdown.abort();
+        await nextIteration(); // lets watch streams write their last event
         if (server.members().length > 1) await listeners.drain(DRAIN_MS);
         const closed = listeners.close(CLOSE_GRACE_MS);
         await server.close();

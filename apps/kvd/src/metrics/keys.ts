@@ -21,6 +21,15 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
     "Latency of key requests, including consensus.",
     () => byMethod(({ durations }) => durations),
   );
+  const { streams } = keys;
+  registry.gauge("kv_watch_streams", "Open /kv/watch streams.", () => streams.streams);
+  registry.counter("kv_watch_gaps_total", "Times that a watch stream lost events.", () => streams.gaps);
+  registry.gauge("kv_listings", "Large listings that are being sent.", () => streams.listings);
+  registry.gauge(
+    "kv_listings_waiting",
+    "Large listings that wait for a slot.",
+    () => streams.listingsWaiting,
+  );
 }
 
 /** Returns write counts by action, including failed writes. */

@@ -2,6 +2,7 @@
 // the closest equivalent if a v3 client wrote it. Listings, errors, events and watches therefore come from
 // the regular store. Hot path.
 
+import { heapLimitBytes } from "@kv/server";
 import {
   bytesToText,
   EtcdError,
@@ -76,6 +77,13 @@ export class Mirror {
     this.store = new Store({ namespaces: NAMESPACES, now });
     this.store.limitHistory(HISTORY_BYTES_MAX);
     this.#polls = new LongPolls(this.store);
+  }
+
+  /** Sets the memory for the history of watch streams, which includes the v2 history. */
+  limitWatchHistory(requestedBytes: number = HISTORY_BYTES_MAX): void {
+    const limitBytes = Math.min(requestedBytes, heapLimitBytes() / 8);
+    this.store.limitHistory(Math.max(HISTORY_BYTES_MAX, limitBytes));
+    this.store.changes.limit(limitBytes);
   }
 
   /**

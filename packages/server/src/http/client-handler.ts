@@ -39,6 +39,8 @@ export interface ClientHandlerDeps {
   readonly process?: AdminHooks;
   /** Receives the keys API metrics. */
   readonly metrics?: KeyMetrics;
+  /** Abort this before closing the listeners, so that watch streams end with a `closed` event. */
+  readonly shutdown?: AbortSignal;
   /** Enables the web console at `/ui/`. */
   readonly console?: Console;
   /**
@@ -81,7 +83,14 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const keys = new KeysHandler(server, deps, guard);
   const members = new MembersHandler(server, { logger, guard });
   const auth = new AuthHandler(server, { store: authStore, guard, logger });
-  const kvDeps = { server, guard, logger, now: deps.now };
+  const kvDeps = {
+    server,
+    guard,
+    logger,
+    now: deps.now,
+    shutdown: deps.shutdown,
+    streamMetrics: deps.metrics?.streams,
+  };
   const kv = kvRouter(
     ROUTES.flatMap((routesOf) => routesOf(kvDeps)),
     kvDeps,
@@ -120,7 +129,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const handle: HttpHandler = (request) => {
     if (request.method === "OPTIONS") return OPTIONS_RESPONSE;
     const path = request.path;
-    if (!isCleanPath(path)) return redirectToCleanPath(request);
+    // A listing rejects a key with dot components instead of redirecting to another key.
+    if (!isCleanPath(path)) return path.startsWith("/kv/list/") ? kv(request) : redirectToCleanPath(request);
     if (isAtOrBelow(path, KEYS)) return keys.handle(request, path.slice(KEYS.length));
     if (isAtOrBelow(path, MEMBERS)) return members.handle(request, path.slice(MEMBERS.length));
     if (isAtOrBelow(path, AUTH)) return auth.handle(request, path.slice(AUTH.length));

@@ -23,6 +23,7 @@ import {
   MAX_INFLIGHT_APPENDS,
   releaseOf,
   requestTimeoutMs,
+  WATCH_HISTORY_BYTES,
   type ServerConfig,
 } from "../config.ts";
 import { MemberMemory } from "../memory/member-memory.ts";
@@ -125,6 +126,7 @@ export class Replica {
     this.#config = config;
     this.id = started.id;
     this.store = started.store;
+    this.store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
     this.cluster = new Cluster(started.clusterId, this.store, {
       onVersion: events.onVersion,
       ownVersion: releaseOf(config).version,

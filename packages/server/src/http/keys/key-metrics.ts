@@ -2,6 +2,7 @@
 // path.
 
 import { fastHistogram, type DurationHistogram } from "../../stats/metrics.ts";
+import { StreamMetrics } from "../../streams/metrics.ts";
 
 /** Method labels. Quorum reads are counted separately as QGET. */
 export type CountedMethod = "GET" | "QGET" | "HEAD" | "PUT" | "POST" | "DELETE";
@@ -22,6 +23,8 @@ export class KeyMethodMetrics {
 
 /** The keys API metrics of one member. */
 export class KeyMetrics {
+  /** Watch streams and listings under `/kv/`. */
+  readonly streams: StreamMetrics = new StreamMetrics();
   readonly byMethod: Readonly<Record<CountedMethod, KeyMethodMetrics>> = {
     GET: new KeyMethodMetrics(),
     QGET: new KeyMethodMetrics(),

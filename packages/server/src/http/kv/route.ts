@@ -4,6 +4,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import type { Guard } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
+import type { StreamMetrics } from "../../streams/metrics.ts";
 import type { KvCall } from "./call.ts";
 
 /** Dependencies of the /kv/ routes. */
@@ -13,6 +14,9 @@ export interface KvDeps {
   readonly logger: Logger;
   /** Returns the wall clock in Unix nanoseconds. */
   readonly now: () => bigint;
+  /** Aborted when the process begins a graceful shutdown. */
+  readonly shutdown?: AbortSignal | undefined;
+  readonly streamMetrics?: StreamMetrics | undefined;
 }
 
 /** One method at one path. */

@@ -1,0 +1,221 @@
+import type { HttpHandler } from "@kv/rafthttp/http";
+import { compareText } from "@kv/store";
+import { describe, expect, it, onTestFinished } from "vitest";
+import { newRequest } from "../../requests/request.ts";
+import { brief, StreamReader } from "../../streams/streams.test.support.ts";
+import { ManualClock } from "../../testing/manual-clock.ts";
+import { clientHandler } from "../client-handler.ts";
+import { listenKv } from "../engine/kv/kv.ts";
+import { listenNode } from "../engine/node/node.ts";
+import { isStream } from "../engine/response-body.ts";
+import { KeyMetrics } from "../keys/key-metrics.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { MemoryServer } from "../testing/memory-server.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+
+interface Line {
+  readonly key?: string;
+  readonly [field: string]: unknown;
+}
+
+/** A handler on a store that the test writes directly. */
+class Fixture {
+  readonly clock = new ManualClock();
+  readonly metrics = new KeyMetrics();
+  readonly server = new MemoryServer(() => 0n);
+  readonly handler: HttpHandler;
+  barriers = 0;
+
+  constructor(keys: readonly string[] = []) {
+    const localState = { store: this.server.store, clock: this.clock, outage: () => null };
+    const readBarrier = async (): Promise<void> => void this.barriers++;
+    const deps = { logger: silentLogger, metrics: this.metrics };
+    this.handler = clientHandler(Object.assign(this.server, { localState, readBarrier }), deps);
+    for (const key of keys) this.set(`/1${key}`);
+  }
+
+  set(path: string, value = "v"): void {
+    this.server.store.set(path, { dir: false, value, expiration: null, refresh: false });
+  }
+
+  allowGuests(read: readonly string[]): void {
+    this.set("/2/roles/guest", JSON.stringify({ role: "guest", permissions: { kv: { read, write: [] } } }));
+    this.set("/2/enabled", "true");
+  }
+
+  async lines(url: string): Promise<Line[]> {
+    const text = await bodyOf(await this.handler(fakeRequest("GET", url)));
+    return text
+      .trimEnd()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+  }
+
+  async keys(url: string): Promise<unknown[]> {
+    return (await this.lines(url)).slice(1, -1).map(({ key }) => key);
+  }
+
+  async open(url: string, signal?: AbortSignal): Promise<AsyncIterableIterator<string | Uint8Array>> {
+    const { body } = await this.handler(fakeRequest("GET", url, signal === undefined ? {} : { signal }));
+    if (!isStream(body)) throw new Error(`${url} is not a stream`);
+    const iterator = body[Symbol.asyncIterator]();
+    return Object.assign(iterator, { [Symbol.asyncIterator]: (): never => iterator as never });
+  }
+}
+
+const numbered = (count: number): string[] =>
+  Array.from({ length: count }, (_, i) => `/d/${(i * 7_919) % count}`);
+
+describe("GET /kv/list", () => {
+  it("lists depth first in byte order, without hidden keys", async () => {
+    const fixture = new Fixture(["/d/a-b", "/d/a/b", "/d/_h", "/e"]);
+    expect(await fixture.lines("/kv/list/d?recursive=true&limit=2")).toEqual([
+      { index: 4 },
+      { key: "/d/a", dir: true, modifiedIndex: 2, createdIndex: 2 },
+      { key: "/d/a/b", value: "v", modifiedIndex: 2, createdIndex: 2 },
+      { end: true, more: true },
+    ]);
+    expect(await fixture.keys("/kv/list/d/?recursive=true&after=/d/a/b")).toEqual(["/d/a-b"]);
+    expect(await fixture.keys("/kv/list")).toEqual(["/d", "/e"]);
+    expect(fixture.barriers).toBe(3);
+  });
+
+  it("lists a file with a binary key, and needs no barrier if stale", async () => {
+    const fixture = new Fixture(["/\udcff"]);
+    expect(await fixture.lines("/kv/list/%ff?stale=true&values=false&limit=1")).toEqual([
+      { index: 1 },
+      { keyBase64: "L/8=", modifiedIndex: 1, createdIndex: 1 },
+      { end: true, more: false },
+    ]);
+    expect(fixture.barriers).toBe(0);
+  });
+
+  it.each([true, false])("pages through a large directory (recursive: %s)", async (recursive) => {
+    const files = numbered(9_000).map((key, i) =>
+      i % 50 === 0 ? `${key}/x/😀` : i % 7 === 0 ? `${key}\uffff` : key,
+    );
+    const fixture = new Fixture([...files, ...Array.from({ length: 700 }, (_, i) => `/d/_${i}`), "/d/z"]);
+    const all = (await fixture.keys(`/kv/list/d?recursive=${recursive}`)).map(String);
+    expect(all).toHaveLength(recursive ? 9_361 : 9_001);
+    expect(all).toEqual(
+      all.toSorted((a, b) => compareText(a.replaceAll("/", "\0"), b.replaceAll("/", "\0"))),
+    );
+    for (const at of [0, 1, 2, 4_500, all.length - 4, all.length - 2, all.length - 1]) {
+      const url = `/kv/list/d?recursive=${recursive}&limit=3&after=${encodeURIComponent(all[at] ?? "")}`;
+      const lines = await fixture.lines(url);
+      expect(lines.slice(1, -1).map(({ key }) => key)).toEqual(all.slice(at + 1, at + 4));
+      expect(lines.at(-1)).toEqual({ end: true, more: at + 4 < all.length });
+    }
+  });
+
+  it("stays at its index while writes continue", async () => {
+    const fixture = new Fixture(numbered(5_000));
+    const body = await fixture.open("/kv/list/d");
+    const first = await body.next();
+    fixture.set("/1/d/999", "changed");
+    fixture.server.store.delete("/1/d", { dir: true, recursive: true });
+    const text = first.value + (await bodyOf({ status: 200, headers: [], body }));
+    expect(text.match(/"value":"v"/g)).toHaveLength(5_000);
+    expect(fixture.metrics.streams.listings).toBe(0);
+  });
+
+  it("streams 16 large listings at a time, and cancels one that is unread for 60 s", async () => {
+    const fixture = new Fixture([...numbered(2_000), "/small/a"]);
+    const stalled = await Promise.all(Array.from({ length: 16 }, () => fixture.open("/kv/list/d")));
+    const abandoned = new AbortController();
+    const cancelled = fixture.open("/kv/list/d", abandoned.signal);
+    const waiting = fixture.keys("/kv/list/d");
+    expect(await fixture.keys("/kv/list/small")).toEqual(["/small/a"]);
+    expect(fixture.metrics.streams).toMatchObject({ listings: 16, listingsWaiting: 2 });
+    abandoned.abort();
+    await expect(cancelled).rejects.toThrow("is not a stream");
+    fixture.clock.advance(60_000);
+    expect(await waiting).toHaveLength(2_000);
+    await expect(stalled[0]?.next()).rejects.toThrow("60 s");
+    expect(fixture.metrics.streams).toMatchObject({ listings: 0, listingsWaiting: 0 });
+  });
+
+  it.each([
+    ["/d/a", false, true],
+    ["/d/sub/a", false, false],
+    ["/d/sub/a", true, true],
+    ["/d/new/a", false, true],
+    ["/d/new/_h", true, true],
+    ["/d/sub/_h", true, false],
+    ["/d/_h/a", false, false],
+    ["/dd", true, false],
+  ])("unchangedSince after a write to %s (recursive: %s) fails: %s", async (key, recursive, fails) => {
+    const fixture = new Fixture(["/d/a", "/d/sub/a", key]);
+    const [first] = await fixture.lines(`/kv/list/d?unchangedSince=2&recursive=${recursive}`);
+    expect(first).toMatchObject(fails ? { errorCode: 603, cause: "changed at index 3" } : { index: 3 });
+    expect(first?.["errorCode"]).toBe(fails ? 603 : undefined);
+  });
+
+  it("fails unchangedSince if the directory is gone or the history cannot tell", async () => {
+    const fixture = new Fixture(["/a/b/c", "/e/f", ...numbered(1_001)]);
+    fixture.server.store.delete("/1/a", { dir: true, recursive: true });
+    for (const query of ["a/b?unchangedSince=1000", "e?unchangedSince=2", "e?unchangedSince=9999&stale=true"])
+      expect(await fixture.lines(`/kv/list/${query}`)).toMatchObject([{ errorCode: 603 }]);
+    expect(fixture.barriers).toBe(3);
+  });
+});
+
+describe("requests for streams and listings", () => {
+  it.each([
+    ["/kv/list/missing", 100],
+    ["/kv/list/a/../b", 209],
+    ["/kv/list/a?limit=0", 209],
+    ["/kv/list/a?after=name", 209],
+    ["/kv/watch", 209],
+    ["/kv/watch?key=/../2", 209],
+    ["/kv/watch?key=/a&waitIndex=1", 209],
+    [`/kv/watch?${"key=/a&".repeat(65)}`, 602],
+  ])("rejects %.40s with error %i", async (url, errorCode) => {
+    expect(await new Fixture().lines(url)).toMatchObject([{ errorCode }]);
+  });
+
+  it("need the read permission for every key", async () => {
+    const fixture = new Fixture(["/open/a", "/exact/a"]);
+    fixture.allowGuests(["/open/*", "/exact"]);
+    for (const url of [
+      "watch?key=/open&key=/other",
+      "watch?key=/exact&recursive=true",
+      "list/exact?recursive=true",
+      "list",
+    ])
+      expect(await fixture.lines(`/kv/${url}`)).toMatchObject([{ errorCode: 110 }]);
+    expect(await fixture.keys("/kv/list/open?recursive=true")).toEqual(["/open/a"]);
+  });
+
+  it("close a stream after its permission was revoked", async () => {
+    const fixture = new Fixture();
+    const reader = new StreamReader(await fixture.open("/kv/watch?key=/a"));
+    await reader.until("progress");
+    fixture.allowGuests([]);
+    fixture.clock.advance(5_000);
+    expect((await reader.next()).data).toEqual({ reason: "unauthorized" });
+  });
+
+  it.each([
+    ["kv", listenKv],
+    ["node", listenNode],
+  ])("are served by the %s engine until shutdown", async (_, listen) => {
+    await using server = await startedServer();
+    const shutdown = new AbortController();
+    const handler = clientHandler(server, { shutdown: shutdown.signal });
+    const listener = await listen(handler, { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger });
+    onTestFinished(() => listener.close());
+    await server.do(newRequest("PUT", "/1/a"));
+    const { etcdIndex: index, clusterId } = server;
+    const headers = { "Last-Event-ID": `${clusterId}-${index - 1}` };
+    const response = await fetch(`${listener.url}/kv/watch?key=/a&from=9999`, { headers });
+    expect(response.headers.get("content-type")).toBe("text/event-stream");
+    const reader = new StreamReader(response.body!);
+    expect(brief(await reader.next())).toBe(`changes ${clusterId}-${index} /a`);
+    expect(await (await fetch(`${listener.url}/kv/list/`)).text()).toContain('{"key":"/a","value":""');
+    shutdown.abort();
+    expect((await reader.until("closed")).at(-1)?.data).toEqual({ reason: "stopping" });
+    expect((await reader.next()).event).toBe("end");
+  });
+});

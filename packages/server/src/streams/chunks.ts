@@ -1,0 +1,48 @@
+// Serializes nodes into chunks of bounded size, so that neither a large directory nor a large value blocks the event
+// loop or is held in memory twice.
+
+import { textToBytes, type NodeExtern } from "@kv/store";
+import { sliceEnd, SLICE_UNITS } from "../http/keys/time-slicing.ts";
+import { nodeJson } from "../http/kv/coding.ts";
+
+/** A chunk is sent once it has this many UTF-16 units. */
+export const CHUNK_UNITS = 65_536;
+
+/** Yields `nodeJson(node)` in parts. */
+export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
+  const { value } = node;
+  if (value === null || value.length <= SLICE_UNITS) {
+    yield nodeJson(node);
+    return;
+  }
+  // Quotes inside the key are escaped, so the separator occurs once.
+  const [head, tail] = nodeJson({ ...node, value: "" }).split(',"value":""');
+  const isText = value.isWellFormed();
+  yield `${head},"${isText ? "value" : "valueBase64"}":"`;
+  let carry: Buffer = Buffer.alloc(0);
+  for (let start = 0; start < value.length;) {
+    const slice = value.slice(start, sliceEnd(value, start));
+    start += slice.length;
+    if (isText) {
+      yield JSON.stringify(slice).slice(1, -1);
+      continue;
+    }
+    // Base64 can be split only after a multiple of three bytes.
+    const bytes = Buffer.concat([carry, textToBytes(slice)]);
+    carry = bytes.subarray(bytes.length - (bytes.length % 3));
+    yield bytes.toString("base64", 0, bytes.length - carry.length);
+  }
+  yield `${carry.toString("base64")}"${tail}`;
+}
+
+/** Joins parts into chunks. A null part ends a slice of work, and may yield an empty chunk. */
+export function* chunksOf(parts: Iterable<string | null>): Generator<string, void, void> {
+  let chunk = "";
+  for (const part of parts) {
+    chunk += part ?? "";
+    if (part !== null && chunk.length < CHUNK_UNITS) continue;
+    yield chunk;
+    chunk = "";
+  }
+  if (chunk !== "") yield chunk;
+}

@@ -1,0 +1,88 @@
+// Tracks where the events for one set of keys are in the change log. All streams that watch the same keys share a
+// feed, so a write costs the same for one stream as for a thousand. Hot path.
+//
+// The feed queues nothing: it only notes the indexes at which its store watchers fire, and streams read the events
+// from the log.
+
+import { ErrorCode, type StoreEvent, type Watcher } from "@kv/store";
+import type { LocalState } from "./local-state.ts";
+
+/** The keys of a watch. */
+export interface WatchFilter {
+  /** Clean store paths. */
+  readonly paths: readonly string[];
+  readonly recursive: boolean;
+}
+
+/** A period without matching events. It lets a stream skip unrelated events, even if the log has lost them. */
+export interface QuietPeriod {
+  /** The last index of the period, or Infinity while it lasts. */
+  through: number;
+}
+
+/** A stream, as its feed sees it. */
+export interface Subscriber {
+  /** Called during a write, when a quiet period ends. */
+  wake(): void;
+  /** Called if the store has gone back to an earlier index. */
+  rewind(): void;
+}
+
+/** The matching events of one filter. */
+export class Feed {
+  readonly filter: WatchFilter;
+  readonly subscribers: Set<Subscriber> = new Set();
+  /** No event after this index matches. */
+  lastMatch: number;
+  readonly #store: LocalState["store"];
+  readonly #watchers = new Set<Watcher>();
+  #quiet: QuietPeriod = { through: Number.POSITIVE_INFINITY };
+
+  constructor(store: LocalState["store"], filter: WatchFilter) {
+    this.#store = store;
+    this.filter = filter;
+    this.lastMatch = store.index;
+    for (const path of filter.paths) this.#watch(path);
+  }
+
+  /** Returns the quiet period that follows `lastMatch`. Its end wakes all subscribers. */
+  quietPeriod(): QuietPeriod {
+    if (this.#quiet.through !== Number.POSITIVE_INFINITY) this.#quiet = { through: Number.POSITIVE_INFINITY };
+    return this.#quiet;
+  }
+
+  matches(event: StoreEvent): boolean {
+    const { paths, recursive } = this.filter;
+    for (const path of paths) if (this.#store.changes.matches(event, path, recursive)) return true;
+    return false;
+  }
+
+  close(): void {
+    for (const watcher of this.#watchers) watcher.close();
+  }
+
+  #watch(path: string): void {
+    const watcher = this.#store.watch(path, { recursive: this.filter.recursive, stream: true, since: 0 });
+    this.#watchers.add(watcher);
+    watcher.onReady = (): void => {
+      for (let event = watcher.take(); event !== null; event = watcher.take())
+        this.#matched(event.groupFrom, event.groupThrough);
+      if (!watcher.ended) return;
+      // A snapshot has replaced the store, and any event since the previous state may have matched.
+      this.#watchers.delete(watcher);
+      this.#watch(path);
+      this.#matched(1, this.#store.index);
+      if (watcher.error?.errorCode !== ErrorCode.WatcherCleared) return;
+      this.lastMatch = this.#store.index;
+      for (const subscriber of this.subscribers) subscriber.rewind();
+    };
+  }
+
+  /** After a snapshot, the watchers fire one after the other, so the indexes may arrive out of order. */
+  #matched(from: number, through: number): void {
+    const wasQuiet = this.#quiet.through === Number.POSITIVE_INFINITY;
+    this.#quiet.through = Math.min(this.#quiet.through, from - 1);
+    this.lastMatch = Math.max(this.lastMatch, through);
+    if (wasQuiet) for (const subscriber of this.subscribers) subscriber.wake();
+  }
+}

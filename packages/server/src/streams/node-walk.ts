@@ -1,0 +1,56 @@
+// Flattens the result of `Store.read` into nodes, for listings and for the initial state of a watch stream.
+
+import { Listing, type NodeExtern, type NodeFields, type StoreEvent } from "@kv/store";
+
+/**
+ * Yields the node that was read and then its listed descendants, depth first. Null marks the end of a slice of work.
+ * The `nodes` field of the results must be ignored.
+ */
+export function walkNodes(read: StoreEvent | Listing): Iterable<NodeExtern | null> {
+  return read instanceof Listing ? walkListing(read) : walkCopy(read.node);
+}
+
+/** Releases the result of a read, whether or not it has been walked. */
+export function closeRead(read: StoreEvent | Listing): void {
+  if (read instanceof Listing) read.close();
+}
+
+function* walkCopy(top: NodeExtern): Generator<NodeExtern, void, void> {
+  const open = [top];
+  for (let node = open.pop(); node !== undefined; node = open.pop()) {
+    yield node;
+    for (const child of node.nodes?.toReversed() ?? []) open.push(child);
+  }
+}
+
+function* walkListing(listing: Listing): Generator<NodeExtern | null, void, void> {
+  const directories: string[] = [];
+  const nodes: NodeExtern[] = [];
+  // The fields may belong to a live node, so they are copied before the next write.
+  const add = (name: string, fields: NodeFields, ttl: number, dir: boolean): string => {
+    const key = directories.length === 0 ? listing.path : `${directories.at(-1)}/${name}`;
+    const { expiration, modifiedIndex, createdIndex, lease } = fields;
+    const node = {
+      key,
+      value: dir ? null : fields.value,
+      dir,
+      expiration,
+      ttl,
+      nodes: null,
+      modifiedIndex,
+      createdIndex,
+    };
+    nodes.push(lease === undefined ? node : { ...node, lease });
+    return key;
+  };
+  const slices = listing.slices({
+    file: (name, fields, ttl) => void add(name, fields, ttl, false),
+    enter: (name, fields, ttl) => void directories.push(add(name, fields, ttl, true)),
+    leave: () => void directories.pop(),
+  });
+  while (slices.next().done !== true) {
+    yield* nodes.splice(0);
+    yield null;
+  }
+  yield* nodes;
+}

@@ -1,0 +1,254 @@
+// One watch stream: a cursor in the change log that produces Server-Sent Events at its reader's pace. It queues no
+// events, so a slow reader costs no memory, and gets a gap only when the log has passed it. Hot path.
+
+import type { BatchReader } from "./batch-reader.ts";
+import { chunksOf } from "./chunks.ts";
+import type { Feed, QuietPeriod, Subscriber } from "./feed.ts";
+import { FRAME_END, WAITING, type CloseReason, type Frames } from "./frames.ts";
+import { InitialState } from "./initial-state.ts";
+import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
+import type { LocalState } from "./local-state.ts";
+import type { StreamMetrics } from "./metrics.ts";
+
+const PROGRESS_INTERVAL_MS = 5_000;
+
+/** One chunk of a transfer, in the units of `BatchReader.work`. It takes up to a millisecond. */
+const TRANSFER_WORK = 16_384;
+
+type Chunk = string | Uint8Array;
+type Next = IteratorResult<Chunk, undefined>;
+
+const END: Next = { done: true, value: undefined };
+
+/** Where a stream starts, and what it sends. */
+export interface StreamOptions {
+  /** The first index to send, or 0 for the next one. */
+  readonly from: number;
+  /** The ID of the last event that the client received, which overrides `from`, or "". */
+  readonly lastEventId: string;
+  /** Sends the whole state at the start, unless the stream resumes, and instead of each gap. */
+  readonly initial: boolean;
+  /** Checks the permissions again. Resolves with the reason to close the stream, or null. Never rejects. */
+  readonly authorize: () => Promise<CloseReason | null>;
+}
+
+/** What the streams of one hub share. */
+export interface StreamContext {
+  readonly local: LocalState;
+  readonly slots: ListingSlots;
+  readonly metrics: StreamMetrics;
+  readonly frames: Frames;
+  readonly batches: BatchReader;
+  /** Calls the stream's `step` in a later event-loop iteration. */
+  schedule(stream: WatchStream): void;
+  /** Unregisters a closed stream. */
+  remove(stream: WatchStream, feed: Feed): void;
+}
+
+/** The body of a watch response. Calls of `next` must not overlap. */
+export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Subscriber, SlotHolder {
+  readonly #feed: Feed;
+  readonly #options: StreamOptions;
+  readonly #context: StreamContext;
+  /** Every matching event up to this index has been sent, or is in `#transfer`. */
+  #cursor: number;
+  /** Set while the stream has caught up with its feed. */
+  #quiet: QuietPeriod | null = null;
+  /** `unknown`: the client's position is not in this store's history. `reset`: the client needs the whole state. */
+  #position: "known" | "unknown" | "reset" = "known";
+  /** A `progress` is due once the cursor reaches this index. */
+  #progressAt: number;
+  /** The remaining chunks of a large group or of `#state`. */
+  #transfer: Iterator<string, void> | null = null;
+  #state: InitialState | null = null;
+  #isMidFrame = false;
+  #isScheduled = false;
+  /** The frames left to send after `close`, or null while the stream is open. */
+  #last: string[] | null = null;
+  #resolve: ((next: Next) => void) | null = null;
+  #cancelTimer: () => void;
+
+  constructor(feed: Feed, options: StreamOptions, context: StreamContext) {
+    const { index } = context.local.store;
+    const { from, lastEventId, initial } = options;
+    this.#feed = feed;
+    this.#options = options;
+    this.#context = context;
+    const cursor = lastEventId === "" ? (from === 0 ? index : from - 1) : context.frames.indexOf(lastEventId);
+    if (cursor === null) this.#position = "unknown";
+    else if (initial && from === 0 && lastEventId === "") this.#position = "reset";
+    this.#cursor = cursor ?? index;
+    this.#progressAt = index;
+    this.#cancelTimer = context.local.clock.after(PROGRESS_INTERVAL_MS, () => void this.#tick());
+    this.#maybeRest();
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<Next> {
+    if (this.#last !== null) return Promise.resolve(this.#takeLast());
+    return new Promise((resolve) => {
+      this.#resolve = resolve;
+      if (this.#hasWork()) this.wake();
+    });
+  }
+
+  return(): Promise<Next> {
+    this.close("stopping");
+    this.#last = [];
+    return Promise.resolve(END);
+  }
+
+  /** Releases everything and ends the stream with a `closed` event. Idempotent. */
+  close(reason: CloseReason): void {
+    if (this.#last !== null) return;
+    // A client discards an unterminated frame, whereas `closed` would complete it with truncated JSON.
+    this.#last = this.#isMidFrame ? [] : [this.#context.frames.closed(reason)];
+    this.#cancelTimer();
+    this.#endTransfer();
+    this.#context.remove(this, this.#feed);
+    if (this.#resolve !== null) this.#settle(this.#takeLast());
+  }
+
+  wake(): void {
+    if (this.#isScheduled || this.#resolve === null) return;
+    this.#isScheduled = true;
+    this.#context.schedule(this);
+  }
+
+  rewind(): void {
+    if (this.#position === "known") this.#position = "unknown";
+    this.#context.batches.clear();
+    this.wake();
+  }
+
+  granted(): void {
+    this.wake();
+  }
+
+  timedOut(): void {
+    this.close("slow-reader");
+  }
+
+  /** Does a bounded amount of work for the pending `next`. Returns the size of the chunk that it produced. */
+  step(): number {
+    this.#isScheduled = false;
+    if (this.#resolve === null) return 0;
+    const chunk = this.#produce();
+    if (chunk === null) return 0;
+    if (chunk.length > 0) this.#settle({ done: false, value: chunk });
+    else this.wake();
+    return chunk.length;
+  }
+
+  #hasWork(): boolean {
+    const isQuiet = this.#quiet?.through === Number.POSITIVE_INFINITY;
+    const isProgressDue = this.#progressAt !== Number.POSITIVE_INFINITY;
+    return !isQuiet || isProgressDue || this.#transfer !== null || this.#position !== "known";
+  }
+
+  /** Returns the next chunk, an empty one if there is more work, or null to wait. */
+  #produce(): Chunk | null {
+    const { local, frames, batches } = this.#context;
+    const { index, changes } = local.store;
+    if (this.#transfer !== null) return this.#continueTransfer(this.#transfer);
+    if (this.#position === "reset") return this.#reset();
+    if (this.#position === "unknown") return this.#lose(1, index);
+    if (this.#quiet !== null) this.#cursor = Math.max(this.#cursor, Math.min(this.#quiet.through, index));
+    this.#maybeRest();
+    if (this.#cursor >= this.#progressAt) {
+      this.#progressAt = Number.POSITIVE_INFINITY;
+      return this.#cursor > index ? WAITING : frames.progress(this.#cursor);
+    }
+    if (this.#quiet !== null) return this.#cursor < index ? "" : null;
+    if (this.#cursor + 1 < changes.startIndex) return this.#lose(this.#cursor + 1, changes.startIndex - 1);
+    const { through, bytes, largeGroup } = batches.read(this.#feed, this.#cursor + 1);
+    if (largeGroup.length > 0) this.#transfer = chunksOf(frames.changesParts(through, largeGroup));
+    this.#advance(through);
+    return bytes;
+  }
+
+  #advance(index: number): void {
+    this.#cursor = index;
+    this.#maybeRest();
+  }
+
+  #maybeRest(): void {
+    this.#quiet = this.#cursor >= this.#feed.lastMatch ? this.#feed.quietPeriod() : null;
+  }
+
+  #lose(from: number, through: number): Chunk | null {
+    this.#context.metrics.gaps++;
+    if (this.#options.initial) return this.#reset();
+    this.#position = "known";
+    this.#progressAt = Math.min(this.#progressAt, this.#context.local.store.index);
+    this.#advance(through);
+    return this.#context.frames.gap(from, through);
+  }
+
+  #reset(): Chunk | null {
+    const { local, frames, slots } = this.#context;
+    const { index } = local.store;
+    const state = new InitialState(local.store, this.#feed.filter);
+    if (state.isLarge && !slots.acquire(this)) {
+      state.close();
+      this.#position = "reset";
+      return this.#takeKeepalive();
+    }
+    this.#position = "known";
+    this.#progressAt = Number.POSITIVE_INFINITY;
+    this.#state = state;
+    this.#transfer = chunksOf(frames.stateParts(index, state.nodes()));
+    this.#advance(index);
+    return this.#continueTransfer(this.#transfer);
+  }
+
+  /** Sends a comment in place of a `progress` that is due. */
+  #takeKeepalive(): Chunk | null {
+    if (this.#progressAt === Number.POSITIVE_INFINITY) return null;
+    this.#progressAt = Number.POSITIVE_INFINITY;
+    return WAITING;
+  }
+
+  #continueTransfer(transfer: Iterator<string, void>): Chunk {
+    const { done, value } = transfer.next();
+    if (done === true) {
+      this.#endTransfer();
+      return "";
+    }
+    this.#context.slots.touch(this);
+    this.#context.batches.work += TRANSFER_WORK;
+    if (value !== "") this.#isMidFrame = !value.endsWith(FRAME_END);
+    return value;
+  }
+
+  #endTransfer(): void {
+    this.#transfer = null;
+    this.#state?.close();
+    this.#state = null;
+    this.#context.slots.release(this);
+  }
+
+  async #tick(): Promise<void> {
+    const { clock, store } = this.#context.local;
+    const reason = await this.#options.authorize();
+    if (reason !== null) this.close(reason);
+    if (this.#last !== null) return;
+    this.#cancelTimer = clock.after(PROGRESS_INTERVAL_MS, () => void this.#tick());
+    this.#progressAt = Math.min(this.#progressAt, store.index);
+    this.wake();
+  }
+
+  #takeLast(): Next {
+    const value = this.#last?.pop();
+    return value === undefined ? END : { done: false, value };
+  }
+
+  #settle(next: Next): void {
+    const resolve = this.#resolve;
+    this.#resolve = null;
+    resolve?.(next);
+  }
+}
