@@ -7,6 +7,7 @@
 // Transport
 export { HttpTransport, type HttpTransportDeps, type HttpTransportOptions } from "./transport.ts";
 export type { RaftReceiver } from "./receiver.ts";
+export { forwardedProposals, type ForwardedProposalsDeps } from "./forwarded-proposals.ts";
 export type { PeerProtocol } from "./capabilities.ts";
 export type { PeerStats, SendingType } from "./stats.ts";
 export { peerConnector, type PeerTls, type PeerTlsSource } from "./dispatcher.ts";

@@ -11,7 +11,7 @@
 
 import { EntryType, MessageType, NONE, type ConfState, type NodeId, type Snapshot } from "@kv/raft";
 import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
-import { fetchStatus, type HttpTransport, type RaftReceiver } from "@kv/rafthttp";
+import { fetchStatus, forwardedProposals, type HttpTransport, type RaftReceiver } from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import { Applier } from "./applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
@@ -29,7 +29,6 @@ import {
 import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { TimedSaves } from "./disk-stall.ts";
-import { forwardedProposals } from "./forwarded-proposals.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Leadership } from "./leadership.ts";
 import { prepareShutdown } from "./leader-transfer.ts";
