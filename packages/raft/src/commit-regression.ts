@@ -17,6 +17,8 @@ export class CommitRegressionGuard {
   readonly #termAtStart: number;
   readonly #onRegression: RaftOptions["onCommitRegression"];
   #possiblyLostThrough = 0;
+  // The lowest commit index that a leader sent before this node was a member. It covers the node's addition.
+  #joinCommit: number | null = null;
 
   constructor(termAtStart: number, wasEmpty: boolean, onRegression: RaftOptions["onCommitRegression"]) {
     this.wasEmpty = wasEmpty;
@@ -47,6 +49,16 @@ export class CommitRegressionGuard {
     if (term <= this.#termAtStart) return false;
     this.#possiblyLostThrough = Math.max(this.#possiblyLostThrough, commit);
     return true;
+  }
+
+  /** Records the commit index of an append that arrived while this node was not in its own configuration. */
+  observeJoin(commit: number): void {
+    this.#joinCommit = Math.min(this.#joinCommit ?? commit, commit);
+  }
+
+  /** Whether the log may end before the entry that added this node. If so, the node must not campaign. */
+  isJoining(lastIndex: number): boolean {
+    return this.#joinCommit !== null && this.#joinCommit > lastIndex;
   }
 
   /**

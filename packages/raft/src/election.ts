@@ -18,6 +18,7 @@ const TRANSFER_CONTEXT: Uint8Array = Uint8Array.from("CampaignTransfer", (char) 
 /** Starts a campaign if this node is eligible. */
 export function hup(raft: Raft, kind: CampaignKind): void {
   if (raft.role === Role.Leader || !raft.isPromotable() || mayHaveLostEntries(raft)) return;
+  if (raft.regressionGuard.isJoining(raft.log.lastIndex)) return;
   if (kind !== "transfer" && raft.hasPromised()) return;
   // With an unapplied configuration change, this node could count votes against an outdated quorum.
   if (hasUnappliedConfChange(raft)) return;

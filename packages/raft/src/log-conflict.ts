@@ -93,13 +93,14 @@ export function wasNeverMember({ log }: Raft, id: NodeId): boolean {
   if (!isEntries(start) || start[0]?.type !== EntryType.ConfChange) return false;
   for (let next = 1; next <= log.lastIndex;) {
     const page = log.entries(next, PAGE_SIZE_BYTES);
-    if (!isEntries(page) || page.some((entry) => adds(entry, id))) return false;
+    if (!isEntries(page) || page.some((entry) => addsMember(entry, id))) return false;
     next += page.length;
   }
   return true;
 }
 
-function adds(entry: Entry, id: NodeId): boolean {
+/** Returns whether an entry is a configuration change that names `id` and does not remove it. */
+export function addsMember(entry: Entry, id: NodeId): boolean {
   const change = entry.type === EntryType.Normal ? null : changeIn(entry);
   return (
     change !== null &&

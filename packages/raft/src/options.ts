@@ -125,6 +125,12 @@ export interface RaftOptions {
   readonly onCommitRegression?: "throw" | "recover";
   /** Whether to install a snapshot whose configuration does not include this node. Default "accept". */
   readonly snapshotWithoutSelf?: "accept" | "reject";
+  /**
+   * Whether the leader resends a snapshot if `reportUnreachable` is called during the transfer and no result
+   * follows within an election timeout. The delay doubles with each retry. Set it to false if the transport
+   * always calls `reportSnapshot`. Default true, except in `runNode` with a transport that has `sendSnapshot`.
+   */
+  readonly retrySnapshotOnUnreachable?: boolean;
   readonly compat?: Compat;
   /**
    * Returns whether to respond with the current term to an append or heartbeat from the stale leader `id`.
@@ -197,6 +203,7 @@ export function resolveOptions(options: RaftOptions): ResolvedOptions {
     stepDownOnRemoval: options.stepDownOnRemoval ?? true,
     onCommitRegression: options.onCommitRegression ?? "throw",
     snapshotWithoutSelf: options.snapshotWithoutSelf ?? "accept",
+    retrySnapshotOnUnreachable: options.retrySnapshotOnUnreachable ?? true,
     compat: options.compat ?? "modern",
     mayReplyToStaleLeader: options.mayReplyToStaleLeader ?? options.mayAnswerFormerLeader ?? null,
     supportsTransfer: options.supportsTransfer ?? NO_MEMBER,

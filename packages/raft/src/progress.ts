@@ -26,6 +26,10 @@ export class Progress {
   isFlowPaused: boolean = false;
   /** The index of the snapshot in flight, or 0 if there is none. */
   pendingSnapshot: number = 0;
+  /** Ticks until the snapshot in flight counts as lost, or 0 if the transport has reported no failure. */
+  snapshotRetryTicks: number = 0;
+  /** The number of consecutive snapshots that counted as lost in this way. */
+  snapshotRetryCount: number = 0;
   /** Whether the peer has responded since the last quorum check. */
   isRecentlyActive: boolean = true;
   isLearner: boolean;
@@ -63,6 +67,7 @@ export class Progress {
 
   becomeReplicate(): void {
     this.#enter(ProgressState.Replicate);
+    this.snapshotRetryCount = 0;
     this.next = this.match + 1;
   }
 
@@ -139,6 +144,7 @@ export class Progress {
     this.state = state;
     this.isFlowPaused = false;
     this.pendingSnapshot = 0;
+    this.snapshotRetryTicks = 0;
     this.inflights.reset();
   }
 }

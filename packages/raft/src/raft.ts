@@ -24,7 +24,7 @@ import { ReadQueue, type ReadState } from "./read-only.ts";
 import { notifyRemovedMember } from "./replication.ts";
 import { stepCandidate } from "./step-candidate.ts";
 import { stepFollower } from "./step-follower.ts";
-import { stepLeader } from "./step-leader.ts";
+import { stepLeader, tickSnapshotRetries } from "./step-leader.ts";
 import { FastFailover } from "./fast-failover.ts";
 import type { RaftTrace } from "./trace.ts";
 import { Tracker } from "./tracker.ts";
@@ -352,6 +352,7 @@ export class Raft {
   }
 
   #tickLeader(): void {
+    tickSnapshotRetries(this);
     this.heartbeatElapsed++;
     this.electionElapsed++;
     if (this.electionElapsed >= this.options.electionTick) {

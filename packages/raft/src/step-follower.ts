@@ -8,6 +8,7 @@ import { hup } from "./election.ts";
 import type { RaftError } from "./errors.ts";
 import { kindOf, Message, MessageType } from "./message.ts";
 import type { Raft } from "./raft.ts";
+import { committableIndex } from "./rejoin.ts";
 import { NONE, Role, type Snapshot } from "./types.ts";
 
 /** @returns false if the message was a proposal and was dropped. */
@@ -67,6 +68,7 @@ function forwardToLeader(raft: Raft, message: Message, term: number): void {
 function handleAppend(raft: Raft, message: Message): void {
   const { log } = raft;
   if (!isWellFormed(message)) return;
+  if (raft.tracker.get(raft.id) === undefined) raft.regressionGuard.observeJoin(message.commit);
   const response = raft.messageTo(message.from, MessageType.AppResp);
   if (message.index < log.committed) {
     // After an accepted append of this term, a conflicting one can only be forged, so skip the check.
@@ -116,7 +118,13 @@ function isWellFormed(message: Message): boolean {
 }
 
 function append(raft: Raft, message: Message): number {
-  return raft.log.maybeAppend(message.index, message.logTerm, message.commit, message.entries);
+  const { log } = raft;
+  const { index, logTerm, commit, entries } = message;
+  if (commit <= index + entries.length || raft.tracker.get(raft.id) !== undefined)
+    return log.maybeAppend(index, logTerm, commit, entries);
+  const last = log.maybeAppend(index, logTerm, log.committed, entries);
+  if (last >= 0) log.commitTo(committableIndex(raft, last));
+  return last;
 }
 
 /** Like `append`, but reports the changes to the trace hook. */
@@ -147,7 +155,8 @@ function handleHeartbeat(raft: Raft, message: Message): void {
   if (message.commit > log.lastIndex && raft.regressionGuard.wasEmpty)
     throw lostStorageError(message, log.lastIndex);
   const committed = log.committed;
-  log.commitTo(message.commit);
+  const isMemberNow = raft.tracker.get(raft.id) !== undefined;
+  log.commitTo(isMemberNow ? message.commit : committableIndex(raft, message.commit));
   if (raft.trace !== null && log.committed > committed) raft.trace({ t: "commit", commit: log.committed });
   const response = raft.messageTo(message.from, MessageType.HeartbeatResp);
   response.context = contextToEcho(raft, message);

@@ -10,6 +10,9 @@ import { acknowledgeReads, readIndex, releaseHeldReads, renewLease } from "./rea
 import { broadcastAppend, broadcastHeartbeat, sendAppend, sendNextEntries } from "./replication.ts";
 import { NONE, Role } from "./types.ts";
 
+/** Limits the delay before a snapshot is resent to 64 election timeouts. */
+const MAX_RETRY_DOUBLINGS = 6;
+
 /** @returns false if the message was a proposal and was dropped. */
 export function stepLeader(raft: Raft, message: Message): boolean {
   switch (kindOf(message)) {
@@ -59,6 +62,7 @@ function stepFromPeer(raft: Raft, peer: Progress, message: Message): void {
     case MessageType.Unreachable:
       // The in-flight appends were probably lost.
       if (peer.state === ProgressState.Replicate) peer.becomeProbe();
+      else if (peer.state === ProgressState.Snapshot) scheduleSnapshotRetry(raft, peer);
       return;
     case MessageType.TransferLeader:
       transferLeader(raft, peer);
@@ -135,6 +139,25 @@ function handleSnapStatus(peer: Progress, hasFailed: boolean): void {
   peer.becomeProbe();
   // Pause until the peer acknowledges the snapshot or, after a failure, until the next heartbeat response.
   peer.isFlowPaused = true;
+}
+
+/**
+ * Starts the timer after which the snapshot in flight counts as lost. The transport may have dropped only a
+ * heartbeat, so the delay doubles with each retry until a slow transfer can finish.
+ */
+function scheduleSnapshotRetry({ options }: Raft, peer: Progress): void {
+  if (!options.retrySnapshotOnUnreachable || peer.snapshotRetryTicks > 0) return;
+  peer.snapshotRetryTicks =
+    options.electionTick * 2 ** Math.min(peer.snapshotRetryCount, MAX_RETRY_DOUBLINGS);
+}
+
+/** Advances the timers of `scheduleSnapshotRetry` by one tick. */
+export function tickSnapshotRetries({ tracker }: Raft): void {
+  for (const peer of tracker.progresses) {
+    if (peer.snapshotRetryTicks === 0 || --peer.snapshotRetryTicks > 0) continue;
+    peer.snapshotRetryCount++;
+    handleSnapStatus(peer, true);
+  }
 }
 
 /** Steps down unless a quorum has responded since the last check. */

@@ -1,10 +1,12 @@
 // Tests automatic snapshots and log retention for lagging members.
 
 import { describe, expect, onTestFinished, test } from "vitest";
+import { parseNodeId } from "../codec/index.ts";
+import { ConfChangeType } from "../types.ts";
 import { MessageType } from "../message.ts";
 import { ProgressState } from "../progress.ts";
 import type { SnapshotPolicy } from "./auto-snapshots.ts";
-import { bytes, Cluster, LogMachine, text, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, LogMachine, TestDisk, text, type Member } from "./cluster.test.support.ts";
 
 type Numbers = Omit<SnapshotPolicy, "take" | "onError">;
 
@@ -85,6 +87,21 @@ describe("automatic snapshots", () => {
       await one.elect();
     }
     expect(disk.snapshots).toHaveLength(1);
+  });
+
+  test("replaces a snapshot that has a single voter when the cluster grows", async () => {
+    const snapshots = { take: () => bytes("state"), onError: () => {}, everyBytes: 100 };
+    const cluster = new Cluster(1, { snapshots });
+    onTestFinished(() => cluster.stop());
+    const { node, disk } = await cluster.elect();
+    node.submit(bytes("x".repeat(100)));
+    await cluster.settle();
+    const { id } = cluster.start(parseNodeId("2"), new TestDisk());
+
+    node.submitConfChange({ id: "7", type: ConfChangeType.AddNode, nodeId: id, context: null });
+    await cluster.tick(3);
+
+    expect(disk.snapshots.map(({ meta }) => meta.confState.voters)).toEqual([["1"], ["1", "2"]]);
   });
 
   test("retains entries until a lagging member has caught up", async () => {

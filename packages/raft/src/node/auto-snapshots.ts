@@ -11,15 +11,15 @@ import { ENTRY_BYTES, payloadSizeBytes } from "../entry-size.ts";
 import { RaftError } from "../errors.ts";
 import { isEntries } from "../log.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
+import { isOnlyVoter } from "../rejoin.ts";
 import type { Status } from "../status.ts";
-import type { ConfState, Entry } from "../types.ts";
+import { EntryType, type ConfState, type Entry } from "../types.ts";
 import { PrefetchedChunks } from "./snapshot-chunks.ts";
-import { inflightSnapshotIndex, type SnapshotRequest } from "./create-snapshot.ts";
+import { DEFAULT_KEPT_BYTES, inflightSnapshotIndex, type SnapshotRequest } from "./create-snapshot.ts";
 import { isPromise } from "./promises.ts";
 
 const DEFAULT_ENTRIES = 10_000;
 const DEFAULT_BYTES = 64 * 1024 * 1024;
-const DEFAULT_KEPT_BYTES = 256 * 1024 * 1024;
 
 /** Controls when a node takes snapshots and how much of the log it retains. */
 export interface SnapshotPolicy {
@@ -113,6 +113,7 @@ export class AutoSnapshots {
     const { index, confState } = this.#options.applied();
     const isDue =
       index - this.#last.index >= this.#everyEntries ||
+      (entries.at(-1)?.type !== EntryType.Normal && this.#hasOutgrownSingleVoter(confState)) ||
       (index > this.#last.index && this.#appliedBytes - this.#last.bytes >= this.#everyBytes);
     if (!isDue || this.#isTaking) return;
     this.#isTaking = true;
@@ -124,6 +125,13 @@ export class AutoSnapshots {
   restored(index: number): void {
     this.#last = { index, bytes: this.#appliedBytes };
     this.#marks = [this.#last];
+  }
+
+  // Whether the latest snapshot has a single voter and the voters have changed since. If that voter loses its
+  // disk and is added again, it needs a newer snapshot (see rejoin.ts).
+  #hasOutgrownSingleVoter(confState: ConfState): boolean {
+    const { voters } = this.#options.memory.snapshot().meta.confState;
+    return voters.length === 1 && !voters.some((id) => isOnlyVoter(confState, id));
   }
 
   async #take(mark: Mark, confState: ConfState): Promise<void> {

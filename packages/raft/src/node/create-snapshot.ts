@@ -8,6 +8,9 @@ import { ProducerError, type Disk } from "./write-serializer.ts";
 import type { Loop, LoopOptions } from "./loop.ts";
 import type { SnapshotFiles } from "./interfaces.ts";
 
+/** The default limit for the entries that the leader retains for lagging followers. */
+export const DEFAULT_KEPT_BYTES: number = 256 * 1024 * 1024;
+
 /** The state machine's state at an applied index. */
 export interface SnapshotRequest {
   /** Index of the last entry reflected in `data`. */
@@ -24,9 +27,9 @@ export interface SnapshotRequest {
   /** Number of entries before `index` to keep in memory, so that a slow follower needs no snapshot. */
   readonly keepEntries: number;
   /**
-   * Size limit, in bytes, for the retained entries. Default: no limit. If it is set and a follower is
-   * receiving a snapshot, the node also retains the entries after that snapshot, up to this limit. The
-   * follower can then catch up from the log instead of needing another snapshot.
+   * Size limit, in bytes, for the retained entries. If a follower is receiving a snapshot or catching up, the
+   * node also retains the entries that it needs next, up to this limit. Otherwise the follower would need one
+   * snapshot after another. Default: no limit for `keepEntries`, and 256 MiB for such followers.
    */
   readonly keepBytes?: number;
 }
@@ -87,11 +90,17 @@ function releasedThrough(
   { index, keepEntries, keepBytes }: SnapshotRequest,
 ): number {
   const released = index - keepEntries;
-  if (keepBytes === undefined) return released;
   const sent = Object.values(raft.status().progress ?? {}).flatMap(
-    (peer) => inflightSnapshotIndex(peer) ?? [],
+    (peer) => inflightSnapshotIndex(peer) ?? (isReplicating(peer) ? peer.next - 1 : []),
   );
-  return Math.max(Math.min(released, ...sent), memory.startOfLast(keepBytes, index));
+  const needed = Math.min(released, ...sent);
+  if (keepBytes !== undefined) return Math.max(needed, memory.startOfLast(keepBytes, index));
+  if (needed === released) return released;
+  return Math.min(released, Math.max(needed, memory.startOfLast(DEFAULT_KEPT_BYTES, index)));
+}
+
+function isReplicating({ state, recentActive }: ProgressStatus): boolean {
+  return state === ProgressState.Replicate && recentActive;
 }
 
 /**

@@ -8,6 +8,7 @@ import type { Transport } from "./interfaces.ts";
 /** Starts a leader that sends snapshots through `carry`, and a member that needs one. */
 async function withLateMember(
   carry: (deliver: () => void, attempt: number) => Promise<void> | null,
+  snapshotTimeoutMs = 1000,
 ): Promise<{ cluster: Cluster; leader: Member; late: Member; attempts: () => number }> {
   const cluster = new Cluster(3);
   onTestFinished(() => cluster.stop());
@@ -26,7 +27,7 @@ async function withLateMember(
     ...(isPromised ? { sendSnapshot: (message: Message) => carryNext(message)! } : {}),
   };
   const bootstrap = cluster.ids.map((member) => ({ id: member }));
-  const leader = cluster.start(id, disk, { transport, snapshotTimeoutMs: 1000, bootstrap });
+  const leader = cluster.start(id, disk, { transport, snapshotTimeoutMs, bootstrap });
   await cluster.elect();
   const late = cluster.member("3");
   await late.node.stop();
@@ -74,5 +75,55 @@ describe("an outgoing snapshot", () => {
     expect(late.machine.restored).toHaveLength(1);
     await cluster.tick(100);
     expect(attempts()).toBe(3);
+  });
+
+  test("is resent after a growing delay if the transport reports only an unreachable peer", async () => {
+    const { cluster, leader, late, attempts } = await withLateMember((deliver, attempt) => {
+      if (attempt > 2) deliver();
+      return null;
+    }, Number.POSITIVE_INFINITY);
+    const attemptsAfter = async (ticks: number): Promise<number> => {
+      leader.node.reportUnreachable(late.id);
+      await cluster.tick(ticks);
+      return attempts();
+    };
+    await cluster.tick(30);
+
+    const counts = [await attemptsAfter(9), await attemptsAfter(2), await attemptsAfter(19)];
+    expect([...counts, await attemptsAfter(2)]).toEqual([1, 2, 2, 3]);
+    expect(late.machine.restored).toHaveLength(1);
+  });
+
+  test("is not resent for an unreachable peer while sendSnapshot is pending", async () => {
+    const { cluster, leader, late, attempts } = await withLateMember(() => new Promise(() => {}));
+    await cluster.tick(3);
+
+    leader.node.reportUnreachable(late.id);
+    await cluster.tick(30);
+
+    expect(attempts()).toBe(1);
+  });
+
+  test("is enough for a follower although the leader keeps compacting with keepEntries 0", async () => {
+    const transfers: (() => void)[] = [];
+    const { cluster, leader, late } = await withLateMember((deliver, attempt) => {
+      if (attempt > 0) transfers.push(deliver);
+      return null;
+    });
+    const { node } = leader;
+
+    // Each transfer takes as long as one write and one snapshot.
+    for (let round = 0; round < 8; round++) {
+      await cluster.tick(1);
+      node.submit(bytes("b"));
+      await cluster.settle();
+      const { appliedIndex: index, appliedConfState: confState } = node;
+      await node.createSnapshot({ index, confState, data: bytes("state"), keepEntries: 0 });
+      for (const deliver of transfers.splice(0)) deliver();
+    }
+
+    expect(late.machine.restored).toHaveLength(1);
+    expect(late.node.appliedIndex).toBe(node.appliedIndex);
+    expect(node.status().firstIndex).toBe(node.appliedIndex + 1);
   });
 });

@@ -35,6 +35,7 @@ export function startRaft(options: AsyncNodeOptions): Started {
   // Ignore a configuration from before the snapshot, because the state machine restarts from the snapshot.
   const isCorrected = corrected !== undefined && !isBehind;
   const raft = new RawNode({
+    retrySnapshotOnUnreachable: options.transport.sendSnapshot === undefined,
     ...others,
     ...(isCorrected ? { confState: corrected } : {}),
     applied,

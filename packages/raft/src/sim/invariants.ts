@@ -108,13 +108,18 @@ export class Invariants {
     this.#checkClaim(id, log);
   }
 
-  /** Checks election safety and the length of the new leader's log. Its contents are checked once written. */
-  leads(id: NodeId, term: number, lastIndex: number): void {
+  /** Checks election safety: a term has at most one leader. */
+  elected(id: NodeId, term: number): void {
     const other = this.#leaders.get(term);
     if (other !== undefined && other !== id) {
       this.#world.violate("election-safety", `${other} and ${id} lead in term ${term}`);
     }
     this.#leaders.set(term, id);
+  }
+
+  /** Checks election safety and the length of the new leader's log. Its contents are checked once written. */
+  leads(id: NodeId, term: number, lastIndex: number): void {
+    this.elected(id, term);
     const committed = this.#commit;
     if (term <= committed.term) return;
     if (lastIndex < committed.index) this.#lacks(id, term, committed.index);

@@ -73,3 +73,9 @@ test("does not wipe the disk of a learner that is about to become the second vot
   expect(actions.map(({ deed }) => deed.kind)).toEqual(["addMember", "promote", "loseLearnerDisk"]);
   expect(violation).toBeNull();
 });
+
+test("reports two leaders in one term if a member with a wrong bootstrap list is elected", async () => {
+  const { violation } = await simulate({ seed: 8_195_959, profile: "rolling" });
+
+  expect(violation?.invariant).toBe("election-safety");
+});

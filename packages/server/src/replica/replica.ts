@@ -359,6 +359,7 @@ export class Replica {
         compat: this.compatMode.compat,
         keepElectionTimer: true,
         exemptLeaderFromLease: true,
+        retrySnapshotOnUnreachable: false, // the transport always reports the outcome
         // With --etcd3-peers, etcd 2.x cannot connect at all, and etcd 3 members need the reply. A leader
         // that joined while this member was down has no other way to learn this member's term.
         mayReplyToStaleLeader: (id) =>

@@ -1,6 +1,6 @@
 // Scenario: a member joins incorrectly. It was started with a bootstrap list or as its own cluster, or has an
-// empty disk under a used ID. It must detect that and fail, and is exempt from the invariants until then. It
-// counts toward a quorum only once it has the cluster's log.
+// empty disk under a used ID. It must detect that and fail, and is exempt from all invariants but election
+// safety until then. It counts toward a quorum only once it has the cluster's log.
 
 import { Role } from "../../types.ts";
 import type { Invariants } from "../invariants.ts";
@@ -17,6 +17,7 @@ export type Checks = Pick<
   | "watchNewcomer"
   | "reopened"
   | "saved"
+  | "elected"
   | "leads"
   | "sent"
   | "committed"
@@ -39,6 +40,10 @@ export function relaxedChecks(checks: Checks, hasOwnEntries: boolean): Checks {
       isOfCluster = isNow;
       checks.watchNewcomer(id, (index, term) => image.has(index, term) && isNow());
     },
+    // The terms of a single-member cluster are unrelated to the cluster's. Any other election needs its votes.
+    leads: (id, term) => {
+      if (isOfCluster?.() === true) checks.elected(id, term);
+    },
     // Once it has the cluster's log it can be elected, so its commits must be recorded.
     committed: (id, commit, role, ...rest) => {
       if (role === Role.Leader && isOfCluster?.() === true) checks.committed(id, commit, role, ...rest);
@@ -46,11 +51,13 @@ export function relaxedChecks(checks: Checks, hasOwnEntries: boolean): Checks {
   };
 }
 
-const NO_CHECKS: Checks = {
+/** Checks that accept everything. */
+export const NO_CHECKS: Checks = {
   watch: () => {},
   watchNewcomer: () => {},
   reopened: () => {},
   saved: () => {},
+  elected: () => {},
   leads: () => {},
   sent: () => {},
   committed: () => {},
