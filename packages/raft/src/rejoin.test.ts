@@ -84,17 +84,15 @@ describe("a member that is added again under its old ID", () => {
     expect(cluster.node("1").raw.confState.voters).toEqual(["1", "2", "3"]);
   });
 
-  test("gets no snapshot in which it is the only voter, and catches up from the next one", () => {
+  test("does not campaign after restoring a snapshot in which it is the only voter", () => {
     const cluster = readded();
-    const { storage, raw } = cluster.node("2");
+    const { storage } = cluster.node("2");
     storage.createSnapshot(4, { ...EMPTY_CONF_STATE, voters: [id("1")] }, null);
     storage.compact(4);
 
     replay(cluster, 1);
-    expect(cluster.node("1").raw.confState.voters).toEqual([]);
 
-    storage.createSnapshot(raw.applied, raw.confState, null);
-    replay(cluster, 1);
-    expect(cluster.node("1").raw.confState.voters).toEqual(["1", "2", "3"]);
+    expect(cluster.node("1").raw.confState.voters).toEqual(["1"]);
+    expectNoCampaign(cluster.node("1"));
   });
 });

@@ -6,9 +6,10 @@
 //
 // - The node does not commit an entry that adds it until it has caught up (`committableIndex`). The commit
 //   index is durable, so this rule also holds after a restart.
-// - The leader does not send a snapshot in which the recipient is the only voter (`isOnlyVoter`).
 // - The node does not campaign while it lacks entries that were committed when it joined
-//   (`CommitRegressionGuard.isJoining`).
+//   (`CommitRegressionGuard.isJoining`). This also covers an old snapshot, until the node restarts.
+// - The driver does not send a snapshot in which the recipient is the only voter (`isOnlyVoter`). The core
+//   does, like etcd's.
 
 import { PAGE_SIZE_BYTES } from "./conf-entries.ts";
 import { addsMember } from "./log-conflict.ts";

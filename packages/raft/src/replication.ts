@@ -7,7 +7,6 @@ import { isEntries, isSnapshot } from "./log.ts";
 import { MessageType, NO_ENTRIES, type Message } from "./message.ts";
 import { ProgressState, type Progress } from "./progress.ts";
 import type { Raft } from "./raft.ts";
-import { isOnlyVoter } from "./rejoin.ts";
 
 /** Sends an append to every peer, including learners, in ascending ID order. */
 export function broadcastAppend(raft: Raft): void {
@@ -93,8 +92,6 @@ function maybeSendSnapshot(raft: Raft, peer: Progress): boolean {
   const snapshot = raft.log.snapshot();
   if (!isSnapshot(snapshot)) return false;
   if (snapshot.meta.index === 0) throw fatal("storage compacted entries without a snapshot of them");
-  // Wait for a newer snapshot, because the peer could elect itself after restoring this one.
-  if (isOnlyVoter(snapshot.meta.confState, peer.id)) return false;
   const message = raft.messageTo(peer.id, MessageType.Snap);
   message.snapshot = snapshot;
   peer.becomeSnapshot(snapshot.meta.index);

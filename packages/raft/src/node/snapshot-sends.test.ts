@@ -2,6 +2,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MessageType, type Message } from "../message.ts";
+import type { NodeId } from "../types.ts";
 import { bytes, Cluster, text, type Member } from "./cluster.test.support.ts";
 import type { Transport } from "./interfaces.ts";
 
@@ -102,6 +103,36 @@ describe("an outgoing snapshot", () => {
     await cluster.tick(30);
 
     expect(attempts()).toBe(1);
+  });
+
+  test("is withheld from a member that it lists as the only voter, until a newer one exists", async () => {
+    const { cluster, leader, late, attempts } = await withLateMember((deliver, attempt) => {
+      if (attempt > 0) deliver();
+      return null;
+    });
+    const { node } = leader;
+    const snapshotWith = async (voters: readonly NodeId[]): Promise<void> => {
+      node.submit(bytes("b"));
+      await cluster.settle();
+      const confState = { ...node.appliedConfState, voters };
+      await node.createSnapshot({
+        index: node.appliedIndex,
+        confState,
+        data: bytes("state"),
+        keepEntries: 0,
+        keepBytes: 0,
+      });
+    };
+    await late.node.stop();
+    await snapshotWith([late.id]);
+    const again = cluster.start(late.id, late.disk);
+
+    await cluster.tick(5);
+    expect(attempts()).toBe(0);
+
+    await snapshotWith(cluster.ids);
+    await cluster.tick(5);
+    expect(again.machine.restored.map(({ meta }) => meta.confState.voters)).toEqual([cluster.ids]);
   });
 
   test("is enough for a follower although the leader keeps compacting with keepEntries 0", async () => {

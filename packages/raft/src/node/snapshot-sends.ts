@@ -5,6 +5,7 @@
 //   send           reportSnapshot, the peer's acknowledgement, or a timeout
 
 import { MessageType, type Message } from "../message.ts";
+import { isOnlyVoter } from "../rejoin.ts";
 import type { NodeId } from "../types.ts";
 import type { Clock } from "./clock.ts";
 import type { Transport } from "./interfaces.ts";
@@ -68,6 +69,8 @@ export class SnapshotSender {
 
   #sendSnapshot(message: Message): void {
     const { transport, onEnd } = this.#options;
+    // Wait for a newer snapshot, because the peer could elect itself after restoring this one and restarting.
+    if (isOnlyVoter(message.snapshot.meta.confState, message.to)) return onEnd(message.to, false);
     if (transport.sendSnapshot === undefined) {
       this.#watch(message);
       transport.send([message]);

@@ -194,6 +194,7 @@ export class TracedNode {
       readOnly: config.readOnlyLeaseBased ? "lease" : "safe",
       leaseTicks: Number.POSITIVE_INFINITY,
       snapshotWithoutSelf: isModern ? "reject" : "accept",
+      retrySnapshotOnUnreachable: false, // etcd waits for `reportSnapshot` indefinitely
       compat: this.#profile,
     });
   }
