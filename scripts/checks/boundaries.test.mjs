@@ -141,6 +141,7 @@ function rowOf(file, allowed) {
 
 function isAllowed(specifier, self, allowed) {
   if (specifier.startsWith(".")) return /\.tsx?$/.test(specifier);
+  if (specifier.startsWith("#")) return true; // package.json maps it to one of the package's own files
   if (specifier.startsWith("node:")) return allowed.node === ANY || allowed.node.includes(specifier.slice(5));
   const name = specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
   return name !== self && [...allowed.kv, ...allowed.npm].includes(name);

@@ -70,6 +70,7 @@ function manifestOf(libraries, apps) {
     type: "module",
     bin: Object.fromEntries(apps.map(({ manifest: { name } }) => [name, `./${name}/main.js`])),
     man: apps.map(({ manifest: { name } }) => `./${name}/${name}.1`),
+    imports: Object.fromEntries(libraries.flatMap(({ manifest }) => importsOf(manifest))),
     exports: {
       ...Object.fromEntries(libraries.flatMap(({ manifest }) => exportsOf(manifest))),
       "./package.json": "./package.json",
@@ -88,6 +89,15 @@ function exportsOf(manifest) {
     const here = (path) => path.replace("./dist/", `./${name}/`);
     return [[`./${name}${entry.slice(1)}`, { types: here(types), default: here(code) }]];
   });
+}
+
+/** Returns a library's conditional `#` imports, which resolve through the combined package's manifest. */
+function importsOf(manifest) {
+  const here = (path) => path.replace("./dist/", `./${shortName(manifest)}/`);
+  return Object.entries(manifest.imports ?? {}).map(([specifier, conditions]) => [
+    specifier,
+    Object.fromEntries(Object.entries(conditions).map(([name, target]) => [name, here(target.default)])),
+  ]);
 }
 
 /** Merges the dependency lists, omitting kv's own packages. */

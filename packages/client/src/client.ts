@@ -1,6 +1,6 @@
 // The Client class, which wires the endpoints and the transport to the keys, members, stats and auth APIs.
 
-import type { Dispatcher } from "undici";
+import { defaultSender } from "#default-transport";
 import { Auth } from "./auth.ts";
 import { systemClock } from "./clock.ts";
 import type { Clock } from "./clock.ts";
@@ -25,7 +25,9 @@ import { healthDecoder, versionDecoder } from "./schemas.ts";
 import type { Version } from "./schemas.ts";
 import { Stats } from "./stats.ts";
 import type { ServerOptions } from "./stats.ts";
-import type { TlsOptions, Transport } from "./transport/transport.ts";
+import { senderOf } from "./transport/sender.ts";
+import type { Sender } from "./transport/sender.ts";
+import type { Dispatcher, TlsOptions, Transport } from "./transport/transport.ts";
 import { watch } from "./watch.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
 
@@ -68,15 +70,15 @@ export interface ClientOptions {
   readonly responseLimitBytes?: number | undefined;
   /** Credentials for HTTP basic authentication, sent with every request. */
   readonly credentials?: { readonly username: string; readonly password: string } | undefined;
-  /** The CA and client certificate for https endpoints. */
+  /** The CA and client certificate for https endpoints. Browsers and workers reject it with E_CONFIG. */
   readonly tls?: TlsOptions | undefined;
   /**
-   * A custom undici dispatcher. The caller must close it, and `tls` is ignored. Create it with
-   * `allowH2: false`, because undici may send a write twice over HTTP/2.
+   * A custom undici dispatcher, on Node.js or Deno. The caller must close it, and `tls` is ignored. Create it
+   * with `allowH2: false`, because undici may send a write twice over HTTP/2.
    */
   readonly dispatcher?: Dispatcher | undefined;
   /**
-   * A custom HTTP transport that replaces undici. The client closes it. `tls` and `dispatcher` are ignored.
+   * A custom HTTP transport that replaces the default. The client closes it. `tls` and `dispatcher` are ignored.
    */
   readonly transport?: Transport | undefined;
   /** Called before each attempt, for debug logging. */
@@ -116,22 +118,25 @@ export class Client {
   readonly #requester: Requester;
   readonly #watchDeps: WatchDeps;
   readonly #closed = new AbortController();
-  readonly #openTransport: () => Promise<Transport>;
-  #transport: Promise<Transport> | null;
+  readonly #openTransport: () => Promise<Sender>;
+  #transport: Promise<Sender> | null;
 
   /**
    * Creates a client. It does not connect until the first request.
    *
-   * @throws {ClientError} E_CONFIG for an invalid option, or E_NO_ENDPOINTS if `endpoints` is empty
+   * @throws {ClientError} E_CONFIG for an invalid option or an unsupported runtime, or E_NO_ENDPOINTS if
+   *   `endpoints` is empty
    */
   constructor(options: ClientOptions = {}) {
     const { clock = systemClock, random = Math.random, endpointOrder = "random" } = options;
+    const { transport, dispatcher = null, tls = null } = options;
+    const custom = transport === undefined ? null : Promise.resolve(senderOf(transport));
+    this.#transport = custom;
+    this.#openTransport = custom === null ? defaultSender({ dispatcher, tls }) : () => custom;
     this.clock = clock;
     this.random = random;
     removeListenerLimit(this.#closed.signal);
     this.#endpoints = new Endpoints(options.endpoints ?? ENDPOINTS, { order: endpointOrder, random });
-    this.#transport = options.transport === undefined ? null : Promise.resolve(options.transport);
-    this.#openTransport = () => openUndici(options.dispatcher ?? null, options.tls ?? null);
     this.#requester = new Requester({
       endpoints: this.#endpoints,
       transport: () => (this.#transport ??= this.#openTransport()),
@@ -310,17 +315,13 @@ export class Client {
   }
 }
 
-async function openUndici(dispatcher: Dispatcher | null, tls: TlsOptions | null): Promise<Transport> {
-  const { UndiciTransport } = await import("./transport/undici-transport.ts");
-  return new UndiciTransport({ dispatcher, tls });
-}
-
 function isHttps(url: string): boolean {
   return /^https:/i.test(url);
 }
 
 function basicAuthorization({ username, password }: { username: string; password: string }): string {
-  return `Basic ${Buffer.from(`${username}:${password}`, "utf8").toString("base64")}`;
+  const bytes = new TextEncoder().encode(`${username}:${password}`);
+  return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))}`;
 }
 
 function atLeast(name: string, value: number, minimum: number): number {

@@ -1,5 +1,7 @@
 // The client's timer abstraction, which lets tests run in virtual time.
 
+import { withResolvers } from "./with-resolvers.ts";
+
 /** A source of one-shot timers. */
 export interface Clock {
   /** Calls `callback` once after `delayMs`. Returns a function that cancels the timer. */
@@ -12,7 +14,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 /** The real clock. It accepts any delay, and a delay of Infinity never fires. */
 export const systemClock: Clock = {
   after(delayMs, callback) {
-    let timer: NodeJS.Timeout;
+    let timer: ReturnType<typeof setTimeout>;
     const wait = (leftMs: number): void => {
       timer =
         leftMs > LONGEST_TIMER_MS
@@ -36,7 +38,7 @@ export async function pause(
   until?: Promise<unknown>,
 ): Promise<void> {
   const signals = [signal].flat();
-  const { promise, resolve } = Promise.withResolvers<void>();
+  const { promise, resolve } = withResolvers<void>();
   const wake = (): void => resolve();
   for (const one of signals) one.addEventListener("abort", wake, { once: true });
   const cancel = clock.after(delayMs, wake);

@@ -67,7 +67,13 @@ export type { Attempt, ClientErrorCode, ErrorTableRow, EtcdErrorFields } from ".
 export { normalizePem } from "./transport/pem.ts";
 export { checkServerIdentity } from "./transport/tls-identity.ts";
 export { connectionError } from "./transport/transport.ts";
-export type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport/transport.ts";
+export type {
+  Dispatcher,
+  TlsOptions,
+  Transport,
+  TransportRequest,
+  TransportResponse,
+} from "./transport/transport.ts";
 export { systemClock } from "./clock.ts";
 export type { Clock } from "./clock.ts";
 

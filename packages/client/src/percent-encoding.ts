@@ -17,6 +17,12 @@ const BLANK = 0x20;
 const ESCAPE_LENGTH = "%00".length;
 const RAW_BYTE_SURROGATE_BASE = 0xdc00;
 
+const ENCODER = new TextEncoder();
+const DECODER = new TextDecoder();
+
+/** Matches a clean key without a trailing slash. Components that start with a dot take the slow path. */
+const CLEAN_KEY = /^(?:\/[^/.][^/]*){0,64}$/;
+
 const UNRESERVED = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~");
 // Characters that need no escaping in a path: RFC 3986 pchar and the separator, but not "?", "#" or "%".
 const PATH_SAFE = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~/$&+,:;=@");
@@ -25,6 +31,7 @@ const PATH_SAFE = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
  * Normalizes a key as the server does: one slash before each component, and no `.` or `..`. The root is "".
  */
 export function cleanKey(key: string): string {
+  if (CLEAN_KEY.test(key)) return key;
   const components: string[] = [];
   for (const component of key.split("/")) {
     if (component === "" || component === ".") continue;
@@ -44,14 +51,15 @@ export function keyPath(key: string): string {
 
 /** Encodes parameters as `application/x-www-form-urlencoded`, sorted by name. Omits undefined values. */
 export function encodeParameters(parameters: Parameters): string {
-  return Object.keys(parameters)
-    .toSorted()
-    .flatMap((name) => {
-      const value = parameters[name];
-      if (value === undefined) return [];
-      return [`${name}=${encode(typeof value === "object" ? value : String(value), UNRESERVED, "+")}`];
-    })
-    .join("&");
+  let encoded = "";
+  for (const name of Object.keys(parameters)
+    .filter((one) => parameters[one] !== undefined)
+    .toSorted()) {
+    const value = parameters[name];
+    const text = encode(typeof value === "object" ? value : String(value), UNRESERVED, "+");
+    encoded += `${encoded === "" ? "" : "&"}${name}=${text}`;
+  }
+  return encoded;
 }
 
 /**
@@ -59,42 +67,48 @@ export function encodeParameters(parameters: Parameters): string {
  * collection.
  */
 function encode(value: Value, safe: ByteSet, blank: string): string {
+  if (typeof value === "string" && isSafe(value, safe)) return value;
   const bytes = typeof value === "string" ? textBytes(value) : value;
   let length = 0;
   for (let i = 0; i < bytes.length; i++) {
     const byte = bytes[i]!; // i < length
     length += safe[byte] === 1 ? 1 : byte === BLANK ? blank.length : ESCAPE_LENGTH;
   }
-  const encoded = Buffer.allocUnsafe(length);
+  const encoded = new Uint8Array(length);
   let at = 0;
   for (let i = 0; i < bytes.length; i++) {
     const byte = bytes[i]!; // i < length
     if (safe[byte] === 1) encoded[at++] = byte;
-    else if (byte === BLANK) at += encoded.write(blank, at, "latin1");
+    else if (byte === BLANK) for (let j = 0; j < blank.length; j++) encoded[at++] = blank.charCodeAt(j);
     else {
       encoded[at++] = PERCENT;
       encoded[at++] = HEX.charCodeAt(byte >> 4);
       encoded[at++] = HEX.charCodeAt(byte & 15);
     }
   }
-  return encoded.toString("latin1");
+  return DECODER.decode(encoded);
+}
+
+function isSafe(text: string, safe: ByteSet): boolean {
+  for (let i = 0; i < text.length; i++) if (safe[text.charCodeAt(i)] !== 1) return false;
+  return true;
 }
 
 /** Returns the bytes that a string represents. */
 export function textBytes(text: string): Uint8Array {
-  if (text.isWellFormed()) return Buffer.from(text, "utf8");
-  const chunks: Buffer[] = [];
+  if (text.isWellFormed()) return ENCODER.encode(text);
+  const bytes = new Uint8Array(3 * text.length); // UTF-8 needs at most three bytes per UTF-16 code unit.
+  let length = 0;
   for (const character of text) {
-    const codePoint = character.codePointAt(0) ?? 0;
-    const isRawByte =
-      codePoint >= RAW_BYTE_SURROGATE_BASE + 0x80 && codePoint <= RAW_BYTE_SURROGATE_BASE + 0xff;
-    chunks.push(isRawByte ? Buffer.of(codePoint - RAW_BYTE_SURROGATE_BASE) : Buffer.from(character, "utf8"));
+    const rawByte = (character.codePointAt(0) ?? 0) - RAW_BYTE_SURROGATE_BASE;
+    if (rawByte >= 0x80 && rawByte <= 0xff) bytes[length++] = rawByte;
+    else length += ENCODER.encodeInto(character, bytes.subarray(length)).written;
   }
-  return Buffer.concat(chunks);
+  return bytes.subarray(0, length);
 }
 
 function asciiSet(characters: string): ByteSet {
   const set = new Uint8Array(256);
-  for (const byte of Buffer.from(characters, "ascii")) set[byte] = 1;
+  for (const byte of ENCODER.encode(characters)) set[byte] = 1;
   return set;
 }

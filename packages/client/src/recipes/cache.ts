@@ -5,6 +5,7 @@ import type { Client } from "../client.ts";
 import type { FollowEvent } from "../follow.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { KeyEvent, Node } from "../schemas.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** A file in a {@link Cache}. */
 export interface CachedFile {
@@ -104,7 +105,7 @@ export class Cache implements AsyncDisposable {
     while (this.#etcdIndex < etcdIndex) {
       signal?.throwIfAborted();
       this.#stopped.signal.throwIfAborted();
-      const { promise, resolve } = Promise.withResolvers<void>();
+      const { promise, resolve } = withResolvers<void>();
       const wake = (): void => resolve();
       this.#waiting.add(wake);
       signal?.addEventListener("abort", wake, { once: true });

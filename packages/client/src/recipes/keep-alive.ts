@@ -16,6 +16,7 @@ import { fitsUrl } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import { linkSignals } from "../link-signals.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** A key and the value that marks it as owned by this client. */
 export interface OwnKey {
@@ -47,7 +48,7 @@ export class KeepAlive {
   readonly #own: OwnKey;
   readonly #lost = new AbortController();
   readonly #ended = new AbortController();
-  readonly #confirmed = Promise.withResolvers<void>();
+  readonly #confirmed = withResolvers<void>();
   readonly #running: Promise<void>;
   #cancelLease: () => void;
   #isRemoved = false;

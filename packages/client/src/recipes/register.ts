@@ -13,6 +13,7 @@ import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 import { KeepAlive, checkTtl, tryCleanup, isLost, removeOwn } from "./keep-alive.ts";
 import type { OwnKey } from "./keep-alive.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** How many times the key may be lost before its first heartbeat succeeds. */
 const MAX_START_ATTEMPTS = 3;
@@ -242,7 +243,7 @@ async function startAgain(client: Client, own: OwnKey, signal: AbortSignal): Pro
 }
 
 async function aborted(signal: AbortSignal): Promise<void> {
-  const { promise, resolve } = Promise.withResolvers<void>();
+  const { promise, resolve } = withResolvers<void>();
   signal.addEventListener("abort", () => resolve(), { once: true });
   if (!signal.aborted) await promise;
 }

@@ -1,9 +1,11 @@
 // Sends one request to one endpoint, applies the timeout and cancellation, and classifies the outcome.
+// Hot path.
 
 import { systemClock } from "../clock.ts";
 import { ClientError } from "../errors.ts";
 import type { InflightRequest, Failover } from "./failover.ts";
 import type { ApiRequest, RequesterOptions } from "./requester.ts";
+import { Cancellation } from "./sender.ts";
 import { connectionError } from "./transport.ts";
 import type { TransportResponse } from "./transport.ts";
 
@@ -22,14 +24,21 @@ export interface Failure {
   readonly isFinal: boolean;
 }
 
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+
 /** Makes attempts, any number of them concurrently. */
 export class Attempts {
   readonly #options: RequesterOptions;
   readonly #failover: Failover;
+  /** The attempts in flight. They share one listener, because adding a listener scans the existing ones. */
+  readonly #running = new Set<Cancellation>();
 
   constructor(options: RequesterOptions, failover: Failover) {
     this.#options = options;
     this.#failover = failover;
+    options.closed.addEventListener("abort", () => {
+      for (const attempt of this.#running) attempt.cancel();
+    });
   }
 
   /**
@@ -42,15 +51,15 @@ export class Attempts {
     const { signal, timeoutMs = this.#options.timeoutMs } = request.options;
     throwIfEnded(signal, closed);
 
-    const controller = new AbortController();
-    const abort = (): void => controller.abort();
+    const cancellation = new Cancellation();
+    const abort = cancellation.cancel;
     let ending: "timeout" | "abandoned" | null = null;
     const end = (why: "timeout" | "abandoned"): void => {
       ending ??= why;
       abort();
     };
     signal?.addEventListener("abort", abort, { once: true });
-    closed.addEventListener("abort", abort, { once: true });
+    this.#running.add(cancellation);
     let isTimed = timeoutMs !== 0;
     const endLate = (): void => {
       if (isTimed) end("timeout");
@@ -85,16 +94,9 @@ export class Attempts {
       const opened = await transport();
       isOpened = true;
       this.#failover.begin(inflight);
-      mayBeSent = (opened.reportsSending ?? opened.tellsSending) !== true;
-      const response = await opened.send({
-        method,
-        endpoint,
-        path,
-        headers,
-        body,
-        signal: controller.signal,
-        onSending: () => (mayBeSent = true),
-      });
+      mayBeSent = !opened.reportsSending;
+      const onSending = (): void => void (mayBeSent = true);
+      const response = await opened.send({ method, endpoint, path, headers, body, onSending }, cancellation);
       hasHead = true;
       this.#failover.recordResponse(inflight, response.status);
       if (longPoll !== undefined || timeoutCovers === "head") cancelTimer();
@@ -106,7 +108,7 @@ export class Attempts {
         await request.consume({
           endpoint,
           response,
-          aborted: controller.signal,
+          aborted: cancellation.signal,
           abandon: () => end("abandoned"),
         });
       } else text = await readBody(response, responseLimitBytes);
@@ -126,7 +128,7 @@ export class Attempts {
       this.#failover.end(inflight);
       cancelTimer();
       signal?.removeEventListener("abort", abort);
-      closed.removeEventListener("abort", abort);
+      this.#running.delete(cancellation);
     }
   }
 
@@ -135,10 +137,17 @@ export class Attempts {
     const { onRequest, responseLimitBytes, transport } = this.#options;
     onRequest?.({ method: "GET", endpoint, path, body: null });
     const headers = this.#headers({});
-    const request = { method: "GET", endpoint, path, headers, body: null, signal };
-    const response = await (await transport()).send(request);
-    await readBody(response, responseLimitBytes); // Drain the body so that the connection can be reused.
-    return response.status;
+    const request = { method: "GET", endpoint, path, headers, body: null };
+    const cancellation = new Cancellation();
+    if (signal.aborted) cancellation.cancel();
+    signal.addEventListener("abort", cancellation.cancel, { once: true });
+    try {
+      const response = await (await transport()).send(request, cancellation);
+      await readBody(response, responseLimitBytes); // Drain the body so that the connection can be reused.
+      return response.status;
+    } finally {
+      signal.removeEventListener("abort", cancellation.cancel);
+    }
   }
 
   #headers({ body }: Pick<ApiRequest, "body">): Record<string, string> {
@@ -193,7 +202,14 @@ async function readBody(response: TransportResponse, limitBytes: number): Promis
     }
     chunks.push(chunk);
   }
-  return Buffer.concat(chunks, length).toString("utf8");
+  if (chunks.length <= 1) return UTF8.decode(chunks[0]);
+  const bytes = new Uint8Array(length);
+  let offset = 0;
+  for (const chunk of chunks) {
+    bytes.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return UTF8.decode(bytes);
 }
 
 /**
@@ -201,7 +217,8 @@ async function readBody(response: TransportResponse, limitBytes: number): Promis
  * so a response that arrived in time would otherwise be reported as a timeout.
  */
 function afterInput(callback: () => void): void {
-  setImmediate(() => setImmediate(callback));
+  if (typeof setImmediate === "function") setImmediate(() => setImmediate(callback));
+  else setTimeout(callback, 0);
 }
 
 function throwIfEnded(signal: AbortSignal | undefined, closed: AbortSignal): void {

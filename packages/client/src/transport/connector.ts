@@ -83,13 +83,9 @@ function isOpening(value: unknown): value is Opening {
   return typeof value === "object" && value !== null && "destroy" in value;
 }
 
-/** Returns whether all addresses failed and undici reports a timeout for at least one. */
+/** Returns whether all addresses failed and at least one timed out. undici 8 wraps this error. */
 function hasTimedOut(error: Error | null): boolean {
-  return (
-    error !== null &&
-    errorsIn(error.cause).length > 0 &&
-    Reflect.get(error, "code") === "UND_ERR_CONNECT_TIMEOUT"
-  );
+  return errorsIn(error?.cause ?? error).some((one) => Reflect.get(Object(one), "code") === "ETIMEDOUT");
 }
 
 /** A TCP or TLS socket. */

@@ -5,6 +5,7 @@
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
 import type { Clock } from "../clock.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** Only results slower than this are cached, so that DNS changes normally take effect immediately. */
 const SLOW_MS = 1_000;
@@ -16,7 +17,7 @@ type LookupResult = Parameters<Parameters<LookupFunction>[2]>;
 export function sharedLookup(system: LookupFunction, clock: Clock): LookupFunction {
   const results = new Map<string, Promise<LookupResult>>();
   const query = (key: string, hostname: string, options: dns.LookupOptions): Promise<LookupResult> => {
-    const { promise, resolve } = Promise.withResolvers<LookupResult>();
+    const { promise, resolve } = withResolvers<LookupResult>();
     system(hostname, options, (...result) => resolve(result));
     let isSlow = false;
     const cancel = clock.after(SLOW_MS, () => (isSlow = true));

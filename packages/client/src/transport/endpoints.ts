@@ -89,7 +89,8 @@ export function parseEndpoint(text: string): string {
     const problem = "has a malformed scheme; expected http:// or https://";
     throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} ${problem}`);
   }
-  const url = URL.parse(text.includes("://") ? text : `http://${text}`);
+  const absolute = text.includes("://") ? text : `http://${text}`;
+  const url = URL.canParse(absolute) ? new URL(absolute) : null;
   if (url === null || url.host === "") {
     throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} is not a URL`);
   }

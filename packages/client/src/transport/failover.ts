@@ -16,6 +16,7 @@ import type { Clock } from "../clock.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { backoffMs } from "./retry.ts";
 import { linkSignals } from "../link-signals.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** A request in flight to an endpoint. */
 export interface InflightRequest {
@@ -287,7 +288,7 @@ export class Failover {
     const leaderless: string[] = [];
     const ended = new AbortController();
     const release = linkSignals(ended, signal);
-    const { promise: healthy, resolve } = Promise.withResolvers<string | null>();
+    const { promise: healthy, resolve } = withResolvers<string | null>();
     const sendProbe = async (endpoint: string): Promise<void> => {
       if (ended.signal.aborted) return;
       const health = await probe(endpoint, ended.signal);

@@ -20,7 +20,8 @@ import type { Endpoints } from "./endpoints.ts";
 import { Failover } from "./failover.ts";
 import { backoffMs, isRetryable, isProxyStatus, markTransient } from "./retry.ts";
 import { parseServerError } from "../schemas.ts";
-import type { Transport, TransportResponse } from "./transport.ts";
+import type { Sender } from "./sender.ts";
+import type { TransportResponse } from "./transport.ts";
 
 export type { ApiResponse } from "./attempt.ts";
 
@@ -95,7 +96,7 @@ export interface OpenResponse {
 /** Options for {@link Requester}. */
 export interface RequesterOptions {
   readonly endpoints: Endpoints;
-  readonly transport: () => Promise<Transport>;
+  readonly transport: () => Promise<Sender>;
   readonly clock: Clock;
   /** Uniform in [0, 1). */
   readonly random: () => number;

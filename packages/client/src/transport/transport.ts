@@ -1,5 +1,5 @@
 // The interface between the client and its HTTP library. Applications can implement it for faster startup, a
-// proxy or tests. The default implementation is in undici-transport.ts.
+// proxy or tests. The built-in ones are in undici-transport.ts and fetch-transport.ts.
 
 import { errorsIn, isError } from "../is-error.ts";
 import { ClientError } from "../errors.ts";
@@ -54,6 +54,16 @@ export interface Transport {
   close(): Promise<void>;
 }
 
+/** The part of an undici `Dispatcher` that the client uses. Dispatchers of undici 6, 7 and 8 fit. */
+export interface Dispatcher {
+  /** Sends a request and reports its progress to `handler`. */
+  dispatch(options: object, handler: object): boolean;
+  /** Waits for the requests in flight, then closes all connections. */
+  close(): Promise<void>;
+  /** Closes all connections immediately. */
+  destroy(): Promise<void>;
+}
+
 /** TLS settings for https endpoints. Each value is PEM, as a string or bytes. */
 export interface TlsOptions {
   /** The CA certificates for verifying servers. Default: the CAs that Node.js trusts. */
@@ -63,6 +73,9 @@ export interface TlsOptions {
   /** The unencrypted private key for `cert`. */
   readonly key?: string | Uint8Array | undefined;
 }
+
+// Connect errors that can lack a `syscall`: undici's timeout, and the errors of Bun's fetch.
+const CONNECT_ERRORS = new Set(["UND_ERR_CONNECT_TIMEOUT", "ECONNREFUSED", "ENOTFOUND"]);
 
 // Certificate verification errors. The client detects them during the handshake, before it sends the request.
 const CERTIFICATE_ERRORS = new Set([
@@ -89,7 +102,7 @@ const CERTIFICATE_ERRORS = new Set([
  */
 export function connectionError(cause: unknown): ClientError {
   const { code, syscall, message } = systemError(cause);
-  if (syscall === "connect" || syscall === "getaddrinfo" || code === "UND_ERR_CONNECT_TIMEOUT") {
+  if (syscall === "connect" || syscall === "getaddrinfo" || CONNECT_ERRORS.has(code)) {
     return new ClientError("E_UNREACHABLE", message, { cause });
   }
   if (CERTIFICATE_ERRORS.has(code)) return new ClientError("E_TLS", message, { cause });

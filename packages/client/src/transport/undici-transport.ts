@@ -1,9 +1,7 @@
-// The default transport. It is loaded on the first request, because undici dominates the startup time of a
-// short-lived program and is not needed with a custom transport.
+// The transport for Node.js. Hot path.
 
 import { X509Certificate } from "node:crypto";
 import { Agent } from "undici";
-import type { Dispatcher } from "undici";
 import { normalizePem } from "./pem.ts";
 import { retryingConnector } from "./connector.ts";
 import type { Opening } from "./connector.ts";
@@ -11,7 +9,9 @@ import { ClientError } from "../errors.ts";
 import { checkServerIdentity } from "./tls-identity.ts";
 import { systemLookup } from "./dns-cache.ts";
 import { connectionError } from "./transport.ts";
-import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport.ts";
+import type { Cancellation, OutgoingRequest, Sender, SenderOptions } from "./sender.ts";
+import type { Dispatcher, TlsOptions, TransportResponse } from "./transport.ts";
+import { ResponseHandler } from "./undici-response.ts";
 
 /**
  * How long connections may keep breaking, as in a server restart, before an expired client certificate is
@@ -22,11 +22,9 @@ const RESET_GRACE_MS = 2_000;
 /**
  * Sends requests through an undici dispatcher. undici's timeouts are disabled because the client has its own.
  */
-export class UndiciTransport implements Transport {
+export class UndiciTransport implements Sender {
   readonly reportsSending = true;
   readonly #dispatcher: Dispatcher;
-  /** The dispatcher with an interceptor that calls `onSending`. */
-  readonly #reportingDispatcher: Dispatcher;
   readonly #isOwn: boolean;
   /**
    * Sockets that are still connecting. undici does not destroy them on close, and they keep the process
@@ -38,7 +36,7 @@ export class UndiciTransport implements Transport {
   #brokenSince: number | null = Number.NEGATIVE_INFINITY;
 
   /** If `dispatcher` is given, it is used unchanged and the caller must close it. */
-  constructor(options: { readonly dispatcher: Dispatcher | null; readonly tls: TlsOptions | null }) {
+  constructor(options: SenderOptions) {
     this.#isOwn = options.dispatcher === null;
     this.#ownCertificate = (this.#isOwn && tlsConnectOptions(options.tls).cert) || null;
     this.#dispatcher =
@@ -58,39 +56,25 @@ export class UndiciTransport implements Transport {
         headersTimeout: 0,
         bodyTimeout: 0,
       });
-    this.#reportingDispatcher = this.#dispatcher.compose(reportSending);
   }
 
-  async send(request: TransportRequest): Promise<TransportResponse> {
-    let isConnected = false;
-    const options: ReportingOptions = {
-      origin: request.endpoint,
-      path: request.path,
-      method: request.method,
-      headers: { ...request.headers },
-      body: request.body,
-      signal: request.signal,
-      onSending: () => {
-        isConnected = true;
-        request.onSending?.();
-      },
-    };
-    const reply = orAborted(this.#reportingDispatcher.request(options), request.signal).catch(
-      (cause: unknown) => {
+  send(request: OutgoingRequest, cancellation: Cancellation): Promise<TransportResponse> {
+    const { endpoint: origin, path, method, headers, body, onSending } = request;
+    return new Promise((resolve, reject) => {
+      const onHead = (response: TransportResponse): void => {
+        this.#brokenSince = null;
+        resolve(response);
+      };
+      const onFailure = (cause: unknown, isConnected: boolean): void => {
         // A proxy without backends closes before the handshake, so the certificate cannot be the cause.
-        throw (request.signal.aborted || !isConnected ? null : this.#expiredCertificateError(cause)) ?? cause;
-      },
-    );
-    const { statusCode, headers, body } = await reply;
-    this.#brokenSince = null;
-    return {
-      status: statusCode,
-      header: (name) => {
-        const value = headers[name];
-        return (Array.isArray(value) ? value[0] : value) ?? null;
-      },
-      body,
-    };
+        reject(
+          (cancellation.isCancelled || !isConnected ? null : this.#expiredCertificateError(cause)) ?? cause,
+        );
+      };
+      const handler = new ResponseHandler({ onSending, onHead, onFailure }, cancellation);
+      if (!cancellation.isCancelled)
+        this.#dispatcher.dispatch({ origin, path, method, headers, body }, handler);
+    });
   }
 
   /**
@@ -116,45 +100,6 @@ export class UndiciTransport implements Transport {
     for (const socket of this.#opening) socket.destroy();
   }
 }
-
-/**
- * Rejects as soon as `signal` aborts. undici ignores an abort while it is connecting, which takes 10 s if the
- * host is down. It does not send the aborted request if the connection succeeds later.
- */
-async function orAborted<T>(reply: Promise<T>, signal: AbortSignal): Promise<T> {
-  const { promise: aborted, reject } = Promise.withResolvers<never>();
-  const abort = (): void => reject(signal.reason);
-  signal.addEventListener("abort", abort, { once: true });
-  if (signal.aborted) abort();
-  try {
-    return await Promise.race([reply, aborted]);
-  } finally {
-    signal.removeEventListener("abort", abort);
-  }
-}
-
-interface ReportingOptions extends Dispatcher.RequestOptions {
-  readonly onSending: (() => void) | undefined;
-}
-
-/**
- * Calls `onSending` from `onRequestStart`, which undici invokes once it has a connection. undici passes
- * custom options through.
- */
-const reportSending: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (options, handler) => {
-  const { onSending } = options as Partial<ReportingOptions>;
-  const begin = handler.onRequestStart?.bind(handler);
-  if (onSending !== undefined) {
-    if (begin === undefined) onSending();
-    else {
-      handler.onRequestStart = (controller, context) => {
-        onSending();
-        begin(controller, context);
-      };
-    }
-  }
-  return dispatch(options, handler);
-};
 
 /** Converts the TLS options for Node.js. An intermediate CA is trusted on its own, as in Go clients. */
 function tlsConnectOptions(tls: TlsOptions | null): {

@@ -29,6 +29,17 @@ test.each([
   }
 });
 
+test("exposes the index headers only to an allowed origin that requests them", async () => {
+  const exposed = async (origin: string, accept: string) => {
+    const request = fakeRequest("GET", "/v2/keys", { headers: { origin, accept } });
+    return headerOf(await withCors(now, ["http://a"])(request), "Access-Control-Expose-Headers");
+  };
+
+  expect(await exposed("http://a", "*/*; expose=etcd-headers")).toContain("X-Etcd-Index");
+  expect(await exposed("http://a", "*/*")).toBeUndefined();
+  expect(await exposed("http://b", "*/*; expose=etcd-headers")).toBeUndefined();
+});
+
 test("preserves the status, body and other headers", async () => {
   for (const handler of [now, later]) {
     const response = await withCors(handler, ["*"])(from(null));

@@ -8,6 +8,16 @@ const ANY = "*";
 const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 
 /**
+ * The Accept value with which kv's client opts in to reading the index headers from another origin. etcd does
+ * not expose them, and other requests get exactly etcd's response.
+ */
+const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
+const EXPOSE = [
+  "Access-Control-Expose-Headers",
+  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term",
+] as const;
+
+/**
  * Wraps `handler` so that browsers may call it from `origins`, which are exact strings or `*` for any origin.
  * Returns `handler` itself if `origins` is empty. Requests are always forwarded, because the browser enforces
  * CORS.
@@ -16,9 +26,10 @@ export function withCors(handler: HttpHandler, origins: readonly string[]): Http
   if (origins.length === 0) return handler;
   const headersOf = originHeaders(origins);
   return (request) => {
-    const headers = headersOf(request.header("origin") ?? "");
+    const allowed = headersOf(request.header("origin") ?? "");
     const response = handler(request);
-    if (headers === null) return response;
+    if (allowed === null) return response;
+    const headers = request.header("accept") === ACCEPT_EXPOSED ? [...allowed, EXPOSE] : allowed;
     return response instanceof Promise
       ? response.then((later) => withHeaders(later, headers))
       : withHeaders(response, headers);
