@@ -12,5 +12,6 @@ allowBuilds: {}
 # Versions of the dependencies that several packages share.
 catalog:
   "@node-rs/bcrypt": 2.0.0
-  undici: 8.12.4
+  # undici 8 does not load on Node.js 20. kvd bundles it with polyfills, which a library must not install.
+  undici: 7.30.5
   zod: 4.6.7

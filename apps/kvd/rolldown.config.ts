@@ -1,4 +1,5 @@
 import { cpSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions, Plugin } from "rolldown";
@@ -25,7 +26,11 @@ const GATEWAY = /\/gateway\/start\.ts$/;
 const input: InputOptions = {
   platform: "node",
   transform: { target: "node20" },
-  resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
+  resolve: {
+    conditionNames: ["@kv/source", "import", "node", "default"],
+    // Bundle only kvd's own undici, also for the libraries, which depend on an older major version.
+    alias: { undici: createRequire(import.meta.url).resolve("undici") },
+  },
 };
 
 const output: OutputOptions = {

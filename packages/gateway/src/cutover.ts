@@ -2,6 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ControlKeys } from "./cache/control-keys.ts";
+import { withResolvers } from "./with-resolvers.ts";
 
 /**
  * The API that serves a request: "v3" is this gateway's mirror of the v3 keys, and "v2" is etcd's own v2 API.
@@ -25,7 +26,7 @@ export class Gate {
   readonly #deps: GateDeps;
   #heldAt = 0;
   #inflightCount = 0;
-  #opened = Promise.withResolvers<void>();
+  #opened = withResolvers<void>();
   #switched = new AbortController();
 
   constructor(deps: GateDeps) {
@@ -73,7 +74,7 @@ export class Gate {
     this.#heldAt = heldAt;
     if (heldAt !== 0) return this.#maybeReportDrained();
     this.#opened.resolve();
-    this.#opened = Promise.withResolvers();
+    this.#opened = withResolvers();
   }
 
   async #wait(): Promise<Api | null> {

@@ -170,7 +170,8 @@ function enableKeepAlive(socket: KeepAliveSocket): void {
     socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
-/** Whether all addresses failed and at least one timed out. undici reports this as a connect timeout. */
+/** Whether all addresses failed and at least one timed out. undici 8 wraps this error, and undici 7 does not. */
 function isAttemptTimeout(error: Error | null): boolean {
-  return error?.cause instanceof AggregateError && Reflect.get(error, "code") === "UND_ERR_CONNECT_TIMEOUT";
+  const all = error?.cause ?? error;
+  return all instanceof AggregateError && all.errors.some((one) => Reflect.get(one, "code") === "ETIMEDOUT");
 }

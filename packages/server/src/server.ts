@@ -66,6 +66,7 @@ import type { LeaseService, TxnService } from "./txn/txn-api.ts";
 import { TxnProposer } from "./txn/txn-proposer.ts";
 import type { LocalState } from "./streams/local-state.ts";
 import { parsePeerUrls } from "./cluster/urls.ts";
+import { withResolvers } from "./with-resolvers.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
 export type StopReason = "closed" | "removed";
@@ -155,7 +156,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #pollStatuses: ReturnType<typeof statusPoller>;
   readonly #digest: () => LogDigest;
   readonly #probeContext: ProbeContext;
-  readonly #stop: PromiseWithResolvers<StopReason> = Promise.withResolvers();
+  readonly #stop: PromiseWithResolvers<StopReason> = withResolvers();
   #closing: Promise<void> | null = null;
   #isRemoved = false;
   readonly #counts: Counts = { reads: 0, recursiveReads: 0, watches: 0, leaderChanges: 0 };

@@ -28,7 +28,12 @@ export function checkLinearizable(
   operations: readonly RegisterOperation[],
   options: { readonly stepLimit?: number } = {},
 ): Verdict {
-  const byKey = Map.groupBy(operations, ({ key }) => key);
+  const byKey = new Map<RegisterOperation["key"], RegisterOperation[]>();
+  for (const operation of operations) {
+    const group = byKey.get(operation.key);
+    if (group === undefined) byKey.set(operation.key, [operation]);
+    else group.push(operation);
+  }
   for (const [key, ofKey] of byKey) {
     const outcome = searchKey(ofKey, options.stepLimit ?? DEFAULT_STEP_LIMIT);
     if (outcome === "undecided") return { kind: "undecided", key };

@@ -2,6 +2,7 @@
 // so a brute-force attack on one user does not lock out the others.
 
 import { ErrorCode, EtcdError } from "@kv/store";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** Two of the thread pool's four threads, so that WAL fsyncs always find a free one. */
 const RUNNING_LIMIT = 2;
@@ -39,7 +40,7 @@ export class FairQueue {
 
   #wait(name: string | null): Promise<void> {
     if (this.#waitingCount >= WAITING_LIMIT && (name === null || !this.#evict(name))) throw overloaded();
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    const { promise, resolve, reject } = withResolvers<void>();
     const waiting = { begin: resolve, reject };
     const queue = this.#queues.get(name ?? "");
     if (queue === undefined) this.#queues.set(name ?? "", [waiting]);

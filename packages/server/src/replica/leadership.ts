@@ -1,6 +1,7 @@
 // Tracks the current leader and derives the likely cause of a request timeout.
 
 import { NONE, type NodeId } from "@kv/raft";
+import { withResolvers } from "../with-resolvers.ts";
 
 export interface LeadershipDeps {
   readonly id: NodeId;
@@ -19,7 +20,7 @@ export class Leadership {
   #leader: NodeId = NONE;
   #electedAtMs = Number.NEGATIVE_INFINITY;
   #lostAtMs: number;
-  #known: PromiseWithResolvers<void> = Promise.withResolvers();
+  #known: PromiseWithResolvers<void> = withResolvers();
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps;
@@ -48,7 +49,7 @@ export class Leadership {
   changed(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader === NONE) {
-      this.#known = Promise.withResolvers();
+      this.#known = withResolvers();
       this.#lostAtMs = this.#deps.now();
     } else {
       this.#electedAtMs = this.#deps.now();

@@ -47,6 +47,7 @@ import { pendingRemovals } from "../cluster/conf-change-fold.ts";
 import { Snapshots } from "./snapshots.ts";
 import type { Stats } from "../stats/stats.ts";
 import { PreVoteFallback } from "./prevote-fallback.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** The number of possible starting points for request IDs, which are 256 IDs apart. */
 const REQUEST_ID_STARTS = 2 ** 40;
@@ -110,7 +111,7 @@ export class Replica {
   #hasReplayed = false;
   /** The highest commit index received from a leader. */
   #leaderCommit = 0;
-  #nextRestore: PromiseWithResolvers<void> = Promise.withResolvers();
+  #nextRestore: PromiseWithResolvers<void> = withResolvers();
 
   constructor(config: ServerConfig, started: Bootstrapped, deps: ReplicaDeps) {
     const { clock, logger, events } = deps;
@@ -502,7 +503,7 @@ export class Replica {
     this.#peers.replace(this.#others());
     this.compatMode.changed();
     this.#nextRestore.resolve();
-    this.#nextRestore = Promise.withResolvers();
+    this.#nextRestore = withResolvers();
   }
 
   #removed(id: NodeId): void {

@@ -6,6 +6,7 @@ import type { Listing } from "@kv/store";
 import { scheduler } from "../engine/scheduler.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
+import { withResolvers } from "../../with-resolvers.ts";
 
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;
@@ -77,7 +78,7 @@ export class Listings {
   #begin(key: string, listing: Listing): Job {
     const printer = new ListingPrinter(listing.path);
     const slices = listing.slices(printer);
-    const body = Promise.withResolvers<Body>();
+    const body = withResolvers<Body>();
     const job = { key, listing, printer, slices, body, isWalked: false, readerCount: 0 };
     this.#jobs.push(job);
     this.#resume();

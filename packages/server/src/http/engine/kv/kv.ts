@@ -11,6 +11,7 @@ import { Deadlines } from "./deadlines.ts";
 import { WriteBatcher } from "./write-batcher.ts";
 import type { Engine, Listener } from "../engine.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
+import { withResolvers } from "../../../with-resolvers.ts";
 
 type Timers = Pick<Clock, "now" | "after">;
 
@@ -104,7 +105,7 @@ class KvConnections implements Shutdown {
   /** Resolves when the last connection has closed, or after `limitMs`. */
   async #untilEmpty(limitMs: number): Promise<void> {
     if (this.#connections.size === 0) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
+    const { promise, resolve } = withResolvers<void>();
     this.#onEmpty = resolve;
     const cancel = this.#clock.after(limitMs, resolve);
     await promise;

@@ -11,6 +11,7 @@ import { joinLatin1 } from "./body-text.ts";
 import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
 import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, USUAL_PAUSE_MS } from "../limits.ts";
 import { CHUNKED } from "./request-head.ts";
+import { withResolvers } from "../../../with-resolvers.ts";
 
 /** Callbacks from a body to its connection. */
 export interface BodyOwner {
@@ -137,7 +138,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     this.#purpose = "collecting";
     if (this.isComplete) return join(this.#takeAll());
     this.#limit = limit;
-    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const { promise, resolve, reject } = withResolvers<T>();
     this.#collector = { complete: (chunks) => resolve(join(chunks)), fail: reject };
     this.#owner.onWanted();
     // resumes a socket that was paused before the read, for example during a password check
@@ -167,7 +168,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     }
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (this.isComplete || this.#purpose === "dropping") return Promise.resolve(END);
-    this.#reader = Promise.withResolvers();
+    this.#reader = withResolvers();
     return this.#reader.promise;
   }
 

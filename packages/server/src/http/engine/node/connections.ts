@@ -4,6 +4,7 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
+import { withResolvers } from "../../../with-resolvers.ts";
 
 interface Connection {
   /** Number of asynchronous responses not yet written. */
@@ -124,7 +125,7 @@ export class Connections {
 
   async #untilEmpty(limitMs: number): Promise<void> {
     if (this.#connections.size === 0) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
+    const { promise, resolve } = withResolvers<void>();
     this.#onEmpty = resolve;
     const limit = setTimeout(resolve, limitMs);
     await promise;
