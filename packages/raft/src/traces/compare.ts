@@ -1,7 +1,14 @@
 // Compares a node's behavior with a recording. Both sides are canonicalized, so that absent, zero and empty
 // values are equal and sets are unordered.
 
-import type { TraceMessage } from "./trace-format.ts";
+import type { Message } from "../message.ts";
+import type { TraceEvent, TraceMessage, TraceState } from "./trace-format.ts";
+
+/** Drives one node through its recorded events. Each method returns the first difference, or null. */
+export interface Comparer {
+  start(recorded: TraceState): string | null;
+  step(event: TraceEvent, received: Message | null): string | null;
+}
 
 /** Fields whose lists are unordered sets. */
 const SETS: ReadonlySet<string> = new Set(["voters", "learners", "outgoing", "learnersNext"]);

@@ -2,19 +2,10 @@
 // Ready, then compares the term, vote, commit index, log, configuration, and the election and acknowledgement
 // messages.
 
-import { firstDifference } from "./compare.ts";
+import { firstDifference, type Comparer } from "./compare.ts";
 import { MessageType, type Message } from "../message.ts";
-import type { ReplayResult } from "./replay.ts";
-import {
-  messageFromTrace,
-  messageToTrace,
-  type Trace,
-  type TraceEvent,
-  type TraceMessage,
-  type TraceState,
-} from "./trace-format.ts";
-import { TracedNode } from "./traced-node.ts";
-import type { NodeId } from "../types.ts";
+import { messageToTrace, type TraceEvent, type TraceMessage, type TraceState } from "./trace-format.ts";
+import type { TracedNode } from "./traced-node.ts";
 
 const STATE_FIELDS = ["term", "vote", "commit", "lastIndex", "lastTerm", "state", "lead", "cs", "log"];
 
@@ -30,80 +21,44 @@ const COMPARED_TYPES: ReadonlySet<MessageType> = new Set([
 /** More Readys than any single event can produce. */
 const DRAIN_LIMIT = 10_000;
 
-interface Participant {
-  readonly node: TracedNode;
-  readonly state: Record<string, unknown>;
-  expected: TraceMessage[];
-  actual: TraceMessage[];
+/** `events` are the node's own events. The comparison happens after the last of consecutive Readys. */
+export function settledComparer(node: TracedNode, events: readonly TraceEvent[]): Comparer {
+  const lastReadys = new Set(events.filter(({ ev }, i) => ev === "ready" && events[i + 1]?.ev !== "ready"));
+  const state: Record<string, unknown> = {};
+  const expected: TraceMessage[] = [];
+  const actual: TraceMessage[] = [];
+  const adopt = (changes: TraceState): null => {
+    node.raw.setRandomizedElectionTimeout(Number(Object.assign(state, changes)["rt"]));
+    return null;
+  };
+  const take = (messages: TraceMessage[]) => ({ messages: multiset(messages.splice(0)) });
+  return {
+    start: adopt,
+    step(event, received) {
+      if (event.ev === "ready") {
+        expected.push(...(event.rd?.msgs ?? []));
+        const fault = drain(node, actual);
+        if (fault !== null) return fault;
+      } else if (event.ev !== "compact" || node.raw.applied >= (event.index ?? 0)) {
+        node.input(event, received);
+        if (event.ev === "restart") expected.length = actual.length = 0;
+      }
+      adopt(event.st ?? {});
+      if (!lastReadys.has(event)) return null;
+      const difference = firstDifference(state, node.state(), STATE_FIELDS);
+      return difference ?? firstDifference(take(expected), take(actual), ["messages"]);
+    },
+  };
 }
 
-/** Replays a trace up to the first difference. */
-export function replaySettled(trace: Trace): ReplayResult {
-  const participants = new Map<NodeId, Participant>();
-  for (const { id, boot, st } of trace.header.nodes) {
-    const node = new TracedNode(id, trace.header, boot);
-    node.raw.setRandomizedElectionTimeout(Number(st["rt"]));
-    participants.set(id, { node, state: { ...st }, expected: [], actual: [] });
-  }
-  const isLastReady = findLastReadys(trace.events);
-  const messages = new Map<number, TraceMessage>();
-  let matched = 0;
-  for (const [i, event] of trace.events.entries()) {
-    for (const message of event.rd?.msgs ?? []) messages.set(message.id ?? -1, message);
-    const participant = participants.get(event.n);
-    if (participant === undefined) return { matched, difference: `there is no node ${event.n}` };
-    const fault = perform(participant, event, messages);
-    const difference = fault ?? (isLastReady[i] === true ? compareSettled(participant) : null);
-    if (difference !== null) return { matched, difference: `event ${event.i} (${event.ev}): ${difference}` };
-    matched++;
-  }
-  return { matched, difference: null };
-}
-
-/** Marks each event that ends a run of consecutive Readys on its node. */
-function findLastReadys(events: readonly TraceEvent[]): boolean[] {
-  const isLast = events.map(() => false);
-  const nextKind = new Map<NodeId, string>();
-  for (let i = events.length - 1; i >= 0; i--) {
-    const event = events[i]!;
-    isLast[i] = event.ev === "ready" && nextKind.get(event.n) !== "ready";
-    nextKind.set(event.n, event.ev);
-  }
-  return isLast;
-}
-
-/** Feeds one event to the node. Returns a description of any invalid output, or null. */
-function perform(
-  participant: Participant,
-  event: TraceEvent,
-  messages: ReadonlyMap<number, TraceMessage>,
-): string | null {
-  const { node, state } = participant;
-  Object.assign(state, event.st);
-  let fault: string | null = null;
-  if (event.ev === "ready") {
-    participant.expected.push(...(event.rd?.msgs ?? []));
-    fault = drain(participant);
-  } else if (event.ev !== "compact" || node.raw.applied >= (event.index ?? 0)) {
-    const recorded = messages.get(event.m ?? -1);
-    node.input(event, recorded === undefined ? null : messageFromTrace(recorded));
-    if (event.ev === "restart") {
-      participant.expected = [];
-      participant.actual = [];
-    }
-  }
-  node.raw.setRandomizedElectionTimeout(Number(state["rt"]));
-  return fault;
-}
-
-function drain(participant: Participant): string | null {
-  for (let i = 0; participant.node.raw.hasReady(); i++) {
+/** Processes all Readys and adds their messages to `sent`. Returns a description of invalid output, or null. */
+function drain(node: TracedNode, sent: TraceMessage[]): string | null {
+  for (let i = 0; node.raw.hasReady(); i++) {
     if (i === DRAIN_LIMIT) return "the node keeps producing Readys";
-    const { ready } = participant.node.ready();
-    for (const message of ready.messages) {
-      const fault = validateAppend(participant.node, message);
+    for (const message of node.ready().ready.messages) {
+      const fault = validateAppend(node, message);
       if (fault !== null) return fault;
-      participant.actual.push(messageToTrace(message));
+      sent.push(messageToTrace(message));
     }
   }
   return null;
@@ -130,17 +85,6 @@ function validateAppend(node: TracedNode, message: Message): string | null {
       return `an append differs from the log at ${entry.index}`;
   }
   return null;
-}
-
-function compareSettled(participant: Participant): string | null {
-  const state: TraceState = participant.state;
-  const difference = firstDifference(state, participant.node.state(), STATE_FIELDS);
-  if (difference !== null) return difference;
-  const expected = { messages: multiset(participant.expected) };
-  const actual = { messages: multiset(participant.actual) };
-  participant.expected = [];
-  participant.actual = [];
-  return firstDifference(expected, actual, ["messages"]);
 }
 
 /** Returns the compared messages in an order that is independent of when they were sent. */

@@ -1,9 +1,11 @@
 // Replays recorded executions of other raft implementations. Selects the comparison for each recording and
 // how much of it must match.
 
-import { replaySettled } from "./replay-settled.ts";
-import { replayStrict } from "./replay-strict.ts";
-import type { Trace } from "./trace-format.ts";
+import type { Comparer } from "./compare.ts";
+import { settledComparer } from "./replay-settled.ts";
+import { strictComparer } from "./replay-strict.ts";
+import { messageFromTrace, type Trace, type TraceMessage } from "./trace-format.ts";
+import { TracedNode } from "./traced-node.ts";
 
 /** The result of a replay. */
 export interface ReplayResult {
@@ -51,9 +53,27 @@ const MINIMUM_EVENT_COUNTS: ReadonlyMap<string, number> = new Map([
   ["v2-064-chaos", 2744],
 ]);
 
-/** Replays a recording with the comparison for its profile. */
-export function replay(trace: Trace): ReplayResult {
-  return trace.header.profile === "modern" ? replayStrict(trace) : replaySettled(trace);
+/** Replays a recording up to the first difference, with the comparison for its profile. */
+export function replay({ header, events }: Trace): ReplayResult {
+  const comparerOf = header.profile === "modern" ? strictComparer : settledComparer;
+  const comparers = new Map<string, Comparer>();
+  for (const { id, boot, st } of header.nodes) {
+    const ownEvents = events.filter(({ n }) => n === id);
+    const comparer = comparerOf(new TracedNode(id, header, boot), ownEvents);
+    const difference = comparer.start(st);
+    if (difference !== null) return { matched: 0, difference: `node ${id} at its start: ${difference}` };
+    comparers.set(id, comparer);
+  }
+  const messages = new Map<number, TraceMessage>();
+  for (const [matched, event] of events.entries()) {
+    for (const message of event.rd?.msgs ?? []) messages.set(message.id ?? -1, message);
+    const comparer = comparers.get(event.n);
+    if (comparer === undefined) return { matched, difference: `there is no node ${event.n}` };
+    const recorded = messages.get(event.m ?? -1);
+    const difference = comparer.step(event, recorded === undefined ? null : messageFromTrace(recorded));
+    if (difference !== null) return { matched, difference: `event ${event.i} (${event.ev}): ${difference}` };
+  }
+  return { matched: events.length, difference: null };
 }
 
 /** Replays a recording and checks that enough of it matched. */
