@@ -48,6 +48,15 @@ export function compareText(a: string, b: string): number {
   return compareBytes(textToBytes(a.slice(start, end)), textToBytes(b.slice(start, end)));
 }
 
+/** Sorts `items` in place by the byte order of `textOf`, which must differ for different items. */
+export function sortByText<T>(items: T[], textOf: (item: T) => string): T[] {
+  // Without surrogates, the fast native comparison of UTF-16 units matches byte order.
+  const isPlain = !items.some((item) => /[\ud800-\udfff]/.test(textOf(item)));
+  return items.sort(
+    isPlain ? (a, b) => (textOf(a) < textOf(b) ? -1 : 1) : (a, b) => compareText(textOf(a), textOf(b)),
+  );
+}
+
 function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const shared = Math.min(a.length, b.length);
   for (let i = 0; i < shared; i++) {
@@ -83,7 +92,7 @@ function decodeWithStrayBytes(bytes: Uint8Array): string {
   let end = 0;
   for (let i = 0; i < bytes.length;) {
     if (end > CHUNK_UNITS - 2) {
-      text += textOf(units, end);
+      text += fromUnits(units, end);
       end = 0;
     }
     const lead = bytes[i] ?? 0;
@@ -107,10 +116,10 @@ function decodeWithStrayBytes(bytes: Uint8Array): string {
     }
     i += length;
   }
-  return text + textOf(units, end);
+  return text + fromUnits(units, end);
 }
 
-function textOf(units: readonly number[], end: number): string {
+function fromUnits(units: readonly number[], end: number): string {
   return Reflect.apply(String.fromCharCode, null, end === units.length ? units : units.slice(0, end));
 }
 

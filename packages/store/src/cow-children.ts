@@ -3,7 +3,7 @@
 import { isHiddenName, type StoreNode } from "./node.ts";
 import type { CowView } from "./cow-view.ts";
 import { SortedRuns } from "./sorted-runs.ts";
-import { compareText } from "./byte-strings.ts";
+import { compareText, sortByText } from "./byte-strings.ts";
 
 /** The number of children collected and sorted per step, which takes 1 to 2 ms. */
 const RUN_LENGTH = 4_096;
@@ -70,7 +70,7 @@ export function* childrenAt(
  * Merges sorted runs and drops duplicates: a child removed after it was collected also appears as a ghost.
  */
 class SortedChildren implements Children {
-  readonly #runs = new SortedRuns<StoreNode>(byName);
+  readonly #runs = new SortedRuns<StoreNode>((a, b) => compareText(a.name, b.name));
   readonly #range: NameRange | null;
   #last: StoreNode | null = null;
 
@@ -79,7 +79,8 @@ class SortedChildren implements Children {
   }
 
   add(run: readonly StoreNode[]): void {
-    const sorted = run.toSorted(run.some(hasSurrogates) ? byName : byNameUnits);
+    // Names are unique, because a ghost and its replacement cannot be in the same view.
+    const sorted = sortByText([...run], ({ name }) => name);
     this.#range?.narrow(sorted);
     this.#runs.add(sorted);
   }
@@ -126,18 +127,4 @@ class UnsortedChildren implements Children {
     }
     return null;
   }
-}
-
-/** Without surrogates, the fast native comparison of UTF-16 units matches byte order. */
-function hasSurrogates({ name }: StoreNode): boolean {
-  return /[\ud800-\udfff]/.test(name);
-}
-
-/** Names are never equal, because a ghost and its replacement cannot be in the same view. */
-function byNameUnits(a: StoreNode, b: StoreNode): number {
-  return a.name < b.name ? -1 : 1;
-}
-
-function byName(a: StoreNode, b: StoreNode): number {
-  return compareText(a.name, b.name);
 }

@@ -1,7 +1,7 @@
 // The external representation of a node: an immutable copy for events and responses. Hot path.
 
 import { isHiddenName, type StoreNode } from "./node.ts";
-import { compareText } from "./byte-strings.ts";
+import { sortByText } from "./byte-strings.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
 /** A node as of an event or a read. `key` is the full path, including the namespace (`/1/foo`). */
@@ -59,7 +59,7 @@ export function expandedExternOf(
       options.recursive ? expandedExternOf(child, childKey, options, now) : externOf(child, childKey, now),
     );
   }
-  if (options.sorted) nodes.sort(nodes.some(hasSurrogates) ? byKey : byKeyUnits);
+  if (options.sorted) sortByText(nodes, ({ key: path }) => path);
   return {
     key,
     value: null,
@@ -100,18 +100,4 @@ export function secondsUntil(expiration: UnixNanos, now: UnixNanos): number {
   if (left < -INT64_MAX) left = -INT64_MAX;
   const seconds = Number(left / NANOS_PER_SECOND);
   return left % NANOS_PER_SECOND > 0n ? seconds + 1 : seconds;
-}
-
-/** Without surrogates, the fast native comparison of UTF-16 units matches byte order. */
-function hasSurrogates({ key }: NodeExtern): boolean {
-  return /[\ud800-\udfff]/.test(key);
-}
-
-/** Keys within a directory are never equal. */
-function byKeyUnits(a: NodeExtern, b: NodeExtern): number {
-  return a.key < b.key ? -1 : 1;
-}
-
-function byKey(a: NodeExtern, b: NodeExtern): number {
-  return compareText(a.key, b.key);
 }

@@ -1,69 +1,34 @@
 // A k-way merge for sorting very large directories incrementally. Each call does a small amount of work.
 
+import { MinHeap } from "./min-heap.ts";
+
 /** Merges sorted runs and returns their items in `compare` order. */
 export class SortedRuns<T> {
-  readonly #compare: (a: T, b: T) => number;
-  /** A min-heap of runs, keyed by each run's next item. */
-  readonly #runs: Run<T>[] = [];
+  /** The runs, ordered by their next item. */
+  readonly #runs: MinHeap<Run<T>>;
 
   constructor(compare: (a: T, b: T) => number) {
-    this.#compare = compare;
+    this.#runs = new MinHeap((a, b) => compare(a.next, b.next) < 0);
   }
 
   /** Adds a sorted run. The caller must not modify it afterwards. */
   add(items: readonly T[]): void {
     const first = items[0];
-    if (first === undefined) return;
-    this.#runs.push({ items, next: first, taken: 1 });
-    for (let position = this.#runs.length - 1; position > 0;) {
-      const above = (position - 1) >> 1;
-      if (!this.#swapIfBefore(position, above)) break;
-      position = above;
-    }
+    if (first !== undefined) this.#runs.add({ items, next: first, taken: 1 });
   }
 
   /** Removes and returns the smallest item, or null if none remain. */
   next(): T | null {
-    const run = this.#runs[0];
+    const run = this.#runs.items[0];
     if (run === undefined) return null;
     const item = run.next;
-    const following = run.items[run.taken];
-    if (following === undefined) {
-      const last = this.#runs.pop();
-      if (last !== undefined && last !== run) this.#runs[0] = last;
-    } else {
+    const following = run.items[run.taken++];
+    if (following === undefined) this.#runs.removeAt(0);
+    else {
       run.next = following;
-      run.taken++;
+      this.#runs.settle(run, 0);
     }
-    this.#sinkTop();
     return item;
-  }
-
-  #sinkTop(): void {
-    let position = 0;
-    for (;;) {
-      const left = 2 * position + 1;
-      if (left >= this.#runs.length) return;
-      const right = left + 1;
-      const below = right < this.#runs.length && this.#isBefore(right, left) ? right : left;
-      if (!this.#swapIfBefore(below, position)) return;
-      position = below;
-    }
-  }
-
-  #isBefore(i: number, j: number): boolean {
-    const a = this.#runs[i];
-    const b = this.#runs[j];
-    return a !== undefined && b !== undefined && this.#compare(a.next, b.next) < 0;
-  }
-
-  #swapIfBefore(i: number, j: number): boolean {
-    const a = this.#runs[i];
-    const b = this.#runs[j];
-    if (a === undefined || b === undefined || this.#compare(a.next, b.next) >= 0) return false;
-    this.#runs[i] = b;
-    this.#runs[j] = a;
-    return true;
   }
 }
 

@@ -1,6 +1,7 @@
 // A priority queue of nodes with a TTL. Each node stores its position, so any node can be removed. Hot path.
 
 import { assert } from "./assert.ts";
+import { MinHeap } from "./min-heap.ts";
 import { pathOf, type StoreNode } from "./node.ts";
 import { compareText } from "./byte-strings.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -12,7 +13,8 @@ import type { UnixNanos } from "./timestamp.ts";
  * by modifiedIndex and then by path.
  */
 export class TtlHeap {
-  readonly #nodes: StoreNode[] = [];
+  readonly #heap = new MinHeap(isBefore, (node, position) => (node.heapPosition = position));
+  readonly #nodes = this.#heap.items;
 
   get size(): number {
     return this.#nodes.length;
@@ -41,8 +43,7 @@ export class TtlHeap {
   add(node: StoreNode): void {
     assert(node.expiration !== null, "a node in the TTL heap has an expiration");
     assert(node.heapPosition === -1, "a node is in the TTL heap at most once");
-    this.#nodes.push(node);
-    this.#rise(node, this.#nodes.length - 1);
+    this.#heap.add(node);
   }
 
   /** Removes a node, if it is in the heap. */
@@ -51,10 +52,7 @@ export class TtlHeap {
     if (position === -1) return;
     assert(this.#nodes[position] === node, "a node knows its position in the TTL heap");
     node.heapPosition = -1;
-    const last = this.#nodes.pop();
-    if (last === undefined || last === node) return;
-    this.#sink(last, position);
-    if (last.heapPosition === position) this.#rise(last, position);
+    this.#heap.removeAt(position);
   }
 
   /** Throws if the heap order or a position is wrong. For tests. */
@@ -64,41 +62,6 @@ export class TtlHeap {
       const parent = this.#nodes[(position - 1) >> 1];
       if (position > 0 && parent !== undefined) assert(!isBefore(node, parent), "no child expires first");
     });
-  }
-
-  #rise(node: StoreNode, from: number): void {
-    let position = from;
-    while (position > 0) {
-      const above = (position - 1) >> 1;
-      const parent = this.#nodes[above];
-      if (parent === undefined || !isBefore(node, parent)) break;
-      this.#place(parent, position);
-      position = above;
-    }
-    this.#place(node, position);
-  }
-
-  #sink(node: StoreNode, from: number): void {
-    let position = from;
-    for (;;) {
-      let below = 2 * position + 1;
-      let child = this.#nodes[below];
-      if (child === undefined) break;
-      const right = this.#nodes[below + 1];
-      if (right !== undefined && isBefore(right, child)) {
-        child = right;
-        below++;
-      }
-      if (!isBefore(child, node)) break;
-      this.#place(child, position);
-      position = below;
-    }
-    this.#place(node, position);
-  }
-
-  #place(node: StoreNode, position: number): void {
-    this.#nodes[position] = node;
-    node.heapPosition = position;
   }
 }
 
