@@ -37,7 +37,7 @@ export class LifecycleLog {
   versionSet(version: string, previous: string | null): void {
     const now = release(version);
     const level = featureLevelOf(version);
-    if (level > 0) this.#logger.notice("raised the feature level", { level });
+    if (level > 0) this.#logger.notice("raised the feature level", { featureLevel: level });
     else if (previous === null) this.#logger.notice(`set the initial cluster version to ${now}`);
     else this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
   }
