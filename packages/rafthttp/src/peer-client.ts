@@ -96,6 +96,21 @@ export async function fetchLogDigest(
   return reply?.clusterId === options.clusterId ? reply.text : null;
 }
 
+/**
+ * Fetches the state hash of the member at `url` at a raft index, as JSON text. Returns null if it has no such
+ * route, or if its cluster ID differs from `clusterId`.
+ *
+ * @throws The same errors as {@link fetchMembers}.
+ */
+export async function fetchStateHash(
+  url: string,
+  raftIndex: number,
+  options: FetchOptions & { readonly clusterId: NodeId },
+): Promise<string | null> {
+  const reply = await getOptional(url, `/kv/hash?index=${raftIndex}`, options);
+  return reply?.clusterId === options.clusterId ? reply.text : null;
+}
+
 async function getOptional(url: string, path: string, options: FetchOptions): Promise<Reply | null> {
   const reply = await get(url, path, options);
   if (reply.status === 404) return null;

@@ -48,6 +48,8 @@ export interface ServerConfig {
   readonly peerNetwork?: PeerNetwork | null;
   /** Rejects membership changes that would leave fewer started members than a quorum. Default: false. */
   readonly strictReconfigCheck: boolean;
+  /** How often the leader compares the members' state hashes; 0 turns this off. Default: 24 hours. */
+  readonly verifyIntervalMs?: number;
   /** Removes all other members at startup. For disaster recovery only. Default: false. */
   readonly forceNewCluster: boolean;
   /** Allows a data directory with v3 data, which is neither served nor modified. Default: false. */
@@ -92,6 +94,7 @@ export function withDefaults({
   peerTls = null,
   peerNetwork = null,
   strictReconfigCheck = false,
+  verifyIntervalMs = VERIFY_INTERVAL_MS,
   forceNewCluster = false,
   takeOverV3Data = false,
   etcd3Peers = false,
@@ -121,6 +124,7 @@ export function withDefaults({
     maxSnapshots,
     maxWals,
     watchHistoryBytes,
+    verifyIntervalMs,
   }))
     check(value >= 0, `${option} must be a non-negative number`);
   check(walSegmentBytes === null || walSegmentBytes > 0, "walSegmentBytes must be above 0");
@@ -149,6 +153,7 @@ export function withDefaults({
     peerTls,
     peerNetwork,
     strictReconfigCheck,
+    verifyIntervalMs,
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
@@ -188,6 +193,9 @@ export const SYNC_INTERVAL_MS = 500;
 
 /** How often the leader checks the versions of all members. */
 export const VERSION_CHECK_INTERVAL_MS = 4_000;
+
+/** The default interval between state comparisons. */
+export const VERIFY_INTERVAL_MS: number = 24 * 3_600_000;
 
 /** How often old WAL segments and snapshots are purged. */
 export const PURGE_INTERVAL_MS = 30_000;

@@ -36,6 +36,10 @@ export type { LeaseService, TxnService } from "./txn/txn-api.ts";
 export type { TxnCounts } from "./txn/txn-applier.ts";
 export type { LocalState, Outage } from "./streams/local-state.ts";
 export type { StreamMetrics } from "./streams/metrics.ts";
+export type { Maintenance } from "./maintenance/maintenance.ts";
+export type { BackupStream } from "./maintenance/backups.ts";
+export type { StateComparison } from "./maintenance/state-verifier.ts";
+export type { LearnerOptions } from "./cluster/member.ts";
 export { MemberError } from "./server-api.ts";
 export {
   newRequest,

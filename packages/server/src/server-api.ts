@@ -3,6 +3,7 @@
 import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats, type Watcher } from "@kv/store";
 import type { MemberStatus } from "./cluster/member-status.ts";
+import type { Maintenance } from "./maintenance/maintenance.ts";
 import type { Request } from "./requests/request.ts";
 import type { LeaseService, TxnService } from "./txn/txn-api.ts";
 import type { LocalState } from "./streams/local-state.ts";
@@ -152,6 +153,8 @@ export interface Server {
   readonly leases?: LeaseService;
   /** Enables `/kv/watch` and `/kv/list`. */
   readonly localState?: LocalState;
+  /** Backups, state comparison, leader transfer and learners. Absent on a gateway. */
+  readonly maintenance?: Maintenance;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 
@@ -233,7 +236,7 @@ export interface Server {
   storeStats(): StoreStats;
   /** Returns a copy of the local raft node's state. */
   raftStatus(): RaftStatus;
-  /** Returns the non-voting members, which a cluster can inherit from etcd 3. */
+  /** Returns the non-voting members. */
   learners?(): readonly NodeId[];
   /** Returns each member's status by ID, at most a second old. Without it, the console shows only this member's. */
   memberStatuses?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;

@@ -30,7 +30,8 @@ import { HealthMonitor } from "./diagnostics/health-monitor.ts";
 import type { Check } from "./diagnostics/runner.ts";
 import { peerHandler } from "./http/peer-handler.ts";
 import { warningsOnly, type Logger } from "./logger.ts";
-import { memberId, newMember } from "./cluster/member.ts";
+import { encodeMemberContext, memberId, newMember, type LearnerOptions } from "./cluster/member.ts";
+import { MemberMaintenance, type Maintenance } from "./maintenance/maintenance.ts";
 import { collectMetrics, type Counts } from "./stats/collect.ts";
 import type { ServerMetrics } from "./stats/metrics.ts";
 import { memberStatus } from "./cluster/member-status.ts";
@@ -152,6 +153,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #stats: Stats;
   readonly #replica: Replica;
   readonly #tasks: BackgroundTasks;
+  readonly #maintenance: MemberMaintenance;
   readonly #readiness: StartReadiness;
   readonly #pollStatuses: ReturnType<typeof statusPoller>;
   readonly #digest: () => LogDigest;
@@ -188,10 +190,18 @@ export class EtcdServer implements Server, AsyncDisposable {
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       events: {
         onFatal: (error) => this.#fatal(error),
+        onHashRequest: () => this.#maintenance.verifier.hashRequested(),
         onRemoved: (by) => this.#removed(by),
         onLeader: (leader, term) => this.#leaderChanged(leader, term),
         onVersion: (version, previous) => this.#lifecycle.versionSet(version, previous),
       },
+    });
+    this.#maintenance = new MemberMaintenance({
+      config,
+      clock,
+      logger,
+      replica: this.#replica,
+      addMember: (peerUrls, learner) => this.#addMember(peerUrls, learner),
     });
     this.#readiness = new StartReadiness({
       clock,
@@ -221,6 +231,7 @@ export class EtcdServer implements Server, AsyncDisposable {
         memoryBudgetBytes: this.#replica.memory.budget.advertisedBytes,
       }),
       past: this.#digest,
+      hash: (raftIndex) => this.#maintenance.verifier.report(raftIndex),
       members: () => this.#replica.cluster.members(),
       clusterVersion: () => this.#replica.cluster.version,
     });
@@ -271,11 +282,15 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#replica.cluster.featureLevel;
   }
 
+  get maintenance(): Maintenance {
+    return this.#maintenance;
+  }
+
   members(): readonly Member[] {
     return this.#replica.cluster.members().map(shownToClients);
   }
 
-  /** Returns the non-voting members, which a cluster can inherit from etcd 3. */
+  /** Returns the non-voting members. */
   learners(): readonly NodeId[] {
     return this.#replica.node.appliedConfState.learners;
   }
@@ -352,16 +367,22 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#config.etcd3Peers && isLedByEtcd && this.#replica.hasOwnState;
   }
 
-  async addMember(peerUrls: readonly string[]): Promise<Member> {
+  addMember(peerUrls: readonly string[]): Promise<Member> {
+    return this.#addMember(peerUrls, null);
+  }
+
+  async #addMember(peerUrls: readonly string[], learner: LearnerOptions | null): Promise<Member> {
     const urls = parsePeerUrls(peerUrls);
     if (!this.#readiness.mayRead) await this.#whenMembersKnown();
     const self = this.#replica.cluster.member(this.id);
     const ownUrls = self === null ? null : urlsBeforeGrowing(self, this.#config.initialAdvertisePeerUrls);
     if (ownUrls !== null) await this.updateMember(this.id, ownUrls);
-    if (this.#config.strictReconfigCheck) checkQuorumAfterAdd(this.members(), this.learners());
+    if (this.#config.strictReconfigCheck && learner === null)
+      checkQuorumAfterAdd(this.members(), this.learners());
     const seconds = Math.floor(this.#clock.unixMs() / 1_000);
     const member = newMember(memberId(urls, "", seconds), urls);
-    await this.#replica.membership.change(ConfChangeType.AddNode, member.id, member);
+    const type = learner === null ? ConfChangeType.AddNode : ConfChangeType.AddLearner;
+    await this.#replica.membership.change(type, member.id, encodeMemberContext(member, learner));
     return member;
   }
 
@@ -382,7 +403,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     checkMemberId(id);
     // Existence is checked when the change is applied, because the local membership may be stale.
     const member = newMember(id, parsePeerUrls(peerUrls));
-    await this.#replica.membership.change(ConfChangeType.UpdateNode, id, member);
+    await this.#replica.membership.change(ConfChangeType.UpdateNode, id, encodeMemberContext(member));
   }
 
   async raiseFeatureLevel(level: number): Promise<void> {
@@ -419,7 +440,12 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   /** Returns the metrics since the start. The histograms are live objects; the other values are copies. */
   metrics(): ServerMetrics {
-    return collectMetrics(this.#replica, this.#stats, this.#counts);
+    const { backups, verifier } = this.#maintenance;
+    return {
+      ...collectMetrics(this.#replica, this.#stats, this.#counts),
+      lastBackupMs: backups.lastSuccessMs,
+      hasStateMismatch: verifier.hasMismatch,
+    };
   }
 
   /**
@@ -505,6 +531,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   #fatal(error: unknown): void {
     this.#lifecycle.fatal(error);
     this.#tasks.stop();
+    this.#maintenance.stop();
     this.#stop.reject(error);
   }
 
@@ -516,6 +543,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   async #end(reason: StopReason): Promise<void> {
     if (reason === "closed") await this.#replica.prepareShutdown();
     this.#tasks.stop();
+    this.#maintenance.stop();
     this.#readiness.stop();
     this.#replica.proposals.stop();
     this.#replica.membership.stop();

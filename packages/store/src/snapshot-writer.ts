@@ -77,6 +77,7 @@ export class FrozenStore {
   readonly #leaseClockMs: number;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
   #reuseBuffer = false;
+  #isStateOnly = false;
   #items = 0;
   #isEncoding = false;
 
@@ -106,8 +107,11 @@ export class FrozenStore {
     readonly reuseBuffer?: boolean;
     /** @deprecated Use `reuseBuffer`. */
     readonly isLent?: boolean;
+    /** Stops after the tree and the leases, for hashing. The output is then not a valid snapshot. Default: false. */
+    readonly stateOnly?: boolean;
   }): AsyncGenerator<Uint8Array, void, void> {
     this.#reuseBuffer = (options.reuseBuffer ?? options.isLent) === true;
+    this.#isStateOnly = options.stateOnly === true;
     for (const chunk of this.slices()) {
       if (chunk !== null) yield chunk;
       await options.pause();
@@ -124,6 +128,10 @@ export class FrozenStore {
     try {
       yield* this.#encodeTree();
       yield* this.#encodeLeases();
+      if (this.#isStateOnly) {
+        yield this.#out.take(this.#reuseBuffer);
+        return;
+      }
       yield* this.#encodeHistory();
       const { index, stats, featureLevel = 0 } = this.#parts;
       const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;

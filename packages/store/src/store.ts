@@ -394,6 +394,15 @@ export class Store {
   }
 
   /**
+   * Raises the index and clears the history, for restoring a backup. A watch from `index` or earlier then fails
+   * with error 401.
+   */
+  skipTo(index: number): void {
+    assert(index >= this.rules.index, "the index never decreases");
+    this.#replace(this.rules.tree, EventHistory.after(index), index);
+  }
+
+  /**
    * Sets the index of the next write, for mirroring changes from another store. `index` must not be less than
    * the current index. Follow this call with the operation that made the original change.
    */

@@ -113,7 +113,7 @@ async function makeDirectories(target: BackupPaths["target"], fileSystem: FileSy
   }
 }
 
-async function writeLog(
+export async function writeLog(
   directory: string,
   log: LogContent,
   at: SnapshotPosition,

@@ -35,6 +35,8 @@ export type { DirectoryLock } from "./lock.ts";
 // Backups
 export { backUp } from "./backup.ts";
 export type { BackupOptions, BackupPaths, BackupSummary } from "./backup.ts";
+export { checkDataDirEmpty, seedDataDir } from "./seed.ts";
+export type { Seed, SeedTarget } from "./seed.ts";
 
 // File system and errors
 export { nodeFileSystem } from "./file-system.ts";

@@ -30,6 +30,7 @@ test("uses etcd's defaults without flags", () => {
       strictReconfigCheck: false,
       forceNewCluster: false,
       takeOverV3Data: false,
+      verifyIntervalMs: 86_400_000,
       etcd3Peers: false,
       featureLevel: 0,
     },

@@ -34,6 +34,18 @@ export const unsigned = z.string().transform((literal, context) => {
 /** A non-zero number of milliseconds, used as a divisor. etcd 2.3.8 panics on 0. */
 export const positive = unsigned.refine((value) => value > 0, { error: "must be at least 1" });
 
+/** A Go-style duration of hours, minutes and seconds, such as `1h30m`, or `0`. The result is in milliseconds. */
+export const duration = z
+  .string()
+  .regex(/^(?:0|(?:\d+(?:\.\d+)?[hms])+)$/, { error: "expected a duration such as 24h, 30m or 0" })
+  .transform((literal) =>
+    [...literal.matchAll(/([\d.]+)([hms])/g)].reduce(
+      (sumMs, [, amount, unit]) =>
+        sumMs + Number(amount) * (unit === "h" ? 3_600_000 : unit === "m" ? 60_000 : 1_000),
+      0,
+    ),
+  );
+
 /** A signed integer. Only its syntax is checked. */
 export const integer = z
   .string()

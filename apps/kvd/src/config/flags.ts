@@ -5,6 +5,7 @@
 import type { z } from "zod";
 import {
   boolean,
+  duration,
   hostNames,
   integer,
   optionalUrlList,
@@ -125,6 +126,11 @@ const TABLE = {
     boolean,
     "false",
     "reject membership changes that would cause quorum loss",
+  ),
+  "verify-interval": clustering(
+    duration,
+    "24h",
+    "how often the leader compares the members' state hashes, such as 30m; 0 turns this off",
   ),
 
   proxy: proxy(word(["off", "readonly", "on"]), "off", "proxy mode: off, readonly or on"),

@@ -43,7 +43,10 @@ export function updateStalePeerUrls(
     const urls = member.self.initialAdvertisePeerUrls;
     const isStale = known.every((url) => isReachable(url, member.listenPeerUrls) === false);
     const isListening = urls.every((url) => isReachable(url, member.listenPeerUrls) === true);
-    if (!isStale || !(isListening || isBetterThan(known, urls, member.listenPeerUrls))) return;
+    // `kvctl restore` without --initial-cluster registers a placeholder with port 0.
+    const isPlaceholder = known.every((url) => addressOf(url).port === 0) && known.join() !== urls.join();
+    const isImprovement = isStale && (isListening || isBetterThan(known, urls, member.listenPeerUrls));
+    if (!isPlaceholder && !isImprovement) return;
     server.updateMember(server.id, urls).then(
       () => logger.info("updated stale peer URLs", { from: known.join(","), to: urls.join(",") }),
       (error: unknown) =>

@@ -72,6 +72,14 @@ export function addStateMetrics(registry: MirrorRegistry, observed: Observed, no
     "Size of V8's old generation. The process aborts if live objects exceed it.",
     heapLimitBytes,
   );
+  registry.gauge(
+    "kv_backup_last_success_timestamp_seconds",
+    "Time of the cluster's last successful backup over HTTP, from any member; 0 if there was none.",
+    () => (now().member.lastBackupMs ?? 0) / MS_PER_SECOND,
+  );
+  registry.gauge("kv_state_mismatch", "Whether the last state comparison found that members differ.", () =>
+    Number(now().member.hasStateMismatch === true),
+  );
   addCertificateExpiry(registry, certificates);
 }
 

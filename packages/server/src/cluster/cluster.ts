@@ -5,7 +5,13 @@ import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
 import { featureLevelOf } from "./feature-level.ts";
-import { isLearnerIn, parseAttributes, parseRaftAttributes, raftAttributesJson } from "./member.ts";
+import {
+  learnerIn,
+  parseAttributes,
+  parseRaftAttributes,
+  raftAttributesJson,
+  type LearnerOptions,
+} from "./member.ts";
 import { MemberError, type Member } from "../server-api.ts";
 import { ClusterDataError } from "../errors.ts";
 import { isLowerRelease, isVersion, NEWER_KVD_REQUIRED, requiresNewerKvd } from "./versions.ts";
@@ -13,8 +19,10 @@ import { isLowerRelease, isVersion, NEWER_KVD_REQUIRED, requiresNewerKvd } from 
 /** The initial directories of a store: /0 for cluster metadata and /1 for client keys. */
 export const NAMESPACES: readonly string[] = ["/0", "/1"];
 
-const MEMBERS = "/0/members";
-const REMOVED = "/0/removed_members";
+/** The directory of the current members. */
+export const MEMBERS = "/0/members";
+/** The directory of the removed members' tombstones. */
+export const REMOVED = "/0/removed_members";
 const ID = /\/[0-9a-f]{1,16}$/;
 
 /** etcd 2.3.8's pattern for published attributes. It is unanchored, so it also matches client keys. */
@@ -79,6 +87,11 @@ export class Cluster {
     return this.#members.get(id) ?? null;
   }
 
+  /** Returns a member's stored learner settings, or null if it has none. */
+  learner(id: NodeId): LearnerOptions | null {
+    return learnerIn(this.#store.peekNode(`${MEMBERS}/${id}/raftAttributes`)?.value ?? "");
+  }
+
   isRemoved(id: NodeId): boolean {
     return this.#removed.has(id);
   }
@@ -101,23 +114,26 @@ export class Cluster {
   }
 
   /** Validates an addition. @throws {MemberError} */
-  checkAdd(member: Member, isLearner: boolean = false): void {
+  checkAdd(member: Member, learner: LearnerOptions | null = null): void {
     this.#checkNotRemoved(member.id);
     if (this.#isStored(member.id)) throw new MemberError("E_ID_EXISTS", "etcdserver: ID exists");
     this.#checkUrlsFree(member);
-    if (isLearner && storedMembers(this.#store).some(({ id }) => this.#isLearner(id)))
+    // etcd allows one learner. From level 1 on, the limit applies only to those that await promotion.
+    const isLimited = (one: LearnerOptions | null): boolean =>
+      one !== null && (this.featureLevel === 0 || one.autoPromote);
+    if (isLimited(learner) && storedMembers(this.#store).some(({ id }) => isLimited(this.learner(id))))
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: too many learner members in cluster");
   }
 
   /**
    * Validates a learner's promotion. A forced start skips the learner check and relies on raft's
-   * configuration, because a peer URL update clears the stored learner flag, as in etcd.
+   * configuration, because at level 0 a peer URL update clears the stored learner flag, as in etcd.
    *
    * @throws {MemberError}
    */
   checkPromote(id: NodeId, isForced: boolean = false): void {
     this.checkExists(id);
-    if (!isForced && !this.#isLearner(id))
+    if (!isForced && this.learner(id) === null)
       throw new MemberError("E_BAD_CONTEXT", "etcdserver: can only promote a learner member");
   }
 
@@ -134,10 +150,10 @@ export class Cluster {
   }
 
   /** Uses one store index. */
-  add(member: Member, isLearner: boolean = false): void {
+  add(member: Member, learner: LearnerOptions | null = null): void {
     this.#store.create(`${MEMBERS}/${member.id}/raftAttributes`, {
       dir: false,
-      value: raftAttributesJson(member.peerUrls, isLearner),
+      value: raftAttributesJson(member.peerUrls, learner),
       unique: false,
       expiration: null,
     });
@@ -159,13 +175,17 @@ export class Cluster {
   /** Clears the learner flag. Uses one store index. */
   promote(id: NodeId): void {
     const member = storedMembers(this.#store).find((one) => one.id === id);
-    this.updatePeerUrls(id, member?.peerUrls ?? []);
+    this.#writeRaftAttributes(id, member?.peerUrls ?? [], null);
   }
 
-  /** Uses one store index. */
+  /** Uses one store index. At level 0 it clears the learner flag, as etcd 3.4 does. */
   updatePeerUrls(id: NodeId, peerUrls: readonly string[]): void {
+    this.#writeRaftAttributes(id, peerUrls, this.featureLevel === 0 ? null : this.learner(id));
+  }
+
+  #writeRaftAttributes(id: NodeId, peerUrls: readonly string[], learner: LearnerOptions | null): void {
     this.#store.update(`${MEMBERS}/${id}/raftAttributes`, {
-      value: raftAttributesJson(peerUrls),
+      value: raftAttributesJson(peerUrls, learner),
       expiration: null,
       refresh: false,
     });
@@ -245,10 +265,6 @@ export class Cluster {
 
   #isStored(id: NodeId): boolean {
     return storedMembers(this.#store).some((member) => member.id === id);
-  }
-
-  #isLearner(id: NodeId): boolean {
-    return isLearnerIn(this.#valueOf(`${MEMBERS}/${id}/raftAttributes`) ?? "");
   }
 
   #valueOf(path: string): string | null {

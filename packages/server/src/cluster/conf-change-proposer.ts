@@ -6,8 +6,7 @@ import { ConfChangeType, type ConfChange, type NodeId } from "@kv/raft";
 import type { SubmitOutcome } from "@kv/raft/node";
 import type { ConfChangeOutcome } from "../replica/applier.ts";
 import { type IdGenerator, idToHex } from "../requests/id-generator.ts";
-import { encodeMemberContext } from "./member.ts";
-import { MemberError, type Member } from "../server-api.ts";
+import { MemberError } from "../server-api.ts";
 
 /** The `sentIn` of a change that is not in any log yet. Terms start at 1. */
 const NOT_SENT = 0;
@@ -51,11 +50,11 @@ export class ConfChangeProposer {
    *
    * @throws {MemberError} if the change is rejected; `E_TIMEOUT` if its outcome is unknown.
    */
-  change(type: ConfChangeType, nodeId: NodeId, member: Member | null): Promise<void> {
+  change(type: ConfChangeType, nodeId: NodeId, context: Uint8Array | null): Promise<void> {
     if (this.#stopped) return Promise.reject(stoppedError());
     const suffix = this.#deps.ids.nextSuffix();
     const id = idToHex(this.#deps.ids.high(suffix), suffix % 2 ** 32);
-    const change = { id, type, nodeId, context: member === null ? null : encodeMemberContext(member) };
+    const change = { id, type, nodeId, context };
     return new Promise((resolve, reject) => {
       const cancel = this.#deps.after(this.#deps.timeoutMs, () =>
         this.settle(id, new MemberError("E_TIMEOUT", "etcdserver: request timed out")),

@@ -7,6 +7,12 @@ import { quoteJson } from "@kv/store";
 import type { Member } from "../server-api.ts";
 import { compareBytewise } from "./urls.ts";
 
+/** The settings of a non-voting member. */
+export interface LearnerOptions {
+  /** Whether the leader promotes it to voter once it has caught up. Otherwise it remains a read replica. */
+  readonly autoPromote: boolean;
+}
+
 /** Hashes the peer URLs and the cluster token. A member added later uses an empty token and the Unix time. */
 export function memberId(peerUrls: readonly string[], token: string, unixSeconds: number | null): NodeId {
   const hash = createHash("sha1");
@@ -33,11 +39,11 @@ export function newMember(id: NodeId, peerUrls: readonly string[], name = ""): M
 }
 
 /** Encodes the context of a conf change. The ID is a bare 64-bit number, as in etcd. */
-export function encodeMemberContext(member: Member): Uint8Array {
+export function encodeMemberContext(member: Member, learner: LearnerOptions | null = null): Uint8Array {
   const name = member.name === "" ? "" : `,"name":${quoteJson(member.name)}`;
   const clients = member.clientUrls.length === 0 ? "" : `,"clientURLs":${listJson(member.clientUrls)}`;
   return Buffer.from(
-    `{"id":${nodeIdToBigInt(member.id)},"peerURLs":${listJson(member.peerUrls)}${name}${clients}}`,
+    `{"id":${nodeIdToBigInt(member.id)},"peerURLs":${listJson(member.peerUrls)}${learnerJson(learner)}${name}${clients}}`,
   );
 }
 
@@ -60,17 +66,17 @@ export function decodeMemberContext(context: Uint8Array): Member | null {
   };
 }
 
-/** Whether an etcd 3.4 context adds a learner or promotes one. */
-export function learnerStepOf(context: Uint8Array): "addition" | "promotion" | null {
-  const fields = parseJsonObject(Buffer.from(context).toString("utf8"));
-  if (fields?.["isPromote"] === true) return "promotion";
-  return fields?.["isLearner"] === true ? "addition" : null;
+/** Whether a context promotes a learner, in etcd 3.4's format. */
+export function isPromotion(context: string): boolean {
+  return parseJsonObject(context)?.["isPromote"] === true;
 }
 
 /** The value of `/0/members/<id>/raftAttributes`. */
-export function raftAttributesJson(peerUrls: readonly string[], isLearner: boolean = false): string {
-  const learner = isLearner ? ',"isLearner":true' : "";
-  return `{"peerURLs":${peerUrls.length === 0 ? "null" : listJson(peerUrls)}${learner}}`;
+export function raftAttributesJson(
+  peerUrls: readonly string[],
+  learner: LearnerOptions | null = null,
+): string {
+  return `{"peerURLs":${peerUrls.length === 0 ? "null" : listJson(peerUrls)}${learnerJson(learner)}}`;
 }
 
 /** The value of `/0/members/<id>/attributes`; empty fields are left out. */
@@ -87,9 +93,10 @@ export function parseRaftAttributes(value: string): readonly string[] | null {
   return fields === null ? null : strings(fields["peerURLs"]);
 }
 
-/** Whether a raftAttributes value describes an etcd 3 learner. */
-export function isLearnerIn(value: string): boolean {
-  return parseJsonObject(value)?.["isLearner"] === true;
+/** The learner settings in a context or raftAttributes value, or null for a voter. */
+export function learnerIn(json: string): LearnerOptions | null {
+  const fields = parseJsonObject(json);
+  return fields?.["isLearner"] === true ? { autoPromote: fields["autoPromote"] === true } : null;
 }
 
 /** The name and client URLs in an attributes value, or null if it is malformed. */
@@ -110,6 +117,11 @@ export function parseJsonObject(text: string): Record<string, unknown> | null {
   } catch {
     return null;
   }
+}
+
+/** Without `autoPromote`, the fields are those of an etcd 3.4 learner. */
+function learnerJson(learner: LearnerOptions | null): string {
+  return learner === null ? "" : `,"isLearner":true${learner.autoPromote ? ',"autoPromote":true' : ""}`;
 }
 
 function strings(value: unknown): readonly string[] {

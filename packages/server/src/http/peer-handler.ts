@@ -6,6 +6,7 @@ import { bytesToText } from "@kv/store";
 import { encodeMemberContext } from "../cluster/member.ts";
 import type { MemberStatus } from "../cluster/member-status.ts";
 import type { LogDigest } from "../checks/log-divergence.ts";
+import type { HashReport } from "../maintenance/state-verifier.ts";
 import type { Member, Readiness, Server } from "../server-api.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
@@ -18,6 +19,8 @@ export interface PeerHandlerOptions {
   readonly status: (() => MemberStatus) | null;
   /** Returns the log digest that followers use to detect divergence. */
   readonly past?: () => LogDigest;
+  /** Returns the state hash at a raft index. */
+  readonly hash?: (raftIndex: number) => HashReport;
   /** Returns the members as stored, if that differs from what clients see. */
   readonly members?: () => readonly Member[];
   /** Returns the cluster version as stored, which stops older programs from joining above feature level 0. */
@@ -35,6 +38,7 @@ export function peerHandler(
     readiness,
     status,
     past,
+    hash,
     clusterVersion = () => server.clusterVersion,
     members = () => server.members(),
   }: PeerHandlerOptions = {
@@ -61,13 +65,18 @@ export function peerHandler(
   };
   const serveWhenReady =
     readiness === null ? serve : whenReady(readiness, serve, (_, reason) => messageResponse(503, reason));
+  const reports = new Map<string, ((query: string) => unknown) | null | undefined>([
+    ["/kv/status", status],
+    ["/kv/past", past],
+    ["/kv/hash", hash && ((query) => hash(Number(new URLSearchParams(query).get("index"))))],
+  ]);
   return (request) => {
     if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
-    const own = request.path === "/kv/status" ? status : request.path === "/kv/past" ? past : null;
+    const own = reports.get(request.path);
     if (own === null || own === undefined) return transport(request);
     if (request.method !== "GET") return methodNotAllowed("GET");
     const headers = [JSON_TYPE, clusterIdHeader(server.clusterId)];
-    return { status: 200, headers, body: `${JSON.stringify(own())}\n` };
+    return { status: 200, headers, body: `${JSON.stringify(own(request.query))}\n` };
   };
 }
 

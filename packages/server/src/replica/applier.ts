@@ -18,13 +18,13 @@ import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
 import type { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
 import { ClusterDataError } from "../errors.ts";
 import type { IdGenerator } from "../requests/id-generator.ts";
-import { decodeMemberContext, learnerStepOf } from "../cluster/member.ts";
+import { decodeMemberContext, isPromotion, learnerIn } from "../cluster/member.ts";
 import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
-import type { Request } from "../requests/request.ts";
 import { MemberError, resultOf, type Member } from "../server-api.ts";
 import type { Applied, Proposal } from "../requests/proposals.ts";
 import { TxnApplier } from "../txn/txn-applier.ts";
 import { decodeTxnRequest } from "../txn/txn-codec.ts";
+import { HASH_PATH, type Request } from "../requests/request.ts";
 import type { Wait, Waiter } from "../requests/wait.ts";
 
 /** Receives applied membership changes, in order to update the transport or stop a removed member. */
@@ -47,6 +47,8 @@ export interface ApplierDeps {
   readonly members: MembershipObserver;
   /** Called for an entry that is not a v2 request. Such an entry is skipped at feature level 0 and fatal above. */
   readonly onForeignEntry: (index: number) => void;
+  /** Called for an entry that asks every member to hash its state. It must not change the store. */
+  readonly onHashRequest?: () => void;
   /**
    * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
    */
@@ -175,6 +177,7 @@ export class Applier {
       case "QGET":
         return store.read(request.path, { recursive: request.recursive, sorted: request.sorted });
       case "SYNC":
+        if (request.path === HASH_PATH) this.#deps.onHashRequest?.();
         store.deleteExpired(request.time);
         if (request.leaseTickMs !== undefined) this.txns.tick(request.leaseTickMs);
         return null;
@@ -238,15 +241,15 @@ export class Applier {
   #addMember(change: ConfChange): ConfChangeOutcome {
     const { cluster, members } = this.#deps;
     const member = contextOf(change);
-    const learnerStep = change.context === null ? null : learnerStepOf(change.context);
-    if (learnerStep === "promotion") {
+    const context = Buffer.from(change.context ?? []).toString();
+    if (isPromotion(context)) {
       cluster.checkPromote(member.id, change.id === "0");
       cluster.promote(member.id);
       return null;
     }
-    const isLearner = learnerStep === "addition";
-    cluster.checkAdd(member, isLearner);
-    cluster.add(member, isLearner);
+    const learner = learnerIn(context);
+    cluster.checkAdd(member, learner);
+    cluster.add(member, learner);
     members.memberAdded(member);
     return null;
   }

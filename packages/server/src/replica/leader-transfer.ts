@@ -1,12 +1,14 @@
-// Prepares a graceful shutdown: transfers leadership, then waits for pending requests.
+// Transfers leadership, on an operator's request or before a graceful shutdown.
 //
-// If the whole cluster is stopping, neither step can succeed. Both end early once the peers have
-// disconnected.
+// A shutdown then waits for pending requests. If the whole cluster is stopping, neither step can succeed. Both
+// end early once the peers have disconnected.
 
-import type { NodeId } from "@kv/raft";
+import { NONE, RaftError, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpTransport } from "@kv/rafthttp";
+import { ErrorCode, EtcdError } from "@kv/store";
 import type { Clock } from "../clock.ts";
+import { KvError, KvErrorCode } from "../kv-error.ts";
 import type { Proposals } from "../requests/proposals.ts";
 import type { Leadership } from "./leadership.ts";
 
@@ -21,6 +23,32 @@ export interface LeaderTransferDeps {
   readonly electionMs: number;
   /** The time after which every pending request has completed or timed out. */
   readonly requestTimeoutMs: number;
+}
+
+/**
+ * Transfers leadership to `requested`, or to the most up-to-date transferee, and resolves with its ID once it leads.
+ *
+ * @throws {KvError} 604 if this member is not the leader.
+ * @throws {EtcdError} 209 if the transferee cannot lead, or 300 after two election timeouts.
+ */
+export async function transferOnRequest(
+  deps: Pick<LeaderTransferDeps, "node" | "transport" | "electionMs"> & { readonly leader: NodeId },
+  requested: NodeId | null,
+): Promise<NodeId> {
+  const { node, leader, electionMs } = deps;
+  if (requested === leader && leader !== NONE) return leader;
+  if (leader !== node.id) throw new KvError(KvErrorCode.NotLeader, leader === NONE ? "" : leader);
+  const transferee = transferees(deps).find((id) => requested === null || id === requested);
+  if (transferee === undefined) {
+    const subject = requested === null ? "no other member is" : "the transferee is not";
+    throw new EtcdError(ErrorCode.InvalidField, `${subject} a connected voter that runs kvd`, 0);
+  }
+  try {
+    await node.transferLeader(transferee, { timeoutMs: 2 * electionMs });
+  } catch (error) {
+    throw error instanceof RaftError ? new EtcdError(ErrorCode.RaftInternal, error.message, 0) : error;
+  }
+  return transferee;
 }
 
 /** Transfers leadership, then waits for pending requests as long as a quorum is connected. */
@@ -51,7 +79,7 @@ async function transferLeadership(deps: LeaderTransferDeps): Promise<void> {
 }
 
 /** Returns the connected kv voters, most up-to-date first. etcd 2.x does not support a transfer. */
-function transferees({ node, transport }: LeaderTransferDeps): NodeId[] {
+function transferees({ node, transport }: Pick<LeaderTransferDeps, "node" | "transport">): NodeId[] {
   const { progress, config } = node.status();
   if (progress === null) return [];
   const matchOf = (id: NodeId): number => progress[id]?.match ?? 0;

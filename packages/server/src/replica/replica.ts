@@ -60,6 +60,8 @@ export interface ReplicaEvents {
   readonly onFatal: (error: unknown) => void;
   /** This member was removed, according to its own raft log or its peers. May be called more than once. */
   readonly onRemoved: (by: "log" | "peers") => void;
+  /** An entry asks for a hash of the state. Not called during WAL replay. */
+  readonly onHashRequest: () => void;
   readonly onLeader: (leader: NodeId, term: number) => void;
   /** The cluster version was set. `previous` is null the first time. */
   readonly onVersion: (version: string, previous: string | null) => void;
@@ -176,6 +178,9 @@ export class Replica {
           isLive: () => this.#hasReplayed,
           onRemoved: (id) => this.#removed(id),
         }),
+        onHashRequest: () => {
+          if (this.#hasReplayed) events.onHashRequest();
+        },
         onForeignEntry: (index) =>
           logger.warn("skipped an entry that is not a v2 request", {
             code: "non-v2-entry",

@@ -12,6 +12,9 @@ export const REQUEST_METHODS = ["GET", "QGET", "HEAD", "PUT", "POST", "DELETE", 
 /** One of `REQUEST_METHODS`. */
 export type RequestMethod = (typeof REQUEST_METHODS)[number];
 
+/** The path of a SYNC entry that asks every member to hash its state. Its time is 0, so no key expires. */
+export const HASH_PATH = "/kv/hash";
+
 /**
  * A request to the store. String fields represent invalid UTF-8 bytes as lone surrogates (see `bytesToText`
  * in @kv/store), so any byte string round-trips.

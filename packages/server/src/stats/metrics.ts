@@ -127,6 +127,10 @@ export interface ServerMetrics {
   readonly txns?: TxnCounts;
   /** The number of leases. `EtcdServer` always reports it. */
   readonly leaseCount?: number;
+  /** The time of the cluster's last successful backup in Unix milliseconds, or null if there was none. */
+  readonly lastBackupMs?: number | null;
+  /** Whether the last conclusive state comparison found that members differ. */
+  readonly hasStateMismatch?: boolean;
 }
 
 function doubled(first: number, count: number): readonly number[] {

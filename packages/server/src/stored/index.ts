@@ -1,5 +1,5 @@
 /**
- * Reads a member's stored state offline, without starting the member.
+ * Reads a member's stored state and restores backups offline, without starting the member.
  *
  * @module @kv/server/stored
  */
@@ -8,3 +8,7 @@ export { StoredState } from "./stored-state.ts";
 export { isNewerKvdRequired } from "../cluster/versions.ts";
 export { summarize } from "./entry-summary.ts";
 export type { EntrySummary } from "./entry-summary.ts";
+export { BackupDecoder, BackupError, backupFileName } from "../maintenance/backup-format.ts";
+export type { BackupHeader } from "../maintenance/backup-format.ts";
+export { restoreBackup } from "../maintenance/restore.ts";
+export type { RestoreOptions, RestoreSummary } from "../maintenance/restore.ts";

@@ -2,6 +2,7 @@
 
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
+import { maintenanceRoutes } from "./maintenance.ts";
 import type { KvDeps, Route } from "./route.ts";
 import { txnRoutes } from "./txn.ts";
 import { streamRoutes } from "./stream-routes.ts";
@@ -13,4 +14,5 @@ export const ROUTES: readonly ((deps: KvDeps) => readonly Route[])[] = [
   levelRoutes,
   txnRoutes,
   leaseRoutes,
+  maintenanceRoutes,
 ];

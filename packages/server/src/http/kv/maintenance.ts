@@ -1,0 +1,137 @@
+// The routes for operators: backups, state comparison, leader transfer and learners. As for membership changes
+// in /v2, the caller must be root while authentication is enabled. Listing the members needs no credentials.
+
+import { parseNodeId } from "@kv/raft/codec";
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { z } from "zod";
+import { UrlError } from "../../cluster/urls.ts";
+import { KvError, KvErrorCode } from "../../kv-error.ts";
+import type { Maintenance } from "../../maintenance/maintenance.ts";
+import { MemberError, type Member } from "../../server-api.ts";
+import { logChange } from "../audit-log.ts";
+import { clusterIdHeader } from "../responses.ts";
+import type { KvCall } from "./call.ts";
+import { flag, invalidField, NO_PARAMETERS } from "./params.ts";
+import type { KvDeps, Route } from "./route.ts";
+
+const NO_FIELDS = z.strictObject({});
+const backupQuery = z.strictObject({ stale: flag, record: z.enum(["true", "false"]).default("true") });
+const leaderBody = z.strictObject({
+  id: z
+    .string()
+    .regex(/^[0-9a-f]{1,16}$/, "expected a member ID")
+    .transform(parseNodeId)
+    .optional(),
+});
+const learnerBody = z.strictObject({
+  peerURLs: z.array(z.string()).min(1),
+  autoPromote: z.boolean().default(true),
+});
+
+type Handler = (call: KvCall, maintenance: Maintenance, deps: KvDeps) => Promise<HttpResponse>;
+
+/** Creates the maintenance routes. */
+export function maintenanceRoutes(deps: KvDeps): Route[] {
+  const { maintenance } = deps.server;
+  const route = (method: Route["method"], path: string, feature: string, handle: Handler): Route => ({
+    method,
+    path,
+    feature,
+    handle: maintenance === undefined ? null : (call) => handle(call, maintenance, deps),
+  });
+  return [
+    route("GET", "/kv/backup", "backup", sendBackup),
+    route("POST", "/kv/backup/record", "backup", recordBackup),
+    route("POST", "/kv/verify", "verify", verify),
+    route("POST", "/kv/leader", "leader", transferLeadership),
+    route("GET", "/kv/members", "members", listMembers),
+    route("POST", "/kv/members", "members", addLearner),
+  ];
+}
+
+async function sendBackup(call: KvCall, maintenance: Maintenance, { server }: KvDeps): Promise<HttpResponse> {
+  const { stale, record } = call.query(backupQuery);
+  (await call.caller()).requireRoot();
+  if (!stale) {
+    await call.readBarrier();
+    (await call.caller()).requireRoot();
+  }
+  // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
+  const body = maintenance.openBackup({ record: record === "true" && !stale });
+  const headers = [
+    ["Content-Type", "application/x-ndjson"],
+    ["Content-Disposition", `attachment; filename="${body.fileName}"`],
+    ["Cache-Control", "no-store"],
+    clusterIdHeader(server.clusterId),
+  ] as const;
+  return { status: 200, headers, body };
+}
+
+async function recordBackup(call: KvCall, maintenance: Maintenance): Promise<HttpResponse> {
+  await rootBody(call, NO_FIELDS);
+  await maintenance.recordBackup();
+  return call.json({});
+}
+
+async function verify(call: KvCall, maintenance: Maintenance): Promise<HttpResponse> {
+  await rootBody(call, NO_FIELDS);
+  return call.json(await maintenance.verifyState());
+}
+
+async function transferLeadership(
+  call: KvCall,
+  maintenance: Maintenance,
+  deps: KvDeps,
+): Promise<HttpResponse> {
+  const { id } = await rootBody(call, leaderBody);
+  const leader = await maintenance.transferLeadership(id ?? null);
+  logChange(call.request, deps.logger);
+  return call.json({ leader, term: deps.server.raftStatus().term });
+}
+
+async function listMembers(
+  call: KvCall,
+  maintenance: Maintenance,
+  { server }: KvDeps,
+): Promise<HttpResponse> {
+  call.query(NO_PARAMETERS);
+  const statuses = await server.memberStatuses?.();
+  // Only the leader knows how far each member has replicated.
+  const followers = statuses?.get(server.leader)?.status?.followers ?? null;
+  const members = server.members().map((member) => ({
+    ...memberFields(member, maintenance),
+    behind: followers !== null && member.id === server.leader ? 0 : (followers?.[member.id]?.behind ?? null),
+  }));
+  return call.json({ members });
+}
+
+async function addLearner(call: KvCall, maintenance: Maintenance, { logger }: KvDeps): Promise<HttpResponse> {
+  const { peerURLs, autoPromote } = await rootBody(call, learnerBody);
+  try {
+    const member = await maintenance.addLearner(peerURLs, { autoPromote });
+    logChange(call.request, logger);
+    return call.json({ ...memberFields(member, maintenance), behind: null }, 201);
+  } catch (error) {
+    if (error instanceof UrlError) throw invalidField(`peerURLs: ${error.message}`);
+    throw error instanceof MemberError ? asApiError(error) : error;
+  }
+}
+
+/** Checks that the caller is root, and then reads the body of a route that has no query parameters. */
+async function rootBody<T>(call: KvCall, schema: z.ZodType<T>): Promise<T> {
+  call.query(NO_PARAMETERS);
+  (await call.caller()).requireRoot();
+  return call.body(schema);
+}
+
+function memberFields({ id, name, peerUrls, clientUrls }: Member, maintenance: Maintenance): object {
+  const learner = maintenance.learner(id);
+  return { id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner: learner !== null, ...learner };
+}
+
+function asApiError({ code, message }: MemberError): EtcdError | KvError {
+  if (code === "E_TIMEOUT" || code === "E_STOPPED") return new EtcdError(ErrorCode.RaftInternal, message, 0);
+  if (code === "E_BAD_CONTEXT") return new KvError(KvErrorCode.LimitExceeded, message);
+  return invalidField(message);
+}

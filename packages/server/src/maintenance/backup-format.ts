@@ -1,0 +1,149 @@
+// The backup file format: three lines of JSON.
+//
+//   {"format":"kv-backup","version":1,…}   the header
+//   {"Root":…}                             the store's snapshot, with hidden keys and password hashes
+//   {"sha256":"…"}                         the checksum of the first two lines, including their newlines
+//
+// Both directions stream, because the snapshot can be larger than any buffer.
+
+import { createHash } from "node:crypto";
+import { parseJsonObject } from "../cluster/member.ts";
+
+/** The first line of a backup. */
+export interface BackupHeader {
+  /** The cluster's feature level. */
+  readonly level: number;
+  readonly clusterId: string;
+  /** The index and term of the last applied entry. */
+  readonly raftIndex: number;
+  readonly raftTerm: number;
+  /** The store index. */
+  readonly index: number;
+  /** When the backup was taken, in ISO 8601. */
+  readonly time: string;
+}
+
+/** A backup that cannot be restored, or a restore with invalid options. Nothing has been written. */
+export class BackupError extends Error {
+  override readonly name = "BackupError";
+  /** `E_FORMAT`: not a backup, or one from a newer kvd. `E_OPTION`: the restore options are invalid. */
+  readonly code: "E_FORMAT" | "E_TRUNCATED" | "E_CORRUPT" | "E_OPTION";
+
+  constructor(code: BackupError["code"], message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+const FORMAT = "kv-backup";
+const VERSION = 1;
+const NEWLINE = 0x0a;
+
+/** The longest header or checksum line. It bounds the memory that a file of another format can use. */
+const LINE_BYTES_MAX = 4_096;
+
+/** Returns the file name of a backup. Names sort by time. */
+export function backupFileName({ time, index }: BackupHeader): string {
+  return `kv-${time.replaceAll(/[-:]|\.\d+/g, "")}-${index}.backup`;
+}
+
+/** Yields a backup file in chunks. */
+export async function* encodeBackup(
+  header: BackupHeader,
+  snapshot: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void, void> {
+  const first = Buffer.from(`${JSON.stringify({ format: FORMAT, version: VERSION, ...header })}\n`);
+  const hash = createHash("sha256").update(first);
+  yield first;
+  for await (const chunk of snapshot) {
+    hash.update(chunk);
+    yield chunk;
+  }
+  yield Buffer.from(`\n${checksumLine(hash.update("\n").digest("hex"))}`);
+}
+
+/** Verifies a backup chunk by chunk, and extracts its snapshot. All methods throw {@link BackupError}. */
+export class BackupDecoder {
+  readonly #hash = createHash("sha256");
+  #header: BackupHeader | null = null;
+  #isSnapshotComplete = false;
+  /** The header or checksum line so far. */
+  #line: Buffer = Buffer.alloc(0);
+
+  /** Consumes the next chunk, and returns the part of it that belongs to the snapshot. */
+  push(chunk: Uint8Array): Uint8Array {
+    let rest = chunk;
+    if (this.#header === null) {
+      const end = rest.indexOf(NEWLINE) + 1;
+      if (!this.#append(end === 0 ? rest : rest.subarray(0, end))) throw notABackup();
+      if (end === 0) return rest.subarray(0, 0);
+      this.#header = parseHeader(this.#line.toString());
+      this.#hash.update(this.#line);
+      this.#line = Buffer.alloc(0);
+      rest = rest.subarray(end);
+    }
+    let snapshot = rest.subarray(0, 0);
+    if (!this.#isSnapshotComplete) {
+      const end = Buffer.from(rest.buffer, rest.byteOffset, rest.length).indexOf(NEWLINE);
+      this.#isSnapshotComplete = end !== -1;
+      snapshot = end === -1 ? rest : rest.subarray(0, end);
+      this.#hash.update(rest.subarray(0, snapshot.length + 1));
+      rest = rest.subarray(snapshot.length + 1);
+    }
+    if (!this.#append(rest)) throw checksumMismatch();
+    return snapshot;
+  }
+
+  /** Checks that the backup is complete and intact. Call it once, after the last chunk. */
+  end(): BackupHeader & { readonly sha256: string } {
+    const sha256 = this.#hash.digest("hex");
+    const [expected, actual] = [checksumLine(sha256), this.#line.toString()];
+    if (this.#header === null && !`{"format":"${FORMAT}"`.startsWith(actual.slice(0, 21))) throw notABackup();
+    if (this.#header === null || (actual !== expected && expected.startsWith(actual)))
+      throw new BackupError("E_TRUNCATED", "the backup is truncated");
+    if (actual !== expected) throw checksumMismatch();
+    return { ...this.#header, sha256 };
+  }
+
+  /** Returns false if the line would be too long. */
+  #append(bytes: Uint8Array): boolean {
+    if (this.#line.length + bytes.length > LINE_BYTES_MAX) return false;
+    if (bytes.length > 0) this.#line = Buffer.concat([this.#line, bytes]);
+    return true;
+  }
+}
+
+function parseHeader(line: string): BackupHeader {
+  const fields = parseJsonObject(line);
+  if (fields?.["format"] !== FORMAT) throw notABackup();
+  if (fields["version"] !== VERSION) throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
+  // Checked without zod, which would add its whole core to the bundle that every kvctl command loads.
+  const { level, clusterId, raftIndex, raftTerm, index, time } = fields;
+  const isTime = typeof time === "string" && /^[\dT:.-]+Z$/.test(time) && !Number.isNaN(Date.parse(time));
+  if (
+    isCount(level) &&
+    isCount(raftIndex) &&
+    isCount(raftTerm) &&
+    isCount(index) &&
+    isTime &&
+    typeof clusterId === "string"
+  )
+    return { level, clusterId, raftIndex, raftTerm, index, time };
+  throw new BackupError("E_CORRUPT", "the backup is corrupt: invalid header");
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+}
+
+function checksumLine(sha256: string): string {
+  return `{"sha256":"${sha256}"}\n`;
+}
+
+function notABackup(): BackupError {
+  return new BackupError("E_FORMAT", "not a kv backup");
+}
+
+function checksumMismatch(): BackupError {
+  return new BackupError("E_CORRUPT", "the backup is corrupt: checksum mismatch");
+}

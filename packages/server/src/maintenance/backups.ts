@@ -1,0 +1,116 @@
+// Streams backups from a copy-on-write view of the store, and records the time of the last successful one.
+//
+// That time is replicated. A per-member value would reset on restart and disappear with the member that served
+// the backup, and the stale-backup alert would be wrong in both cases.
+
+import type { Store } from "@kv/store";
+import type { Clock } from "../clock.ts";
+import { reasonOf } from "../errors.ts";
+import { KvError, KvErrorCode } from "../kv-error.ts";
+import type { Logger } from "../logger.ts";
+import { newRequest, type Request } from "../requests/request.ts";
+import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
+
+/** Holds the time of the last successful backup, in ISO 8601. */
+export const LAST_BACKUP_PATH = "/0/last_backup";
+
+/** A backup that is not read for this long is aborted, because its view retains overwritten values. */
+const IDLE_TIMEOUT_MS = 60_000;
+
+/** A backup in progress. Iterate over it to the end or call `return`, which releases the store's view. */
+export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
+  /** The suggested file name. */
+  readonly fileName: string;
+}
+
+export interface BackupsDeps {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly position: () => Omit<BackupHeader, "index" | "time">;
+  readonly propose: (request: Request) => Promise<unknown>;
+}
+
+/** Serves one backup at a time. */
+export class Backups {
+  readonly #deps: BackupsDeps;
+  #isRunning = false;
+
+  constructor(deps: BackupsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The time of the cluster's last successful backup in Unix milliseconds, or null if there was none. */
+  get lastSuccessMs(): number | null {
+    const timeMs = Date.parse(this.#deps.store.peek(LAST_BACKUP_PATH) ?? "");
+    return Number.isNaN(timeMs) ? null : timeMs;
+  }
+
+  /** Records that a backup has succeeded. */
+  async record(): Promise<void> {
+    const request = newRequest("PUT", LAST_BACKUP_PATH);
+    request.val = this.#timestamp();
+    await this.#deps.propose(request);
+  }
+
+  /**
+   * Starts a backup of the current state. With `record`, it counts as successful once its last chunk is consumed.
+   *
+   * @throws {KvError} 602 if another backup is in progress.
+   */
+  open({ record }: { readonly record: boolean }): BackupStream {
+    const { store, clock, logger, position } = this.#deps;
+    if (this.#isRunning)
+      throw new KvError(
+        KvErrorCode.LimitExceeded,
+        "another backup is in progress on this member",
+        store.index,
+      );
+    this.#isRunning = true;
+    const frozen = store.freeze();
+    const header = { ...position(), index: frozen.index, time: this.#timestamp() };
+    const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
+    const chunks = encodeBackup(header, frozen.encode({ pause }));
+    let isOpen = true;
+    const close = (): void => {
+      if (!isOpen) return;
+      isOpen = false;
+      cancelTimer();
+      frozen.close();
+      this.#isRunning = false;
+    };
+    let cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);
+    const onSent = (): void => {
+      logger.info("sent backup", { raftIndex: header.raftIndex, etcdIndex: header.index });
+      if (!record) return;
+      this.record().catch((error: unknown) =>
+        logger.info("could not record the backup time", { reason: reasonOf(error) }),
+      );
+    };
+    return {
+      fileName: backupFileName(header),
+      async next() {
+        cancelTimer();
+        if (isOpen) cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);
+        const result = isOpen ? await chunks.next() : null;
+        // A closed view no longer tracks writes, so a chunk that was encoded meanwhile may be inconsistent.
+        if (result === null || !isOpen) throw new Error("the backup was aborted");
+        if (result.done !== true) return result;
+        close();
+        onSent();
+        return result;
+      },
+      async return() {
+        close();
+        return chunks.return();
+      },
+      [Symbol.asyncIterator]() {
+        return this;
+      },
+    };
+  }
+
+  #timestamp(): string {
+    return new Date(this.#deps.clock.unixMs()).toISOString();
+  }
+}

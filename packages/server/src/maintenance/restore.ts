@@ -1,0 +1,177 @@
+// Restores a backup into an empty data directory, as one member of a new cluster.
+//
+// The directory gets a snapshot whose membership is that of the new cluster, so the member starts like any
+// restarted one. The members of a larger cluster are restored separately and must end up with identical state.
+// Their IDs therefore derive from every input, and members that were restored differently reject each other.
+
+import { randomUUID } from "node:crypto";
+import { setImmediate as pause } from "node:timers/promises";
+import type { NodeId } from "@kv/raft";
+import { Store, StoreDataError } from "@kv/store";
+import { checkDataDirEmpty, nodeFileSystem, seedDataDir } from "@kv/wal";
+import { attributesPath, MEMBERS, NAMESPACES, REMOVED, VERSION_PATH } from "../cluster/cluster.ts";
+import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts";
+import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
+import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
+import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
+import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
+import { LAST_BACKUP_PATH } from "./backups.ts";
+
+/** Options for {@link restoreBackup}. All members of a cluster need the same ones, except for paths and `name`. */
+export interface RestoreOptions {
+  readonly dataDir: string;
+  /** Default: `<dataDir>/member/wal`. */
+  readonly walDir?: string | undefined;
+  /** This member's name in `initialCluster`. */
+  readonly name?: string | undefined;
+  /** The new cluster's members, as `name=url,name=url`. Default: one member with a placeholder peer URL. */
+  readonly initialCluster?: string | undefined;
+  /** Distinguishes clusters that are restored from the same backup with the same peer URLs. */
+  readonly initialClusterToken?: string | undefined;
+  /** Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000. */
+  readonly bumpIndex?: number | undefined;
+  /** The feature level, at most that of the backup, which is the default. */
+  readonly level?: number | undefined;
+}
+
+/** Describes a finished restore. */
+export interface RestoreSummary {
+  readonly backup: BackupHeader;
+  readonly memberId: NodeId;
+  readonly clusterId: NodeId;
+  readonly level: number;
+  /** The store index that the member starts with. */
+  readonly index: number;
+  /** Whether authentication was enabled at the time of the backup, and so is now. */
+  readonly isAuthEnabled: boolean;
+}
+
+const DEFAULT_INDEX_BUMP = 1_000_000_000;
+
+/** Leaves most of the safe integer range for later writes and restores. */
+const INDEX_BUMP_MAX = 10 ** 15;
+
+/** Replaces an etcd 3 version too, because the restored cluster has no etcd 3 member. */
+const LEVEL_0_VERSION = "2.3.0";
+
+const NANOS_PER_MS = 1_000_000n;
+
+/**
+ * Verifies a backup and writes a data directory from it. The keys are held in memory, as in a running member.
+ * Nothing is written before the whole backup has been verified.
+ *
+ * @throws {BackupError} If the backup or an option is invalid.
+ * @throws {WalError} `E_EXISTS` if the directory contains data, `E_LOCKED`, or a write error.
+ */
+export async function restoreBackup(
+  backup: AsyncIterable<Uint8Array>,
+  options: RestoreOptions,
+): Promise<RestoreSummary> {
+  const { dataDir, walDir = "", bumpIndex = DEFAULT_INDEX_BUMP, initialClusterToken = "" } = options;
+  if (!Number.isInteger(bumpIndex) || bumpIndex < 0 || bumpIndex > INDEX_BUMP_MAX)
+    throw invalidOption(`the index bump must be between 0 and ${INDEX_BUMP_MAX}`);
+  const { own, peerUrlsByName } = plannedMembers(options);
+  await checkDataDirEmpty({ dataDir, walDir }, nodeFileSystem);
+
+  const { store, sha256, ...header } = await load(backup);
+  const { level = header.level } = options;
+  if (header.level > MAX_FEATURE_LEVEL)
+    throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
+  if (!Number.isInteger(level) || level < 0 || level > header.level)
+    throw invalidOption(`the level must be between 0 and that of the backup, which is ${header.level}`);
+
+  const isSingle = peerUrlsByName.size === 1;
+  const names = [...peerUrlsByName.keys()].toSorted(compareBytewise);
+  const inputs = [
+    sha256,
+    bumpIndex,
+    level,
+    initialClusterToken,
+    names.map((one) => [one, peerUrlsByName.get(one)]),
+  ];
+  const token = isSingle ? randomUUID() : JSON.stringify(inputs);
+  const memberNamed = (name: string) => {
+    const urls = peerUrlsByName.get(name) ?? [];
+    return newMember(memberId(urls, token, null), urls, name);
+  };
+  const members = names.map(memberNamed);
+
+  const put = (path: string, value: string): void =>
+    void store.set(path, { dir: false, value, expiration: null, refresh: false });
+  // Members that are restored separately have no common time except that of the backup.
+  store.leases.replaceWithTtls(BigInt(isSingle ? Date.now() : Date.parse(header.time)) * NANOS_PER_MS);
+  for (const path of [MEMBERS, REMOVED])
+    if (store.peekNode(path) !== null) store.delete(path, { dir: true, recursive: true });
+  for (const { id, name, peerUrls } of members) {
+    put(`${MEMBERS}/${id}/raftAttributes`, raftAttributesJson(peerUrls));
+    if (name !== "") put(attributesPath(id), attributesJson(name, []));
+  }
+  put(VERSION_PATH, level === 0 ? LEVEL_0_VERSION : clusterVersionAt(level));
+  put(LAST_BACKUP_PATH, header.time);
+  store.skipTo(Math.max(store.index, header.index + bumpIndex));
+
+  const voters = members.map(({ id }) => id);
+  const metadata = { nodeId: memberNamed(own).id, clusterId: clusterId(voters) };
+  const meta = {
+    index: header.raftIndex,
+    term: header.raftTerm,
+    confState: { voters, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
+  };
+  const state = store.freeze().encode({ pause, reuseBuffer: true });
+  await seedDataDir({ dataDir, walDir }, { metadata, meta, state }, nodeFileSystem);
+  const isAuthEnabled = store.peek("/2/enabled") === "true";
+  return {
+    backup: header,
+    memberId: metadata.nodeId,
+    clusterId: metadata.clusterId,
+    level,
+    index: store.index,
+    isAuthEnabled,
+  };
+}
+
+function plannedMembers({ name = "", initialCluster }: RestoreOptions): {
+  readonly own: string;
+  readonly peerUrlsByName: ReadonlyMap<string, readonly string[]>;
+} {
+  if (initialCluster === undefined) return { own: name, peerUrlsByName: new Map([[name, NO_PEER_URLS]]) };
+  try {
+    const peerUrlsByName = parseInitialCluster(initialCluster);
+    const urls = [...peerUrlsByName.values()].flat();
+    if (new Set(urls).size < urls.length) throw invalidOption("the initial cluster has a duplicate peer URL");
+    if (!peerUrlsByName.has(name)) throw invalidOption(`the initial cluster has no member named "${name}"`);
+    return { own: name, peerUrlsByName };
+  } catch (error) {
+    throw error instanceof UrlError ? invalidOption(`invalid initial cluster: ${error.message}`) : error;
+  }
+}
+
+async function load(
+  backup: AsyncIterable<Uint8Array>,
+): Promise<BackupHeader & { readonly store: Store; readonly sha256: string }> {
+  const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
+  const decoder = new BackupDecoder();
+  const chunks = backup[Symbol.asyncIterator]();
+  async function* snapshot(): AsyncGenerator<Uint8Array> {
+    for (let next = await chunks.next(); next.done !== true; next = await chunks.next())
+      yield decoder.push(next.value);
+  }
+  let invalid: StoreDataError | null = null;
+  try {
+    await store.recoverInSlices(snapshot(), { pause });
+  } catch (error) {
+    if (!(error instanceof StoreDataError)) throw error;
+    invalid = error;
+  }
+  // Read to the end even after a parse error, because the checksum tells truncation from corruption.
+  for await (const unused of snapshot()) void unused;
+  const header = decoder.end();
+  if (invalid === null) return { ...header, store };
+  throw new BackupError("E_FORMAT", `the backup's snapshot cannot be read: ${invalid.message}`, {
+    cause: invalid,
+  });
+}
+
+function invalidOption(message: string): BackupError {
+  return new BackupError("E_OPTION", message);
+}

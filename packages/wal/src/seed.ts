@@ -1,0 +1,79 @@
+// Creates a data directory that starts from a given snapshot, for restoring a backup.
+//
+// The snapshot is written first and the WAL last, each with an atomic rename. An interrupted run therefore leaves
+// an empty directory, or a snapshot without a WAL, from which no node starts.
+
+import { NONE, type SnapshotMeta } from "@kv/raft";
+import { writeLog } from "./backup.ts";
+import { detectDataDir, pathsOf } from "./data-dir.ts";
+import { WalError } from "./errors.ts";
+import { listOrEmpty, type FileSystem } from "./file-system.ts";
+import { lockDirectory } from "./lock.ts";
+import type { WalMetadata } from "./record.ts";
+import { UNFINISHED_SUFFIX } from "./segment.ts";
+import { Snapshotter } from "./snap/snapshotter.ts";
+
+/** A data directory and its WAL directory, which is `""` for the default. */
+export interface SeedTarget {
+  readonly dataDir: string;
+  readonly walDir: string;
+}
+
+/** The initial content of a data directory. */
+export interface Seed {
+  readonly metadata: WalMetadata;
+  readonly meta: SnapshotMeta;
+  /** The snapshot's data. Each chunk is written before the next is requested. */
+  readonly state: AsyncIterable<Uint8Array>;
+}
+
+/**
+ * Checks that a directory contains no data of a member or proxy, valid or not.
+ *
+ * @throws {WalError} `E_EXISTS`, or any error of `detectDataDir`.
+ */
+export async function checkDataDirEmpty(
+  { dataDir, walDir }: SeedTarget,
+  fileSystem: FileSystem,
+): Promise<void> {
+  const kind = await detectDataDir(dataDir, fileSystem, { walDir });
+  if (kind !== "empty" && kind !== "member") throw containsData(dataDir);
+  const { snap, wal } = pathsOf(dataDir, { walDir });
+  for (const directory of new Set([snap, wal, pathsOf(dataDir).wal])) {
+    const names = await listOrEmpty(fileSystem, directory, "data");
+    if (names.some((name) => !name.endsWith(UNFINISHED_SUFFIX) && name !== "lost+found"))
+      throw containsData(directory);
+  }
+}
+
+/**
+ * Durably writes a snapshot and a WAL that starts at it. The directory is locked meanwhile.
+ *
+ * @throws {WalError} `E_EXISTS` if the directory contains data, `E_LOCKED`, `E_FAILED`.
+ */
+export async function seedDataDir(
+  target: SeedTarget,
+  { metadata, meta, state }: Seed,
+  fileSystem: FileSystem,
+): Promise<void> {
+  const { member, snap, wal } = pathsOf(target.dataDir, target);
+  await checkDataDirEmpty(target, fileSystem);
+  try {
+    for (const directory of [snap, wal]) await fileSystem.makeDirectory(directory);
+  } catch (cause) {
+    throw new WalError("E_FAILED", "the data directory cannot be created", { cause });
+  }
+  const lock = await lockDirectory(member, fileSystem);
+  try {
+    await checkDataDirEmpty(target, fileSystem); // a node may have run before the lock was taken
+    await new Snapshotter(snap, { fileSystem }).save(meta, state);
+    const hardState = { term: meta.term, vote: NONE, commit: meta.index };
+    await writeLog(wal, { metadata, hardState, entries: [] }, meta, fileSystem);
+  } finally {
+    await lock.release();
+  }
+}
+
+function containsData(directory: string): WalError {
+  return new WalError("E_EXISTS", `${directory} already contains data`);
+}
