@@ -121,6 +121,9 @@ importers:
       string-width:
         specifier: 4.2.3
         version: 4.2.3
+      zod:
+        specifier: 'catalog:'
+        version: 4.6.7
 
   apps/kvd:
     devDependencies:

@@ -1,7 +1,8 @@
 // The command table, in help order.
 
 import { auth } from "./commands/auth.ts";
-import { backup } from "./commands/backup.ts";
+import { backup, restore } from "./commands/backup.ts";
+import { cluster } from "./commands/cluster.ts";
 import { clusterHealth } from "./commands/cluster-health.ts";
 import type { Command, CommandGroup } from "./commands/command.ts";
 import { completionOf } from "./commands/completion.ts";
@@ -36,12 +37,14 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   exportCommand,
   importCommand,
   diff,
+  cluster,
   clusterHealth,
   member,
   user,
   role,
   auth,
   backup,
+  restore,
   data,
   gateway,
 ];

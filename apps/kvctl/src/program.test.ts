@@ -167,7 +167,7 @@ describe("usage errors", () => {
     [["put", "/a", "v"], "kvctl set KEY VALUE"],
     [["del", "/a"], "kvctl rm KEY"],
     [["list"], "kvctl ls"],
-    [["status"], "kvctl -o table cluster-health"],
+    [["status"], "kvctl cluster status"],
     [["endpoint", "health"], "kvctl cluster-health"],
     [["snapshot", "save", "file"], "kvctl backup"],
     [["user", "delete", "ann"], "kvctl user remove"],

@@ -1,8 +1,8 @@
 // Maps commands of etcdctl's v3 mode, and other common guesses, to the kvctl command that does the same job.
 
 const HEALTH = "Use 'kvctl cluster-health'.";
-const STATUS = "Use 'kvctl -o table cluster-health'.";
-const BACKUP = "Use 'kvctl backup --data-dir DIR --backup-dir DIR'.";
+const STATUS = "Use 'kvctl cluster status'.";
+const BACKUP = "Use 'kvctl backup --to DIR'.";
 
 const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ["put", "Use 'kvctl set KEY VALUE'."],
@@ -15,7 +15,9 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ["endpoint status", STATUS],
   ["snapshot", BACKUP],
   ["snapshot status", "Use 'kvctl data inspect DIR'."],
-  ["snapshot restore", "To restore a backup, start 'kvd --force-new-cluster --data-dir DIR'."],
+  ["snapshot restore", "Use 'kvctl restore FILE --data-dir DIR'."],
+  ["endpoint hashkv", "Use 'kvctl cluster verify'."],
+  ["move-leader", "Use 'kvctl member transfer-leader [ID]'."],
   ["user delete", "Use 'kvctl user remove NAME'."],
   ["role delete", "Use 'kvctl role remove NAME'."],
 ]);

@@ -77,6 +77,12 @@ export function isOutcomeUnknown(error: unknown): boolean {
   );
 }
 
+/** Maps client and server errors to null, because probes are expected to fail. */
+export function nullOnFailure(error: unknown): null {
+  if (error instanceof ClientError || error instanceof EtcdError) return null;
+  throw error;
+}
+
 function lines(...texts: readonly string[]): string {
   return texts.map((text) => `${text}\n`).join("");
 }

@@ -1,58 +1,146 @@
-// `backup` copies a member's data directory, even while the member is running. Progress goes to stderr only
-// on a terminal, but the warning about omitted v3 keys is always printed.
+// `backup --to` downloads a backup file, and `restore` writes a data directory from one. `backup --data-dir`
+// copies a member's data directory, even while the member is running. Progress goes to stderr only on a
+// terminal, but the warning about omitted v3 keys is always printed.
 
 import { existsSync } from "node:fs";
 import { KvctlError } from "../errors.ts";
-import type { FlagValues } from "../cli/flags.ts";
-import type { Command } from "./command.ts";
+import { usageError, type Flag, type FlagValues } from "../cli/flags.ts";
+import type { Call, Command } from "./command.ts";
+
+const DOWNLOAD_FLAGS: readonly Flag[] = [
+  { name: "to", kind: "text", help: "directory to download a backup file to" },
+  {
+    name: "keep",
+    kind: "integer",
+    help: "with --to, remove all but this many backups afterwards (default: keep all)",
+  },
+  {
+    name: "stale",
+    kind: "boolean",
+    help: "with --to, back up the member's local state; works without quorum",
+  },
+];
+
+const COPY_FLAGS: readonly Flag[] = [
+  { name: "data-dir", kind: "text", help: "copy this data directory instead of downloading a backup" },
+  { name: "wal-dir", kind: "text", help: "the member's dedicated WAL directory, if any" },
+  { name: "backup-dir", kind: "text", help: "directory to write the copy to" },
+  { name: "backup-wal-dir", kind: "text", help: "separate directory to write the copy's WAL to" },
+];
 
 export const backup: Command = {
   name: "backup",
   usage: "",
-  summary: "back up a data directory; restore the backup with kvd --force-new-cluster",
-  flags: [
-    { name: "data-dir", kind: "text", help: "the member's data directory" },
-    { name: "wal-dir", kind: "text", help: "the member's dedicated WAL directory, if any" },
-    { name: "backup-dir", kind: "text", help: "directory to write the backup to" },
-    { name: "backup-wal-dir", kind: "text", help: "separate directory to write the backup's WAL to" },
-  ],
+  summary: "download a backup of the cluster, or copy a data directory",
+  flags: [...DOWNLOAD_FLAGS, ...COPY_FLAGS],
+  sync: false,
   style: "members",
-  run: async ({ words, flags, printer }) => {
-    checkNoStrayArgument(words, flags);
-    // Loaded lazily, because few commands read data directories.
-    const { backUp, mayHaveV3Keys, nodeFileSystem, pathsOf, missingWalReason, WalError } =
-      await import("../data/lazy.ts");
-    const dataDir = flags.text("data-dir") ?? "";
-    const source = pathsOf(dataDir, { walDir: flags.text("wal-dir") ?? "" });
-    const target = pathsOf(flags.text("backup-dir") ?? "", { walDir: flags.text("backup-wal-dir") ?? "" });
-    try {
-      const made = await backUp(
-        { source, target },
-        {
-          fileSystem: nodeFileSystem,
-          random: (bytes) => crypto.getRandomValues(bytes),
-          onStep: (step) => printer.hint(`${step} ...`),
-        },
-      );
-      printer.hint(
-        `snapshot at index ${made.snapshotIndex}, ${made.entryCount} entries up to index ${made.lastIndex}, ` +
-          `committed up to index ${made.commit}; as member ${made.metadata.nodeId} of cluster ${made.metadata.clusterId}`,
-      );
-      if (existsSync(source.v3Database) && (await mayHaveV3Keys(dataDir, flags.text("wal-dir") ?? ""))) {
-        printer.warn(
-          "this backup contains only v2 keys. Back up v3 keys with 'etcdctl snapshot save'. Gateways serve v3 keys after 'gateway to-v3', and v2 keys after 'gateway to-v2'",
-        );
-      }
-    } catch (cause) {
-      if (!(cause instanceof WalError)) throw cause;
-      const reason =
-        cause.code === "E_EXISTS"
-          ? `${cause.message} (${target.member}). Choose another directory, or remove this one first`
-          : (missingWalReason(dataDir, source.wal) ?? cause.message);
-      throw new KvctlError("E_FILE", reason, { cause });
+  run: async (call) => {
+    const { words, flags } = call;
+    const directory = flags.text("to");
+    const misplaced = (directory === undefined ? DOWNLOAD_FLAGS : COPY_FLAGS).find(({ name, kind }) =>
+      kind === "boolean" ? flags.has(name) : flags.text(name) !== undefined,
+    );
+    if (misplaced !== undefined) {
+      const rule = directory === undefined ? "requires" : "cannot be combined with";
+      throw usageError(`--${misplaced.name} ${rule} --to`, "kvctl backup");
     }
+    if (directory === undefined) return copyDataDir(call);
+    const keep = flags.integer("keep");
+    if (directory === "") throw usageError("--to must name a directory", "kvctl backup");
+    if (keep !== undefined && keep < 1) throw usageError("--keep must be at least 1", "kvctl backup");
+    if (words.length > 0) throw usageError(`unexpected argument ${words[0]}`, "kvctl backup");
+    const { downloadBackup } = await import("../data/lazy.ts");
+    return downloadBackup(call, { directory, keep, isStale: flags.has("stale") });
   },
 };
+
+export const restore: Command = {
+  name: "restore",
+  usage: "FILE",
+  summary: "create a data directory from a backup file, or from the newest one in a directory",
+  flags: [
+    { name: "data-dir", kind: "text", help: "the data directory to create; it must not contain data" },
+    { name: "wal-dir", kind: "text", help: "the member's dedicated WAL directory, if any" },
+    { name: "name", kind: "text", help: "this member's name in --initial-cluster" },
+    {
+      name: "initial-cluster",
+      kind: "text",
+      help: "all members, as NAME=PEERURL,... (default: a single member)",
+    },
+    {
+      name: "initial-cluster-token",
+      kind: "text",
+      help: "gives the cluster other IDs than an earlier restore of this file",
+    },
+    { name: "bump-index", kind: "integer", help: "added to the store index (default: 1000000000)" },
+    {
+      name: "level",
+      kind: "integer",
+      help: "feature level; etcd 2.3 can open level 0 (default: the backup's)",
+    },
+  ],
+  style: "members",
+  takesFiles: true,
+  run: async ({ words, flags, printer }) => {
+    const [source] = words;
+    const dataDir = flags.text("data-dir") ?? "";
+    if (source === undefined || words.length > 1)
+      throw usageError("provide one backup file", "kvctl restore");
+    if (dataDir === "") throw usageError("--data-dir is required", "kvctl restore");
+    const [name, initialCluster] = [flags.text("name"), flags.text("initial-cluster")];
+    // Without this check, each machine of a cluster could be restored as a cluster of its own.
+    if ((name === undefined) !== (initialCluster === undefined))
+      throw usageError("--name and --initial-cluster must be given together", "kvctl restore");
+    const options = {
+      dataDir,
+      walDir: flags.text("wal-dir") || undefined,
+      name,
+      initialCluster,
+      initialClusterToken: flags.text("initial-cluster-token"),
+      bumpIndex: flags.integer("bump-index"),
+      level: flags.integer("level"),
+    };
+    const { restoreFrom } = await import("../data/lazy.ts");
+    await restoreFrom(source, options, printer);
+  },
+};
+
+async function copyDataDir({ words, flags, printer }: Call): Promise<void> {
+  checkNoStrayArgument(words, flags);
+  // Loaded lazily, because few commands read data directories.
+  const { backUp, mayHaveV3Keys, nodeFileSystem, pathsOf, missingWalReason, WalError } =
+    await import("../data/lazy.ts");
+  const dataDir = flags.text("data-dir") ?? "";
+  const source = pathsOf(dataDir, { walDir: flags.text("wal-dir") ?? "" });
+  const target = pathsOf(flags.text("backup-dir") ?? "", { walDir: flags.text("backup-wal-dir") ?? "" });
+  try {
+    const made = await backUp(
+      { source, target },
+      {
+        fileSystem: nodeFileSystem,
+        random: (bytes) => crypto.getRandomValues(bytes),
+        onStep: (step) => printer.hint(`${step} ...`),
+      },
+    );
+    printer.hint(
+      `snapshot at index ${made.snapshotIndex}, ${made.entryCount} entries up to index ${made.lastIndex}, ` +
+        `committed up to index ${made.commit}; as member ${made.metadata.nodeId} of cluster ${made.metadata.clusterId}`,
+    );
+    if (existsSync(source.v3Database) && (await mayHaveV3Keys(dataDir, flags.text("wal-dir") ?? ""))) {
+      printer.warn(
+        "this backup contains only v2 keys. Back up v3 keys with 'etcdctl snapshot save'. Gateways serve v3 keys after 'gateway to-v3', and v2 keys after 'gateway to-v2'",
+      );
+    }
+  } catch (cause) {
+    if (!(cause instanceof WalError)) throw cause;
+    const reason =
+      cause.code === "E_EXISTS"
+        ? `${cause.message} (${target.member}). Choose another directory, or remove this one first`
+        : (missingWalReason(dataDir, source.wal) ?? cause.message);
+    throw new KvctlError("E_FILE", reason, { cause });
+  }
+}
 
 /**
  * Rejects a stray argument if a directory flag is missing. The flag would default to the working directory,

@@ -1,7 +1,7 @@
 // Probes all members concurrently and formats the results for `cluster-health`.
 
-import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Member, ServerOptions } from "@kv/client";
+import { nullOnFailure } from "../cli/format-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { formatTable } from "../io/table.ts";
 
@@ -97,12 +97,6 @@ export async function isInOtherCluster(
   if (others.length === 0) return false;
   const own = await client.members.list(server).catch(nullOnFailure);
   return own !== null && !own.some(({ id }) => others.some((other) => other.id === id));
-}
-
-/** Maps client and server errors to null, because probes are expected to fail. */
-function nullOnFailure(error: unknown): null {
-  if (error instanceof ClientError || error instanceof EtcdError) return null;
-  throw error;
 }
 
 /** Returns a one-line summary with the number of healthy members and the leader. */

@@ -1,9 +1,10 @@
-// `member list|add|remove|update`.
+// `member list|add|remove|update|transfer-leader`.
 
 import type { Member } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { bareMessage, isOutcomeUnknown } from "../cli/format-error.ts";
+import { transferLeader } from "../cluster/transfer-leader.ts";
 import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "./command.ts";
 import { additionWarning, removalWarning } from "./quorum-warning.ts";
@@ -66,11 +67,16 @@ const add: Command = {
   name: "add",
   usage: "NAME PEERURL",
   summary: "add a member, and print its startup settings",
-  flags: [],
+  flags: [
+    { name: "learner", kind: "boolean", help: "add it without a vote, and promote it once it has caught up" },
+    { name: "no-promote", kind: "boolean", help: "with --learner, keep it as a read replica" },
+  ],
   style: "members",
   sync: true,
-  run: async ({ words, printer, confirm, connect }) => {
+  run: async ({ words, flags, printer, confirm, connect }) => {
     const [name, peerUrl] = words;
+    const isLearner = flags.has("learner");
+    if (flags.has("no-promote") && !isLearner) throw wrongArguments("--no-promote requires --learner");
     if (name === undefined || peerUrl === undefined || words.length > 2) {
       throw wrongArguments("Provide a name and a single member peerURL");
     }
@@ -94,22 +100,26 @@ const add: Command = {
       printSettings(printer, { id: waiting.id, name }, present);
       return ExitCode.Success;
     }
-    const prompt = confirm();
+    const prompt = isLearner ? null : confirm(); // a learner cannot cost quorum
     const warning = prompt === null ? "" : await additionWarning(session, present);
     if (prompt !== null && warning !== "" && !(await prompt(`${warning}Add ${name} anyway? [y/N] `))) {
       throw wrongArguments("nothing was added");
     }
     // The health probes and the prompt may have used up --total-timeout.
     const limit = prompt === null ? { signal } : {};
-    const added = await changed(client.members.add([peerUrl], limit), printer);
-    printer.line(`Added member named ${name} with ID ${added.id} to cluster`);
+    const learner = { peerURLs: [peerUrl], autoPromote: !flags.has("no-promote") };
+    const change: Promise<Member> = isLearner
+      ? (await import("../cluster/responses.ts")).addLearner(client, learner, limit)
+      : client.members.add([peerUrl], limit);
+    const added = await changed(change, printer);
+    printer.line(`Added ${isLearner ? "learner" : "member"} named ${name} with ID ${added.id} to cluster`);
     const listed = await client.members.list(limit);
     // Behind a load balancer, the list may come from a member that has not applied the change yet.
     const members = listed.some(({ id }) => id === added.id) ? listed : [...listed, added];
     printSettings(printer, { id: added.id, name }, members);
     const startedCount = members.filter(({ clientURLs }) => clientURLs.length > 0).length;
     // The new member already counts toward quorum. If its URL is wrong, it can neither start nor be removed.
-    if (startedCount <= members.length / 2 && printer.isStderrTerminal) {
+    if (!isLearner && startedCount <= members.length / 2 && printer.isStderrTerminal) {
       printer.error(
         `The cluster has no quorum until ${name} starts at ${peerUrl}. If that URL is wrong, restart one existing member once with --force-new-cluster.`,
       );
@@ -220,7 +230,7 @@ const update: Command = {
 export const member: CommandGroup = {
   name: "member",
   summary: "manage cluster membership",
-  commands: [list, add, remove, update],
+  commands: [list, add, remove, update, transferLeader],
 };
 
 /**

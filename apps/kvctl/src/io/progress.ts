@@ -45,3 +45,8 @@ export class Progress implements Disposable {
     this.#width = text.length;
   }
 }
+
+/** Formats a size for a progress line, such as `12.3 MB`. */
+export function formatMegabytes(sizeBytes: number): string {
+  return `${(sizeBytes / 1e6).toFixed(1)} MB`;
+}

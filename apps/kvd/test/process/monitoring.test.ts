@@ -10,7 +10,7 @@ import { keys, put } from "../harness/keys.ts";
 import { initialCluster, newMember, startSingle } from "../harness/member.ts";
 import { isInstalled, outputOf } from "../harness/programs.ts";
 import { checkRules, scrape } from "../harness/prometheus.ts";
-import type { Page, Scraped } from "../harness/prometheus.ts";
+import type { Expected, Page, Scraped } from "../harness/prometheus.ts";
 import { until } from "../harness/until.ts";
 
 const ROOT = join(import.meta.dirname, "../../../..");
@@ -122,6 +122,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ],
     ["KvdSlowDisk", (name, n) => (name === "kv_log_disk_wait_seconds" ? 60 * (n - FAULT_AT) : undefined)],
     ["KvdApplyBehind", (name) => (name === "etcd_server_proposals_committed_total" ? 1e6 : undefined)],
+    ["KvdStateMismatch", (name) => (name === "kv_state_mismatch" ? 1 : undefined)],
     ["KvdDiskFull", (name) => (name === "kv_disk_free_bytes" ? 1e8 : undefined)],
     ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
     ["KvdWritesRejected", (name, n) => (name === "kv_memory_rejected_writes_total" ? n : undefined)],
@@ -141,6 +142,29 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
       { expr: FIRING, minute: END, samples: firing(alert) },
     ]);
+  });
+
+  test("KvdBackupStale follows the newest backup that any member knows, and ignores clusters without one", async () => {
+    const hours = 26 * 60;
+    const member = (instance: string, seconds: number): Scraped => ({
+      instance,
+      pages: Array.from(
+        { length: hours + 30 },
+        () => new Map([["kv_backup_last_success_timestamp_seconds", seconds]]),
+      ),
+    });
+    const expectations = (samples: Expected["samples"]): Expected[] => [
+      { expr: FIRING, minute: hours + 15, samples: {} },
+      { expr: FIRING, minute: hours + 29, samples },
+    ];
+
+    await checkRules(
+      dir,
+      RULES,
+      [member("a", 900), member("lagging", 1)],
+      expectations(firing("KvdBackupStale")),
+    );
+    await checkRules(dir, RULES, [member("a", 0)], expectations({}));
   });
 
   test("KvdHeapFull fires for an older member that lacks kv_heap_room_bytes", async () => {

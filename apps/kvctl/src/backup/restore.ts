@@ -1,0 +1,87 @@
+// `restore` writes a data directory from a backup file, offline.
+
+import { createReadStream } from "node:fs";
+import { lchown, readdir, stat } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { BackupError, restoreBackup, type RestoreOptions } from "@kv/server/stored";
+import { pathsOf, WalError } from "@kv/wal";
+import { KvctlError, messageOf } from "../errors.ts";
+import type { Printer } from "../io/print.ts";
+import { formatMegabytes, Progress } from "../io/progress.ts";
+import { listBackups } from "./directory.ts";
+
+const READ_CHUNK_BYTES = 1024 * 1024;
+
+/** Restores `source`, which is a backup file or a directory, whose newest backup is used. */
+export async function restoreFrom(source: string, options: RestoreOptions, printer: Printer): Promise<void> {
+  let file = source;
+  try {
+    if ((await stat(source)).isDirectory()) file = await newestIn(source);
+    const { member, wal } = pathsOf(options.dataDir, { walDir: options.walDir ?? "" });
+    const parents = await Promise.all([member, wal].map(nearestExistingParent));
+    using progress = new Progress(printer);
+    const restored = await restoreBackup(read(file, progress), options);
+    const { backup, memberId, clusterId, level, index } = restored;
+    if (process.geteuid?.() === 0) {
+      await inheritOwner(member, parents[0] ?? "/");
+      if (options.walDir !== undefined) await inheritOwner(wal, parents[1] ?? "/");
+    }
+    progress.end();
+    printer.line(`Restored ${file}, taken at ${backup.time}, into ${options.dataDir}`);
+    printer.line(
+      `cluster=${clusterId} member=${memberId} level=${level} index=${index} auth=${restored.isAuthEnabled ? "on" : "off"}`,
+    );
+  } catch (cause) {
+    throw new KvctlError("E_FILE", `restore failed: ${describe(cause, file)}`, { cause });
+  }
+}
+
+async function newestIn(directory: string): Promise<string> {
+  const name = (await listBackups(directory)).at(-1);
+  if (name !== undefined) return join(directory, name);
+  const hint = "To restore a copy from backup --data-dir, start kvd on it with --force-new-cluster";
+  throw new KvctlError("E_FILE", `${directory} contains no kv-*.backup file. ${hint}`);
+}
+
+async function* read(file: string, progress: Progress): AsyncGenerator<Uint8Array> {
+  const total = formatMegabytes((await stat(file)).size);
+  const stream = createReadStream(file, { highWaterMark: READ_CHUNK_BYTES });
+  for await (const chunk of stream) {
+    progress.show(`read ${formatMegabytes(stream.bytesRead)} of ${total}`);
+    yield chunk;
+  }
+  progress.end();
+  progress.show("writing the data directory");
+}
+
+/** Returns the directory in which `path` would be created, or `path` itself if it exists. */
+async function nearestExistingParent(path: string): Promise<string> {
+  let existing = resolve(path);
+  while (existing !== dirname(existing) && (await stat(existing).catch(() => null)) === null)
+    existing = dirname(existing);
+  return existing;
+}
+
+/** Gives what root has created under `parent` to its owner, so that a service that runs as that user can start. */
+async function inheritOwner(path: string, parent: string): Promise<void> {
+  const { uid, gid } = await stat(parent);
+  if (uid === 0) return;
+  for (const name of await readdir(path, { recursive: true })) await lchown(join(path, name), uid, gid);
+  for (let created = resolve(path); created !== parent; created = dirname(created))
+    await lchown(created, uid, gid);
+}
+
+/** Rethrows unexpected errors. */
+function describe(error: unknown, file: string): string {
+  if (error instanceof BackupError)
+    return error.code === "E_OPTION" ? error.message : `${file}: ${error.message}`;
+  if (error instanceof WalError && error.code === "E_EXISTS")
+    return `${error.message}. Stop the member and move its data away first`;
+  if (
+    error instanceof WalError ||
+    error instanceof KvctlError ||
+    (error instanceof Error && "syscall" in error)
+  )
+    return messageOf(error);
+  throw error;
+}

@@ -1,0 +1,62 @@
+// Calls the /kv/ routes for cluster maintenance and validates their responses. Import this file lazily.
+
+// Makes the bundler leave zod in the session's chunk. Every command would have to load a separate one.
+import "../connection/session.ts";
+import type { Client, RequestOptions } from "@kv/client";
+import * as z from "zod/mini";
+import { KvctlError } from "../errors.ts";
+
+const member = z.object({
+  id: z.string(),
+  name: z.string(),
+  peerURLs: z.array(z.string()),
+  clientURLs: z.array(z.string()),
+  isLearner: z.boolean(),
+  autoPromote: z.optional(z.boolean()),
+  behind: z.nullable(z.number()),
+});
+
+/** A member as `/kv/members` describes it. */
+export type MemberDetails = z.infer<typeof member>;
+
+export async function listMemberDetails(client: Client, options: RequestOptions): Promise<MemberDetails[]> {
+  return parse(z.object({ members: z.array(member) }), await client.request("GET", "/kv/members", options))
+    .members;
+}
+
+export async function addLearner(
+  client: Client,
+  json: { readonly peerURLs: readonly string[]; readonly autoPromote: boolean },
+  options: RequestOptions,
+): Promise<MemberDetails> {
+  return parse(member, await client.request("POST", "/kv/members", { ...options, json }));
+}
+
+/** Returns the new leader's ID. Without `id`, the leader chooses. */
+export async function requestTransfer(
+  client: Client,
+  id: string | undefined,
+  options: RequestOptions & { readonly endpoint?: string | undefined },
+): Promise<string> {
+  const response = await client.request("POST", "/kv/leader", { ...options, json: { id } });
+  return parse(z.object({ leader: z.string() }), response).leader;
+}
+
+const comparison = z.object({
+  raftIndex: z.number(),
+  equal: z.boolean(),
+  members: z.record(z.string(), z.nullable(z.string())),
+});
+
+export async function compareStates(
+  client: Client,
+  options: RequestOptions,
+): Promise<z.infer<typeof comparison>> {
+  return parse(comparison, await client.request("POST", "/kv/verify", { ...options, idempotent: true }));
+}
+
+function parse<T>(schema: z.ZodMiniType<T>, response: unknown): T {
+  const result = schema.safeParse(response);
+  if (result.success) return result.data;
+  throw new KvctlError("E_COMMAND", "the server's response has an unknown format", { cause: result.error });
+}

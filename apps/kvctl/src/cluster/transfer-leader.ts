@@ -1,0 +1,59 @@
+// `member transfer-leader` finds the leader and has it hand over to another member.
+
+import { EtcdError, EtcdErrorCode, type Member } from "@kv/client";
+import { nullOnFailure } from "../cli/format-error.ts";
+import type { Call, Command } from "../commands/command.ts";
+import { KvctlError } from "../errors.ts";
+
+/** More redirects than this mean that leadership is changing anyway. */
+const REDIRECTS_MAX = 3;
+
+export const transferLeader: Command = {
+  name: "transfer-leader",
+  usage: "[ID|NAME]",
+  summary: "transfer leadership to a member (default: the most up-to-date one)",
+  flags: [],
+  style: "members",
+  run: transfer,
+};
+
+async function transfer({ words, printer, connect }: Call): Promise<void> {
+  const [target] = words;
+  if (words.length > 1) throw new KvctlError("E_ARGUMENT", "Provide at most one member ID or name");
+  // The server responds within two election timeouts, which can exceed the default --timeout.
+  await using session = await connect({ lists: true, writes: true });
+  const { client, signal } = session;
+  const { requestTransfer } = await import("./responses.ts");
+  const members = await client.members.list({ signal });
+  const id = target === undefined ? undefined : findMember(members, target).id;
+  let endpoint: string | undefined;
+  for (let redirects = 0; ; redirects++) {
+    try {
+      const leader = await requestTransfer(client, id, { endpoint, signal });
+      printer.line(`The leader is now ${members.find((member) => member.id === leader)?.name} (${leader})`);
+      return;
+    } catch (error) {
+      const isRedirect = error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotLeader;
+      if (!isRedirect || redirects === REDIRECTS_MAX) throw error;
+      const urls = members.find((member) => member.id === error.etcdCause)?.clientURLs;
+      if (urls === undefined)
+        throw new KvctlError("E_COMMAND", "the cluster has no leader", { cause: error });
+      // A member may also advertise URLs that are not reachable from here.
+      const probes = urls.map((url) =>
+        client.version({ endpoint: url, timeoutMs: 1_000 }).catch(nullOnFailure),
+      );
+      const versions = await Promise.all(probes);
+      endpoint = urls.find((_, at) => versions[at] !== null);
+      if (endpoint === undefined)
+        throw new KvctlError("E_COMMAND", `cannot reach the leader at ${urls.join(",")}`, { cause: error });
+    }
+  }
+}
+
+function findMember(members: readonly Member[], target: string): Member {
+  const byId = members.filter(({ id }) => id === target);
+  const [found, ...others] = byId.length > 0 ? byId : members.filter(({ name }) => name === target);
+  if (found === undefined) throw new KvctlError("E_ARGUMENT", `no member has the ID or name ${target}`);
+  if (others.length > 0) throw new KvctlError("E_ARGUMENT", `several members are named ${target}; use an ID`);
+  return found;
+}

@@ -1,0 +1,42 @@
+// `cluster verify` compares the members' state hashes.
+
+import { ExitCode } from "../cli/exit-codes.ts";
+import { usageError } from "../cli/flags.ts";
+import type { Call, Command } from "../commands/command.ts";
+
+const SHOWN_HASH_DIGITS = 16;
+
+export const verify: Command = {
+  name: "verify",
+  usage: "",
+  summary: "compare the members' state hashes; fails unless all are known and equal",
+  flags: [],
+  hasTable: true,
+  run: verifyCluster,
+};
+
+async function verifyCluster({ words, printer, globals, connect }: Call): Promise<ExitCode> {
+  if (words.length > 0) throw usageError("no arguments accepted", "kvctl cluster verify");
+  printer.outliveReader(); // the exit code matters even if stdout is closed
+  // Hashing takes time in proportion to the number of keys, like a listing.
+  await using session = await connect({ lists: true, writes: true });
+  const { client, signal } = session;
+  const { compareStates } = await import("./responses.ts");
+  const comparison = await compareStates(client, { signal });
+  const { raftIndex, equal } = comparison;
+  const hashes = Object.entries(comparison.members);
+  const differs = new Set(hashes.flatMap(([, hash]) => hash ?? [])).size > 1;
+  if (globals.output === "json") printer.line(JSON.stringify(comparison));
+  else {
+    const names = new Map((await client.members.list({ signal })).map(({ id, name }) => [id, name]));
+    const rows = hashes
+      .map(([id, hash]) => [names.get(id) || "-", id, hash?.slice(0, SHOWN_HASH_DIGITS) ?? "unknown"])
+      .toSorted(([a = ""], [b = ""]) => a.localeCompare(b, "en", { numeric: true }));
+    const { formatTable } = await import("../io/table.ts");
+    printer.text(formatTable(["NAME", "ID", "HASH"], rows));
+    if (equal) printer.line(`All members have the same state at raft index ${raftIndex}`);
+    else if (differs) printer.line(`Members have different state at raft index ${raftIndex}`);
+    else printer.line("Inconclusive: a member is unreachable or busy, or runs etcd or an older kvd");
+  }
+  return equal ? ExitCode.Success : differs ? ExitCode.Different : ExitCode.Unhealthy;
+}
