@@ -154,6 +154,24 @@ groups:
           description: "The {{ $labels.kind }} certificate of {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}."
           runbook_url: "docs/operate/alerts.md#kvdcertificateexpires"
 
+      - alert: KvdBackupStale
+        # The time is replicated, so every member reports it. 0 means that the cluster has never had a backup over HTTP.
+        expr: time() - max without (instance) (kv_backup_last_success_timestamp_seconds{job="kvd"} > 0) > 26 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Backup is stale"
+          description: "The last successful backup was {{ $value | humanizeDuration }} ago."
+          runbook_url: "docs/operate/alerts.md#kvdbackupstale"
+
+      - alert: KvdStateMismatch
+        expr: max without (instance) (kv_state_mismatch{job="kvd"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Members have different state"
+          description: "The members' state hashes differ at the same raft index."
+          runbook_url: "docs/operate/alerts.md#kvdstatemismatch"
+
       - alert: KvdGatewayUnhealthy
         expr: kv_gateway_healthy{job="kvd"} == 0
         for: 1m

@@ -22,7 +22,7 @@ const PREREQUISITES = new Map([["docs/secure/certificate-rotation.md", "docs/sec
 const CLUSTER = `a$ export ETCD_NAME=a IP=10.0.0.1
 b$ export ETCD_NAME=b IP=10.0.0.2
 c$ export ETCD_NAME=c IP=10.0.0.3
-abc$ export ETCD_DATA_DIR=/var/lib/kvd/default \\
+abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 \\
   ETCD_LISTEN_CLIENT_URLS=http://$IP:2379 ETCD_ADVERTISE_CLIENT_URLS=http://$IP:2379 \\
   ETCD_LISTEN_PEER_URLS=http://$IP:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$IP:2380 \\
   ETCD_INITIAL_CLUSTER=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380

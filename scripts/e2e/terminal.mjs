@@ -146,7 +146,7 @@ export class Terminal {
       .replaceAll("10.0.0.", this.#network)
       .replaceAll(/localhost|127\.0\.0\.1/g, this.#network + LOCALHOST)
       .replaceAll(/(?<![\w.])\/var\/(lib|backups)\//g, `${this.#directory}/machine-${machine}/var/$1/`)
-      .replaceAll(/(?<![\w.])\/etc\/kvd/g, `${this.#directory}/etc/kvd`);
+      .replaceAll(/(?<![\w.])\/(etc\/kvd|mnt\/backups)/g, `${this.#directory}/$1`);
   }
 
   #asWritten(text, machine) {
