@@ -20,7 +20,7 @@ import { ROOT } from "../checks/documents.mjs";
 
 const TIMEOUT_MS = 120_000;
 const IS_READY =
-  /published (?:\{Name:|local member to cluster)|proxy: listening for client requests|serving the v3 keys/;
+  /published (?:\{Name:|local member to cluster)|proxy: listening for client requests|serving the v3 keys|cluster is ready/;
 
 /** Longer kvctl timeouts for loaded machines. Readers use the defaults. */
 const MORE_TIME = "--timeout 30s --total-timeout 120s";
@@ -87,7 +87,7 @@ export class Terminal {
   /** Starts a server in the machine's foreground and waits for the expected lines in its log output. */
   async #serve({ machine, command, output }) {
     await this.#prompt(machine, command);
-    const server = new Server(command, this.#spawn(machine, `exec ${command}`));
+    const server = new Server(command, this.#spawn(machine, `exec ${withDevUrls(command)}`));
     this.#servers.set(machine, server);
     for (const line of output.filter((expected) => expected.trim() !== "…")) {
       await server.until((log) => patternOf(line).test(this.#asWritten(log, machine)), line);
@@ -212,6 +212,14 @@ class Server {
   #missing(what) {
     return new Error(`${this.#command}\ndid not reach ${what}:\n${this.#log}`);
   }
+}
+
+/** Spells out the default URLs of `kvd --dev`, so that they are mapped to this run's addresses. */
+function withDevUrls(command) {
+  const match = /^kvd --dev(?:=(\d))?$/.exec(command);
+  if (match === null) return command;
+  const urls = Array.from({ length: Number(match[1] ?? 1) }, (_, i) => `http://localhost:${2379 + 10 * i}`);
+  return `${command} --listen-client-urls ${urls.join(",")}`;
 }
 
 /** Splits a block at its prompts. A command continues after a backslash and on lines that start with `> `. */

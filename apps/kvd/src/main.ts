@@ -9,6 +9,8 @@ import { readConfigFile } from "./config/config-file.ts";
 import { configFrom } from "./config/config.ts";
 import type { KvdConfig } from "./config/config.ts";
 import { etcdVariables, setFlagsFromEnvironment } from "./config/environment.ts";
+import { exitWithSupervisor, reportToSupervisor } from "./dev/channel.ts";
+import { runDevCluster } from "./dev/supervisor.ts";
 import { KvdError } from "./errors.ts";
 import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
 import { flagList, USAGE, versionLines } from "./config/help.ts";
@@ -44,8 +46,19 @@ async function main(args: readonly string[]): Promise<void> {
     logger = openLog({ format: formatOf(flags), level: "info", packageLevels: new Map() });
     for (const name of flags.ignored) warnIgnoredFlag(logger.child({ pkg: "flags" }), name);
     const [stray] = rest;
-    if (stray !== undefined) throw new KvdError("E_VERIFY", `'${stray}' is not a valid flag`);
+    if (stray !== undefined) {
+      const isSize = flags.isSet("dev") && /^\d+$/.test(stray);
+      throw new KvdError(
+        "E_VERIFY",
+        `'${stray}' is not a valid flag`,
+        isSize ? { hint: `did you mean --dev=${stray}?` } : {},
+      );
+    }
     if (flags.get("version")) return print(`${versionLines().join("\n")}\n`);
+    if (flags.get("dev") > 0) {
+      await runDevCluster(flags, print);
+      exit(0);
+    }
     const path = flags.get("config-file") || (process.env[FILE_VARIABLE] ?? "");
     if (path === "") setFlagsFromEnvironment(flags, process.env, logger.child({ pkg: "flags" }));
     const settings = path === "" ? flags : await readConfigFile(path);
@@ -89,9 +102,11 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
 
   ignoreSignals();
   exitOnSignalsDuringStartup();
+  exitWithSupervisor();
   const manager = new ServiceManager(process.env, { logger: log, clock: systemClock });
   manager.starting();
   const running = await start(config, logger);
+  reportToSupervisor(running);
   void running.ready.then(() => manager.ready());
   const state = (): Readonly<Record<string, unknown>> => ({
     uptimeSeconds: process.uptime(),
@@ -179,10 +194,11 @@ function exit(status: number): never {
 }
 
 function print(text: string): void {
-  process.stdout.once("error", (error: NodeJS.ErrnoException) => {
-    if (error.code === "EPIPE") exit(0); // the reader closed the pipe, as `head` does
-    output.write(`${reasonOf(error)}\n`);
-    exit(EXIT_FAILURE);
-  });
-  process.stdout.write(text);
+  process.stdout.off("error", exitOnPrintError).once("error", exitOnPrintError).write(text);
+}
+
+function exitOnPrintError(error: NodeJS.ErrnoException): void {
+  if (error.code === "EPIPE") exit(0); // the reader closed the pipe, as `head` does
+  output.write(`${reasonOf(error)}\n`);
+  exit(EXIT_FAILURE);
 }

@@ -123,7 +123,8 @@ export class FlagSet {
   #setFromCommandLine(name: string, value: string): void {
     const problem = this.set(name, value);
     if (problem === null) return;
-    if (isBoolean(name)) throw usageError(`invalid boolean value ${quote(value)} for -${name}: ${problem}`);
+    if (isBoolean(name) && name !== "dev")
+      throw usageError(`invalid boolean value ${quote(value)} for -${name}: ${problem}`);
     throw usageError(`invalid value ${quote(value)} for flag -${name}: ${problem}`);
   }
 }

@@ -14,6 +14,12 @@ export const boolean = z
   })
   .transform((literal) => /^[1tT]/.test(literal));
 
+/** The size of a development cluster, or 0 for none. The flag alone means one member. */
+export const memberCount = z
+  .string()
+  .regex(/^(?:true|false|[1-7])$/, { error: "expected 1 to 7 members" })
+  .transform((literal) => (literal === "true" ? 1 : literal === "false" ? 0 : Number(literal)));
+
 const UINT64_MAX = 2n ** 64n - 1n;
 // Go integer syntax: 0x, 0o and 0b prefixes, a leading 0 for octal, and single underscores between digits.
 const UNSIGNED =

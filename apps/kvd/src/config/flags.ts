@@ -10,6 +10,7 @@ import {
   integer,
   optionalUrlList,
   ipAddress,
+  memberCount,
   origins,
   positive,
   text,
@@ -235,6 +236,11 @@ const TABLE = {
     "run alongside etcd 3.4 members during a rolling migration; v2 data only",
   ),
   "root-password-file": unsafe(text, "", "reset the password of the root user to the contents of this file"),
+  dev: general(
+    memberCount,
+    "false",
+    "run a temporary member for development; --dev=3 runs a cluster of three",
+  ),
   "config-file": general(
     text,
     "",
@@ -279,7 +285,7 @@ export const DOCUMENTED_FLAGS: readonly (readonly [name: string, flag: Flag<unkn
 ).filter(([name]) => name !== "enable-pprof");
 
 /** Flags that select what kvd does. A variable must not trigger them by accident. */
-export const COMMAND_FLAGS: readonly string[] = ["check-config"] satisfies FlagName[];
+export const COMMAND_FLAGS: readonly string[] = ["dev", "check-config"] satisfies FlagName[];
 
 /** The flags that a configuration file can set. */
 export const SETTING_NAMES: readonly string[] = Object.keys(FLAGS).filter(
@@ -316,7 +322,7 @@ function inSection(section: string) {
     section,
     schema,
     initial,
-    isBoolean: Object.is(schema, boolean),
+    isBoolean: Object.is(schema, boolean) || Object.is(schema, memberCount),
     description,
   });
 }

@@ -9,6 +9,9 @@ import { ownVersion } from "../version.ts";
 export const USAGE = `usage: kvd [flags]
        start a cluster member, proxy or gateway
 
+       kvd --dev[=3]
+       start a temporary member, or a cluster of three, for development
+
        kvd --version
        print the version
 

@@ -143,8 +143,16 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
       ready: untilServing(server),
       stopped: server.stopped,
       state() {
-        const { id, leader, raftTerm, raftIndex, etcdIndex } = server;
-        return { member: id, leader, raftTerm, raftIndex, etcdIndex };
+        const { id, leader, raftTerm, raftIndex, etcdIndex, featureLevel } = server;
+        return {
+          member: id,
+          leader,
+          raftTerm,
+          raftIndex,
+          etcdIndex,
+          featureLevel,
+          isHealthy: server.isHealthy(),
+        };
       },
       async close() {
         // Drain clients while the member still works, then close the client port. The server transfers
