@@ -9,7 +9,7 @@ import { ClusterBadge } from "./cluster/cluster-badge.tsx";
 import { KeysPage } from "./keys/keys-page.tsx";
 import { Button, IconButton } from "./parts/button.tsx";
 import { dismissNotice, notices, offerUndo, notify, notifyProblem, type Notice } from "./parts/notice.ts";
-import { toggleTheme } from "./parts/theme.ts";
+import { isMasked, toggleMask, toggleTheme } from "./parts/preferences.ts";
 import { linkTo, route, type Page } from "./route.ts";
 import { SearchBox } from "./search/search-box.tsx";
 import { isLoggingIn, LoginDialog, logOut } from "./session/login.tsx";
@@ -81,6 +81,11 @@ function Header() {
         {STREAM_LABELS[streamState.value]}
       </span>
       <Account />
+      <IconButton
+        icon={isMasked.value ? "masked" : "visible"}
+        label={isMasked.value ? "Show values" : "Mask values"}
+        onClick={toggleMask}
+      />
       <IconButton icon="theme" label="Toggle theme" onClick={toggleTheme} />
     </header>
   );

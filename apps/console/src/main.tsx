@@ -13,13 +13,13 @@ import { pollUnwatched, refresh, retry, show, shownListener } from "./keys/shown
 import { openKeys, reveal } from "./keys/tree.tsx";
 import { credentials, startLive, streamState } from "./live/live.ts";
 import { startClock } from "./parts/now.ts";
-import { applyTheme } from "./parts/theme.ts";
+import { applyPreferences } from "./parts/preferences.ts";
 import { route, watchRoute } from "./route.ts";
 import { onOutdated } from "./session/api.ts";
 import { identify, watchPermissions } from "./session/login.tsx";
 import { isOutdated, me, type Me } from "./session/me.ts";
 
-applyTheme();
+applyPreferences();
 watchRoute();
 startClock();
 guardDrafts();

@@ -21,6 +21,8 @@ export class PeerStatus {
   readonly #clock: Clock;
   readonly #logger: Logger;
   #activeSince: number | null = null;
+  /** The `clock.now()` at which the peer last became inactive, or null if it never has. */
+  deactivatedAt: number | null = null;
   #minuteBegan = Number.NEGATIVE_INFINITY;
   #changeCount = 0;
   readonly #seconds = new Set<number>();
@@ -48,6 +50,7 @@ export class PeerStatus {
   deactivate(reason: string): void {
     if (this.#activeSince === null) return;
     this.#activeSince = null;
+    this.deactivatedAt = this.#clock.now();
     this.#logChange("peer became inactive", { peer: this.#id, reason });
   }
 

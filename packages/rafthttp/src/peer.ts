@@ -100,6 +100,11 @@ export class Peer {
     return this.#status.activeSince;
   }
 
+  /** The `clock.now()` at which the peer became inactive, or null if it is active or never was. */
+  get inactiveSince(): number | null {
+    return this.activeSince === null ? this.#status.deactivatedAt : null;
+  }
+
   /** The peer's protocol, or null before first contact. */
   get dialect(): PeerProtocol | null {
     return this.#capabilities.dialect;

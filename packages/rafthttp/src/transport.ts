@@ -185,6 +185,11 @@ export class HttpTransport implements AsyncDisposable {
     return this.#peers.get(id)?.activeSince ?? null;
   }
 
+  /** Returns the `clock.now()` at which a peer became inactive, or null if it is active or never was. */
+  inactiveSince(id: NodeId): number | null {
+    return this.#peers.get(id)?.inactiveSince ?? null;
+  }
+
   /** Returns a peer's last known protocol, or null before first contact or if `id` is not a peer. */
   dialect(id: NodeId): PeerProtocol | null {
     return this.#peers.get(id)?.dialect ?? null;

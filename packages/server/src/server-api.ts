@@ -116,6 +116,8 @@ export interface MemberProbeResult {
   readonly isReachable: boolean;
   /** Null if the member is unreachable or runs etcd, which reports no status. */
   readonly status: MemberStatus | null;
+  /** Time since this member lost its connection to an unreachable one. Absent if it never had one. */
+  readonly lastSeenAgoMs?: number;
 }
 
 /** A running member, as the HTTP layer sees it. */
@@ -133,6 +135,8 @@ export interface Server {
   readonly raftTerm: number;
   /** The announced server version, such as `2.3.8`. */
   readonly version: string;
+  /** The version of the program that runs this member, such as kvd's own. */
+  readonly programVersion?: string | undefined;
   /** The cluster version, such as `2.3.0`, or null while it is undecided. */
   readonly clusterVersion: string | null;
   /** The feature level that this member has applied. Absent means 0. */

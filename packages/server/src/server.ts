@@ -83,6 +83,8 @@ export interface ServerDeps {
   readonly fileSystem?: FileSystem;
   /** Returns a random integer in [0, n), for election timeouts and IDs. Default: `crypto.randomInt`. */
   readonly random?: (n: number) => number;
+  /** The version of the program that runs this member, which the console shows. Default: none. */
+  readonly programVersion?: string;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
   /**
@@ -155,6 +157,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #tasks: BackgroundTasks;
   readonly #maintenance: MemberMaintenance;
   readonly #readiness: StartReadiness;
+  readonly programVersion: string | undefined;
   readonly #pollStatuses: ReturnType<typeof statusPoller>;
   readonly #digest: () => LogDigest;
   readonly #probeContext: ProbeContext;
@@ -235,7 +238,13 @@ export class EtcdServer implements Server, AsyncDisposable {
       members: () => this.#replica.cluster.members(),
       clusterVersion: () => this.#replica.cluster.version,
     });
-    this.#pollStatuses = statusPoller(this, { clock, logger, config });
+    this.programVersion = deps.programVersion;
+    this.#pollStatuses = statusPoller(this, {
+      clock,
+      logger,
+      config,
+      inactiveSince: (id) => this.#replica.transport.inactiveSince(id),
+    });
     this.#tasks = new BackgroundTasks({
       config,
       clock,

@@ -20,7 +20,7 @@ export function ChangeLine({ change, below }: { readonly change: Change; readonl
         </a>
         <span class="what">{kind}</span>
         {times > 1 && <span class="times">{number(times)}×</span>}
-        <time>{age(Math.max(0, now.value - atMs))}</time>
+        <time>{atMs === null ? `index ${number(change.index)}` : age(Math.max(0, now.value - atMs))}</time>
       </p>
       {before !== after && <Diff before={before || null} after={after || null} />}
     </li>

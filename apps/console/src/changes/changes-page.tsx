@@ -1,17 +1,27 @@
-// The Changes page: a live feed of key events.
+// The Changes page: recent key events, followed by a live feed.
 
 import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
 import { Path } from "../keys/heading.tsx";
 import { route } from "../route.ts";
 import { number } from "../parts/format.ts";
+import { Problem } from "../parts/problem.tsx";
+import { me } from "../session/me.ts";
 import { ChangeLine } from "./change-line.tsx";
 import { changesBelow, missedAfter, emptyFeedText } from "./feed.ts";
+import { loadHistory } from "./history.ts";
 
 const SHOWN = 200;
 
 export function ChangesPage() {
   const isEach = useSignal(false);
   const isPaused = useSignal<ReturnType<typeof changesBelow> | null>(null);
+  const problem = useSignal<string | null>(null);
+  useEffect(() => {
+    const loading = new AbortController();
+    void loadHistory(loading.signal).then((message) => (problem.value = message));
+    return () => loading.abort();
+  }, [me.value]);
   const { key } = route.value;
   const changes = isPaused.value ?? changesBelow(key, isEach.value, SHOWN);
   return (
@@ -38,6 +48,7 @@ export function ChangesPage() {
           Pause
         </label>
       </header>
+      <Problem text={problem.value && `Failed to read earlier changes: ${problem.value}`} />
       {missedAfter.value !== null && (
         <p class="note" role="status">
           Changes after index {number(missedAfter.value)} may be missing because this tab was hidden,

@@ -1,9 +1,9 @@
-// Collects changes since the page was opened. It also keeps the latest change per key, so frequent heartbeats
+// Collects recent changes. It also keeps the latest change per key, so frequent heartbeats
 // do not push out rare changes.
 
 import { signal } from "@preact/signals";
 import { streamState, type ChangeListener } from "../live/live.ts";
-import type { KeyEvent } from "../live/messages.ts";
+import type { EventNode, KeyEvent } from "../live/messages.ts";
 import { isRemoval } from "../keys/names.ts";
 import { isAtOrBelow, parentOf } from "../keys/path.ts";
 
@@ -19,12 +19,12 @@ export interface Change {
   readonly index: number;
   readonly kind: "created" | "changed" | "deleted" | "expired";
   readonly isDirectory: boolean;
-  /** A `performance.now()` timestamp. */
-  readonly atMs: number;
+  /** A `performance.now()` timestamp, or null for a change from before the page was opened. */
+  readonly atMs: number | null;
   /** Null if there was no value. Long values are truncated. */
   readonly before: string | null;
   readonly after: string | null;
-  /** The number of changes to this key since the page was opened. */
+  /** The number of changes to this key in the feed. */
   readonly times: number;
 }
 
@@ -56,6 +56,25 @@ export function changesBelow(directory: string, isEach: boolean, limit: number):
   const all = isEach ? each : [...lastByKey.values()];
   const below = all.filter(({ key }) => isAtOrBelow(key, directory));
   return below.toReversed().slice(0, limit);
+}
+
+/** Returns the latest change to a key, if the feed has it. */
+export function lastChange(key: string): Change | undefined {
+  void feedVersion.value;
+  return lastByKey.get(key);
+}
+
+/** Merges past events into the feed, skipping those that it already has. */
+export function addHistory(events: readonly KeyEvent[]): void {
+  const known = new Set(each.map(({ index, key }) => `${index} ${key}`));
+  const past = events
+    .map((event) => changeOf(event, null))
+    .filter(({ index, key }) => !known.has(`${index} ${key}`));
+  const latest = [...lastByKey.values()];
+  each = [...past, ...each].toSorted(byIndex).slice(-EACH_LIMIT);
+  lastByKey.clear();
+  for (const change of [...past, ...latest].toSorted(byIndex)) remember(change);
+  feedVersion.value++;
 }
 
 /** Returns the time of a recent change at or under `key`, or null. */
@@ -105,23 +124,39 @@ export const feedListener: ChangeListener = {
 };
 
 function add(event: KeyEvent, atMs: number): void {
+  const change = changeOf(event, atMs);
+  lastIndex = Math.max(lastIndex ?? 0, change.index);
+  for (let above = change.key; above !== ""; above = parentOf(above)) touched.set(above, atMs);
+  // The history request can deliver an event before the stream does.
+  const previous = lastByKey.get(change.key);
+  if (previous?.atMs === null && previous.index >= change.index) return;
+  each.push(remember(change));
+}
+
+/** Makes `change` the latest of its key, and returns it with the key's total count. */
+function remember(change: Change): Change {
+  const counted = { ...change, times: change.times + (lastByKey.get(change.key)?.times ?? 0) };
+  lastByKey.delete(change.key);
+  lastByKey.set(change.key, counted);
+  return counted;
+}
+
+function byIndex(a: Change, b: Change): number {
+  return a.index - b.index;
+}
+
+function changeOf(event: KeyEvent, atMs: number | null): Change {
   const { node, prevNode } = event;
-  const key = node.key ?? "";
-  lastIndex = Math.max(lastIndex ?? 0, node.modifiedIndex);
-  const change: Change = {
-    key,
+  return {
+    key: node.key ?? "",
     index: node.modifiedIndex,
     kind: kindOf(event),
     isDirectory: (node.dir ?? prevNode?.dir) === true,
     atMs,
-    before: cut(prevNode?.value),
-    after: isRemoval(event) ? null : cut(node.value),
-    times: (lastByKey.get(key)?.times ?? 0) + 1,
+    before: cut(prevNode),
+    after: isRemoval(event) ? null : cut(node),
+    times: 1,
   };
-  lastByKey.delete(key);
-  lastByKey.set(key, change);
-  each.push(change);
-  for (let above = key; above !== ""; above = parentOf(above)) touched.set(above, atMs);
 }
 
 function kindOf(event: KeyEvent): Change["kind"] {
@@ -131,7 +166,8 @@ function kindOf(event: KeyEvent): Change["kind"] {
 }
 
 /** Truncates and copies. A plain slice would retain the whole string, and the page may stay open for days. */
-function cut(value: string | undefined): string | null {
+function cut(node: EventNode | undefined): string | null {
+  const value = node?.valueBase64 === undefined ? node?.value : "(binary)";
   if (value === undefined || value.length <= SHOWN_UNITS) return value ?? null;
   const copy: string = JSON.parse(JSON.stringify(value.slice(0, SHOWN_UNITS)));
   return copy;

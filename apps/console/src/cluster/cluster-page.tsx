@@ -3,6 +3,7 @@
 import { age, number, size } from "../parts/format.ts";
 import { Chart } from "./chart.tsx";
 import { healthOf } from "./health.ts";
+import { BackupButton, TransferButton } from "./operations.tsx";
 import { lagOf, memberName, type ClusterView, type MemberView } from "./view.ts";
 import { cluster, clusterProblem, samples } from "./watch.ts";
 
@@ -29,10 +30,13 @@ export function ClusterPage() {
       <div class="charts">
         <Chart
           title="Writes per second"
-          values={samples.value.map(({ writesPerSecond }) => writesPerSecond)}
+          points={samples.value.map(({ atMs, writesPerSecond }) => [atMs, writesPerSecond])}
         />
         {view.members.length > 1 && (
-          <Chart title="Maximum follower lag (entries)" values={samples.value.map(({ behind }) => behind)} />
+          <Chart
+            title="Maximum follower lag (entries)"
+            points={samples.value.map(({ atMs, behind }) => [atMs, behind])}
+          />
         )}
       </div>
       <div class="members">
@@ -47,6 +51,7 @@ export function ClusterPage() {
         <Metric name="Cluster ID" value={view.clusterId} />
         <Metric name="Served by" value={responder === undefined ? view.answeredBy : memberName(responder)} />
       </dl>
+      <BackupButton view={view} />
     </main>
   );
 }
@@ -64,15 +69,8 @@ function HealthBanner(props: { readonly state: string; readonly title: string; r
 }
 
 function MemberCard({ member, view }: { readonly member: MemberView; readonly view: ClusterView }) {
-  const { id, status, isReachable, clientUrls } = member;
-  const isLeader = id === view.leader;
-  const role = !isReachable
-    ? "unreachable"
-    : isLeader
-      ? "leader"
-      : status?.role === "candidate"
-        ? "candidate"
-        : "follower";
+  const { id, status, isReachable, clientUrls, peerUrls } = member;
+  const role = roleOf(member, view);
   const followers = view.members.find((one) => one.id === view.leader)?.status?.followers;
   const lag = lagOf(view, id);
   return (
@@ -90,19 +88,37 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
             <>
               <Metric name="Uptime" value={age(Math.max(1_000, status.uptimeMs))} />
               <Metric name="Memory" value={size(status.memoryBytes)} />
-              <Metric name="Version" value={status.version} />
+              <Metric name="kvd version" value={status.programVersion ?? "–"} />
             </>
           )}
         </dl>
       ) : (
-        <p class="note">{member.name === "" ? "Not started yet." : "Not responding."}</p>
+        <p class="note">{describeAbsence(member)}</p>
       )}
       {isReachable && status === null && (
         <p class="note">No details available: this member runs etcd or an older kvd.</p>
       )}
-      <p class="urls">{clientUrls.join(" ")}</p>
+      <dl class="urls">
+        <Metric name="ID" value={id} />
+        <Metric name="Peer URL" value={peerUrls.join(" ")} />
+        <Metric name="Client URL" value={clientUrls.join(" ") || "–"} />
+      </dl>
+      <TransferButton member={member} view={view} />
     </article>
   );
+}
+
+function roleOf({ id, isReachable, isLearner, status }: MemberView, view: ClusterView): string {
+  if (!isReachable) return "unreachable";
+  if (id === view.leader) return "leader";
+  if (isLearner === true) return "learner";
+  return status?.role === "candidate" ? "candidate" : "follower";
+}
+
+function describeAbsence({ name, lastSeenAgoMs }: MemberView): string {
+  if (name === "") return "Not started yet.";
+  if (lastSeenAgoMs === undefined) return "Not responding.";
+  return `Not responding. Last seen ${age(Math.max(1_000, lastSeenAgoMs))} ago.`;
 }
 
 function Metric({ name, value }: { readonly name: string; readonly value: string }) {

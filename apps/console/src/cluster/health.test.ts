@@ -24,6 +24,7 @@ function cluster(members: string, options: { leader?: null; behind?: number } = 
     id: `${at + 1}`,
     name: sign === "?" ? "" : (names[at] ?? ""),
     clientUrls: [],
+    peerUrls: [],
     isReachable: sign === "+",
     status: sign === "+" ? status : null,
   }));
@@ -36,6 +37,7 @@ function cluster(members: string, options: { leader?: null; behind?: number } = 
     answeredBy: "1",
     leader,
     watchers: 0,
+    canBackUp: true,
     members: views.map((view) =>
       view.id === leader
         ? { ...view, status: { ...status, role: "leader", leadingMs: 180_000, followers } }
@@ -123,8 +125,8 @@ test("a learner adds no fault tolerance", () => {
   );
 
   expect(healthOf({ ...all, members })).toMatchObject({
-    state: "warn",
-    title: "gamma is a non-voting learner",
-    detail: expect.stringContaining("One more failure loses quorum."),
+    state: "healthy",
+    title: "Healthy: 2 of 2 members",
+    detail: expect.stringContaining("Any failure loses quorum."),
   });
 });

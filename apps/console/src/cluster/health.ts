@@ -48,14 +48,9 @@ export function healthOf(cluster: ClusterView): Health {
   const margin = spare > 0 ? `Tolerates ${count(spare, "more failure")}.` : "One more failure loses quorum.";
   const degraded = `Leader: ${name}. Writes are available. ${margin}`;
   if (missing !== "") return { state: "warn", title: missing, detail: degraded };
-  const learner = cluster.members.find(({ isLearner }) => isLearner === true);
-  if (learner !== undefined) {
-    return {
-      state: "warn",
-      title: `${memberName(learner)} is a non-voting learner`,
-      detail: `Remove this etcd 3 learner and add it again as a voter. ${degraded}`,
-    };
-  }
+  const learner = cluster.members.find(({ isLearner, isReachable }) => isLearner === true && !isReachable);
+  if (learner !== undefined)
+    return { state: "warn", title: `Learner ${memberName(learner)} is unreachable`, detail: degraded };
   const slow = members.find(({ id }) => (lagOf(cluster, id) ?? 0) > LAG_WARNING_ENTRIES);
   if (slow !== undefined) {
     const lag = count(lagOf(cluster, slow.id) ?? 0, "entry", "entries");

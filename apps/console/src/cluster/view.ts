@@ -9,6 +9,7 @@ export interface MemberStatus {
   readonly uptimeMs: number;
   readonly memoryBytes: number;
   readonly version: string;
+  readonly programVersion?: string;
   readonly leadingMs: number | null;
   readonly followers: Readonly<
     Record<string, { readonly behind: number; readonly latencyMs: number | null }>
@@ -20,8 +21,11 @@ export interface MemberView {
   /** Empty until the member first starts. */
   readonly name: string;
   readonly clientUrls: readonly string[];
+  readonly peerUrls: readonly string[];
   readonly isReachable: boolean;
-  /** Set for a non-voting member, which a cluster can inherit from etcd 3. */
+  /** Time since the responding member lost contact with this one. Absent if it has had none since it started. */
+  readonly lastSeenAgoMs?: number;
+  /** Set for a non-voting member. */
   readonly isLearner?: true;
   /** Null if the member is unreachable or runs etcd. */
   readonly status: MemberStatus | null;
@@ -33,6 +37,8 @@ export interface ClusterView {
   readonly answeredBy: string;
   readonly leader: string | null;
   readonly watchers: number;
+  /** False on a gateway. */
+  readonly canBackUp: boolean;
   readonly members: readonly MemberView[];
 }
 
@@ -49,4 +55,10 @@ export function lagOf(cluster: ClusterView, id: string): number | null {
   if (cluster.members.find((member) => member.id === id)?.isReachable === false) return null;
   const leader = cluster.members.find((member) => member.id === cluster.leader);
   return leader?.status?.followers?.[id]?.behind ?? null;
+}
+
+/** Returns the largest follower lag, or null if any follower's lag is unknown. */
+export function maximumLag(cluster: ClusterView): number | null {
+  const lags = cluster.members.map(({ id }) => lagOf(cluster, id));
+  return lags.every((lag) => lag !== null) ? Math.max(...lags) : null;
 }

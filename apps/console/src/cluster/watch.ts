@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { route } from "../route.ts";
 import { ApiError, requestJson } from "../session/api.ts";
-import { lagOf, memberName, type ClusterView } from "./view.ts";
+import { maximumLag, memberName, type ClusterView } from "./view.ts";
 
 const POLL_INTERVAL_MS = 2_000;
 /** The poll interval while only the header badge is visible. */
@@ -14,6 +14,7 @@ const SAMPLE_LIMIT = 150;
 
 /** The result of one poll. */
 export interface Sample {
+  readonly atMs: number;
   readonly writesPerSecond: number | null;
   /** The maximum follower lag, in entries. */
   readonly behind: number | null;
@@ -55,11 +56,10 @@ function add(found: ClusterView): void {
   );
   const next = { ...found, members };
   cluster.value = next;
-  const others = next.members.filter(({ id }) => id !== next.leader);
-  const behind = others.map(({ id }) => lagOf(next, id)).filter((one) => one !== null);
   const sample = {
+    atMs: performance.now(),
     writesPerSecond: before && rate(before, next),
-    behind: behind.length === 0 ? null : Math.max(...behind),
+    behind: maximumLag(next),
   };
   samples.value = [...samples.peek().slice(1 - SAMPLE_LIMIT), sample];
 }

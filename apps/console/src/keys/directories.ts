@@ -8,9 +8,6 @@ import { me, readableForm } from "../session/me.ts";
 import { isRemoval, Names } from "./names.ts";
 import { encodeKey, isAtOrBelow, isHidden, nameOf, parentOf } from "./path.ts";
 
-/** The server's replacement for invalid UTF-8. An event that contains it does not identify its key. */
-const UNPRINTABLE = "\ufffd";
-
 /** A loaded or loading directory. */
 export interface Directory {
   readonly names: Names;
@@ -24,7 +21,7 @@ export interface Directory {
 }
 
 /** The preview length that the server sends with a listing. */
-const PREVIEW_UNITS = 200;
+export const PREVIEW_UNITS = 200;
 /** Directories with more entries have no previews. */
 const PREVIEWS_MAX = 200;
 const NOTHING: Directory = {
@@ -145,10 +142,6 @@ function put(key: string, found: Directory): void {
 function apply(event: KeyEvent): boolean {
   const key = event.node.key ?? "";
   if (isHidden(key)) return false;
-  if (key.includes(UNPRINTABLE)) {
-    refreshDirectory(parentOf(key.slice(0, key.indexOf(UNPRINTABLE))));
-    return false;
-  }
   let hasChanged = false;
   // A write creates parent directories implicitly, without events for them.
   for (let below = key; below !== ""; below = parentOf(below)) {
@@ -179,7 +172,7 @@ function applyTo({ names, beginnings, index }: Directory, parent: string, event:
     return isOwn && names.remove(rest);
   }
   if (!isOwn) return names.put(rest.slice(0, rest.indexOf("/")), true);
-  const { dir, value } = event.node;
+  const { dir, valueBase64, value = valueBase64 && "(binary)" } = event.node;
   if (value !== undefined) beginnings?.set(rest, value.slice(0, PREVIEW_UNITS));
   return names.put(rest, dir === true) || (beginnings !== null && value !== undefined);
 }

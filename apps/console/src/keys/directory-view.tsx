@@ -8,8 +8,8 @@ import { mayWrite, readableForm } from "../session/me.ts";
 import { TransferButtons } from "../transfer/buttons.tsx";
 import { CreateDialog } from "./create-dialog.tsx";
 import { DeleteDirectoryDialog } from "./delete-dialog.tsx";
-import { directoriesVersion, directory, type Directory } from "./directories.ts";
-import { linkTo } from "../route.ts";
+import { directoriesVersion, directory } from "./directories.ts";
+import { Entries } from "./entries.tsx";
 import { CommandHint, Path } from "./heading.tsx";
 
 type DialogKind = "key" | "directory" | "delete";
@@ -62,31 +62,11 @@ export function DirectoryView({ path }: { readonly path: string }) {
         <TransferButtons root={path} isWritable={isWritable} />
         <CommandHint command="ls" path={path === "" ? "/" : path} />
       </p>
-      {found !== undefined && found.beginnings !== null && <Entries path={path} found={found} />}
+      {found !== undefined && <Entries path={path} found={found} />}
       {dialog.value === "delete" && <DeleteDirectoryDialog path={path} onClose={close} />}
       {(dialog.value === "key" || dialog.value === "directory") && (
         <CreateDialog directory={path} isDirectory={dialog.value === "directory"} onClose={close} />
       )}
     </>
-  );
-}
-
-/** Lists a small directory with value previews. */
-function Entries({ path, found }: { readonly path: string; readonly found: Directory }) {
-  const { names, beginnings } = found;
-  const rows = Array.from({ length: names.count }, (_, at) => names.at(at) ?? "");
-  if (rows.length === 0) return null;
-  return (
-    <ul class="entries">
-      {rows.map((name) => (
-        <li key={name}>
-          <a href={linkTo("keys", `${path}/${name}`)}>
-            {name}
-            {names.isDirectory(name) && "/"}
-          </a>
-          <code>{beginnings?.get(name)?.replace(/\s+/g, " ")}</code>
-        </li>
-      ))}
-    </ul>
   );
 }

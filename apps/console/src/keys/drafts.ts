@@ -6,7 +6,7 @@ import { ApiError, Code } from "../session/api.ts";
 import type { Me } from "../session/me.ts";
 import { isJson, joinJson, oneLineOf, spreadJson, type OneLine } from "./json.ts";
 import { readValue, refresh } from "./shown.ts";
-import { isSameContent, ttlOf, type StoredValue } from "./value.ts";
+import { expiryOf, isSameContent, type StoredValue } from "./value.ts";
 import { createValue, replaceValue, whileSame, describeError } from "./writes.ts";
 
 /** An unsaved edit of one key. */
@@ -16,7 +16,7 @@ export interface Draft {
   readonly text: string;
   /** The text before editing. */
   readonly initialText: string;
-  /** The TTL in seconds, as typed. "" means no TTL, and null keeps the key's TTL at the time of the save. */
+  /** The TTL in seconds, as typed. "" means no TTL, and null keeps the key's current TTL or lease. */
   readonly ttl: string | null;
   /** The original spacing of single-line JSON. Null for other text. */
   readonly oneLine: OneLine | null;
@@ -94,7 +94,7 @@ export function saveDraft(key: string): Promise<void> {
   return write(key, async (draft, ttl) => {
     try {
       await whileSame(draft.base, (now) =>
-        replaceValue(now, textOf(draft), ttl === "keep" ? ttlOf(now) : ttl),
+        replaceValue(now, textOf(draft), ttl === "keep" ? expiryOf(now) : ttl),
       );
     } catch (error) {
       if (!(error instanceof ApiError && error.code === Code.CompareFailed)) throw error;
@@ -108,8 +108,8 @@ export function saveDraft(key: string): Promise<void> {
 export async function overwrite(key: string, seen: StoredValue): Promise<void> {
   const draft = drafts.value.get(key);
   if (draft === undefined) return;
-  // Do not inherit a TTL that only the conflicting value had.
-  const ttl = draft.ttl ?? (draft.base.expiresAtMs === null ? "" : null);
+  // Do not inherit a TTL or lease that only the conflicting value had.
+  const ttl = draft.ttl ?? (expiryOf(draft.base) === null ? "" : null);
   put(key, { ...draft, base: seen, ttl });
   await saveDraft(key);
 }
@@ -120,7 +120,7 @@ export function createFromDraft(key: string): Promise<void> {
     const { expiresAtMs } = draft.base;
     if (ttl === "keep" && expiresAtMs !== null && expiresAtMs <= performance.now())
       throw new ApiError(0, 0, "The original TTL has expired. Choose a new expiry.");
-    await createValue(key, textOf(draft), ttl === "keep" ? ttlOf(draft.base) : ttl);
+    await createValue(key, textOf(draft), ttl === "keep" ? expiryOf(draft.base) : ttl);
   });
 }
 

@@ -148,7 +148,7 @@ function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
   const { base, ttl } = draft;
   // Another client may set a TTL during the edit.
   const present = now.kind === "value" && !hasConflict(draft, now.value) ? now.value : base;
-  const hasTtl = present.expiresAtMs !== null;
+  const hasTtl = present.expiresAtMs !== null || present.lease !== null;
   const unchanged = hasTtl ? "keep" : "never";
   const put = (next: string | null): void => changeDraft(base.key, { ttl: next });
   const choose = (choice: string): void => put(choice === unchanged ? null : choice === "never" ? "" : "60");
@@ -159,7 +159,7 @@ function Ttl({ draft, now }: { readonly draft: Draft; readonly now: Shown }) {
         value={ttl === null ? unchanged : ttl === "" ? "never" : "in"}
         onChange={(event) => choose(event.currentTarget.value)}
       >
-        {hasTtl && <option value="keep">keep TTL</option>}
+        {hasTtl && <option value="keep">{present.lease === null ? "keep TTL" : "with its lease"}</option>}
         <option value="never">never</option>
         <option value="in">in seconds</option>
       </select>

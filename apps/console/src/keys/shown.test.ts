@@ -34,12 +34,13 @@ test.each([
   const isAllowed = (requested: string) =>
     pattern.endsWith("*") ? requested.startsWith(pattern.slice(0, -1)) : requested === pattern;
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", async (url: string) => {
-    const [, what, requested = ""] = /\/(names|keys)(\/.*)$/.exec(url) ?? [];
+  vi.stubGlobal("fetch", async (url: string, { body }: { body: string }) => {
+    const listed = /\/names(\/.*)$/.exec(url)?.[1];
+    const requested: string = listed ?? JSON.parse(body).reads[0].key;
     if (!isAllowed(requested)) return Response.json({ errorCode: 110, message: "refused" }, { status: 401 });
     const names = requested.startsWith("/config/web") ? null : ["web"];
-    if (what === "names") return Response.json({ index: 1, names, beginnings: null });
-    return Response.json(set(requested, 1), { headers: { "X-Etcd-Index": "1" } });
+    if (listed !== undefined) return Response.json({ index: 1, names, beginnings: null });
+    return Response.json({ index: 1, reads: [set(requested, 1).node] });
   });
   me.value = { ...baseUser, read: [pattern] };
   openDirectory("/config");

@@ -2,8 +2,8 @@
 
 import { signal } from "@preact/signals";
 import { isWatched, readWithChanges, type ChangeListener } from "../live/live.ts";
-import type { EventNode, KeyEvent } from "../live/messages.ts";
-import { ApiError, ignoreNotFound, request, requestJson, Code, readJson } from "../session/api.ts";
+import type { KeyEvent } from "../live/messages.ts";
+import { ApiError, ignoreNotFound, requestJson, Code } from "../session/api.ts";
 import { readableForm } from "../session/me.ts";
 import {
   isKnownDirectory,
@@ -14,7 +14,7 @@ import {
 } from "./directories.ts";
 import { isRemoval } from "./names.ts";
 import { encodeKey, isAtOrBelow } from "./path.ts";
-import { valueOf, type StoredValue } from "./value.ts";
+import { readNodes, valueOf, type StoredValue } from "./value.ts";
 
 /** The poll interval for unwatched keys: hidden keys, and those beyond the stream limit. */
 const POLL_MS = 5_000;
@@ -104,19 +104,10 @@ async function isDirectory(key: string, gone: AbortSignal): Promise<boolean> {
  * @throws {ApiError}
  */
 export async function readValue(key: string, gone: AbortSignal): Promise<StoredValue | null> {
-  try {
-    const { found, changes } = await readWithChanges(async () => {
-      const response = await request(`/v2/keys${encodeKey(key)}`, { signal: gone });
-      const { node }: { node: EventNode } = await readJson(response, gone);
-      return { node, index: Number(response.headers.get("X-Etcd-Index")) };
-    }, gone);
-    const later = changes.findLast((event) => event.node.key === key);
-    // Keep the requested key. The response mangles names that contain invalid UTF-8.
-    if (later === undefined) return await valueOf({ ...found.node, key }, gone);
-    return isRemoval(later) ? null : await valueOf(later.node, gone);
-  } catch (error) {
-    return ignoreNotFound(error);
-  }
+  const { found, changes } = await readWithChanges(() => readNodes([key], gone), gone);
+  const later = changes.findLast((event) => event.node.key === key);
+  if (later !== undefined) return isRemoval(later) ? null : valueOf(later.node);
+  return found.nodes.map(valueOf)[0] ?? null;
 }
 
 /** Applies watch events to the selected key. */
@@ -150,14 +141,12 @@ async function apply(event: KeyEvent, key: string): Promise<void> {
     shown.value = { kind: "missing", key, last, hasExpired: event.action === "expire" };
     return;
   }
-  if (event.node.dir === true || event.node.value?.includes("\ufffd") === true) {
+  if (event.node.dir === true) {
     await refresh();
     return;
   }
   reading?.abort();
-  const { signal: gone } = (reading = new AbortController());
-  const value = await valueOf(event.node, gone);
-  if (!gone.aborted) shown.value = { kind: "value", key, value };
+  shown.value = { kind: "value", key, value: valueOf(event.node) };
 }
 
 /** Polls the selected key while the tab is visible, unless a stream covers it. */

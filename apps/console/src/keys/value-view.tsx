@@ -17,7 +17,7 @@ import { CommandHint, Path } from "./heading.tsx";
 import { oneLineOf, spreadJson } from "./json.ts";
 import { nameOf } from "./path.ts";
 import { refresh } from "./shown.ts";
-import { ttlOf, type StoredValue } from "./value.ts";
+import { expiryOf, ttlOf, type StoredValue } from "./value.ts";
 import { problemOf, replaceValue, whileSame } from "./writes.ts";
 
 /** Longer values are truncated until the user clicks "Show all". */
@@ -75,13 +75,14 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
   );
 }
 
-/** Shows a value's type, size, TTL and indexes. */
+/** Shows a value's type, size, TTL, lease and indexes. */
 export function Facts({ value }: { readonly value: StoredValue }) {
   return (
     <ul class="facts">
       <li>{value.bytes !== null ? "binary" : value.isJson ? "JSON" : "text"}</li>
       <li>{size(value.sizeBytes)}</li>
       {value.expiresAtMs !== null && <Expiry value={value} />}
+      {value.lease !== null && <li>Lease {value.lease}</li>}
       <li>Modified index {number(value.modifiedIndex)}</li>
       <li>Created index {number(value.createdIndex)}</li>
     </ul>
@@ -152,7 +153,7 @@ async function replaceByFile(value: StoredValue): Promise<void> {
   }
   const bytes = new Uint8Array(await file.arrayBuffer());
   notifyProblem(
-    await problemOf(() => whileSame(value, (present) => replaceValue(present, bytes, ttlOf(present)))),
+    await problemOf(() => whileSame(value, (present) => replaceValue(present, bytes, expiryOf(present)))),
   );
   await refresh();
 }

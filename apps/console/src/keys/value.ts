@@ -1,9 +1,9 @@
-// Decodes stored values as editable text or as binary.
+// Reads stored values and decodes them as editable text or as binary.
 
 import type { EventNode } from "../live/messages.ts";
-import { request, readBytes } from "../session/api.ts";
+import { requestJson } from "../session/api.ts";
+import { fromBase64, fromWire, keyField, type WireNode } from "../session/wire.ts";
 import { isJson } from "./json.ts";
-import { encodeKey } from "./path.ts";
 
 /** A key and its value. */
 export interface StoredValue {
@@ -17,26 +17,37 @@ export interface StoredValue {
   readonly modifiedIndex: number;
   /** A `performance.now()` timestamp, or null without a TTL. */
   readonly expiresAtMs: number | null;
+  readonly lease: string | null;
+}
+
+/** When a key expires: after a TTL in seconds, with a lease, or never. */
+export type Expiry = number | { readonly lease: string } | null;
+
+/** The keys that existed at a store index. */
+export interface ReadResult {
+  readonly index: number;
+  readonly nodes: readonly EventNode[];
 }
 
 type Content = Pick<StoredValue, "text" | "bytes">;
 
-/** The server's replacement for invalid UTF-8. */
-const UNPRINTABLE = "\ufffd";
 /** Control characters, which a textarea would not preserve. */
 const CONTROLS = /[^\P{Cc}\t\n\r]/u;
 
-/** Decodes a node's value. Fetches the raw bytes if the JSON response may have replaced some. */
-export async function valueOf(node: EventNode, signal: AbortSignal): Promise<StoredValue> {
-  const printed = node.value ?? "";
-  if (!printed.includes(UNPRINTABLE)) return textValue(node, printed);
-  const response = await request(`/ui/api/value${encodeKey(node.key ?? "")}`, { signal });
-  const bytes = await readBytes(response, signal);
-  try {
-    return textValue(node, new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes));
-  } catch {
-    return { ...textValue(node, ""), bytes, sizeBytes: bytes.length };
-  }
+/** Reads up to 128 keys from this member, without waiting for a quorum. @throws {ApiError} */
+export async function readNodes(keys: readonly string[], signal: AbortSignal): Promise<ReadResult> {
+  const { index, reads }: { index: number; reads: (WireNode | null)[] } = await requestJson(
+    "/kv/txn?stale=true",
+    { method: "POST", json: { reads: keys.map(keyField) }, signal },
+  );
+  return { index, nodes: reads.filter((node) => node !== null).map(fromWire) };
+}
+
+/** Decodes a node's value. */
+export function valueOf(node: EventNode): StoredValue {
+  if (node.valueBase64 === undefined) return textValue(node, node.value ?? "");
+  const bytes = fromBase64(node.valueBase64);
+  return { ...textValue(node, ""), bytes, sizeBytes: bytes.length };
 }
 
 function textValue(node: EventNode, text: string): StoredValue {
@@ -51,6 +62,7 @@ function textValue(node: EventNode, text: string): StoredValue {
     createdIndex: node.createdIndex,
     modifiedIndex: node.modifiedIndex,
     expiresAtMs: secondsLeft === null ? null : performance.now() + secondsLeft * 1_000,
+    lease: node.lease ?? null,
   };
 }
 
@@ -74,6 +86,11 @@ function bytesOf({ text, bytes }: Content): Uint8Array {
 function hasMixedLineEnds(text: string): boolean {
   if (!text.includes("\r")) return false;
   return /[^\r]\n|^\n/.test(text) || /\r(?!\n)/.test(text);
+}
+
+/** Returns the expiry that a write must carry to keep the value's current one. */
+export function expiryOf(value: StoredValue): Expiry {
+  return value.lease === null ? ttlOf(value) : { lease: value.lease };
 }
 
 /** Returns the remaining TTL rounded up, like the server, or null without a TTL. */

@@ -3,10 +3,11 @@
 
 import type { EventNode } from "../live/messages.ts";
 import { ApiError, request, requestJson, Code, type Form } from "../session/api.ts";
+import { keyField, valueField } from "../session/wire.ts";
 import { offerUndo, notify } from "../parts/notice.ts";
 import { encodeKey, nameOf } from "./path.ts";
 import { readValue } from "./shown.ts";
-import { isSameContent, ttlOf, type StoredValue } from "./value.ts";
+import { expiryOf, isSameContent, type Expiry, type StoredValue } from "./value.ts";
 
 /** A value to write. */
 export type Content = string | Uint8Array;
@@ -40,21 +41,19 @@ export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) =>
  *
  * @throws {ApiError} with code 101 if the key changed, or 100 if it was deleted.
  */
-export async function replaceValue(base: StoredValue, content: Content, ttl: number | null): Promise<void> {
-  const index = await put(base.key, { value: content, ...unchanged(base), ...withTtl(ttl) });
+export async function replaceValue(base: StoredValue, content: Content, expiry: Expiry): Promise<void> {
+  const index = await write(base.key, content, expiry, base);
   const held = typeof content === "string" ? { text: content, bytes: null } : { text: "", bytes: content };
   const saved = { ...base, ...held, modifiedIndex: index };
   offerUndo(`Saved ${nameOf(base.key)}.`, base.key, () =>
     // If a client has refreshed the TTL since the save, keep that TTL, because the client relies on it.
-    whileSame(saved, (now) =>
-      restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, unchanged(now)),
-    ),
+    whileSame(saved, (now) => restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, now)),
   );
 }
 
 /** @throws {ApiError} with code 105 if the key exists. */
-export async function createValue(key: string, content: Content, ttl: number | null): Promise<void> {
-  const index = await put(key, { value: content, prevExist: "false", ...withTtl(ttl) });
+export async function createValue(key: string, content: Content, expiry: Expiry): Promise<void> {
+  const index = await write(key, content, expiry, null);
   offerUndo(`Created ${nameOf(key)}.`, key, () => remove(key, { prevIndex: String(index) }));
 }
 
@@ -74,13 +73,40 @@ export async function deleteValue(value: StoredValue): Promise<void> {
     await remove(now.key, unchanged(now));
     return now;
   });
-  offerUndo(`Deleted ${nameOf(value.key)}.`, value.key, () => restore(deleted, { prevExist: "false" }));
+  offerUndo(`Deleted ${nameOf(value.key)}.`, value.key, () => restore(deleted, null));
 }
 
 /** Deletes a directory recursively. */
 export async function deleteDirectory(key: string): Promise<void> {
   await remove(key, { dir: "true", recursive: "true" });
   notify(`Deleted ${nameOf(key)} and its contents.`);
+}
+
+/**
+ * Writes a value if the key is still `current`, or still missing if that is null.
+ *
+ * @returns the write's modified index.
+ */
+async function write(
+  key: string,
+  value: Content,
+  expiry: Expiry,
+  current: StoredValue | null,
+): Promise<number> {
+  if (expiry === null || typeof expiry === "number") {
+    const condition = current === null ? { prevExist: "false" } : unchanged(current);
+    return put(key, { value, ...condition, ...withTtl(expiry) });
+  }
+  // Only a transaction keeps a lease. A `/v2` write would make the key permanent.
+  const check = current === null ? { exists: false } : { modifiedIndex: current.modifiedIndex };
+  const { index }: { index: number } = await requestJson("/kv/txn", {
+    method: "POST",
+    json: {
+      checks: [{ ...keyField(key), ...check }],
+      writes: [{ op: "set", ...keyField(key), ...valueField(value), ...expiry }],
+    },
+  });
+  return index;
 }
 
 /** @returns the write's modified index. */
@@ -96,11 +122,12 @@ async function remove(key: string, query: Readonly<Record<string, string>>): Pro
   await request(`/v2/keys${encodeKey(key)}?${new URLSearchParams(query)}`, { method: "DELETE" });
 }
 
-/** Writes the previous value back with its remaining TTL, if `condition` holds. */
-async function restore({ key, text, bytes, expiresAtMs }: StoredValue, condition: Form): Promise<void> {
+/** Writes the previous value back with its lease or remaining TTL, if the key is still `current`. */
+async function restore(previous: StoredValue, current: StoredValue | null): Promise<void> {
+  const { key, text, bytes, expiresAtMs } = previous;
   if (expiresAtMs !== null && expiresAtMs <= performance.now())
     throw new ApiError(0, 0, "Cannot undo: the previous value's TTL has expired.");
-  await put(key, { value: bytes ?? text, ...condition, ...withTtl(ttlOf({ expiresAtMs })) });
+  await write(key, bytes ?? text, expiryOf(previous), current);
 }
 
 function unchanged({ modifiedIndex }: StoredValue): Readonly<Record<string, string>> {
@@ -135,6 +162,8 @@ export function describeError(error: unknown): string {
       return "A directory with this name already exists.";
     case Code.NotADirectory:
       return "A parent of this key is not a directory.";
+    case Code.LeaseNotFound:
+      return "The key's lease has expired or belongs to another user. Nothing was written.";
     case Code.Unauthorized:
       return "Permission denied.";
     default:

@@ -1,6 +1,6 @@
 // Splits a streamed response into lines.
 
-/** The server sends at least a blank line every 15 s. */
+/** The server reports progress every 5 s. */
 const SILENT_MS = 40_000;
 
 /**

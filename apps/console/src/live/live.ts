@@ -37,8 +37,7 @@ let connection: Connection | null = null;
 /** Connects to the stream. Listeners are notified in the given order. */
 export function startLive(...others: readonly ChangeListener[]): void {
   listeners.push(...others);
-  // Multiple streams have no common order, so no single index can resume them.
-  connection = connect(receive, () => (directories.length === 1 ? last : null));
+  connection = connect(receive, () => last);
 }
 
 /** Switches to new credentials, or to none if `header` is null. */

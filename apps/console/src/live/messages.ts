@@ -6,6 +6,9 @@ export interface EventNode {
   readonly key?: string;
   readonly dir?: boolean;
   readonly value?: string;
+  /** Replaces `value` if it is not valid UTF-8. */
+  readonly valueBase64?: string;
+  readonly lease?: string;
   /** An expired key is listed until a leader deletes it, first without `ttl` and then with a negative one. */
   readonly expiration?: string;
   readonly ttl?: number;

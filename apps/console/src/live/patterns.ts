@@ -1,7 +1,7 @@
 // Maps read permissions to the directories to watch and display.
 
-/** More streams would exhaust the browser's per-host connection limit. */
-const STREAM_LIMIT = 3;
+/** The server's limit for one stream. */
+const STREAM_LIMIT = 64;
 
 /**
  * Returns the outermost fully readable directories, which may not exist. The root is "". Both `/a/*` and
@@ -17,7 +17,7 @@ export function readableDirectories(patterns: readonly string[]): readonly strin
   );
 }
 
-/** Returns the readable directories that get a stream. The rest are polled. */
+/** Returns the readable directories that the stream covers. The rest are polled. */
 export function watchedDirectories(patterns: readonly string[]): readonly string[] {
   return readableDirectories(patterns).slice(0, STREAM_LIMIT);
 }

@@ -43,7 +43,7 @@ test("a tab that rejoins after a restore from backup reloads everything", async 
   vi.stubGlobal("fetch", async (url: string) => {
     if (url.endsWith("/me")) return Response.json({ read: ["/*"], index });
     bodies.push(openBody());
-    return new Response(bodies.at(-1)?.body, { headers: { "X-Etcd-Index": String(index) } });
+    return new Response(bodies.at(-1)?.body);
   });
   const stream = new ChangeStream();
   const [seen, others]: [FromStream[], FromStream[]] = [[], []];
@@ -55,7 +55,7 @@ test("a tab that rejoins after a restore from backup reloads everything", async 
   stream.receive(page, { type: "leave" });
 
   index = 100;
-  bodies[0]?.write('{"errorCode":401,"message":"outdated"}\n');
+  bodies[0]?.write('event: gap\ndata: {"from":501,"through":501}\n\n');
   await expect.poll(() => bodies.length).toBe(2);
   seen.length = 0;
   stream.receive(page, { type: "join", after: { run: start?.run ?? 0, index: 500 } });

@@ -1,13 +1,12 @@
 // The change stream shared by all tabs. It runs in a SharedWorker, or in the tab if that is unavailable.
 
-import { ApiError, request, requestJson, authorize, Code } from "../session/api.ts";
-import { encodeKey } from "../keys/path.ts";
+import { ApiError, requestJson, authorize, Code } from "../session/api.ts";
 import type { Me } from "../session/me.ts";
-import { linesOf } from "./lines.ts";
 import type { FromStream, KeyEvent, Listener, Position, StreamState, ToStream } from "./messages.ts";
 import { watchedDirectories } from "./patterns.ts";
+import { watch } from "./watch.ts";
 
-/** Events retained for tabs that rejoin. This matches the server's event history. */
+/** Events retained for tabs that rejoin. */
 const KEPT_EVENTS = 1_000;
 /** Bounds the total length of retained values. */
 const KEPT_UNITS = 8_000_000;
@@ -23,10 +22,9 @@ export class ChangeStream {
   /** Every event after this index is in `#kept`. */
   #keptAfter = 0;
   #runs = 0;
-  /** The index of the last event or of the stream's start. 0 before the start. */
-  #lastIndex = 0;
-  /** The watched directories and each stream's last index. */
-  #directories = new Map<string, number>();
+  /** Every change up to this index has been received. Null before a generation starts. */
+  #lastIndex: number | null = null;
+  #directories: readonly string[] = [];
   #state: StreamState = "connecting";
   #header: string | null = null;
   #run: AbortController | null = null;
@@ -47,16 +45,15 @@ export class ChangeStream {
       return;
     }
     listener.post({ type: "state", state: this.#state });
-    if (this.#state !== "live" && this.#lastIndex === 0) return; // the start message will follow
+    if (this.#lastIndex === null) return; // the start message will follow
     if (after?.run === this.#runs && after.index >= this.#keptAfter) {
       const events = this.#kept.filter(({ node }) => node.modifiedIndex > after.index);
       listener.post({ type: "events", events });
-    } else listener.post(this.#startMessage());
+    } else listener.post(this.#startMessage(this.#lastIndex));
   }
 
-  #startMessage(): FromStream {
-    const directories = [...this.#directories.keys()];
-    return { type: "start", run: this.#runs, index: this.#lastIndex, directories };
+  #startMessage(index: number): FromStream {
+    return { type: "start", run: this.#runs, index, directories: this.#directories };
   }
 
   #leave(listener: Listener): void {
@@ -82,7 +79,7 @@ export class ChangeStream {
   #stop(): void {
     this.#run?.abort();
     this.#run = null;
-    this.#lastIndex = 0;
+    this.#lastIndex = null;
     this.#become("connecting"); // so that later tabs get the transition to "live"
   }
 
@@ -91,90 +88,57 @@ export class ChangeStream {
     let pauseMs = PAUSE_MIN_MS;
     while (!signal.aborted) {
       try {
-        if (this.#lastIndex === 0) await this.#begin(signal);
-        const hadEvents = await this.#watch(signal);
-        // Reconnect immediately: the server closes the stream of a slow reader.
-        if (hadEvents) {
-          pauseMs = PAUSE_MIN_MS;
-          continue;
-        }
+        await this.#watch(await this.#resumeIndex(signal), signal);
       } catch (error) {
         if (signal.aborted) return;
-        if (error instanceof ApiError && error.code === Code.HistoryGone) {
-          this.#lastIndex = 0;
-          continue;
-        }
         const isDenied = error instanceof ApiError && error.status === 401;
         this.#become(isDenied ? "refused" : "broken");
-        if (isDenied) this.#lastIndex = 0; // permissions changed
+        if (isDenied) this.#lastIndex = null; // permissions changed
       }
+      if (this.#state === "live") pauseMs = PAUSE_MIN_MS;
       await pause(pauseMs, signal);
       pauseMs = Math.min(PAUSE_MAX_MS, pauseMs * 2);
     }
   }
 
-  /** Starts a new generation at the server's current index. */
-  async #begin(signal: AbortSignal): Promise<void> {
-    const me: Me = await requestJson("/ui/api/me", { signal });
+  /** Returns the index after which to watch. Starts a new generation unless the current one can resume. */
+  async #resumeIndex(signal: AbortSignal): Promise<number> {
+    let me: Me = await requestJson("/ui/api/me", { signal });
+    // A lagging member soon reaches the last index, but a member that was restored from a backup does not.
+    if (me.index < (this.#lastIndex ?? 0)) {
+      await pause(CATCH_UP_MS, signal);
+      me = await requestJson("/ui/api/me", { signal });
+    }
     signal.throwIfAborted();
+    if (this.#lastIndex !== null && me.index >= this.#lastIndex) return this.#lastIndex;
     const directories = watchedDirectories(me.read);
     if (directories.length === 0)
       throw new ApiError(401, Code.Unauthorized, "No permission to watch any directory.");
-    this.#directories = new Map(directories.map((directory) => [directory, me.index]));
+    this.#directories = directories;
     this.#kept = [];
     this.#keptUnits = 0;
     this.#keptAfter = me.index;
     this.#lastIndex = me.index;
     this.#runs++;
-    this.#post(this.#startMessage());
+    this.#post(this.#startMessage(me.index));
+    return me.index;
   }
 
-  /** Watches until any stream closes. Returns whether that stream delivered events. */
-  async #watch(signal: AbortSignal): Promise<boolean> {
-    const ended = new AbortController();
-    const both = AbortSignal.any([signal, ended.signal]);
-    const streams = [...this.#directories].map(([directory, index]) =>
-      this.#read(directory, index + 1, both),
-    );
-    try {
-      return await Promise.race(streams);
-    } finally {
-      ended.abort();
-      await Promise.allSettled(streams);
+  /** Forwards changes until the server closes the stream or reports a gap. */
+  async #watch(after: number, signal: AbortSignal): Promise<void> {
+    for await (const message of watch(this.#directories, after + 1, signal)) {
+      signal.throwIfAborted();
+      this.#lastIndex = message.type === "gap" ? null : message.index;
+      if (message.type === "gap") return;
+      this.#become("live");
+      if (message.type === "changes") this.#add(message.events);
     }
-  }
-
-  async #read(directory: string, from: number, signal: AbortSignal): Promise<boolean> {
-    const query = `recursive=true&wait=true&stream=true&waitIndex=${from}`;
-    const response = await request(`/ui/api/changes${encodeKey(directory)}/?${query}`, { signal });
-    const isBehind = Number(response.headers.get("X-Etcd-Index")) < from - 1;
-    if (isBehind && !(await this.#catchesUp(from - 1, signal)))
-      throw new ApiError(400, Code.HistoryGone, "The server's index has moved backwards.");
-    this.#become("live");
-    let hadEvents = false;
-    if (response.body === null) return false;
-    for await (const lines of linesOf(response.body)) {
-      const events = lines.map(parseEvent);
-      const last = events.at(-1);
-      if (last !== undefined) this.#directories.set(directory, last.node.modifiedIndex);
-      this.#add(events);
-      hadEvents = true;
-    }
-    return hadEvents;
-  }
-
-  /** Distinguishes a lagging member, which soon reaches `index`, from one restored from a backup. */
-  async #catchesUp(index: number, signal: AbortSignal): Promise<boolean> {
-    await pause(CATCH_UP_MS, signal);
-    const me: Me = await requestJson("/ui/api/me", { signal });
-    return me.index >= index;
   }
 
   #add(events: readonly KeyEvent[]): void {
     for (const event of events) {
       this.#kept.push(event);
       this.#keptUnits += unitsOf(event);
-      this.#lastIndex = Math.max(this.#lastIndex, event.node.modifiedIndex);
     }
     this.#post({ type: "events", events });
     let dropped = 0;
@@ -198,16 +162,12 @@ export class ChangeStream {
   }
 }
 
-/** @throws {ApiError} if the server sent an error instead of an event. */
-function parseEvent(line: string): KeyEvent {
-  const parsed: KeyEvent | { readonly errorCode: number; readonly message: string } = JSON.parse(line);
-  if ("errorCode" in parsed) throw new ApiError(400, parsed.errorCode, parsed.message);
-  return parsed;
-}
-
 /** Returns the total length of an event's values. */
 export function unitsOf({ node, prevNode }: KeyEvent): number {
-  return (node.value?.length ?? 0) + (prevNode?.value?.length ?? 0);
+  return (
+    ((node.value ?? node.valueBase64)?.length ?? 0) +
+    ((prevNode?.value ?? prevNode?.valueBase64)?.length ?? 0)
+  );
 }
 
 function pause(delayMs: number, signal: AbortSignal): Promise<void> {

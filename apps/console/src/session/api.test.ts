@@ -14,6 +14,7 @@ const VALUE: StoredValue = {
   createdIndex: 7,
   modifiedIndex: 7,
   expiresAtMs: null,
+  lease: null,
 };
 
 afterEach(() => void vi.unstubAllGlobals());

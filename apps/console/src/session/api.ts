@@ -2,6 +2,7 @@
 // storage, so other pages cannot use them.
 
 import { encodeKey } from "../keys/path.ts";
+import { escapeBytes } from "./wire.ts";
 
 let authorization: string | null = null;
 let whenOutdated = (): void => undefined;
@@ -40,7 +41,7 @@ export const Code = {
   NotADirectory: 104,
   Exists: 105,
   Unauthorized: 110,
-  HistoryGone: 401,
+  LeaseNotFound: 601,
 } as const;
 
 /** The fields of a form. */
@@ -51,7 +52,7 @@ const WRITE_TIMEOUT_MS = 20_000;
 
 /** Request options. */
 export interface RequestOptions {
-  readonly method?: "GET" | "PUT" | "DELETE";
+  readonly method?: "GET" | "POST" | "PUT" | "DELETE";
   /** Sent as a form; values may be bytes. */
   readonly form?: Form;
   readonly json?: object;
@@ -159,10 +160,6 @@ function formBody(form: Form): string {
   return Object.entries(form)
     .map(([name, value]) => `${name}=${typeof value === "string" ? encodeKey(value) : escapeBytes(value)}`)
     .join("&");
-}
-
-function escapeBytes(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
 }
 
 async function errorOf(response: Response): Promise<ApiError> {

@@ -160,9 +160,10 @@ test("a failed import stops and resumes on retry", async () => {
   const stored = new Map([["/7", "theirs"]]);
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string, { method, body }: { method: string; body: string }) => {
-    const key = new URL(url).pathname.slice("/v2/keys".length);
+    const key =
+      method === "POST" ? JSON.parse(body).reads[0].key : new URL(url).pathname.slice("/v2/keys".length);
     const node = { key, value: stored.get(key), ...INDEXES };
-    if (method === "GET") return Response.json({ node }, { headers: { "X-Etcd-Index": "9" } });
+    if (method === "POST") return Response.json({ index: 9, reads: [node] });
     if (stored.has(key))
       return Response.json({ errorCode: 105, message: "Key already exists" }, { status: 412 });
     stored.set(key, new URLSearchParams(body).get("value") ?? "");

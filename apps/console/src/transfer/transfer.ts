@@ -2,7 +2,7 @@
 
 import { encodeKey } from "../keys/path.ts";
 import { readValue } from "../keys/shown.ts";
-import { secondsLeftOf, valueOf } from "../keys/value.ts";
+import { secondsLeftOf } from "../keys/value.ts";
 import { ApiError, ignoreNotFound, request, requestJson, Code } from "../session/api.ts";
 import { readableForm } from "../session/me.ts";
 import { formatEntry, nodesOf, type TreeNode } from "./entries.ts";
@@ -46,8 +46,7 @@ export async function exportTree(
     const secondsLeft = secondsLeftOf(node);
     const ttl = secondsLeft === null ? null : Math.max(1, secondsLeft); // import requires a positive TTL
     if (node.dir === true) lines.push(formatEntry({ key: key.slice(root.length), value: null, ttl }));
-    else if (node.value?.includes("\ufffd") === true && (await valueOf(node, signal)).text === "")
-      left.push(key);
+    else if (node.value?.includes("\ufffd") === true && !(await readValue(key, signal))?.text) left.push(key);
     else lines.push(formatEntry({ key: key.slice(root.length), value: node.value ?? "", ttl }));
   }
   return { text: lines.map((line) => `${line}\n`).join(""), left };

@@ -41,7 +41,7 @@ describe.skipIf(path === null)("console appearance", () => {
   test.each([
     ["#/keys/config/web", "Edit"],
     ["#/keys/config", "New key"],
-    ["#/changes", "No changes since"],
+    ["#/changes", "config/web"],
     ["#/cluster", "Healthy: 1 of 1 member"],
     ["#/access", "Authentication is disabled"],
   ])("%s has no serious accessibility violation in light/wide or dark/narrow mode", async (place, text) => {

@@ -10,6 +10,7 @@ import { isLocalAddress, isLoopback, isWildcardAddress } from "../config/listen-
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";
 import type { KvdConfig } from "../config/config.ts";
+import { ownVersion } from "../version.ts";
 import { findConsoleFiles } from "./console-files.ts";
 import { ensureWritable, removeIfEmpty } from "./data-dir.ts";
 import { sharedDiskUsage } from "../metrics/disk-usage.ts";
@@ -107,6 +108,7 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
       { ...(await withDiscoveredCluster(known, config, logger)), peerTls: peerTls.dial },
       {
         logger,
+        programVersion: ownVersion(),
         checks: [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))],
       },
     );

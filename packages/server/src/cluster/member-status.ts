@@ -20,6 +20,8 @@ export interface MemberStatus {
   /** The memory budget that peers must respect. Reported only on the peer port, and not by older releases. */
   readonly memoryBudgetBytes?: number;
   readonly version: string;
+  /** kvd's own version. Older releases do not report it. */
+  readonly programVersion?: string | undefined;
   /** Time since it became the leader; null on other members. */
   readonly leadingMs: number | null;
   /** Replication status by member ID; null unless this member is the leader. */
@@ -47,6 +49,7 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   memoryBytes: count,
   memoryBudgetBytes: count.exactOptional(),
   version: z.string(),
+  programVersion: z.string().optional(),
   leadingMs: count.nullable(),
   followers: z.record(z.string(), z.object({ behind: count, latencyMs: count.nullable() })).nullable(),
 });
@@ -59,7 +62,7 @@ export function parseMemberStatus(text: string): MemberStatus | null {
 /** The part of a server that its status is built from. */
 export type StatusSource = Pick<
   Server,
-  "id" | "leader" | "etcdIndex" | "version" | "raftStatus" | "selfStats" | "leaderStats"
+  "id" | "leader" | "etcdIndex" | "version" | "programVersion" | "raftStatus" | "selfStats" | "leaderStats"
 >;
 
 /** Returns this member's current status. */
@@ -77,6 +80,7 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     uptimeMs: Math.max(0, nowMs - startTimeMs),
     memoryBytes: residentMemoryBytes(),
     version: server.version,
+    programVersion: server.programVersion,
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };

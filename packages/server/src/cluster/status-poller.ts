@@ -18,7 +18,13 @@ export function statusPoller(
     clock,
     logger,
     config,
-  }: { readonly clock: Clock; readonly logger: Logger; readonly config: ProbeOptions },
+    inactiveSince,
+  }: {
+    readonly clock: Clock;
+    readonly logger: Logger;
+    readonly config: ProbeOptions;
+    readonly inactiveSince: (id: NodeId) => number | null;
+  },
 ): () => Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
   const probe = async (member: Member): Promise<[NodeId, MemberProbeResult]> => {
     const { id } = member;
@@ -28,8 +34,13 @@ export function statusPoller(
       ...config,
       clusterId: server.clusterId,
     });
-    if (error !== undefined) logger.debug("cannot get the status of a member", { member: id, reason: error });
-    return [id, { isReachable: error === undefined, status }];
+    if (error === undefined) return [id, { isReachable: true, status }];
+    logger.debug("cannot get the status of a member", { member: id, reason: error });
+    const lostAtMs = inactiveSince(id);
+    return [
+      id,
+      { isReachable: false, status, ...(lostAtMs !== null && { lastSeenAgoMs: clock.now() - lostAtMs }) },
+    ];
   };
   let startedAtMs = Number.NEGATIVE_INFINITY;
   let round: Promise<ReadonlyMap<NodeId, MemberProbeResult>>;

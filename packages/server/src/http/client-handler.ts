@@ -26,7 +26,7 @@ import { MembersHandler } from "./members.ts";
 import type { AdminHooks } from "./process-view.ts";
 import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./stats.ts";
 import type { Console } from "./ui/console.ts";
-import { isAlwaysServed, uiHandler } from "./ui/ui.ts";
+import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
 import { versionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
 
@@ -104,6 +104,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     ["/version", versionHandler(server)],
     ["/health", healthHandler(server)],
   ]);
+  if (deps.console !== undefined) exact.set("/", redirectBrowser);
   if (deps.process !== undefined) {
     exact.set("/metrics", metricsHandler(deps.process));
     exact.set("/debug/vars", debugVarsHandler(server, deps.process));
@@ -111,14 +112,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   }
 
   const ui =
-    deps.console === undefined
-      ? notFound
-      : uiHandler(server, deps.console, {
-          guard,
-          logger,
-          now: deps.now,
-          keys: (request, key) => keys.handle(request, key),
-        });
+    deps.console === undefined ? notFound : uiHandler(server, deps.console, { guard, logger, now: deps.now });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(
@@ -152,7 +146,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     ALWAYS_SERVED.has(request.path) ||
     isProbePath(request.path) ||
     isAtOrBelow(request.path, RAFT) ||
-    isAlwaysServed(request.path)
+    isAlwaysServed(request.path) ||
+    (request.path === "/" && deps.console !== undefined)
       ? handle(request)
       : handleWhenReady(request);
 }

@@ -1,8 +1,8 @@
-// The web console's private API: key names, search, counts, raw values, proxy-friendly watches, the current
-// user and cluster status. These paths are tied to the console build and may change.
+// The web console's private API: key names, search, counts, the current user and cluster status. These paths
+// are tied to the console build and may change.
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError, textToBytes } from "@kv/store";
+import { ErrorCode, EtcdError } from "@kv/store";
 import type { Guard } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
@@ -18,7 +18,6 @@ import {
 } from "../responses.ts";
 import { clusterView } from "./cluster-view.ts";
 import { SECURITY_HEADERS } from "./console.ts";
-import { KeepaliveBody } from "./keepalive-body.ts";
 import { Search } from "./search.ts";
 import { Walker, type NodeVisitor } from "./walk.ts";
 
@@ -33,8 +32,6 @@ export interface ConsoleApiDeps {
   readonly logger: Logger;
   readonly now: () => bigint;
   readonly isReadOnly: boolean;
-  /** The `/v2/keys` handler. */
-  readonly keys: Handler;
 }
 
 type Handler = (request: HttpRequest, key: string) => HttpResponse | Promise<HttpResponse>;
@@ -49,8 +46,6 @@ export class ConsoleApi {
     ["names", (request, key) => this.#names(request, key)],
     ["count", (request, key) => this.#count(request, key)],
     ["find", (request, key) => this.#find(request, key)],
-    ["value", (request, key) => this.#value(request, key)],
-    ["changes", (request, key) => this.#changes(request, key)],
   ]);
 
   constructor(server: Server, deps: ConsoleApiDeps) {
@@ -133,31 +128,6 @@ export class ConsoleApi {
     const search = new Search(text, key.replace(/\/$/, ""));
     await this.#walk(request, key, true, search);
     return this.#json({ hits: search.hits, hasMore: search.hasMore });
-  }
-
-  /** Returns the raw value as an attachment, so that the browser never renders it. */
-  async #value(request: HttpRequest, key: string): Promise<HttpResponse> {
-    let bytes: Uint8Array | null = null;
-    const index = await this.#walk(request, key, false, {
-      node(name, value) {
-        if (name === "" && value !== null) bytes = textToBytes(value);
-      },
-    });
-    if (bytes === null) throw new EtcdError(ErrorCode.NotAFile, key, index);
-    const headers: HttpHeaders = [
-      ["Content-Type", "application/octet-stream"],
-      ["Content-Disposition", "attachment"],
-      ["X-Etcd-Index", String(index)],
-    ];
-    return { status: 200, headers, body: bytes };
-  }
-
-  /** Serves a `/v2/keys` watch with proxy buffering disabled, which nginx enables by default. */
-  async #changes(request: HttpRequest, key: string): Promise<HttpResponse> {
-    const { status, headers, body } = await this.#deps.keys(request, key);
-    if (body === null || typeof body === "string" || !(Symbol.asyncIterator in body))
-      return { status, headers, body };
-    return { status, headers: [...headers, ["X-Accel-Buffering", "no"]], body: new KeepaliveBody(body) };
   }
 
   /** Walks a key with the same permission checks as `GET /v2/keys`. Returns the store index of the read. */

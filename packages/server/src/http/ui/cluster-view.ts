@@ -13,10 +13,13 @@ export interface ClusterView {
   readonly leader: NodeId | null;
   /** Number of watchers on this member. */
   readonly watchers: number;
+  /** False on a gateway. */
+  readonly canBackUp: boolean;
   readonly members: readonly (MemberProbeResult & {
     readonly id: NodeId;
     readonly name: string;
     readonly clientUrls: readonly string[];
+    readonly peerUrls: readonly string[];
     /** Set only for a learner. */
     readonly isLearner?: true;
   })[];
@@ -27,22 +30,20 @@ export async function clusterView(server: Server): Promise<ClusterView> {
   const responses =
     (await (server.memberStatuses?.() ?? server.askMembers?.())) ?? new Map([[server.id, ownStatus(server)]]);
   const learners = server.learners?.() ?? [];
-  const members = server.members().map(({ id, name, clientUrls }) => {
-    const { isReachable, status } = responses.get(id) ?? { isReachable: false, status: null };
-    return {
-      id,
-      name,
-      clientUrls,
-      isReachable,
-      status,
-      ...(learners.includes(id) ? { isLearner: true as const } : {}),
-    };
-  });
+  const members = server.members().map(({ id, name, clientUrls, peerUrls }) => ({
+    id,
+    name,
+    clientUrls,
+    peerUrls,
+    ...(responses.get(id) ?? { isReachable: false, status: null }),
+    ...(learners.includes(id) ? { isLearner: true as const } : {}),
+  }));
   return {
     clusterId: server.clusterId,
     answeredBy: server.id,
     leader: leaderOf(server.leader, members),
     watchers: server.storeStats().watchers,
+    canBackUp: server.maintenance !== undefined,
     members,
   };
 }
@@ -56,12 +57,13 @@ function ownStatus(server: Server): MemberProbeResult {
  * still reports itself.
  */
 function leaderOf(known: NodeId, members: ClusterView["members"]): NodeId | null {
+  const voters = members.filter(({ isLearner }) => isLearner !== true);
   const leads = ({ id }: { readonly id: NodeId }): boolean => {
     // etcd members do not report their leader, so reachable ones are assumed to agree with this member.
-    const followers = members.filter(({ isReachable, status }) =>
+    const followers = voters.filter(({ isReachable, status }) =>
       status === null ? isReachable && id === known : status.leader === id,
     );
-    return followers.length > members.length / 2;
+    return followers.length > voters.length / 2;
   };
   return members.find((member) => member.isReachable && leads(member))?.id ?? null;
 }

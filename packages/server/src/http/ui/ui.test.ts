@@ -2,7 +2,7 @@
 
 import { gzipSync } from "node:zlib";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
@@ -147,14 +147,12 @@ test("searches names and values with smart case", async () => {
   expect((await get("/ui/api/find/?text=")).status).toBe(400);
 });
 
-test("serves a raw value as an attachment", async () => {
-  await put("/v2/keys/b", "value=%FF%00%3Cscript%3E");
-  await put("/v2/keys/d/x", "value=1");
+test("redirects only browsers from / to the console", async () => {
+  const response = await get("/", { accept: "text/html,application/xhtml+xml,*/*;q=0.8" });
 
-  const response = await get("/ui/api/value/b");
-  expect(response.body).toEqual(new Uint8Array([0xff, 0, ...Buffer.from("<script>")]));
-  expect(headerOf(response, "Content-Disposition")).toBe("attachment");
-  expect((await get("/ui/api/value/d")).status).toBe(403);
+  expect([response.status, headerOf(response, "Location")]).toEqual([302, "ui/"]);
+  expect((await get("/", { accept: "*/*" })).status).toBe(404);
+  expect((await get("/")).status).toBe(404);
 });
 
 test("enforces the same permissions as /v2", async () => {
@@ -178,36 +176,11 @@ test("enforces the same permissions as /v2", async () => {
   expect(await json("/ui/api/me", as("root"))).toMatchObject({ kind: "user", isRoot: true, write: ["/*"] });
   expect(await json("/ui/api/me", as("bob", "wrong"))).toMatchObject({ kind: "refused", read: [] });
   expect(await json("/ui/api/me")).toMatchObject({ kind: "guest", isRoot: false, read: ["/*"] });
-  for (const what of ["names", "count", "value", "find", "changes"]) {
+  for (const what of ["names", "count", "find"]) {
     const query = what === "find" ? "?text=a" : "";
     expect((await get(`/ui/api/${what}/secret/a${query}`, as("bob"))).status).toBe(401);
     expect((await get(`/ui/api/${what}/config/a${query}`, as("bob"))).status).toBe(200);
   }
-});
-
-test("a watch sends keepalive lines immediately and while idle", async () => {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
-  await put("/v2/keys/d/a", "value=1");
-  const url = "/ui/api/changes/d/?recursive=true&wait=true&stream=true";
-  const response = await get(url);
-  expect(headerOf(response, "X-Accel-Buffering")).toBe("no");
-  expect(headerOf(response, "X-Etcd-Index")).toBe("1");
-  const lines = (response.body as AsyncIterable<string>)[Symbol.asyncIterator]();
-  const next = async (): Promise<unknown> => (await lines.next()).value;
-
-  expect(await next()).toBe("\n");
-  const silent = next();
-  await vi.advanceTimersByTimeAsync(20_000);
-  expect(await silent).toBe("\n");
-  await put("/v2/keys/d/b", "value=2");
-  await vi.advanceTimersByTimeAsync(1);
-  expect(await next()).toContain('"key":"/d/b"');
-  const last = next();
-  expect(server.storeStats().watchers).toBe(1);
-  await lines.return?.();
-  expect(await last).toBeUndefined();
-  expect(server.storeStats().watchers).toBe(0);
 });
 
 test("an aborted walk returns an error instead of a partial result", async () => {

@@ -1,7 +1,7 @@
 // HTTP handler for /ui: the web console and its API.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { internalError } from "../responses.ts";
+import { internalError, notFound } from "../responses.ts";
 import { ConsoleApi, type ConsoleApiDeps } from "./api.ts";
 import { BUILD_HEADER, fileResponse, type Console, type ConsoleFiles } from "./console.ts";
 import type { Server } from "../../server-api.ts";
@@ -39,6 +39,12 @@ export function uiHandler(
 
 /** A relative redirect, because a reverse proxy may use another host name or path prefix. */
 const TO_START_PAGE: HttpResponse = { status: 301, headers: [["Location", "ui/"]], body: null };
+
+/** Sends a browser from `/` to the console. Other clients get etcd's 404. */
+export function redirectBrowser(request: HttpRequest): HttpResponse {
+  const isBrowser = request.method === "GET" && request.header("accept")?.includes("text/html") === true;
+  return isBrowser ? { ...TO_START_PAGE, status: 302 } : notFound();
+}
 
 /**
  * Reports whether a path is served before the member is ready: static files and the cluster status, which is

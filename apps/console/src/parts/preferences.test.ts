@@ -1,5 +1,5 @@
-import { expect, onTestFinished, test } from "vitest";
-import { applyTheme } from "./theme.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { applyPreferences } from "./preferences.ts";
 
 function get(): never {
   throw new DOMException("Access is denied for this document.", "SecurityError");
@@ -13,5 +13,9 @@ test("starts when the browser blocks localStorage", () => {
   });
   Object.defineProperty(globalThis, "localStorage", { configurable: true, get });
 
-  expect(applyTheme).not.toThrow();
+  onTestFinished(() => void vi.unstubAllGlobals());
+  vi.stubGlobal("document", { documentElement: { classList: { toggle: vi.fn() } } });
+  vi.stubGlobal("addEventListener", vi.fn());
+
+  expect(applyPreferences).not.toThrow();
 });

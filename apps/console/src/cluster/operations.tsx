@@ -1,0 +1,79 @@
+// Operator actions on the Cluster page: leader transfer and backup download. Both need the root role.
+
+import { useSignal } from "@preact/signals";
+import { problemOf } from "../keys/writes.ts";
+import { Button } from "../parts/button.tsx";
+import { download } from "../parts/files.ts";
+import { FormDialog } from "../parts/form-dialog.tsx";
+import { notify, notifyProblem } from "../parts/notice.ts";
+import { readBytes, request } from "../session/api.ts";
+import { me } from "../session/me.ts";
+import { memberName, type ClusterView, type MemberView } from "./view.ts";
+
+/** Offers to make `member` the leader. Only the leader accepts the request, so others link to its console. */
+export function TransferButton({
+  member,
+  view,
+}: {
+  readonly member: MemberView;
+  readonly view: ClusterView;
+}) {
+  const isOpen = useSignal(false);
+  const leader = view.members.find(({ id }) => id === view.leader);
+  const isEligible = member !== leader && member.status !== null && member.isLearner !== true;
+  if (me.value?.isRoot !== true || me.value.isReadOnly || leader?.status == null || !isEligible) return null;
+  const isOnLeader = leader.id === view.answeredBy;
+  const transfer = async (): Promise<void> => {
+    await request("/kv/leader", { method: "POST", json: { id: member.id } });
+    notify(`${memberName(member)} is now the leader.`);
+  };
+  return (
+    <div class="buttons">
+      <Button onClick={() => (isOpen.value = true)}>Make leader</Button>
+      {isOpen.value && (
+        <FormDialog
+          title={`Transfer leadership to ${memberName(member)}?`}
+          action="Transfer"
+          isDisabled={() => !isOnLeader}
+          submit={() => problemOf(transfer)}
+          onClose={() => (isOpen.value = false)}
+        >
+          {isOnLeader ? (
+            <p>Writes pause briefly during the transfer.</p>
+          ) : (
+            <p>
+              Only the leader can transfer leadership. Open{" "}
+              <a href={`${leader.clientUrls[0]}/ui/#/cluster`}>the console of {memberName(leader)}</a>, or run{" "}
+              <code>kvctl member transfer-leader {member.id}</code>.
+            </p>
+          )}
+        </FormDialog>
+      )}
+    </div>
+  );
+}
+
+/** Downloads a backup. Without a leader, it takes this member's possibly stale state. */
+export function BackupButton({ view }: { readonly view: ClusterView }) {
+  const isBusy = useSignal(false);
+  if (me.value?.isRoot !== true || !view.canBackUp) return null;
+  const isStale = view.leader === null;
+  const backUp = async (): Promise<void> => {
+    // A manual download must not silence the alert for a broken backup schedule.
+    const response = await request(`/kv/backup?record=false&stale=${isStale}`);
+    const name = /filename="(.+)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1];
+    download(name ?? "kv.backup", await readBytes(response));
+  };
+  const onClick = async (): Promise<void> => {
+    isBusy.value = true;
+    notifyProblem(await problemOf(backUp));
+    isBusy.value = false;
+  };
+  return (
+    <p class="buttons">
+      <Button icon="down" isDisabled={isBusy.value} onClick={() => void onClick()}>
+        {isBusy.value ? "Downloading…" : isStale ? "Download backup (may be stale)" : "Download backup"}
+      </Button>
+    </p>
+  );
+}
