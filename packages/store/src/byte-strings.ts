@@ -52,9 +52,10 @@ export function compareText(a: string, b: string): number {
 export function sortByText<T>(items: T[], textOf: (item: T) => string): T[] {
   // Without surrogates, the fast native comparison of UTF-16 units matches byte order.
   const isPlain = !items.some((item) => /[\ud800-\udfff]/.test(textOf(item)));
-  return items.sort(
+  items.sort(
     isPlain ? (a, b) => (textOf(a) < textOf(b) ? -1 : 1) : (a, b) => compareText(textOf(a), textOf(b)),
   );
+  return items;
 }
 
 function compareBytes(a: Uint8Array, b: Uint8Array): number {

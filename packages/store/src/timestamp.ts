@@ -1,6 +1,8 @@
 // Formats and parses etcd's timestamps: RFC 3339 with up to nine fractional digits. Date lacks nanosecond
 // precision, so the store uses bigint nanoseconds.
 
+/* oxlint-disable no-restricted-globals -- Date serves only as a UTC calendar here, never as a clock */
+
 /** Nanoseconds since 1970-01-01T00:00:00Z. "No expiration" is null, never 0n. */
 export type UnixNanos = bigint;
 
