@@ -15,6 +15,8 @@ export interface TransportContext {
   readonly id: NodeId;
   readonly clusterId: NodeId;
   readonly versions: VersionPair;
+  /** Returns the feature level that peers must support. */
+  readonly featureLevel: () => number;
   readonly receiver: RaftReceiver;
   readonly stats: PeerStats;
   readonly clock: Clock;
@@ -32,13 +34,18 @@ export function requestHeaders(local: {
   readonly id: NodeId;
   readonly clusterId: NodeId;
   readonly versions: VersionPair;
+  readonly featureLevel?: () => number;
   readonly peerUrls: () => readonly string[];
 }): Readonly<Record<string, string>> {
   return {
     "x-etcd-cluster-id": local.clusterId,
     "x-server-from": local.id,
     "x-server-version": local.versions.server,
-    "x-min-cluster-version": local.versions.minCluster,
+    // Older programs cannot meet the version of a feature level, so they reject the request.
+    get "x-min-cluster-version"() {
+      const level = local.featureLevel?.() ?? 0;
+      return level > 0 ? `100.${level}.0` : local.versions.minCluster;
+    },
     get "x-peerurls"() {
       return local.peerUrls().join(",");
     },

@@ -24,6 +24,8 @@ import { deliver } from "./receiver.ts";
 import { areCompatible, UNANNOUNCED_VERSION } from "./versions.ts";
 
 const STREAM_PREFIX = "/raft/stream/";
+/** The minimum cluster version that a peer at feature level 1 announces. This release meets it. */
+const LEVEL_1_VERSION = "100.1.0";
 const OWN_CAPABILITY: readonly [string, string] = [CAPABILITY_HEADER, CAPABILITY_LEVEL];
 
 /** The handler's view of the transport's peers and remotes. */
@@ -194,7 +196,16 @@ function checkSender(
   const server = request.header("x-server-version") ?? UNANNOUNCED_VERSION;
   const minCluster = request.header("x-min-cluster-version") ?? UNANNOUNCED_VERSION;
   const address = request.remote.address;
-  if (!areCompatible(context.versions, { server, minCluster })) {
+  if (maxFeatureLevelOf(request.header(CAPABILITY_HEADER)) < context.featureLevel()) {
+    context.warnings.warn("rejected request from a peer that does not support the feature level", {
+      code: "peer-level-too-low",
+      address,
+      level: context.featureLevel(),
+    });
+    return errorResponse(412, "incompatible version", headers);
+  }
+  const required = minCluster === LEVEL_1_VERSION ? context.versions.minCluster : minCluster;
+  if (!areCompatible(context.versions, { server, minCluster: required })) {
     context.warnings.warn("rejected request from an incompatible version", {
       code: "peer-version-mismatch",
       address,

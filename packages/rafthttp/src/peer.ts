@@ -230,6 +230,14 @@ export class Peer {
     this.#prober.update(urls);
   }
 
+  /** Closes the streams in both directions, unless the peer has announced the feature level. */
+  disconnectIfBelow(level: number): void {
+    if (this.#maxFeatureLevel >= level) return;
+    for (const reader of this.#readers) reader.reconnect();
+    this.#msgappWriter?.end(null);
+    this.#messageWriter?.end(null);
+  }
+
   /** Closes all connections immediately and drops queued messages. */
   stop(): void {
     this.#isStopped = true;

@@ -57,6 +57,11 @@ export class StreamReader {
     return this.#call?.isOpen ?? false;
   }
 
+  /** Closes the stream, which is then dialled again with the current headers. */
+  reconnect(): void {
+    this.#call?.abort(new TransportError("E_CLOSED", "the feature level was raised"));
+  }
+
   /** Closes the stream and stops redialling. */
   stop(): void {
     this.#isStopped = true;

@@ -70,6 +70,7 @@ export class HttpTransport implements AsyncDisposable {
   readonly #remotes = new Map<NodeId, Remote>();
   readonly #warnings: WarningLimiter;
   #closing: Promise<void> | null = null;
+  #featureLevel = 0;
 
   /** @throws {TransportError} E_VERSION */
   constructor(options: HttpTransportOptions, deps: HttpTransportDeps) {
@@ -81,17 +82,19 @@ export class HttpTransport implements AsyncDisposable {
       dialTimeoutMs: options.dialTimeoutMs ?? DIAL_TIMEOUT_MS,
       tls: options.tls ?? null,
     });
+    const featureLevel = (): number => this.#featureLevel;
     this.#context = {
       id,
       clusterId,
       versions,
+      featureLevel,
       isAmongEtcd3,
       receiver: deps.receiver,
       stats: deps.stats,
       clock: deps.clock,
       logger: deps.logger,
       dispatcher: this.#dispatcher,
-      headers: requestHeaders({ id, clusterId, versions, peerUrls: () => options.peerUrls }),
+      headers: requestHeaders({ id, clusterId, versions, featureLevel, peerUrls: () => options.peerUrls }),
     };
     const directory = {
       peer: (peerId: NodeId) => this.#peers.get(peerId) ?? null,
@@ -193,6 +196,15 @@ export class HttpTransport implements AsyncDisposable {
   /** Returns a peer's last known protocol, or null before first contact or if `id` is not a peer. */
   dialect(id: NodeId): PeerProtocol | null {
     return this.#peers.get(id)?.dialect ?? null;
+  }
+
+  /**
+   * Permanently stops exchanging messages with peers that do not support a feature level. Their streams are
+   * closed, and requests in both directions get status 412.
+   */
+  requireFeatureLevel(level: 1): void {
+    this.#featureLevel = level;
+    for (const peer of this.#peers.values()) peer.disconnectIfBelow(level);
   }
 
   /** Returns the highest feature level that a peer supports, or null if it is not connected. */

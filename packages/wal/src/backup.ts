@@ -122,6 +122,7 @@ export async function writeLog(
   const encoder = new Encoder(0);
   encoder.putCrc();
   encoder.putMetadata(encodeMetadata(log.metadata));
+  encoder.putFormat(log.format ?? 1);
   encoder.putSnapshotPosition(BEGINNING);
   for (const entry of log.entries) encoder.putEntry(entry);
   if (log.hardState.term > 0) encoder.putState(log.hardState);

@@ -163,6 +163,7 @@ function recordTypeOf(value: number): RecordType | null {
     case RecordType.State:
     case RecordType.Crc:
     case RecordType.Snapshot:
+    case RecordType.Format:
       return value;
     default:
       return null;

@@ -8,7 +8,7 @@ import { delimitedSize, uint64Size, writeEntry, writeHardState, Writer } from "@
 import type { Entry, HardState } from "@kv/raft";
 import { encodeCleanMark } from "./clean-shutdown.ts";
 import { crc32c } from "./crc32c.ts";
-import { encodeSnapshotPosition, RecordType } from "./record.ts";
+import { encodeFormat, encodeSnapshotPosition, RecordType } from "./record.ts";
 import type { SnapshotPosition } from "./record.ts";
 
 /** The initial buffer size, which fits a typical batch. */
@@ -47,6 +47,11 @@ export class Encoder {
 
   putMetadata(metadata: Uint8Array): void {
     this.putRecord(RecordType.Metadata, metadata);
+  }
+
+  /** Encodes a format record, unless `format` is etcd's. */
+  putFormat(format: number): void {
+    if (format > 1) this.putRecord(RecordType.Format, encodeFormat(format));
   }
 
   putEntry(entry: Entry): void {

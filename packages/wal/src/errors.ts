@@ -16,7 +16,7 @@ import { isError, systemErrorIn } from "./system-error.ts";
  * - `E_COMMIT`: the commit index is out of range
  * - `E_EXISTS`: a WAL already exists
  * - `E_LOG_LOST`: there are snapshots but no WAL
- * - `E_LAYOUT`: the data directory has an unsupported layout
+ * - `E_LAYOUT`: the data directory has an unsupported layout or a newer data format
  * - `E_LOCKED`: another process is using the directory
  * - `E_FAILED`: a write, fsync or rename failed, and the WAL must not be used again
  * - `E_CLOSED`: the WAL is closed

@@ -46,6 +46,8 @@ export interface LogScan {
   /** Null if the header records cannot be read. */
   readonly metadata: WalMetadata | null;
   readonly hardState: HardState;
+  /** The data format, if it is above 1. See `Wal.raiseFormat`. */
+  readonly format?: number;
   /** The index of the last valid entry, or of the snapshot if no entry follows it. */
   readonly lastIndex: number;
   /** The entries that were not passed to `onSettled` because they may still be overwritten. */
@@ -82,7 +84,7 @@ const END: SnapshotPosition = { index: Number.MAX_SAFE_INTEGER, term: 0 };
  * Scans all segments of a WAL. Applies the same checks as `Wal.open` and `readAll`, but returns corruption
  * errors instead of throwing them.
  *
- * @throws {WalError} `E_IO` if the files cannot be read.
+ * @throws {WalError} `E_IO` if the files cannot be read, `E_LAYOUT` if they have a newer data format.
  */
 export async function scanLog(
   directory: string,
@@ -136,6 +138,7 @@ export async function scanLog(
     segments: scanned,
     metadata: metadataBytes === null ? null : decodeMetadata(metadataBytes),
     hardState: replay.hardState ?? EMPTY_HARD_STATE,
+    ...(replay.format > 1 ? { format: replay.format } : {}),
     lastIndex: replay.lastIndex,
     open: replay.entries,
     hasSnapshotRecord: replay.hasSnapshotRecord,
@@ -189,9 +192,9 @@ function entryIn(bytes: Uint8Array, start: number, end: number): Entry | null {
   }
 }
 
-/** Returns corruption errors and rethrows all others, including I/O errors. */
+/** Returns corruption errors and rethrows all others, including I/O errors and a newer data format. */
 function asCorruption(error: unknown): WalError {
-  if (error instanceof WalError && error.code !== "E_IO") return error;
+  if (error instanceof WalError && error.code !== "E_IO" && error.code !== "E_LAYOUT") return error;
   throw error;
 }
 

@@ -69,6 +69,7 @@ export async function continueLog(place: WalContext, found: LogFound): Promise<L
     }
     encoder.putCrc();
     encoder.putMetadata(metadata);
+    encoder.putFormat(replay.format);
     content = encoder.take();
   }
   const file = await rewriteSegment(place, tail.segment, content);

@@ -1,12 +1,12 @@
-// The five WAL record types and their payloads. See encoder.ts and decoder.ts for framing. The CRC covers
+// The WAL record types and their payloads. See encoder.ts and decoder.ts for framing. The CRC covers
 // only a record's data, so each payload's shape is validated to catch a bit flip in the record type.
 
 import { decodeHardState, readEntry, Reader, Writer } from "@kv/raft/codec";
 import { EntryType, NONE } from "@kv/raft";
 import type { Entry, HardState, NodeId } from "@kv/raft";
 
-/** The record types and their on-disk values. */
-export const RecordType = { Metadata: 1, Entry: 2, State: 3, Crc: 4, Snapshot: 5 } as const;
+/** The record types and their on-disk values. etcd and older releases reject a WAL that has a `Format` record. */
+export const RecordType = { Metadata: 1, Entry: 2, State: 3, Crc: 4, Snapshot: 5, Format: 100 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
 /** Identifies the owner of a WAL. It is set at creation and repeated in every segment. */
@@ -46,6 +46,23 @@ export function decodeMetadata(data: Uint8Array): WalMetadata | null {
     else clusterId = reader.nodeId();
   }
   return { nodeId, clusterId };
+}
+
+/** The newest data format that this release reads. Format 1 is etcd's, and has no format record. */
+export const MAX_FORMAT = 2;
+
+/** Encodes the data of a format record. */
+export function encodeFormat(format: number): Uint8Array {
+  const writer = new Writer();
+  writer.uint64(1, format);
+  return writer.take();
+}
+
+/** Decodes the data of a format record, or returns null if it has the wrong shape. Later fields are ignored. */
+export function decodeFormat(data: Uint8Array): number | null {
+  const reader = new Reader(data);
+  const format = endOfVarintFields(data, 1) > 0 && reader.next() ? reader.uint64() : 0;
+  return format > 1 ? format : null;
 }
 
 /** Encodes the data of a snapshot record. */

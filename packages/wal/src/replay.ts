@@ -8,9 +8,11 @@ import type { Decoder } from "./decoder.ts";
 import { reasonOf, WalError } from "./errors.ts";
 import {
   decodeEntryRecord,
+  decodeFormat,
   decodeMetadata,
   decodeSnapshotPosition,
   decodeStateRecord,
+  MAX_FORMAT,
   RecordType,
 } from "./record.ts";
 import type { SnapshotPosition, WalMetadata } from "./record.ts";
@@ -23,6 +25,8 @@ export interface LogContent {
   readonly metadata: WalMetadata;
   readonly hardState: HardState;
   readonly entries: Entry[];
+  /** The data format, if it is above 1. See `Wal.raiseFormat`. */
+  readonly format?: number;
 }
 
 /** Accumulates and validates the records of all segments. */
@@ -34,6 +38,8 @@ export class Replay {
   metadataBytes: Uint8Array | null = null;
   /** Whether the record of the starting snapshot has been seen. */
   hasSnapshotRecord = false;
+  /** The highest data format that a record has declared. */
+  format = 1;
 
   readonly #at: SnapshotPosition;
   /** The position before `entries`: the snapshot, or the last entry removed by `takeSettled`. */
@@ -132,6 +138,7 @@ export class Replay {
       metadata: this.#metadata,
       hardState: this.#finishedHardState(),
       entries: this.entries,
+      ...(this.format > 1 ? { format: this.format } : {}),
     };
   }
 
@@ -146,6 +153,10 @@ export class Replay {
       case RecordType.Snapshot:
         this.#takeSnapshot(decodeSnapshotPosition(data));
         return;
+      case RecordType.Format:
+        this.format = Math.max(this.format, expectDecoded(decodeFormat(data), "a data format"));
+        if (this.format <= MAX_FORMAT) return;
+        throw new WalError("E_LAYOUT", `data format ${this.format} requires a newer version of this program`);
       case RecordType.Crc:
         return;
     }

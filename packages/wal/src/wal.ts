@@ -177,6 +177,7 @@ export class Wal implements AsyncDisposable {
       const locks = this.#segmentLocks;
       const place = { directory: this.#directory, fileSystem, locks, logger: this.#options.logger ?? null };
       this.#end = await continueLog(place, found);
+      this.#end.format = replay.format;
       if (tail.hasPadding) await this.#cut(this.#end);
       // Rewrite the entries that survived an uninstalled snapshot. Otherwise later entries would appear to
       // follow that snapshot's record.
@@ -211,6 +212,21 @@ export class Wal implements AsyncDisposable {
     } finally {
       this.#isSaving = false;
     }
+  }
+
+  /**
+   * Durably and permanently marks the WAL as data format 2, which etcd and releases that predate the format
+   * reject. Call it before saving entries that those programs would misread. Idempotent.
+   */
+  raiseFormat(format: 2): Promise<void> {
+    return this.#operations.run(async () => {
+      const end = this.#endOrThrow();
+      if (end.format >= format) return;
+      end.encoder.putFormat(format);
+      await end.file.append(end.encoder.take());
+      await this.#syncs.run(end.file);
+      end.format = format;
+    });
   }
 
   /** Durably appends a snapshot record. Call it before writing the snapshot file. */
@@ -300,6 +316,7 @@ export class Wal implements AsyncDisposable {
     const segment = segmentAt(file.segment.sequence + 1, end.lastIndex + 1);
     encoder.putCrc();
     encoder.putMetadata(end.metadata);
+    encoder.putFormat(end.format);
     if (end.hardState.term > 0) encoder.putState(end.hardState);
     const blank = await this.#blankFor(segment, file);
     const { fileSystem } = this.#options;

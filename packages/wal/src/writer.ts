@@ -15,6 +15,8 @@ export class LogEnd {
   readonly encoder: Encoder;
   /** The data of the metadata record, which is repeated in every segment. */
   readonly metadata: Uint8Array;
+  /** The data format. Above 1, its record is repeated in every segment. */
+  format = 1;
   /** The last hard state written. */
   hardState: HardState;
   /** The index of the last entry, or of a later snapshot record. */

@@ -29,6 +29,7 @@ import {
 import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { TimedSaves } from "./disk-stall.ts";
+import { FormatGuard } from "./format-guard.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Leadership } from "./leadership.ts";
 import { prepareShutdown } from "./leader-transfer.ts";
@@ -122,7 +123,14 @@ export class Replica {
     this.#started = started;
     this.fsyncDurations = started.storage.fsyncDurations;
     const now = (): number => clock.now();
-    const stable = new InlineFsyncPolicy(started.storage, deps.readCount, now);
+    const isMarked = started.format !== undefined;
+    const guarded = new FormatGuard({
+      storage: started.storage,
+      isMarked,
+      featureLevel: () => this.cluster.featureLevel,
+      onMark: () => this.transport.requireFeatureLevel(1),
+    });
+    const stable = new InlineFsyncPolicy(guarded, deps.readCount, now);
     this.disk = new TimedSaves(stable, now, () => this.node.status().isSaving);
     this.#deps = deps;
     this.#config = config;
@@ -229,6 +237,8 @@ export class Replica {
       clock,
       rootLogger,
     });
+    // Older peers must not receive entries of level 1, even before this member has applied the level.
+    if (isMarked) this.transport.requireFeatureLevel(1);
     const isRemoved = (id: NodeId): boolean => this.isRemoved(id);
     this.#peers = new Peers({ own: this.id, transport: this.transport, logger, isRemoved });
     this.#connectKnownMembers();

@@ -53,6 +53,8 @@ export interface Bootstrapped extends StartPlan {
   /** The position of the snapshot that the store was loaded from; 0 if there is none. */
   readonly applied: { readonly index: number; readonly term: number };
   readonly isRestart: boolean;
+  /** The data format of the WAL, if it is above 1. */
+  readonly format?: number | undefined;
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
 }
@@ -139,6 +141,7 @@ async function restart(
       store,
       applied: { index: snapshot?.meta.index ?? 0, term: snapshot?.meta.term ?? 0 },
       isRestart: plan === null,
+      format: opened.log.format,
     };
   } catch (error) {
     await stable.close();
@@ -182,6 +185,9 @@ function asStartError(cause: WalError): StartError {
     const code = cause.code === "E_LOCKED" ? "data-dir-locked" : "wal-io-error";
     return new StartError("E_DATA_DIR", `open wal error: ${cause.message}`, options(code));
   }
+  // A layout error at a record is a format record from a later release.
+  if (cause.code === "E_LAYOUT" && cause.at !== null)
+    return new StartError("E_VERSION", cause.message, options(NEWER_KVD_REQUIRED.code));
   if (cause.code === "E_LAYOUT")
     return new StartError("E_DATA_DIR", cause.message, options("data-dir-layout"));
   const code = cause.code === "E_LOG_LOST" ? "wal-lost" : "wal-corrupt";

@@ -28,6 +28,10 @@ class InMemoryStorage extends MemoryStable implements MemberStorage {
     source: (_, sizeBytes) => ({ sizeBytes, read: noSnapshotData }),
   };
 
+  raiseFormat(): Promise<void> {
+    return Promise.resolve();
+  }
+
   purge(): Promise<readonly string[]> {
     return Promise.resolve([]);
   }

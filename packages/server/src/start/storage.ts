@@ -9,6 +9,8 @@ import type { DurationHistogram } from "../stats/metrics.ts";
 export interface MemberStorage extends StableStorage {
   readonly fsyncDurations: DurationHistogram;
   readonly snapshotFiles: SnapshotFiles;
+  /** Durably marks the WAL as a data format that older programs reject. */
+  raiseFormat(format: 2): Promise<void>;
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
   purge(limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
@@ -27,6 +29,7 @@ export function diskStorage(
     snapshotFiles: disk.snapshotFiles,
     save: (batch) => disk.save(batch),
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
+    raiseFormat: (format) => disk.raiseFormat(format),
     close: () => disk.close(),
     purge: ({ maxSnapshots, maxWals }) =>
       disk.purge({ maxSnapshots, maxSegments: maxWals }, { isSlow: true }),

@@ -62,6 +62,11 @@ export class DiskStorage implements StableStorage {
     return this.#saveOwn(snapshot.meta, snapshot.data ?? new Uint8Array());
   }
 
+  /** See {@link Wal.raiseFormat}. */
+  raiseFormat(format: 2): Promise<void> {
+    return this.#parts.wal.raiseFormat(format);
+  }
+
   async #saveOwn(meta: SnapshotMeta, state: SnapshotChunks): Promise<void> {
     const { wal, snapshotter, kept, logger } = this.#parts;
     const { index, term } = meta;
