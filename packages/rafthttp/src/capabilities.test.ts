@@ -183,6 +183,39 @@ describe("if the peer has not sent the capability header", () => {
   });
 });
 
+test("at feature level 1, closes an older peer's stream and rejects its requests", async () => {
+  await using a = await TestMember.start("a");
+  a.transport.addPeer(B, ["http://127.0.0.1:1"]);
+  const stream = await openMessageStream(a, "1");
+  const ended = once(stream.resume(), "end");
+
+  a.transport.requireFeatureLevel(1);
+
+  await ended;
+  const body = encodeMessage(new Message(MessageType.HeartbeatResp, A, B, 2));
+  const headers = { "x-min-cluster-version": "100.1.0" };
+  const responses = await Promise.all([
+    sendRequest(a, "POST", "/raft", { body, announcement: null }),
+    sendRequest(a, "POST", "/raft", { body, announcement: "1" }),
+    sendRequest(a, "GET", "/raft/stream/message/b", { announcement: "1" }),
+    sendRequest(a, "POST", "/raft", { body, headers, announcement: "2" }),
+  ]);
+  expect(responses.map(({ statusCode }) => statusCode)).toEqual([412, 412, 412, 204]);
+  for (const response of responses) response.destroy();
+});
+
+test("at feature level 1, announces a minimum version that older peers reject", async () => {
+  await using peer = await ScriptedPeer.start();
+  await using a = await TestMember.start("a");
+  a.transport.requireFeatureLevel(1);
+  a.transport.addRemote(B, [peer.url]);
+
+  a.transport.send([new Message(MessageType.Vote, B, A, 5)]);
+  await peer.until(/^POST/);
+
+  expect(peer.requests.map(({ headers }) => headers["x-min-cluster-version"])).toEqual(["100.1.0"]);
+});
+
 describe("protocol detection", () => {
   test("uses the header of a POST that identifies its sender", async () => {
     await using a = await TestMember.start("a");

@@ -142,6 +142,7 @@ async function setUp(
       clusterId: CLUSTER,
       versions: { server: "2.3.8", minCluster: "2.2.0" },
       isAmongEtcd3: false,
+      featureLevel: () => 0,
       receiver,
       stats: receiver,
       clock,

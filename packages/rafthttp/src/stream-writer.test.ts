@@ -168,6 +168,7 @@ function setUp(): { writer: StreamWriter; clock: ManualClock; events: EventLog; 
     clusterId: CLUSTER,
     versions: { server: "2.3.8", minCluster: "2.2.0" },
     isAmongEtcd3: false,
+    featureLevel: () => 0,
     receiver,
     stats: receiver,
     clock,
