@@ -1,11 +1,12 @@
 // The `cluster` command group.
 
 import { status } from "../cluster/status.ts";
+import { upgrade } from "../cluster/upgrade.ts";
 import { verify } from "../cluster/verify.ts";
 import type { CommandGroup } from "./command.ts";
 
 export const cluster: CommandGroup = {
   name: "cluster",
   summary: "inspect and manage the cluster as a whole",
-  commands: [status, verify],
+  commands: [status, verify, upgrade],
 };

@@ -74,6 +74,7 @@ export async function readMember(
       if (data.log.error === null || isLast()) return data;
     } catch (error) {
       if (!(error instanceof WalError)) throw error;
+      if (error.code === "E_LAYOUT") throw new DataError("unreadable", place.directory, error.message, error);
       if (isLast()) throw asUnreadable(place, error);
     }
   }

@@ -19,6 +19,7 @@ export function reportLines(report: Report): readonly string[] {
   const more = snapshots.length > SNAPSHOTS_SHOWN ? ` and ${snapshots.length - SNAPSHOTS_SHOWN} more` : "";
   return [
     line("member", `${whose(report)}, written by ${report.writtenBy}${version(report)}`),
+    ...(report.dataFormat > 1 ? [line("level", levelText(report))] : []),
     line("members", names.join(", ") || "none known"),
     line("snapshots", `${indexes.join(", ") || "none"}${more}`),
     line("log", logText(log)),
@@ -35,8 +36,12 @@ function whose({ memberId, name, clusterId }: Report): string {
   return `${memberId}${name === "" ? "" : ` (${name})`} of cluster ${clusterId}`;
 }
 
-function version({ clusterVersion }: Report): string {
-  return clusterVersion === null ? "" : `, cluster version ${clusterVersion}`;
+function levelText({ featureLevel, dataFormat }: Report): string {
+  return `feature level ${featureLevel}, data format ${dataFormat}: etcd and older versions of kvd cannot open it`;
+}
+
+function version({ clusterVersion, featureLevel }: Report): string {
+  return clusterVersion === null || featureLevel > 0 ? "" : `, cluster version ${clusterVersion}`;
 }
 
 function logText({ firstIndex, lastIndex, committed, term, segments }: Report["log"]): string {

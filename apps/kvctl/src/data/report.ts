@@ -46,6 +46,9 @@ export interface Report {
   readonly name: string;
   readonly clusterId: string | null;
   readonly clusterVersion: string | null;
+  readonly featureLevel: number;
+  /** 1 is the format of etcd 2. Format 2 is written just before the feature level is raised. */
+  readonly dataFormat: number;
   readonly members: readonly ReportedMember[];
   /** Newest first. */
   readonly snapshots: readonly {
@@ -100,6 +103,8 @@ export async function reportOn(data: MemberData): Promise<Report> {
     name: members.find(({ id }) => id === self)?.name ?? "",
     clusterId: log.metadata?.clusterId ?? null,
     clusterVersion: v3?.clusterVersion ?? state.clusterVersion,
+    featureLevel: state.store.featureLevel,
+    dataFormat: formatOf(data),
     members,
     snapshots: snapshots.map(({ isOwn: _isOwn, ...snapshot }) => snapshot),
     log: {
@@ -122,8 +127,14 @@ function worstOf(problems: readonly Problem[]): Report["status"] {
   return problems.some(({ severity }) => severity === "incomplete") ? "incomplete" : "good";
 }
 
+function formatOf({ log, state }: MemberData): number {
+  return log.format ?? (state.store.featureLevel > 0 ? 2 : 1);
+}
+
 /** Identifies the writer. Without a snapshot or a clean shutdown, kv's WAL is byte-identical to etcd 2's. */
-function writerOf({ place, log, snapshots }: MemberData): Report["writtenBy"] {
+function writerOf(data: MemberData): Report["writtenBy"] {
+  const { place, log, snapshots } = data;
+  if (formatOf(data) > 1) return "kv";
   if (place.isOldLayout) return "etcd 2.0.0";
   if (log.hasPadding) return "etcd 3";
   return log.isClosed || snapshots[0]?.isOwn === true ? "kv" : "etcd 2 or kv";
