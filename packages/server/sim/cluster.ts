@@ -1,5 +1,7 @@
 // The machines of a simulation, and the operator who adds, moves and removes members.
 
+import { EtcdError } from "@kv/store";
+import { KvError } from "../src/kv-error.ts";
 import { MemberError, type Member } from "../src/server-api.ts";
 import { SimNetwork } from "./environment/network.ts";
 import type { World } from "./environment/world.ts";
@@ -29,6 +31,7 @@ export class SimCluster {
   #changes = Promise.resolve();
   #queuedCount = 0;
   #hasVersion = false;
+  #isLevelRaised = false;
   /** Member lists from before this raft index are outdated. */
   #changedAtIndex: number;
 
@@ -124,6 +127,28 @@ export class SimCluster {
       );
       this.world.count("memberUpdated");
     });
+  }
+
+  /** Asks a member once to raise the feature level. */
+  raiseFeatureLevel({ running }: Machine): void {
+    const raise = async ({ server, machine }: Incarnation): Promise<void> => {
+      try {
+        await server.raiseFeatureLevel(1);
+        this.#isLevelRaised = true;
+      } catch (error) {
+        if (!(error instanceof KvError || error instanceof EtcdError)) throw error;
+        this.world.count("levelNotRaised");
+        this.world.trace(`${machine.name} did not raise the feature level: ${error.etcdCause}`);
+      }
+    };
+    if (running?.isStopping === false) running.process.run(() => void raise(running));
+  }
+
+  /** Checks that no member has lost an acknowledged feature level. All members must have converged. */
+  checkFeatureLevel(): void {
+    const stale = this.members.find(({ running }) => running?.server.featureLevel !== 1);
+    if (this.#isLevelRaised && stale !== undefined)
+      this.world.violate("lost-write", `${stale.name} is not at feature level 1`);
   }
 
   #enqueue(change: () => Promise<void>): void {

@@ -23,6 +23,7 @@ export const COVERED = [
   "addMember",
   "removeMember",
   "updateMember",
+  "raiseLevel",
   // Their effects
   "crashAtDiskOperation",
   "unsyncedLost",
@@ -35,6 +36,8 @@ export const COVERED = [
   "memberUpdated",
   "removedMemberStopped",
   "joinRetried",
+  "levelRaised",
+  "levelNotRaised",
   "servedWithoutLostMachine",
   // Paths in the server
   "snapshotSaved",
@@ -58,6 +61,7 @@ export const COVERED = [
   "leaseRenewed",
   "leasedKeyExpired",
   "leaseCheckedOnTime",
+  "barrierRead",
   "watchResumed",
   "watchGap",
   "statesCompared",
@@ -70,6 +74,7 @@ export const LOGGED: ReadonlyMap<string, Covered> = new Map([
   ["saved snapshot", "snapshotSaved"],
   ["recovered store from snapshot", "snapshotLoaded"],
   ["recovered store from a snapshot of the leader", "snapshotRestored"],
+  ["raised the feature level", "levelRaised"],
   ["purged file", "filePurged"],
   ["wal-torn-write", "walRepaired"],
   ["leader-disk-stall", "leaderDiskStall"],

@@ -76,6 +76,8 @@ export class Faults {
         return cluster.add((added) => {
           if (fault.crashAt > 0 && !this.#isHealed) this.#crashAt(added, fault.crashAt);
         });
+      case "raiseLevel":
+        return cluster.raiseFeatureLevel(machine);
       case "removeMember":
         return cluster.remove(fault.target);
       case "updateMember":

@@ -51,6 +51,7 @@ export type Fault =
   | { readonly kind: "clockResetAtBoot"; readonly target: Target }
   /** The new member crashes in disk operation `crashAt`, unless that is 0. */
   | { readonly kind: "addMember"; readonly crashAt: number }
+  | { readonly kind: "raiseLevel"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
 
 const OPERATION_KINDS = [
@@ -85,7 +86,7 @@ const TXN_KINDS = [
 
 /** A client request. The client retries it once on the next member if it gets no response. */
 export interface Operation {
-  readonly kind: (typeof OPERATION_KINDS | typeof TXN_KINDS)[number] | "watch" | "poll" | "burst";
+  readonly kind: (typeof OPERATION_KINDS | typeof TXN_KINDS)[number] | "watch" | "poll" | "burst" | "barrierRead";
   readonly target: number;
   /** Selects the key, and other details that depend on the kind. */
   readonly variant: number;
@@ -142,6 +143,30 @@ export function drawPlan(random: RandomStream, { options }: Shape): Action[] {
     });
   }
   return steps.toSorted((a, b) => a.atMs - b.atMs).map((step, number) => ({ ...step, number }));
+}
+
+/**
+ * Adds attempts to raise the feature level, and reads through the read barrier. Half of them start around a
+ * fault. The plan's own actions keep their numbers.
+ */
+export function withLevelActions(plan: readonly Action[], random: RandomStream): Action[] {
+  const faults = plan.filter((action) => "fault" in action);
+  const at = (): number =>
+    faults.length > 0 && random.chance(0.5)
+      ? Math.min(
+          PLAN_END_MS,
+          Math.max(0, random.pick(faults).atMs + random.between(-30, random.pick([5, 1_500]))),
+        )
+      : random.below(PLAN_END_MS);
+  const added: (Step & { atMs: number })[] = [];
+  for (let i = 0; i < 2; i++)
+    added.push({ atMs: at(), fault: { kind: "raiseLevel", target: drawTarget(random) } });
+  for (let i = 0; i < 30; i++) {
+    const timeoutMs = random.pick([300, 10_000]);
+    const operation = { target: random.below(60), variant: random.below(1_000), timeoutMs };
+    added.push({ atMs: at(), operation: { kind: "barrierRead", ...operation } });
+  }
+  return [...plan, ...added.map((step, i) => ({ ...step, number: plan.length + i }))];
 }
 
 /** Replaces members while member 0 is down, so that it returns to a cluster of members that it does not know. */

@@ -8,7 +8,7 @@ import type { Covered } from "./coverage.ts";
 import { World } from "./environment/world.ts";
 import { Faults } from "./faults.ts";
 import type { Machine } from "./machine.ts";
-import { drawPlan, drawShape, PLAN_END_MS, type Action } from "./plan.ts";
+import { drawPlan, drawShape, PLAN_END_MS, withLevelActions, type Action } from "./plan.ts";
 import { minimize } from "./shared.ts";
 import { Workload } from "./workloads/workload.ts";
 
@@ -44,7 +44,9 @@ export interface SimulationResult {
 export async function simulate({ seed, keep, print }: SimulationOptions): Promise<SimulationResult> {
   const world = new World(seed, print ?? null);
   const shape = drawShape(world.random("shape"), seed);
-  const actions = drawPlan(world.random("plan"), shape).filter(
+  const plan = drawPlan(world.random("plan"), shape);
+  const isRaising = [0, 2, 5].includes(seed % 7);
+  const actions = (isRaising ? withLevelActions(plan, world.random("level")) : plan).filter(
     ({ number }) => keep?.includes(number) ?? true,
   );
   const cluster = new SimCluster(world, shape);
@@ -65,6 +67,7 @@ export async function simulate({ seed, keep, print }: SimulationOptions): Promis
     if (faults.lost?.isRemoved === false) faults.lost.startAfter(0);
     await awaitConvergence(cluster, workload);
     workload.check();
+    cluster.checkFeatureLevel();
   });
   const { violation, coverage, stepCount, nowMs: simulatedMs } = world;
   return { violation, digest: world.digest(), coverage, actions, stepCount, simulatedMs, recoveryMs };

@@ -44,6 +44,7 @@ import {
   checkQuorumAfterRemove,
   checkVoterAfterRemove,
 } from "./cluster/reconfig-check.ts";
+import { tryReadIndex } from "./replica/read-index.ts";
 import { Replica } from "./replica/replica.ts";
 import { validateRequest } from "./requests/validate-request.ts";
 import { newRequest, type Request } from "./requests/request.ts";
@@ -342,6 +343,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   async readBarrier(context?: RequestContext): Promise<void> {
+    if (this.#readiness.mayRead && (await tryReadIndex(this.#replica, this.#config.electionMs))) return;
     try {
       // Any small file will do. The quorum reads of one event-loop iteration share a raft entry.
       await this.do(newRequest("QGET", "/0/version"), context);

@@ -19,7 +19,7 @@ export interface CertificateExpiry {
 }
 
 export interface Observed {
-  readonly server: Pick<EtcdServer, "id" | "version" | "clusterVersion" | "metrics">;
+  readonly server: Pick<EtcdServer, "id" | "version" | "clusterVersion" | "featureLevel" | "metrics">;
   readonly diskUsage: () => Promise<DiskUsage>;
   /** Connections to the client ports. */
   readonly clients: Pick<ConnectionLimit, "open" | "max">;
@@ -35,6 +35,11 @@ export interface State {
 export function addStateMetrics(registry: MirrorRegistry, observed: Observed, now: () => State): void {
   const { server, clients, certificates } = observed;
   addVersions(registry, server);
+  registry.gauge(
+    "kv_feature_level",
+    "The feature level that this member has applied.",
+    () => server.featureLevel,
+  );
   addPeers(registry, server, () => now().member);
   registry.gauge("etcd_server_is_leader", "Whether this member is the leader.", () =>
     Number(now().member.isLeader),

@@ -37,7 +37,7 @@ export class Keys {
     );
   }
 
-  /** Sends a write or a quorum read, and checks the index of its response. */
+  /** Sends a write or a linearizable read, and checks its index. A plain GET follows the read barrier. */
   async send(
     { machine, timeoutMs }: Omit<Attempt, "variant">,
     request: Request,
@@ -45,9 +45,13 @@ export class Keys {
     const { world, clients, log } = this.#context;
     const isWrite = request.method !== "GET";
     const indexBefore = log.acknowledgedIndex;
-    const outcome = await clients.call(machine, { timeoutMs, isWrite }, async (server, context) =>
-      eventOf(await server.do(request, context)),
-    );
+    const outcome = await clients.call(machine, { timeoutMs, isWrite }, async (server, context) => {
+      if (!isWrite && !request.quorum) {
+        await server.readBarrier(context);
+        world.count("barrierRead");
+      }
+      return eventOf(await server.do(request, context));
+    });
     if (world.isTracing)
       world.trace(`${machine.name} ${request.method} ${request.path} ${request.val}: ${outcome.kind}`);
     if (request.val !== "" && outcome.kind === "unknown") this.#unknownValues.push(request.val);
@@ -64,14 +68,18 @@ export class Keys {
     return outcome;
   }
 
-  async register(f: RegisterOperation["f"], attempt: Attempt): Promise<Outcome<unknown>> {
+  async register(
+    f: RegisterOperation["f"],
+    attempt: Attempt,
+    usesBarrier = false,
+  ): Promise<Outcome<unknown>> {
     const { world, log } = this.#context;
     const key = attempt.variant % REGISTER_COUNT;
     const value = log.nextValue();
     const expected = this.#lastValues[key] ?? value;
     const request =
       f === "read"
-        ? requestOf("GET", `/1/r/${key}`, { quorum: true })
+        ? requestOf("GET", `/1/r/${key}`, { quorum: !usesBarrier })
         : requestOf("PUT", `/1/r/${key}`, { val: `${value}`, prevValue: f === "cas" ? `${expected}` : "" });
     const call = world.nextMoment();
     const outcome = await this.send(attempt, request);

@@ -84,6 +84,8 @@ export class Workload {
       case "cas":
       case "read":
         return this.#keys.register(kind, attempt);
+      case "barrierRead":
+        return this.#keys.register("read", attempt, true);
       case "localRead":
       case "append":
       case "delete":

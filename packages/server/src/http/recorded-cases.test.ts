@@ -55,8 +55,12 @@ const titled = selected.map((recorded) => ({ title: `${recorded.theme}/${recorde
 const isExpectedToFail = (title: string): boolean => OF_PROGRAM.has(title);
 
 /** Runs a case on its own server, so that slow cases can run concurrently. */
-async function runAlone(recorded: RecordedCase, listen: Engine = listenKv): Promise<string[]> {
-  await using server = await startedServer();
+async function runAlone(
+  recorded: RecordedCase,
+  listen: Engine = listenKv,
+  level: 0 | 1 = 0,
+): Promise<string[]> {
+  await using server = await startedServer(level);
   const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
   await using listener = await listen(handler, {
     host: "127.0.0.1",
@@ -75,7 +79,9 @@ const slowRuns = new Map<string, Promise<string[]>>();
 
 beforeAll(() => {
   for (const { title, recorded } of titled) {
-    if (recorded.slow === true) slowRuns.set(title, runAlone(recorded));
+    if (recorded.slow !== true) continue;
+    slowRuns.set(title, runAlone(recorded));
+    slowRuns.set(`${title} at level 1`, runAlone(recorded, listenKv, 1));
   }
 });
 
@@ -87,6 +93,14 @@ const expectedToPass = titled.filter(({ title }) => !isExpectedToFail(title));
 
 test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
+});
+
+const atLevel1 = expectedToPass
+  .filter((_, index) => process.env["KV_CASES"] === "all" || index % 4 === 0)
+  .map(({ title, recorded }) => ({ title: `${title} at level 1`, recorded }));
+
+test.each(atLevel1)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
+  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, 1))).toEqual([]);
 });
 
 // Run the engine-dependent themes on node:http too.

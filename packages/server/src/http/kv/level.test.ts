@@ -1,0 +1,24 @@
+import { expect, test } from "vitest";
+import { clientHandler } from "../client-handler.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+
+test("PUT /kv/level only raises the level, and only the peer port's /version shows it", async () => {
+  await using server = await startedServer();
+  const handler = clientHandler(server, { logger: silentLogger, now: () => 0n });
+  const put = async (body: string): Promise<number> =>
+    (await handler(fakeRequest("PUT", "/kv/level", { body }))).status;
+  const get = async (path: string, from = handler): Promise<unknown> =>
+    JSON.parse(await bodyOf(await from(fakeRequest("GET", path))));
+
+  for (const body of ["", "{", '{"level":2}', '{"level":"1"}', '{"level":1,"x":1}'])
+    expect(await put(body)).toBe(400);
+  expect([await put('{"level":0}'), server.featureLevel]).toEqual([200, 0]);
+  expect([await put('{"level":1}'), await put('{"level":1}'), await put('{"level":0}')]).toEqual([
+    200, 200, 400,
+  ]);
+  expect(await get("/kv/features")).toMatchObject({ level: 1 });
+  expect(await get("/version")).toMatchObject({ etcdcluster: "2.3.0" });
+  expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.1.0" });
+});
