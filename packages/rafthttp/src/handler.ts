@@ -200,7 +200,7 @@ function checkSender(
     context.warnings.warn("rejected request from a peer that does not support the feature level", {
       code: "peer-level-too-low",
       address,
-      level: context.featureLevel(),
+      featureLevel: context.featureLevel(),
     });
     return errorResponse(412, "incompatible version", headers);
   }

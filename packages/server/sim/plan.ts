@@ -86,7 +86,12 @@ const TXN_KINDS = [
 
 /** A client request. The client retries it once on the next member if it gets no response. */
 export interface Operation {
-  readonly kind: (typeof OPERATION_KINDS | typeof TXN_KINDS)[number] | "watch" | "poll" | "burst" | "barrierRead";
+  readonly kind:
+    | (typeof OPERATION_KINDS | typeof TXN_KINDS)[number]
+    | "watch"
+    | "poll"
+    | "burst"
+    | "barrierRead";
   readonly target: number;
   /** Selects the key, and other details that depend on the kind. */
   readonly variant: number;

@@ -1,9 +1,13 @@
 // Formats one-line summaries of WAL entries. Values are never shown.
 
-import { summarize } from "@kv/server/stored";
+import { summarize, summarizeTxn, type TxnSummary } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";
+import { pluralize } from "./pluralize.ts";
+
+/** The number of a transaction's operations that fit on a line. */
+const OPERATIONS_SHOWN = 4;
 
 /** Formats the index, term, position and summary, separated by tabs. `mark` prefixes the summary. */
 export function lineOf(entry: Entry, at: FramePosition, mark = ""): string {
@@ -16,6 +20,8 @@ export function formatPosition({ segment, offset }: FramePosition): string {
 }
 
 function wordsOf(entry: Entry): string {
+  const txn = summarizeTxn(entry);
+  if (txn !== null) return txnWords(txn);
   const summary = summarize(entry);
   if (summary.kind === "empty") return "empty entry (new leader)";
   if (summary.kind === "v3") return "v3 request";
@@ -25,4 +31,13 @@ function wordsOf(entry: Entry): string {
   const { method, path, val } = summary.request;
   const size = val === "" ? "" : ` (${Buffer.byteLength(val)} bytes)`;
   return `${method} ${onOneLine(path)}${size}`.trimEnd();
+}
+
+function txnWords({ checkCount, operations }: TxnSummary): string {
+  const parts = [
+    ...(checkCount === 0 ? [] : [pluralize(checkCount, "check")]),
+    ...operations.slice(0, OPERATIONS_SHOWN).map(({ op, target }) => `${op} ${onOneLine(target)}`),
+    ...(operations.length > OPERATIONS_SHOWN ? [`${operations.length - OPERATIONS_SHOWN} more`] : []),
+  ];
+  return `TXN ${parts.join(", ")}`;
 }

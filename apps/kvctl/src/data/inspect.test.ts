@@ -429,3 +429,16 @@ test("offline commands require a newer release if the cluster version is 100 or 
     expect(stderr).toContain("requires a newer kvd");
   }
 });
+
+test("shows the feature level and the operations of a transaction", async () => {
+  using directory = temporaryDirectory();
+  const path = join(directory.path, "data");
+  // ID 1, method TXN, and field 100 with one write: set /1/t to "v".
+  const txn = Buffer.from("0801120354584ea2060d120b080112042f312f741a0176", "hex");
+  await writeMember(path, [request("PUT", "/0/version", "100.1.0"), txn]);
+
+  const { stdout } = await kvctl("data", "inspect", path);
+  expect(stdout).toContain("feature level 1, data format 2: etcd and older versions of kvd cannot open it");
+  expect(stdout).toContain("1 key,");
+  expect((await kvctl("data", "inspect", "--log", path)).stdout).toContain("\tTXN set /1/t\n");
+});

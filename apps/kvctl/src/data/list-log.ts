@@ -1,6 +1,6 @@
 // `data inspect --log` lists each WAL entry with its position and a summary, without values.
 
-import { summarize } from "@kv/server/stored";
+import { summarize, summarizeTxn, type TxnSummary } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import { formatTimestamp } from "@kv/store";
 import { nodeFileSystem, readAfterCorruption, scanLog } from "@kv/wal";
@@ -14,7 +14,7 @@ import { findMember } from "./locate.ts";
 import type { MemberPaths } from "./locate.ts";
 
 /** One line of `-o json` output. Fields may be added but never renamed. */
-interface ListedEntry {
+interface ListedEntry extends Partial<TxnSummary> {
   readonly index: number;
   readonly term: number;
   readonly segment: string;
@@ -22,7 +22,7 @@ interface ListedEntry {
   /** Whether the entry follows a corrupt record, so that no server would read it. */
   readonly isLost: boolean;
   readonly kind: "empty" | "request" | "membership" | "v3";
-  /** For requests: `PUT`, `POST`, `DELETE`, `QGET` or `SYNC`. */
+  /** For requests: `PUT`, `POST`, `DELETE`, `QGET`, `SYNC`, or `TXN`, which has `operations` instead of a path. */
   readonly method?: string;
   readonly path?: string;
   readonly valueBytes?: number;
@@ -65,6 +65,8 @@ async function startOf({ snap }: MemberPaths): Promise<SnapshotPosition> {
 function listed(entry: Entry, at: FramePosition, isLost: boolean): ListedEntry {
   const { index, term } = entry;
   const common = { index, term, segment: at.segment, offset: at.offset, isLost };
+  const txn = summarizeTxn(entry);
+  if (txn !== null) return { ...common, kind: "request", method: "TXN", ...txn };
   const summary = summarize(entry);
   if (summary.kind === "membership") {
     return { ...common, kind: summary.kind, change: summary.change, memberId: summary.memberId };

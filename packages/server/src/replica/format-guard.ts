@@ -10,9 +10,9 @@ import { VERSION_PATH } from "../cluster/cluster.ts";
 import { featureLevelOf } from "../cluster/feature-level.ts";
 import type { MemberStorage } from "../start/storage.ts";
 import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { isTxnEntry } from "../txn/txn-codec.ts";
 
-/** The encoded fields that follow the request ID: the method, and for the version also the path. */
-const TXN_START = Buffer.from("\x12\x03TXN", "latin1");
+/** The encoded method and path that follow the request ID in an entry that sets the cluster version. */
 const VERSION_START = Buffer.from(`\x12\x03PUT\x1a\x0a${VERSION_PATH}`, "latin1");
 
 export interface FormatGuardDeps {
@@ -60,9 +60,9 @@ export class FormatGuard implements StableStorage {
 function requiresLevel1(entry: Entry): boolean {
   const { type, data } = entry;
   if (type !== EntryType.Normal || data === null) return false;
+  if (isTxnEntry(data)) return true;
   let idEnd = 1;
   while ((data[idEnd] ?? 0) >= 0x80) idEnd++;
-  if (hasAt(data, idEnd + 1, TXN_START)) return true;
   return hasAt(data, idEnd + 1, VERSION_START) && featureLevelOf(clusterVersionIn(entry)) > 0;
 }
 

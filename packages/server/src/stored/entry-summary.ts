@@ -6,12 +6,13 @@ import { VERSION_PATH } from "../cluster/cluster.ts";
 import { decodeMemberContext } from "../cluster/member.ts";
 import { decodeRequest } from "../requests/request-codec.ts";
 import type { Request } from "../requests/request.ts";
+import { decodeTxnRequest } from "../txn/txn-codec.ts";
 
 /**
  * - `empty`: a new leader's no-op
  * - `request`: a v2 request, including writes of cluster metadata
  * - `membership`: a member is added, removed or updated
- * - `v3`: a v3 request, or undecodable bytes
+ * - `v3`: a v3 request, undecodable bytes, or a TXN entry, which {@link summarizeTxn} describes
  */
 export type EntrySummary =
   | { readonly kind: "empty" }
@@ -49,6 +50,30 @@ export function summarize({ type, data }: Entry): EntrySummary {
     return request === null ? { kind: "v3" } : { kind: "request", request };
   } catch (error) {
     if (error instanceof RaftError) return { kind: "v3" };
+    throw error;
+  }
+}
+
+/** The content of a TXN entry, without values. */
+export interface TxnSummary {
+  /** The number of conditions. */
+  readonly checkCount: number;
+  /** The writes and lease operations. `target` is a store path or a lease ID. */
+  readonly operations: readonly { readonly op: string; readonly target: string }[];
+}
+
+/** Describes a transaction or a batch of lease operations. Returns null for any other or a corrupt entry. */
+export function summarizeTxn({ type, data }: Entry): TxnSummary | null {
+  try {
+    const txn = type === EntryType.Normal && data !== null ? decodeTxnRequest(data) : null;
+    if (txn === null) return null;
+    const operations = [
+      ...txn.leaseOps.map(({ op, lease }) => ({ op, target: lease })),
+      ...txn.writes.map(({ op, path }) => ({ op, target: path })),
+    ];
+    return { checkCount: txn.checks.length, operations };
+  } catch (error) {
+    if (error instanceof RaftError) return null;
     throw error;
   }
 }

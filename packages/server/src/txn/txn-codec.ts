@@ -69,7 +69,7 @@ export function decodeTxnRequest(bytes: Uint8Array): TxnRequest | null {
 }
 
 /** Reports whether the method after the ID is TXN, without decoding anything. */
-function isTxnEntry(bytes: Uint8Array): boolean {
+export function isTxnEntry(bytes: Uint8Array): boolean {
   if (bytes[0] !== 0x08) return false;
   let at = 1;
   while ((bytes[at++] ?? 0) >= 0x80);
