@@ -115,7 +115,7 @@ async function digestAt({ place }: Member, raftIndex: number): Promise<string | 
   const { state } = await readMember(place, raftIndex);
   if (state.index !== raftIndex) return null;
   const hash = createHash("sha1");
-  for (const node of state.store.walk("/")) hash.update(`${textOf(node)}\n`);
+  for (const node of state.store.walk("/")) hash.update(`${textOf(node, state.store)}\n`);
   return hash.digest("hex");
 }
 
@@ -132,15 +132,22 @@ async function differences(one: Member, other: Member, raftIndex: number): Promi
 
 /** Yields the paths that exist in only one store or differ between them. */
 function* differentPaths(left: Store, right: Store): Generator<string, void, void> {
-  const known = new Map([...left.walk("/")].map((node) => [node.path, textOf(node)]));
+  const known = new Map([...left.walk("/")].map((node) => [node.path, textOf(node, left)]));
   for (const node of right.walk("/")) {
-    if (known.get(node.path) !== textOf(node)) yield node.path;
+    if (known.get(node.path) !== textOf(node, right)) yield node.path;
     known.delete(node.path);
   }
   yield* known.keys();
 }
 
-function textOf({ path, value, expiration, createdIndex, modifiedIndex }: WalkedNode): string {
+function textOf({ path, value, expiration, createdIndex, modifiedIndex }: WalkedNode, store: Store): string {
   const until = expiration === null ? null : formatTimestamp(expiration);
-  return JSON.stringify([path, value, until, createdIndex, modifiedIndex]);
+  return JSON.stringify([
+    path,
+    value,
+    until,
+    createdIndex,
+    modifiedIndex,
+    store.peekNode(path)?.lease ?? null,
+  ]);
 }
