@@ -26,6 +26,8 @@ export type ClientErrorCode =
   | "E_LOST"
   /** Another client overwrote a registration's key. */
   | "E_TAKEN"
+  /** The value of a typed key does not match its schema. */
+  | "E_INVALID_VALUE"
   /** A counter's key does not contain a counter value. */
   | "E_NOT_A_COUNTER"
   /** The outcome of a write cannot be determined, because the server has cleared that part of its history. */

@@ -45,6 +45,14 @@ export type { QueueItem, QueueOptions } from "./recipes/queue.ts";
 export { register } from "./recipes/register.ts";
 export type { RegisterOptions, Registration } from "./recipes/register.ts";
 
+// Typed values
+export type { StandardSchema, TypedOptions } from "./typed/codec.ts";
+export type { TypedEvent, TypedNode } from "./typed/events.ts";
+export type { Live, LiveOptions } from "./typed/live.ts";
+export { TypedDirectory } from "./typed/typed-directory.ts";
+export type { TypedListing } from "./typed/typed-directory.ts";
+export { TypedKey } from "./typed/typed-key.ts";
+
 // Response types
 export type { Permissions, Role, User } from "./auth-schemas.ts";
 export type {

@@ -1,0 +1,58 @@
+// Validates the events of a watch.
+
+import { cancellable } from "../cancellable-iterator.ts";
+import type { Client } from "../client.ts";
+import type { ClientError } from "../errors.ts";
+import type { Action, Node } from "../schemas.ts";
+import type { WatchEvent, WatchOptions } from "../watch.ts";
+import type { Codec } from "./codec.ts";
+
+/** A file with a validated value. */
+export interface TypedNode<T> extends Omit<Node, "value" | "dir" | "nodes"> {
+  /** The schema's output. */
+  readonly value: T;
+}
+
+/**
+ * What a typed watch yields: a valid write, an invalid write, the deletion or expiry of a file or a whole
+ * directory, or a gap as in {@link WatchEvent}.
+ */
+export type TypedEvent<T> =
+  | (TypedNode<T> & { readonly type: "value" })
+  | { readonly type: "invalid"; readonly key: string; readonly modifiedIndex: number; readonly error: ClientError }
+  | { readonly type: "deleted"; readonly key: string; readonly modifiedIndex: number }
+  | Extract<WatchEvent, { readonly type: "gap" }>;
+
+const DELETIONS: ReadonlySet<Action> = new Set(["delete", "compareAndDelete", "expire"]);
+
+/** Replaces a node's text with its validated value. */
+export function typedNode<T>({ dir: _dir, nodes: _nodes, ...node }: Node, value: T): TypedNode<T> {
+  return { ...node, value };
+}
+
+/** Watches a key and validates each written value. A recursive watch skips the creation of directories. */
+export function typedWatch<T>(
+  client: Client,
+  key: string,
+  codec: Codec<unknown, T>,
+  options: WatchOptions,
+): AsyncGenerator<TypedEvent<T>, void, void> {
+  return cancellable(options.signal, async function* (signal): AsyncGenerator<TypedEvent<T>, void, void> {
+    for await (const event of client.watch(key, { ...options, signal })) {
+      if (event.type === "gap") {
+        yield event;
+        continue;
+      }
+      const { action, node, prevNode } = event;
+      const where = { key: node.key, modifiedIndex: node.modifiedIndex };
+      const replacesFile = node.dir && prevNode?.dir === false;
+      if (DELETIONS.has(action) || replacesFile) yield { type: "deleted", ...where };
+      else if (!node.dir) {
+        const decoded = await codec.decode(node.key, node.value ?? "");
+        yield "error" in decoded
+          ? { type: "invalid", ...where, error: decoded.error }
+          : { type: "value", ...typedNode(node, decoded.value) };
+      }
+    }
+  });
+}

@@ -1,0 +1,103 @@
+// A view of a directory whose files are all validated by one schema.
+
+import type { Client } from "../client.ts";
+import { ClientError } from "../errors.ts";
+import type { GetOptions } from "../keys.ts";
+import { cleanKey } from "../percent-encoding.ts";
+import { Cache } from "../recipes/cache.ts";
+import type { WatchOptions } from "../watch.ts";
+import { Codec } from "./codec.ts";
+import type { StandardSchema, TypedOptions } from "./codec.ts";
+import { typedNode, typedWatch } from "./events.ts";
+import type { TypedEvent, TypedNode } from "./events.ts";
+import { startLive } from "./live.ts";
+import type { Live, LiveOptions, LiveState } from "./live.ts";
+import { TypedKey } from "./typed-key.ts";
+
+/** The result of {@link TypedDirectory.list}. */
+export interface TypedListing<T> {
+  /** The valid files, sorted by key within each directory. */
+  readonly nodes: readonly TypedNode<T>[];
+  /** An E_INVALID_VALUE error for each invalid file. */
+  readonly errors: readonly ClientError[];
+}
+
+/** Like {@link TypedKey}, for all files under a directory, at any depth. */
+export class TypedDirectory<Input, Output = Input> {
+  /** The directory's key in canonical form. */
+  readonly key: string;
+  readonly #client: Client;
+  readonly #codec: Codec<Input, Output>;
+  readonly #viewOf: (key: string) => TypedKey<Input, Output>;
+
+  /** @throws {ClientError} E_CONFIG if `schema` is not a Standard Schema */
+  constructor(client: Client, key: string, schema: StandardSchema<Input, Output>, options: TypedOptions = {}) {
+    this.key = cleanKey(key);
+    this.#client = client;
+    this.#codec = new Codec(schema, options);
+    this.#viewOf = (file) => new TypedKey(client, file, schema, options);
+  }
+
+  /**
+   * Returns the view of a file. `name` is relative to the directory, and `..` cannot leave it.
+   *
+   * @throws {ClientError} E_CONFIG if `name` is empty
+   */
+  at(name: string): TypedKey<Input, Output> {
+    const relative = cleanKey(name);
+    if (relative !== "") return this.#viewOf(this.key + relative);
+    throw new ClientError("E_CONFIG", `${JSON.stringify(name)} does not name a file`, { key: this.key });
+  }
+
+  /** Reads all files. A missing directory is empty. */
+  async list(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedListing<Output>> {
+    const result = await this.#client.keys.find(this.key, { ...options, recursive: true, sorted: true });
+    const nodes: TypedNode<Output>[] = [];
+    const errors: ClientError[] = [];
+    const pending = result === null ? [] : [result.node];
+    for (let node = pending.pop(); node !== undefined; node = pending.pop()) {
+      for (const child of node.nodes?.toReversed() ?? []) pending.push(child);
+      if (node.dir) continue;
+      const decoded = await this.#codec.decode(node.key, node.value ?? "");
+      if ("error" in decoded) errors.push(decoded.error);
+      else nodes.push(typedNode(node, decoded.value));
+    }
+    return { nodes, errors };
+  }
+
+  /** Like a recursive {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
+  watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
+    return typedWatch(this.#client, this.key, this.#codec, { ...options, recursive: true });
+  }
+
+  /**
+   * Reads all files into a map by key, and keeps that map current. An invalid file is reported to `onError`
+   * and keeps its last valid value, if it had one.
+   *
+   * @throws {EtcdError} if the server rejects the read
+   */
+  async live(
+    options: LiveOptions<ReadonlyMap<string, Output>> = {},
+  ): Promise<Live<ReadonlyMap<string, Output>>> {
+    const values = new Map<string, Output>();
+    const state: LiveState<ReadonlyMap<string, Output>> = {
+      value: values,
+      apply: async (key, text) => {
+        if (text === null) return values.delete(key) ? "changed" : "unchanged";
+        const decoded = await this.#codec.decode(key, text);
+        if ("error" in decoded) return decoded.error;
+        values.set(key, decoded.value);
+        return "changed";
+      },
+    };
+    const load = async (files: Cache["files"], report: (error: unknown) => void): Promise<typeof state> => {
+      for (const [key, { value }] of files) {
+        const outcome = await state.apply(key, value);
+        if (outcome instanceof ClientError) report(outcome);
+      }
+      return state;
+    };
+    const cache = await Cache.open(this.#client, this.key, options);
+    return startLive({ cache, closed: this.#client.closed }, load, options);
+  }
+}

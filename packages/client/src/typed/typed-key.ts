@@ -1,0 +1,97 @@
+// A view of one key whose value is validated by a schema.
+
+import type { Client } from "../client.ts";
+import type { GetOptions, SetOptions } from "../keys.ts";
+import { cleanKey } from "../percent-encoding.ts";
+import { Cache } from "../recipes/cache.ts";
+import type { Node } from "../schemas.ts";
+import type { WatchOptions } from "../watch.ts";
+import { Codec } from "./codec.ts";
+import type { Decoded, StandardSchema, TypedOptions } from "./codec.ts";
+import { typedNode, typedWatch } from "./events.ts";
+import type { TypedEvent, TypedNode } from "./events.ts";
+import { startLive } from "./live.ts";
+import type { Live, LiveOptions, LiveState } from "./live.ts";
+
+/**
+ * Reads, writes and watches one key through a schema.
+ *
+ * The key stores the schema's input, so defaults and transforms apply on each read. An invalid value is the
+ * ClientError E_INVALID_VALUE, whose `cause` holds the schema's issues.
+ */
+export class TypedKey<Input, Output = Input> {
+  /** The key in canonical form. */
+  readonly key: string;
+  readonly #client: Client;
+  readonly #codec: Codec<Input, Output>;
+
+  /** @throws {ClientError} E_CONFIG if `schema` is not a Standard Schema */
+  constructor(client: Client, key: string, schema: StandardSchema<Input, Output>, options: TypedOptions = {}) {
+    this.key = cleanKey(key);
+    this.#client = client;
+    this.#codec = new Codec(schema, options);
+  }
+
+  /** Reads the value. Throws error 100 if the key does not exist, and E_INVALID_VALUE if it is invalid. */
+  async get(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedNode<Output>> {
+    return this.#validated((await this.#client.keys.get(this.key, options)).node);
+  }
+
+  /** Like {@link get}, but returns null if the key does not exist. */
+  async find(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedNode<Output> | null> {
+    const result = await this.#client.keys.find(this.key, options);
+    return result === null ? null : this.#validated(result.node);
+  }
+
+  /**
+   * Writes a value. If it is invalid, throws E_INVALID_VALUE and sends nothing. For a compare-and-swap, pass
+   * the `modifiedIndex` of a read as `prevIndex`.
+   */
+  async set(
+    input: Input,
+    options: Omit<SetOptions, "dir" | "refresh" | "prevValue"> = {},
+  ): Promise<TypedNode<Output>> {
+    const { text, value } = await this.#codec.encode(this.key, input);
+    return typedNode((await this.#client.keys.set(this.key, text, options)).node, value);
+  }
+
+  /** Like {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
+  watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
+    return typedWatch(this.#client, this.key, this.#codec, options);
+  }
+
+  /**
+   * Reads the value and keeps it current. After an invalid change, it keeps the last valid value and calls
+   * `onError`. The schema receives undefined for a missing key, so it can supply a default.
+   *
+   * @throws {ClientError} E_INVALID_VALUE if the initial value is invalid
+   * @throws {EtcdError} if the server rejects the read
+   */
+  async live(options: LiveOptions<Output> = {}): Promise<Live<Output>> {
+    const decode = (text: string | null): Promise<Decoded<Output>> =>
+      text === null ? this.#codec.decodeMissing(this.key) : this.#codec.decode(this.key, text);
+    const load = async (files: Cache["files"]): Promise<LiveState<Output>> => {
+      const first = await decode(files.get(this.key)?.value ?? null);
+      if ("error" in first) throw first.error;
+      const state: LiveState<Output> & { value: Output } = {
+        value: first.value,
+        apply: async (key, text) => {
+          if (key !== this.key) return "unchanged";
+          const decoded = await decode(text);
+          if ("error" in decoded) return decoded.error;
+          state.value = decoded.value;
+          return "changed";
+        },
+      };
+      return state;
+    };
+    const cache = await Cache.open(this.#client, this.key, options);
+    return startLive({ cache, closed: this.#client.closed }, load, options);
+  }
+
+  async #validated(node: Node): Promise<TypedNode<Output>> {
+    const decoded = await this.#codec.decode(this.key, node.dir ? null : (node.value ?? ""));
+    if ("error" in decoded) throw decoded.error;
+    return typedNode(node, decoded.value);
+  }
+}
