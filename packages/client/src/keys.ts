@@ -252,8 +252,8 @@ export function keysUrl(prefix: string, key: string, query: Parameters): string 
 export function keyResult(reply: ApiResponse, prefix: string): KeyResult {
   const event = decode(keyEventDecoder, reply);
   const etcdIndex = etcdIndexOf(reply.header);
-  if (prefix === "") return { ...event, etcdIndex };
   const { action, node, prevNode } = event;
+  if (prefix === "") return { action, node, prevNode, etcdIndex };
   return {
     action,
     node: withoutPrefix(node, prefix),

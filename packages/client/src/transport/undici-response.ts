@@ -7,14 +7,6 @@ import type { TransportResponse } from "./transport.ts";
 /** The connection is paused while this much of the body is unread. */
 const BUFFER_LIMIT_BYTES = 64 * 1024;
 
-type Headers = Readonly<Record<string, string | string[] | undefined>>;
-
-interface Controller {
-  readonly abort: (reason: Error) => void;
-  readonly pause: () => void;
-  readonly resume: () => void;
-}
-
 /** The callbacks through which a {@link ResponseHandler} reports to the sender. */
 export interface ResponseEvents {
   readonly onSending: (() => void) | undefined;
@@ -23,13 +15,18 @@ export interface ResponseEvents {
   readonly onFailure: (cause: unknown, isConnected: boolean) => void;
 }
 
-/** An undici handler that is also the iterator over the response body. */
+/**
+ * A handler for undici 6 and 7, which is also the iterator over the response body. This interface passes raw
+ * headers, so only those that the client reads are decoded.
+ */
 export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
   readonly #events: ResponseEvents;
   readonly #chunks: Uint8Array[] = [];
   #bufferedBytes = 0;
-  #controller: Controller | null = null;
-  #hasHead = false;
+  /** Null until the request has a connection. */
+  #abortRequest: ((reason: Error) => void) | null = null;
+  /** Resumes a paused connection. Null until the headers arrive. */
+  #resume: (() => void) | null = null;
   #isComplete = false;
   #error: Error | null = null;
   /** Resumes a reader that is waiting for the body. */
@@ -42,70 +39,45 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
   }
 
   /** undici calls this once it has a connection, before it writes the request. */
-  onRequestStart(controller: Controller): void {
+  onConnect(abort: (reason: Error) => void): void {
     // undici cannot cancel a request while it is connecting. The caller already has the error.
     if (this.#error !== null) {
-      controller.abort(this.#error);
+      abort(this.#error);
       return;
     }
-    this.#controller = controller;
+    this.#abortRequest = abort;
     this.#events.onSending?.();
   }
 
-  onResponseStart(controller: Controller, status: number, headers: Headers): void {
-    if (status < 200) return;
-    this.#controller = controller;
-    this.#hasHead = true;
-    const header = (name: string): string | null => {
-      const value = headers[name];
-      return (Array.isArray(value) ? value[0] : value) ?? null;
-    };
-    this.#events.onHead({ status, header, body: this });
-  }
-
-  onResponseData(controller: Pick<Controller, "pause">, chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
-    this.#bufferedBytes += chunk.length;
-    if (this.#bufferedBytes >= BUFFER_LIMIT_BYTES) controller.pause();
-    this.#wake?.();
-  }
-
-  onResponseEnd(): void {
-    this.#isComplete = true;
-    this.#wake?.();
-  }
-
-  onResponseError(_controller: unknown, error: Error): void {
-    if (this.#error !== null) return;
-    this.#error = error;
-    if (this.#hasHead) this.#wake?.();
-    else this.#events.onFailure(error, this.#controller !== null);
-  }
-
-  // undici 6 calls these five methods instead. Node.js 20 and 22 ship that version.
-
-  onConnect(abort: (reason: Error) => void): void {
-    this.onRequestStart({ abort, pause: noop, resume: noop });
-  }
-
   onHeaders(status: number, raw: readonly Buffer[], resume: () => void): boolean {
-    const headers: Record<string, string> = {};
-    for (let i = 0; i < raw.length; i += 2) headers[String(raw[i]).toLowerCase()] ??= String(raw[i + 1]);
-    this.onResponseStart({ abort: this.#controller?.abort ?? noop, pause: noop, resume }, status, headers);
+    this.receiveHead(status, (name) => findHeader(raw, name), resume);
     return true;
   }
 
+  /** Returns false to pause the connection. */
   onData(chunk: Uint8Array): boolean {
-    this.onResponseData({ pause: noop }, chunk);
+    this.#chunks.push(chunk);
+    this.#bufferedBytes += chunk.length;
+    this.#wake?.();
     return this.#bufferedBytes < BUFFER_LIMIT_BYTES;
   }
 
   onComplete(): void {
-    this.onResponseEnd();
+    this.#isComplete = true;
+    this.#wake?.();
   }
 
   onError(error: Error): void {
-    this.onResponseError(null, error);
+    if (this.#error !== null) return;
+    this.#error = error;
+    if (this.#resume === null) this.#events.onFailure(error, this.#abortRequest !== null);
+    else this.#wake?.();
+  }
+
+  protected receiveHead(status: number, header: TransportResponse["header"], resume: () => void): void {
+    if (status < 200) return;
+    this.#resume = resume;
+    this.#events.onHead({ status, header, body: this });
   }
 
   async next(): Promise<IteratorResult<Uint8Array, undefined>> {
@@ -119,7 +91,7 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
       if (this.#isComplete) return { done: true, value: undefined };
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
-        this.#controller?.resume();
+        this.#resume?.();
       });
     }
   }
@@ -137,9 +109,55 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
     if (this.#isComplete || this.#error !== null) return;
     const error = new DOMException("This operation was aborted", "AbortError");
     this.#chunks.length = 0;
-    this.onResponseError(null, error);
-    this.#controller?.abort(error);
+    this.onError(error);
+    this.#abortRequest?.(error);
   }
 }
 
-function noop(): void {}
+interface Controller {
+  abort(reason: Error): void;
+  pause(): void;
+  resume(): void;
+}
+
+/** Adds the interface of undici 8, for a custom dispatcher, whose version is unknown. */
+export class PortableResponseHandler extends ResponseHandler {
+  onRequestStart(controller: Controller): void {
+    this.onConnect((reason) => controller.abort(reason));
+  }
+
+  onResponseStart(
+    controller: Controller,
+    status: number,
+    headers: Readonly<Record<string, string | string[] | undefined>>,
+  ): void {
+    const header = (name: string): string | null => {
+      const value = headers[name];
+      return (Array.isArray(value) ? value[0] : value) ?? null;
+    };
+    this.receiveHead(status, header, () => controller.resume());
+  }
+
+  onResponseData(controller: Controller, chunk: Uint8Array): void {
+    if (!this.onData(chunk)) controller.pause();
+  }
+
+  onResponseEnd(): void {
+    this.onComplete();
+  }
+
+  onResponseError(_controller: unknown, error: Error): void {
+    this.onError(error);
+  }
+}
+
+/** Returns the first value of a header. `raw` alternates between names and values. */
+function findHeader(raw: readonly Buffer[], name: string): string | null {
+  for (let i = 0; i < raw.length; i += 2) {
+    const candidate = raw[i];
+    if (candidate?.length === name.length && candidate.toString("latin1").toLowerCase() === name) {
+      return raw[i + 1]?.toString("latin1") ?? null;
+    }
+  }
+  return null;
+}

@@ -11,7 +11,7 @@ import { systemLookup } from "./dns-cache.ts";
 import { connectionError } from "./transport.ts";
 import type { Cancellation, OutgoingRequest, Sender, SenderOptions } from "./sender.ts";
 import type { Dispatcher, TlsOptions, TransportResponse } from "./transport.ts";
-import { ResponseHandler } from "./undici-response.ts";
+import { PortableResponseHandler, ResponseHandler } from "./undici-response.ts";
 
 /**
  * How long connections may keep breaking, as in a server restart, before an expired client certificate is
@@ -71,7 +71,8 @@ export class UndiciTransport implements Sender {
           (cancellation.isCancelled || !isConnected ? null : this.#expiredCertificateError(cause)) ?? cause,
         );
       };
-      const handler = new ResponseHandler({ onSending, onHead, onFailure }, cancellation);
+      const Handler = this.#isOwn ? ResponseHandler : PortableResponseHandler;
+      const handler = new Handler({ onSending, onHead, onFailure }, cancellation);
       if (!cancellation.isCancelled)
         this.#dispatcher.dispatch({ origin, path, method, headers, body }, handler);
     });
