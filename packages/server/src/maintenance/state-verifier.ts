@@ -16,6 +16,7 @@ import { reasonOf } from "../errors.ts";
 import type { Logger } from "../logger.ts";
 import { HASH_PATH, newRequest, type Request } from "../requests/request.ts";
 import type { Member } from "../server-api.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** The result of comparing the members' states. */
 export interface StateComparison {
@@ -64,7 +65,7 @@ export class StateVerifier {
   readonly #hashes = new Map<number, string>();
   /** The raft index that is being hashed. */
   #hashing: number | null = null;
-  #next: PromiseWithResolvers<{ readonly done: Promise<StateComparison> }> = Promise.withResolvers();
+  #next: PromiseWithResolvers<{ readonly done: Promise<StateComparison> }> = withResolvers();
   #verifying: Promise<StateComparison> | null = null;
   /** The members that reported a hash in the last mismatch. Empty once they agree again. */
   #suspects: readonly NodeId[] = [];
@@ -102,7 +103,7 @@ export class StateVerifier {
     const done = this.#compare(this.#deps.appliedIndex());
     this.#lastRunMs = this.#deps.clock.now();
     this.#next.resolve({ done });
-    this.#next = Promise.withResolvers();
+    this.#next = withResolvers();
   }
 
   /** Returns this member's hash at a raft index, for a peer. */

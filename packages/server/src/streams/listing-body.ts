@@ -6,6 +6,7 @@ import { chunksOf, nodeParts } from "./chunks.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
 import type { LocalState } from "./local-state.ts";
 import { closeRead, walkNodes } from "./node-walk.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** Selects the lines of a listing. Paths are clean store paths. */
 export interface ListOptions {
@@ -21,7 +22,7 @@ export interface ListOptions {
 export class ListingBody implements AsyncIterableIterator<string, undefined>, SlotHolder {
   readonly #slots: ListingSlots;
   readonly #options: ListOptions;
-  readonly #slot: PromiseWithResolvers<void> = Promise.withResolvers();
+  readonly #slot: PromiseWithResolvers<void> = withResolvers();
   #read: StoreEvent | Listing | null = null;
   #chunks: Iterator<string, void> | null = null;
   #isFirst = true;

@@ -20,6 +20,7 @@ import { leaseError } from "./lease-errors.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "./txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "./txn-request.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** The least time between two batches of renewals, and so the longest that a renewal waits for its batch. */
 const RENEWAL_INTERVAL_MS = 10;
@@ -110,7 +111,7 @@ export class TxnProposer implements TxnService, LeaseService {
   /** Starts a batch. If renewals are rare, it is proposed in the next event-loop iteration. */
   #newBatch(): Batch {
     const { clock } = this.#deps;
-    const batch: Batch = { leaseOps: [], outcome: Promise.withResolvers() };
+    const batch: Batch = { leaseOps: [], outcome: withResolvers() };
     const delayMs = Math.ceil(this.#flushedAtMs + RENEWAL_INTERVAL_MS - clock.now());
     if (delayMs > 0) clock.after(delayMs, () => this.#flush(batch));
     else clock.defer(() => this.#flush(batch));
