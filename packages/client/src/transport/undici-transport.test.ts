@@ -36,7 +36,7 @@ async function selfSigned(commonName: string): Promise<Identity> {
   const directory = await mkdtemp(join(tmpdir(), "kv-client-tls-"));
   const paths = ["-keyout", join(directory, "key"), "-out", join(directory, "crt")];
   const subject = ["-subj", `/CN=${commonName}`, "-addext", "subjectAltName=IP:127.0.0.1"];
-  const options = ["-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1"];
+  const options = ["-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "1"];
   execFileSync("openssl", ["req", ...options, ...paths, ...subject], { stdio: "ignore" });
   const identity = {
     cert: await readFile(join(directory, "crt")),

@@ -64,7 +64,8 @@ export class Codec<Input, Output> {
     } catch (cause) {
       throw invalid(key, "not serializable as JSON", cause);
     }
-    if (typeof text !== "string") throw invalid(key, this.#isJson ? "not serializable as JSON" : "not a string");
+    if (typeof text !== "string")
+      throw invalid(key, this.#isJson ? "not serializable as JSON" : "not a string");
     const decoded = await this.decode(key, text);
     if ("error" in decoded) throw decoded.error;
     return { text, value: decoded.value };

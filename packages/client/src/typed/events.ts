@@ -19,7 +19,12 @@ export interface TypedNode<T> extends Omit<Node, "value" | "dir" | "nodes"> {
  */
 export type TypedEvent<T> =
   | (TypedNode<T> & { readonly type: "value" })
-  | { readonly type: "invalid"; readonly key: string; readonly modifiedIndex: number; readonly error: ClientError }
+  | {
+      readonly type: "invalid";
+      readonly key: string;
+      readonly modifiedIndex: number;
+      readonly error: ClientError;
+    }
   | { readonly type: "deleted"; readonly key: string; readonly modifiedIndex: number }
   | Extract<WatchEvent, { readonly type: "gap" }>;
 

@@ -31,7 +31,12 @@ export class TypedDirectory<Input, Output = Input> {
   readonly #viewOf: (key: string) => TypedKey<Input, Output>;
 
   /** @throws {ClientError} E_CONFIG if `schema` is not a Standard Schema */
-  constructor(client: Client, key: string, schema: StandardSchema<Input, Output>, options: TypedOptions = {}) {
+  constructor(
+    client: Client,
+    key: string,
+    schema: StandardSchema<Input, Output>,
+    options: TypedOptions = {},
+  ) {
     this.key = cleanKey(key);
     this.#client = client;
     this.#codec = new Codec(schema, options);

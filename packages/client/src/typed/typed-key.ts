@@ -26,7 +26,12 @@ export class TypedKey<Input, Output = Input> {
   readonly #codec: Codec<Input, Output>;
 
   /** @throws {ClientError} E_CONFIG if `schema` is not a Standard Schema */
-  constructor(client: Client, key: string, schema: StandardSchema<Input, Output>, options: TypedOptions = {}) {
+  constructor(
+    client: Client,
+    key: string,
+    schema: StandardSchema<Input, Output>,
+    options: TypedOptions = {},
+  ) {
     this.key = cleanKey(key);
     this.#client = client;
     this.#codec = new Codec(schema, options);

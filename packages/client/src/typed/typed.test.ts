@@ -75,7 +75,9 @@ describe.each<[string, StandardSchema<unknown, Address>]>([
     await expect(new TypedKey(client, "/d/text", schema).get()).rejects.toMatchObject({
       message: "invalid value for /d/text: not JSON",
     });
-    await expect(new TypedKey(client, "/d/empty", schema).find()).rejects.toEqual(invalid("/d/empty", "port: "));
+    await expect(new TypedKey(client, "/d/empty", schema).find()).rejects.toEqual(
+      invalid("/d/empty", "port: "),
+    );
     await expect(new TypedKey(client, "/d", schema).get()).rejects.toEqual(invalid("/d", "the key is a dir"));
   });
 
@@ -174,7 +176,10 @@ test("applies live changes in order if an earlier one takes longer to validate",
 
 test("treats an exception in a transform as an invalid value", async () => {
   await using server = await startTestServer();
-  const schema = v.pipe(v.string(), v.transform((text) => new URL(text)));
+  const schema = v.pipe(
+    v.string(),
+    v.transform((text) => new URL(text)),
+  );
   await server.client.keys.set("/url", "no url");
 
   const url = new TypedKey(server.client, "/url", schema, { format: "text" });
