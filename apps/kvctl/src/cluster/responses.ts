@@ -2,9 +2,8 @@
 
 // Makes the bundler leave zod in the session's chunk. Every command would have to load a separate one.
 import "../connection/session.ts";
-import type { Client, RequestOptions } from "@kv/client";
+import { ClientError, type Client, type RequestOptions } from "@kv/client";
 import * as z from "zod/mini";
-import { KvctlError } from "../errors.ts";
 
 const member = z.object({
   id: z.string(),
@@ -19,9 +18,15 @@ const member = z.object({
 /** A member as `/kv/members` describes it. */
 export type MemberDetails = z.infer<typeof member>;
 
-export async function listMemberDetails(client: Client, options: RequestOptions): Promise<MemberDetails[]> {
-  return parse(z.object({ members: z.array(member) }), await client.request("GET", "/kv/members", options))
-    .members;
+/** A member waits up to a second for a hung peer before it lists the members. */
+const LIST_TIMEOUT_MS = 2_500;
+
+/** Lists the members with their roles and lag. The timeout is at least `timeoutMs`. */
+export async function listMemberDetails(client: Client, timeoutMs: number = 0): Promise<MemberDetails[]> {
+  const response = await client.request("GET", "/kv/members", {
+    timeoutMs: Math.max(timeoutMs, LIST_TIMEOUT_MS),
+  });
+  return parse(z.object({ members: z.array(member) }), response).members;
 }
 
 export async function addLearner(
@@ -58,5 +63,7 @@ export async function compareStates(
 function parse<T>(schema: z.ZodMiniType<T>, response: unknown): T {
   const result = schema.safeParse(response);
   if (result.success) return result.data;
-  throw new KvctlError("E_COMMAND", "the server's response has an unknown format", { cause: result.error });
+  throw new ClientError("E_BAD_RESPONSE", "the server's response has an unknown format", {
+    cause: result.error,
+  });
 }

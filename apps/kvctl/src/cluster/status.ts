@@ -21,9 +21,6 @@ interface MemberRow {
   readonly clientURLs: readonly string[];
 }
 
-/** A member waits up to a second for a hung peer before it lists the members. */
-const DETAILS_TIMEOUT_MS = 2_500;
-
 export const status: Command = {
   name: "status",
   usage: "",
@@ -44,9 +41,7 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
   const [healths, details, versions] = await Promise.all([
     probeMembers(client, members, { signal: undefined, now: () => performance.now() }),
-    listMemberDetails(client, { timeoutMs: Math.max(globals.timeoutMs, DETAILS_TIMEOUT_MS) }).catch(
-      nullOnFailure,
-    ),
+    listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure),
     Promise.all(members.map((member) => versionOf(client, member))),
   ]);
   const leader = healths.find(({ isLeader }) => isLeader);

@@ -2,7 +2,7 @@
 // host. A cluster without quorum can neither accept writes nor undo the change.
 
 import type { Member } from "@kv/client";
-import { isDeadline } from "../cli/format-error.ts";
+import { isDeadline, nullOnFailure } from "../cli/format-error.ts";
 import type { Session } from "../connection/session.ts";
 
 /** Returns a warning to prepend to the removal prompt, or "" if removing `gone` looks safe. */
@@ -16,19 +16,19 @@ export async function removalWarning(
   if (others.length === 0 && gone.peerURLs.length > 0) {
     return "This is the only member; removing it shuts down the cluster. ";
   }
-  const reachable = await countReachable(session, others);
-  if (reachable === 0 || reachable >= majorityOf(others.length)) return "";
-  const reached = `Only ${reachable} of the ${others.length} other members can be reached from here`;
+  const { voters, reachable } = await countVoters(session, others);
+  if (reachable === 0 || reachable >= majorityOf(voters)) return "";
+  const reached = `Only ${reachable} of the ${voters} other members can be reached from here`;
   return `${reached}, so the cluster would lose quorum. `;
 }
 
 /** Returns a warning if adding a member would lose quorum because another member is down, or "" otherwise. */
 export async function additionWarning(session: Session, members: readonly Member[]): Promise<string> {
-  const reachable = await countReachable(session, members);
-  const isKnown = reachable > 0 && reachable < members.length;
-  if (!isKnown || reachable >= majorityOf(members.length + 1)) return "";
+  const { voters, reachable } = await countVoters(session, members);
+  const isKnown = reachable > 0 && reachable < voters;
+  if (!isKnown || reachable >= majorityOf(voters + 1)) return "";
   return (
-    `Only ${reachable} of the ${members.length} members can be reached from here. Adding a member loses quorum ` +
+    `Only ${reachable} of the ${voters} members can be reached from here. Adding a member loses quorum ` +
     "until it starts; remove the failed member first. "
   );
 }
@@ -38,16 +38,25 @@ function majorityOf(count: number): number {
 }
 
 /**
- * Counts the reachable members. 0 means unknown: the cluster is reached indirectly, or --total-timeout
- * expired. A failed probe must not fail the membership change.
+ * Counts the members that are not learners, and the reachable ones among them. 0 means unknown: the cluster is
+ * reached indirectly, or --total-timeout expired. A failed probe must not fail the membership change.
  */
-async function countReachable({ client, signal }: Session, members: readonly Member[]): Promise<number> {
+async function countVoters(
+  { client, signal }: Session,
+  members: readonly Member[],
+): Promise<{ readonly voters: number; readonly reachable: number }> {
   const { probeMembers } = await import("./member-health.ts");
+  const { listMemberDetails } = await import("../cluster/responses.ts");
   try {
-    const healths = await probeMembers(client, members, { signal, now: () => performance.now() });
-    return healths.filter(({ state }) => state !== "unreachable").length;
+    const [healths, details] = await Promise.all([
+      probeMembers(client, members, { signal, now: () => performance.now() }),
+      listMemberDetails(client).catch(nullOnFailure),
+    ]);
+    const learners = new Set(details?.filter(({ isLearner }) => isLearner).map(({ id }) => id));
+    const voters = healths.filter(({ member }) => !learners.has(member.id));
+    return { voters: voters.length, reachable: voters.filter(({ state }) => state !== "unreachable").length };
   } catch (error) {
-    if (isDeadline(error)) return 0;
+    if (isDeadline(error)) return { voters: 0, reachable: 0 };
     throw error;
   }
 }

@@ -23,6 +23,7 @@ async function backupFile(): Promise<Buffer> {
     "/2/users/root": "{}",
   }))
     store.set(path, { dir: false, value, expiration: null, refresh: false });
+  store.featureLevel = 1;
   store.leases.grant(LEASE, 600, null);
   const write = {
     op: "set",

@@ -107,6 +107,7 @@ export async function restoreBackup(
     if (name !== "") put(attributesPath(id), attributesJson(name, []));
   }
   put(VERSION_PATH, level === 0 ? LEVEL_0_VERSION : clusterVersionAt(level));
+  store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
   store.skipTo(Math.max(store.index, header.index + bumpIndex));
 
