@@ -219,6 +219,24 @@ importers:
         specifier: 'catalog:'
         version: 7.30.5
 
+  packages/replica:
+    dependencies:
+      '@kv/raft':
+        specifier: workspace:^
+        version: link:../raft
+      '@kv/rafthttp':
+        specifier: workspace:^
+        version: link:../rafthttp
+      '@kv/server':
+        specifier: workspace:^
+        version: link:../server
+      '@kv/wal':
+        specifier: workspace:^
+        version: link:../wal
+      zod:
+        specifier: 'catalog:'
+        version: 4.6.7
+
   packages/server:
     dependencies:
       '@kv/raft':

@@ -39,6 +39,12 @@ const TABLE = {
     // DNS lookup time does not count towards etcd's timeout.
     node: ["crypto", "dns", "http2", "net", "timers/promises", "tls"],
   },
+  // From @kv/server it uses only the HTTP engine and the default logger.
+  "@kv/replica": {
+    kv: ["@kv/raft", "@kv/rafthttp", "@kv/server", "@kv/wal"],
+    npm: ["zod"],
+    node: ["crypto", "fs/promises", "http", "https", "path", "stream/consumers", "timers/promises"],
+  },
   "@kv/client": {
     kv: [],
     npm: ["undici", "zod"],

@@ -40,6 +40,9 @@ const BROWSER = { lib: ["es2024", "esnext.disposable", "dom"], types: [] };
 /** The expected output of each file in consumer/. */
 const PRINTS = {
   "raft.ts": /^entry \d+: 1\nentry \d+: 3\nentry \d+: 6\n$/,
+  "raft-machine-test.ts": /pass 2\n[^]*fail 0\n/,
+  "raft-storage-test.ts": /pass 10\n[^]*fail 0\n/,
+  "replica.ts": /^4 stopped\n$/,
   "storage.ts": /^5\n$/,
   "wal.ts": /^1 \{ term: 1, vote: 'a', commit: 1 \} \[\]\n$/,
   "store.ts":
@@ -87,10 +90,11 @@ function run(name, cwd, command, args, prints = /^/) {
 
 /**
  * Replaces each marker in a template with a README code block. `@kv/store 2` means the store's second block.
+ * A path after the package's name selects another page.
  */
 function fill(template, packages) {
-  return template.replaceAll(/^\/\/ (@kv\/[a-z]+) (\d)$/gm, (_, name, number) => {
-    const readme = readFileSync(join(packages, name, "README.md"), "utf8");
+  return template.replaceAll(/^\/\/ (@kv\/[a-z]+)(\/\S+)? (\d)$/gm, (_, name, page, number) => {
+    const readme = readFileSync(join(packages, name, page ?? "README.md"), "utf8");
     const block = [...readme.matchAll(/```ts\n([^]*?)```/g)][number - 1]?.[1];
     if (block === undefined) throw new Error(`the README of ${name} has no example ${number}`);
     return block

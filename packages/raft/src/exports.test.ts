@@ -5,7 +5,14 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 /** The entry points in the package's `exports` map. */
-const ENTRIES = ["index.ts", "node/index.ts", "codec/index.ts", "sim/index.ts"];
+const ENTRIES = [
+  "index.ts",
+  "node/index.ts",
+  "codec/index.ts",
+  "sim/index.ts",
+  "replica/index.ts",
+  "testing/index.ts",
+];
 const DECLARATION = /^export (?:abstract |async )?(?:class|function\*?|const|type|interface) (\w+)/;
 
 /** Returns the names that a module declares, and whether each has a doc comment. */

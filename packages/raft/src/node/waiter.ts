@@ -9,7 +9,7 @@ export interface WaitOptions {
   readonly timeoutMs?: number;
 }
 
-const DEFAULT_TIMEOUT_MS = 5_000;
+export const DEFAULT_TIMEOUT_MS = 5_000;
 
 /** Settles once, through its owner, the timeout or the signal. Later attempts are ignored. */
 export class Waiter<T> {

@@ -1,0 +1,18 @@
+/**
+ * A replicated state machine on your own storage and transport: commands on any member, applied exactly once.
+ * `@kv/replica` adds the WAL and the HTTP transport.
+ *
+ * @module @kv/raft/replica
+ */
+
+export { runReplica } from "./replica.ts";
+export { CommandError } from "./outcome.ts";
+export type {
+  MemberRecord,
+  ProposeOptions,
+  Replica,
+  ReplicaDriver,
+  ReplicaMember,
+  ReplicaOptions,
+  ReplicatedMachine,
+} from "./interfaces.ts";

@@ -1,0 +1,287 @@
+// Runs a replicated state machine on the driver, so that any member accepts commands.
+//
+//   propose ─► Outbox ─► node.submit ─► leader ─► raft log ─► ReplicatedState ─► application
+//                ▲ resends until applied                            │ skips duplicates
+//                └────────────────────── outcome ───────────────────┘
+
+import { RaftError } from "../errors.ts";
+import { RaftNode, type WaitOptions } from "../node/index.ts";
+import { withResolvers } from "../node/with-resolvers.ts";
+import { DEFAULT_ELECTION_TICKS } from "../options.ts";
+import { NONE, Role, type NodeId } from "../types.ts";
+import { encodeSession } from "./format.ts";
+import type {
+  MemberRecord,
+  ProposeOptions,
+  ReplicaDriver,
+  ReplicaMember,
+  ReplicaOptions,
+} from "./interfaces.ts";
+import { MemberChanges } from "./member-changes.ts";
+import { memberContext } from "./membership.ts";
+import { Outbox } from "./outbox.ts";
+import type { Outcome } from "./outcome.ts";
+import { ReplicatedState } from "./replicated-state.ts";
+
+const DEFAULT_HEARTBEAT_MS = 100;
+/** A nonce combines two random numbers below this limit. */
+const NONCE_HALF = 2 ** 26;
+
+/**
+ * Starts a replica, which runs until it is stopped, is removed or fails.
+ *
+ * @throws {RaftError} E_CONFIG for invalid options, or E_FATAL if the snapshot cannot be restored.
+ */
+export function runReplica<Command, Result>(
+  options: ReplicaOptions<Command, Result>,
+): ReplicaDriver<Command, Result> {
+  return new ReplicaNode(options);
+}
+
+/** The implementation of `ReplicaDriver`, which documents its members. */
+export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Result> {
+  readonly id: string;
+  readonly node: RaftNode;
+  readonly stopped: Promise<"stopped" | "removed">;
+  readonly #options: ReplicaOptions<Command, Result>;
+  readonly #state: ReplicatedState<Command, Result>;
+  readonly #outbox: Outbox<Result>;
+  readonly #changes: MemberChanges;
+  readonly #heartbeatMs: number;
+  readonly #electionMs: number;
+  readonly #nonce: number;
+  readonly #ended = withResolvers<"stopped" | "removed">();
+  /** The latest request to open a session. */
+  #opening = { epoch: 0, dueMs: 0 };
+  #cancelTimer: () => void = () => {};
+  #isScheduled = false;
+  /** When this member stops because it was removed, or Infinity. */
+  #exitMs = Number.POSITIVE_INFINITY;
+  #failure: RaftError | null = null;
+  #stopping: Promise<void> | null = null;
+
+  /** @param onOutcome observes the outcome of each command, for `TestCluster`. */
+  constructor(
+    options: ReplicaOptions<Command, Result>,
+    onOutcome?: (index: number, outcome: Outcome) => void,
+  ) {
+    const { self, clock, random, machine, heartbeatMs = DEFAULT_HEARTBEAT_MS } = options;
+    this.id = self.id;
+    this.stopped = this.#ended.promise;
+    this.#options = options;
+    this.#heartbeatMs = heartbeatMs;
+    const resendMs = (this.#electionMs = heartbeatMs * DEFAULT_ELECTION_TICKS);
+    this.#nonce = random(NONCE_HALF) * NONCE_HALF + random(NONCE_HALF);
+    this.#outbox = new Outbox({
+      nodeId: self.nodeId,
+      clock,
+      resendMs,
+      submit: (data) => this.node.submit(data),
+    });
+    this.#state = new ReplicatedState(machine, {
+      onOutcome: (id, outcome, index) => {
+        onOutcome?.(index, outcome);
+        this.#outbox.applied(id, outcome);
+      },
+      onChange: () => this.#onChange(),
+    });
+    this.node = this.#startNode();
+    this.#changes = new MemberChanges({
+      node: this.node,
+      clock,
+      resendMs,
+      membership: () => this.#state.membership,
+    });
+    this.node.on("dropped", (data) => this.returned(data));
+    this.node.on("leader", ({ lead }) => {
+      if (lead !== NONE) this.onLeaderReconnected();
+    });
+    this.#tick();
+  }
+
+  get leader(): string | null {
+    return this.#state.membership.get(this.node.leader)?.id ?? null;
+  }
+
+  get members(): readonly ReplicaMember[] {
+    return this.#state.membership.members;
+  }
+
+  propose(command: Command, options: ProposeOptions = {}): Promise<Result> {
+    return this.#stopping === null
+      ? this.#outbox.propose(command, options)
+      : Promise.reject(this.#stopError());
+  }
+
+  async read(options: WaitOptions = {}): Promise<void> {
+    await this.node.read(options);
+  }
+
+  addMember(member: MemberRecord, options: WaitOptions = {}): Promise<void> {
+    return this.#changes.add(member, options);
+  }
+
+  removeMember(id: string, options: WaitOptions = {}): Promise<void> {
+    return this.#changes.remove(id, options);
+  }
+
+  hasStarted(nodeId: NodeId): boolean {
+    return this.#state.sessions.byMember.has(nodeId);
+  }
+
+  isRemoved(nodeId: NodeId): boolean {
+    return this.#state.membership.removed.has(nodeId);
+  }
+
+  reportRemoved(): void {
+    this.#exitMs = 0;
+    this.#schedule();
+  }
+
+  returned(data: readonly Uint8Array[]): void {
+    this.#outbox.returned(data);
+  }
+
+  onLeaderReconnected(): void {
+    this.#outbox.markAllDue();
+    this.#opening.dueMs = 0;
+    this.#schedule();
+  }
+
+  stop(): Promise<void> {
+    if (this.#stopping !== null) return this.#stopping;
+    this.#stopping = this.#stop();
+    const finish = (error: unknown): void => {
+      if (error === null) this.#ended.resolve(this.#isLeaving ? "removed" : "stopped");
+      else this.#ended.reject(error);
+    };
+    this.#stopping.then(
+      () => finish(this.#failure),
+      (error: unknown) => finish(this.#failure ?? error),
+    );
+    return this.#stopping;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  get #isLeaving(): boolean {
+    return this.#exitMs !== Number.POSITIVE_INFINITY;
+  }
+
+  #startNode(): RaftNode {
+    const { self, bootstrap, memory, stable, snapshotFiles, transport, clock, random } = this.#options;
+    const { reportsSnapshots = false, snapshotEntries, onSnapshotError } = this.#options;
+    const peers = bootstrap?.map((member) => ({ id: member.nodeId, context: memberContext(member) }));
+    return new RaftNode({
+      raft: { id: self.nodeId, random, ...(reportsSnapshots ? { retrySnapshotOnUnreachable: false } : {}) },
+      ...(reportsSnapshots ? { snapshotTimeoutMs: Number.POSITIVE_INFINITY } : {}),
+      ...(peers === undefined ? {} : { bootstrap: peers }),
+      ...(snapshotFiles === undefined ? {} : { snapshotFiles }),
+      memory,
+      stable,
+      transport,
+      clock,
+      machine: this.#state,
+      tickMs: this.#heartbeatMs,
+      snapshots: {
+        take: () => this.#state.snapshot(),
+        onError: onSnapshotError,
+        ...(snapshotEntries === undefined ? {} : { everyEntries: snapshotEntries }),
+      },
+      onFatal: (error) => {
+        this.#failure = error;
+        this.#schedule();
+      },
+    });
+  }
+
+  // Runs inside the raft loop, and before `node` is set if there is a snapshot to restore.
+  #onChange(): void {
+    const { self, clock, onMembers } = this.#options;
+    const session = this.#state.sessions.byMember.get(self.nodeId);
+    if (session?.nonce === this.#nonce) this.#outbox.useSession(session);
+    // A removed leader keeps running briefly, so that its last commit index reaches the followers.
+    if (this.isRemoved(self.nodeId))
+      this.#exitMs = Math.min(this.#exitMs, clock.now() + 2 * this.#heartbeatMs);
+    onMembers?.(this.members);
+    this.#schedule();
+  }
+
+  #tick(): void {
+    this.#cancelTimer = this.#options.clock.after(this.#heartbeatMs, () => {
+      this.#tick();
+      this.#advance();
+    });
+  }
+
+  // Nothing may be proposed from inside the raft loop, so events only schedule the work.
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#options.clock.defer(() => {
+      this.#isScheduled = false;
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    // `node` is missing if the constructor threw after restoring a snapshot.
+    if (this.#stopping !== null || (this.node as RaftNode | undefined) === undefined) return;
+    if (this.#failure !== null || this.#options.clock.now() >= this.#exitMs) {
+      void this.stop(); // `stopped` reports the result
+      return;
+    }
+    if (this.#outbox.isOpen) this.#outbox.sendDue();
+    else this.#maybeOpenSession();
+    this.#changes.advance();
+  }
+
+  // Requests the session after the last one that this member has applied. If the raft log holds a later one, the
+  // request fails, and applying that session triggers another request.
+  #maybeOpenSession(): void {
+    const { self, clock } = this.#options;
+    if (this.#state.membership.get(self.nodeId) === undefined) return;
+    const epoch = (this.#state.sessions.byMember.get(self.nodeId)?.epoch ?? 0) + 1;
+    if (epoch === this.#opening.epoch && clock.now() < this.#opening.dueMs) return;
+    if (this.node.submit(encodeSession(self.nodeId, epoch, this.#nonce, self.address)) !== "ok") return;
+    this.#opening = { epoch, dueMs: clock.now() + this.#electionMs };
+  }
+
+  async #stop(): Promise<void> {
+    this.#cancelTimer();
+    try {
+      await this.#maybeTransferLeadership();
+      await this.node.stop();
+    } finally {
+      this.#outbox.rejectAll(this.#stopError());
+      this.#changes.rejectAll(this.#stopError(), this.#isLeaving);
+      await this.#options.onStop?.();
+    }
+  }
+
+  // Spares the cluster an election timeout without a leader.
+  async #maybeTransferLeadership(): Promise<void> {
+    if (this.node.role !== Role.Leader) return;
+    const { progress } = this.node.status();
+    const matchOf = ({ nodeId }: ReplicaMember): number => progress?.[nodeId]?.match ?? 0;
+    const followers = this.members.filter(({ nodeId, isLearner }) => nodeId !== this.node.id && !isLearner);
+    const [transferee] = followers.toSorted((a, b) => matchOf(b) - matchOf(a));
+    if (transferee === undefined) return;
+    try {
+      await this.node.transferLeader(transferee.nodeId, { timeoutMs: this.#electionMs });
+    } catch (error) {
+      // The transferee is down. The remaining members hold an election instead.
+      if (!(error instanceof RaftError)) throw error;
+    }
+  }
+
+  #stopError(): RaftError {
+    if (this.#failure !== null) return this.#failure;
+    return new RaftError(
+      "E_STOPPED",
+      this.#isLeaving ? "this member was removed" : "the replica was stopped",
+    );
+  }
+}

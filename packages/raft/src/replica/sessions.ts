@@ -1,0 +1,81 @@
+// Deduplicates commands, so that each is applied once however often it is sent (Ongaro's thesis §6.3).
+//
+// Each process run of a member opens a session and numbers its commands. Every command also carries the lowest
+// number that the process still waits for, so the session keeps only the outcomes of commands in flight.
+// Retries by the application outlive a session, and use a separate table of recent request IDs.
+//
+// This state is replicated. Changing a limit or a rule changes which commands are applied, and therefore needs a
+// new format version. Hot path.
+
+import type { NodeId } from "../types.ts";
+import { lengthOf, type Outcome } from "./outcome.ts";
+
+const MAX_REQUEST_COUNT = 65_536;
+/** The limit for request IDs and their outcomes, in UTF-16 code units. */
+const MAX_REQUEST_LENGTH = 8 * 1024 * 1024;
+
+/** The session of a member's latest process run. */
+export interface Session {
+  /** Counts the member's sessions. Commands from earlier ones are ignored. */
+  readonly epoch: number;
+  /** A random number by which the process recognizes its own session. */
+  readonly nonce: number;
+  /** Commands below this sequence number are ignored. */
+  floor: number;
+  readonly outcomes: Map<number, Outcome>;
+}
+
+/** Identifies a command. */
+export interface CommandId {
+  readonly nodeId: NodeId;
+  readonly epoch: number;
+  readonly sequence: number;
+  readonly floor: number;
+  readonly requestId: string | null;
+}
+
+/** The sessions of all members, and the recent request IDs. */
+export class Sessions {
+  readonly byMember: Map<NodeId, Session> = new Map();
+  /** Outcomes by request ID, oldest first. */
+  readonly requests: Map<string, Outcome> = new Map();
+  // One iterator serves all evictions, because a new one would have to skip the deleted entries.
+  readonly #oldest = this.requests.entries();
+  #requestLength = 0;
+
+  /** Opens a session if `epoch` is the member's next one. A delayed or duplicated request therefore fails. */
+  open(nodeId: NodeId, epoch: number, nonce: number): boolean {
+    if (epoch !== (this.byMember.get(nodeId)?.epoch ?? 0) + 1) return false;
+    this.byMember.set(nodeId, { epoch, nonce, floor: 0, outcomes: new Map() });
+    return true;
+  }
+
+  /** Executes a command unless it is a duplicate. Returns its outcome, or null if no caller waits for it. */
+  execute({ nodeId, epoch, sequence, floor, requestId }: CommandId, run: () => Outcome): Outcome | null {
+    const session = this.byMember.get(nodeId);
+    if (session?.epoch !== epoch || sequence < session.floor || session.outcomes.has(sequence)) return null;
+    for (; session.floor < floor; session.floor++) session.outcomes.delete(session.floor);
+    let outcome = requestId === null ? undefined : this.requests.get(requestId);
+    if (outcome === undefined) {
+      outcome = run();
+      if (requestId !== null) this.remember(requestId, outcome);
+    }
+    session.outcomes.set(sequence, outcome);
+    return outcome;
+  }
+
+  /** Records a request's outcome, and evicts the oldest requests beyond the limits. The newest always stays. */
+  remember(requestId: string, outcome: Outcome): void {
+    const { requests } = this;
+    requests.set(requestId, outcome);
+    this.#requestLength += requestId.length + lengthOf(outcome);
+    while (
+      requests.size > MAX_REQUEST_COUNT ||
+      (this.#requestLength > MAX_REQUEST_LENGTH && requests.size > 1)
+    ) {
+      const [id, evicted] = this.#oldest.next().value!;
+      requests.delete(id);
+      this.#requestLength -= id.length + lengthOf(evicted);
+    }
+  }
+}

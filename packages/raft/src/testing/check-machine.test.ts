@@ -1,0 +1,67 @@
+// Runs `checkMachine` on correct state machines, and on broken ones that it must reject.
+
+import { expect, test } from "vitest";
+import { utf8 } from "../replica/json.ts";
+import { Ledger } from "../replica/ledger.test.support.ts";
+import { checkMachine, TestCluster } from "./index.ts";
+
+function check(machine: () => Ledger, seed = 1): Promise<Ledger> {
+  let count = 0;
+  return checkMachine({ machine, seed, command: () => `line ${count++}` });
+}
+
+class ChunkedLedger extends Ledger {
+  override async *snapshot(): AsyncGenerator<Uint8Array> {
+    const json = JSON.stringify(this.lines);
+    yield utf8(json.slice(0, 5));
+    yield utf8(json.slice(5));
+  }
+}
+
+test.for([1, 2, 3, 4])("applies every command exactly once (seed %i)", async (seed) => {
+  const { lines } = await check(() => (seed % 2 === 0 ? new Ledger() : new ChunkedLedger()), seed);
+
+  expect(lines.toSorted()).toEqual(Array.from({ length: 100 }, (_, i) => `line ${i}`).toSorted());
+});
+
+test("the seed determines the run", async () => {
+  const [first, again, other] = await Promise.all([5, 5, 6].map((seed) => check(() => new Ledger(), seed)));
+
+  expect(again!.lines).toEqual(first!.lines);
+  expect(other!.lines).not.toEqual(first!.lines);
+});
+
+let shared = 0;
+
+test.for<[string, Partial<Ledger>, RegExp]>([
+  ["a result that is not deterministic", { apply: () => shared++ }, /apply is not deterministic.*seed 1/],
+  [
+    "a state that is not deterministic",
+    {
+      apply(this: Ledger) {
+        return this.lines.push(String(shared++));
+      },
+    },
+    /have different states/,
+  ],
+  ["a restore that loses state", { restore() {} }, /snapshot and restore lose part of the state/],
+  ["a restore that throws", { restore: () => JSON.parse("") }, /restore|JSON/],
+  [
+    "a snapshot that returns no bytes",
+    { snapshot: () => "text" as never },
+    /snapshot\(\) failed.*Uint8Array/,
+  ],
+])("detects %s", async ([, defect, message]) => {
+  await expect(check(() => Object.assign(new Ledger(), defect))).rejects.toThrow(message);
+});
+
+test("a TestCluster rejects an unknown member, a crashed member and a promise that never settles", async () => {
+  const cluster = new TestCluster({ machine: () => new Ledger(), size: 1 });
+  const proposal = cluster.propose("1", "a");
+  cluster.crash("1");
+
+  await expect(proposal).rejects.toMatchObject({ code: "E_UNKNOWN" });
+  expect(() => cluster.machine("1")).toThrow("member 1 has crashed");
+  expect(() => cluster.crash("2")).toThrow('"2" is not one of the members ["1"]');
+  await expect(cluster.wait(new Promise(() => {}))).rejects.toThrow("ten virtual minutes");
+});

@@ -1,0 +1,215 @@
+// An in-memory cluster for testing a state machine. It runs real replicas in the simulator's virtual time.
+
+import { nodeIdFromHalves } from "../codec/index.ts";
+import { RaftError } from "../errors.ts";
+import type { ProposeOptions, Replica, ReplicatedMachine } from "../replica/index.ts";
+import { isFailure, type Outcome } from "../replica/outcome.ts";
+import type { NetworkConditions } from "../sim/index.ts";
+import { HEALTHY, SimNetwork } from "../sim/sim-network.ts";
+import { World } from "../sim/world.ts";
+import { Role } from "../types.ts";
+import { TestMember } from "./test-member.ts";
+
+const STEP_MS = 100;
+/** The virtual time after which `wait` fails. Only a promise that depends on real time or I/O takes this long. */
+const WAIT_LIMIT_MS = 600_000;
+const CONVERGENCE_LIMIT_MS = 60_000;
+
+/** Options for a `TestCluster`. */
+export interface TestClusterOptions<Machine> {
+  /** Creates an empty state machine. It is called at each start of each member. */
+  readonly machine: () => Machine;
+  /** The number of members, which are named "1", "2" and so on. Default 3. */
+  readonly size?: number;
+  /** Determines all delays, election timeouts and lost writes. Default 1. */
+  readonly seed?: number;
+  /** The number of entries between snapshots. Default 10, so that short tests exercise `restore`. */
+  readonly snapshotEntries?: number;
+}
+
+/**
+ * A cluster with a simulated clock, network and disks. Virtual time passes only while you await one of its
+ * methods, and it needs no cleanup. These methods reject if two members get different results for a command.
+ */
+export class TestCluster<
+  Command,
+  Result,
+  Machine extends ReplicatedMachine<Command, Result> = ReplicatedMachine<Command, Result>,
+> {
+  /** The names of the members. */
+  readonly ids: readonly string[];
+  readonly #seed: number;
+  readonly #world = new World();
+  readonly #network: SimNetwork;
+  readonly #members: readonly TestMember<Command, Result, Machine>[];
+  /** The first outcome of each command, by raft index. */
+  readonly #outcomes = new Map<number, { readonly id: string; readonly outcome: Outcome }>();
+  readonly #waiters = new Set<{ readonly deadlineMs: number; readonly reject: (error: Error) => void }>();
+  #isRunning = false;
+
+  /** Starts all members. @throws {RaftError} E_CONFIG for an invalid option. */
+  constructor(options: TestClusterOptions<Machine & ReplicatedMachine<Command, Result>>) {
+    const { machine: createMachine, size = 3, seed = 1, snapshotEntries = 10 } = options;
+    if (!Number.isInteger(size) || size < 1)
+      throw new RaftError("E_CONFIG", "size must be a positive integer");
+    this.#seed = seed;
+    this.ids = Array.from({ length: size }, (_, i) => String(i + 1));
+    this.#network = new SimNetwork(this.#world, seed, { isEncoded: false, isOrdered: true });
+    const bootstrap = this.ids.map((id, i) => ({ id, nodeId: nodeIdFromHalves(0, i + 1), address: id }));
+    const onOutcome = this.#checkOutcome.bind(this);
+    const deps = {
+      world: this.#world,
+      network: this.#network,
+      seed,
+      bootstrap,
+      createMachine,
+      snapshotEntries,
+      onOutcome,
+    };
+    this.#members = bootstrap.map((self) => new TestMember(self, deps));
+    for (const member of this.#members) member.start();
+  }
+
+  /** The running member that leads in the highest term, or null. */
+  get leader(): string | null {
+    const replicas = this.#members.flatMap(({ running }) => running?.replica ?? []);
+    const leaders = replicas.filter(({ node }) => node.role === Role.Leader);
+    return leaders.toSorted((a, b) => b.node.term - a.node.term)[0]?.id ?? null;
+  }
+
+  /** Returns the state machine of a running member. A restart replaces it. */
+  machine(id: string): Machine {
+    return this.#member(id).expectRunning().machine;
+  }
+
+  /** Returns the replica of a running member. Pass its promises to `wait`. */
+  replica(id: string): Replica<Command, Result> {
+    return this.#member(id).expectRunning().replica;
+  }
+
+  /** Calls `Replica.propose` on a member. Also rejects with E_UNKNOWN if that member crashes. */
+  propose(id: string, command: Command, options: ProposeOptions = {}): Promise<Result> {
+    return this.wait(this.#member(id).propose(command, options));
+  }
+
+  /** Advances virtual time by `durationMs`, at most ten minutes. An election takes one to two seconds. */
+  run(durationMs: number): Promise<void> {
+    return this.wait(new Promise((resolve) => this.#after(durationMs, resolve)));
+  }
+
+  /** Advances virtual time until `promise` settles. */
+  wait<T>(promise: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const waiter = { deadlineMs: this.#world.nowMs + WAIT_LIMIT_MS, reject };
+      this.#waiters.add(waiter);
+      const finish = (): boolean => this.#waiters.delete(waiter);
+      promise.then(finish, finish);
+      promise.then(resolve, reject);
+      if (!this.#isRunning) void this.#runWhileAwaited();
+    });
+  }
+
+  /** Cuts a member's power: it loses its state machine and may lose unsynced writes. */
+  crash(id: string): void {
+    this.#member(id).crash();
+  }
+
+  /** Starts a member from its disk, after crashing it if it is running. */
+  restart(id: string): void {
+    this.crash(id);
+    this.#member(id).start();
+  }
+
+  /** Separates the given members from all others, replacing any earlier partition. */
+  partition(ids: readonly string[]): void {
+    const inside = new Set(ids.map((id) => this.#member(id)));
+    for (const from of this.#members) {
+      for (const to of this.#members) {
+        this.#network.setCut(from.self.nodeId, to.self.nodeId, inside.has(from) !== inside.has(to));
+      }
+    }
+  }
+
+  /** Sets the probabilities that a message is dropped, duplicated or late. Omitted ones are 0. */
+  degrade(conditions: Partial<NetworkConditions>): void {
+    this.#network.conditions = { ...HEALTHY, ...conditions };
+  }
+
+  /** Repairs the network and starts the crashed members. */
+  heal(): void {
+    this.#network.heal();
+    for (const member of this.#members) member.start();
+  }
+
+  /** Heals the cluster and waits until all members have caught up. Rejects if their snapshots differ. */
+  async converge(): Promise<void> {
+    this.heal();
+    const replicas = this.ids.map((id) => this.replica(id));
+    await this.wait(
+      Promise.all(replicas.map((replica) => replica.read({ timeoutMs: CONVERGENCE_LIMIT_MS }))),
+    );
+    while (new Set(replicas.map(({ node }) => node.appliedIndex)).size > 1) await this.run(STEP_MS);
+    const states = await Promise.all(this.ids.map((id) => textOf(this.machine(id).snapshot())));
+    const other = states.findIndex((state) => state !== states[0]);
+    if (other >= 0)
+      throw this.#error(`members 1 and ${other + 1} have different states after the same commands`);
+  }
+
+  #member(id: string): TestMember<Command, Result, Machine> {
+    const member = this.#members[this.ids.indexOf(id)];
+    if (member !== undefined) return member;
+    throw new RaftError(
+      "E_CONFIG",
+      `${JSON.stringify(id)} is not one of the members ${JSON.stringify(this.ids)}`,
+    );
+  }
+
+  #after(delayMs: number, callback: () => void): void {
+    this.#world.after(delayMs, () => {
+      this.#world.unsettle();
+      callback();
+    });
+  }
+
+  // One loop serves all concurrent waiters, so that events run one at a time.
+  async #runWhileAwaited(): Promise<void> {
+    const world = this.#world;
+    this.#isRunning = true;
+    await Promise.resolve(); // let the caller start concurrent calls at the same virtual time
+    while (this.#waiters.size > 0) {
+      await world.run(world.nowMs + STEP_MS, () => this.#waiters.size === 0);
+      for (const waiter of this.#waiters) {
+        if (world.violation === null && world.nowMs <= waiter.deadlineMs) continue;
+        this.#waiters.delete(waiter);
+        waiter.reject(
+          this.#error(world.violation?.text ?? "a promise did not settle in ten virtual minutes"),
+        );
+      }
+    }
+    this.#isRunning = false;
+  }
+
+  #checkOutcome(id: string, index: number, outcome: Outcome): void {
+    const first = this.#outcomes.get(index);
+    if (first === undefined) this.#outcomes.set(index, { id, outcome });
+    else if (first.outcome !== outcome && !(isFailure(first.outcome) && isFailure(outcome))) {
+      this.#world.violate(
+        "determinism",
+        `entry ${index} returned ${first.outcome} on member ${first.id} and ${outcome} on member ${id}: ` +
+          "apply is not deterministic, or snapshot and restore lose part of the state",
+      );
+    }
+  }
+
+  #error(text: string): Error {
+    return new Error(`${text} (seed ${this.#seed})`);
+  }
+}
+
+/** Returns a comparable form of a snapshot that does not depend on its chunk boundaries. */
+async function textOf(state: Uint8Array | AsyncIterable<Uint8Array>): Promise<string> {
+  const decoder = new TextDecoder("latin1");
+  let text = "";
+  for await (const chunk of Symbol.asyncIterator in state ? state : [state]) text += decoder.decode(chunk);
+  return text;
+}

@@ -1,0 +1,104 @@
+// Runs the membership procedures of the README and the guide.
+
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { linesOf, PATIENT, Site, type Member } from "./cluster.test.support.ts";
+
+const JOIN = { join: true, joinTimeoutMs: 60_000 };
+const POLL = { timeout: 60_000 };
+
+const votersOf = ({ replica }: Member): string[] =>
+  replica.members.flatMap(({ id, isLearner }) => (isLearner ? [] : id)).toSorted();
+
+test("grows from one member to three, and replaces the first member's lost disk under the same name", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b", "c"]);
+  const { a } = await site.startAll({ a: members.a });
+  for (let i = 0; i < 25; i++) await a.replica.propose(`line ${i}`, PATIENT);
+  const [b, c] = await Promise.all([site.start("b", members, JOIN), site.start("c", members, JOIN)]);
+  await expect
+    .poll(() => [b, c].map(votersOf), POLL)
+    .toEqual([
+      ["a", "b", "c"],
+      ["a", "b", "c"],
+    ]);
+  await a.replica.stop();
+  site.wipe("a");
+
+  await expect(site.start("a", members)).rejects.toThrow("a has run before, but has no WAL");
+  await expect(site.start("a", members, JOIN)).rejects.toThrow("a is already a member: remove it first");
+  await c.replica.removeMember("a", PATIENT);
+  const again = await site.start("a", members, JOIN);
+
+  expect(await again.replica.propose("back", PATIENT)).toBe(27);
+  expect(again.machine.restoreCount).toBeGreaterThan(0);
+  expect(again.replica.node.id).not.toBe(a.replica.node.id);
+  await expect.poll(() => votersOf(b), POLL).toEqual(["a", "b", "c"]);
+
+  await again.replica.stop();
+  site.wipe("a", "member");
+  await expect(site.start("a", members, JOIN)).rejects.toThrow("this member has lost its WAL");
+});
+
+test("a member that was removed while offline stops when it restarts", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b", "c"]);
+  const { a, b, c } = await site.startAll(members);
+  await c.replica.stop();
+  await a.replica.removeMember("c", PATIENT);
+  await linesOf(b);
+
+  const { replica } = await site.start("c", members);
+
+  expect(await replica.stopped).toBe("removed");
+  site.wipe("c");
+  await expect(site.start("c", members)).rejects.toThrow("c was removed");
+});
+
+test("finds members whose addresses change, one at a time or all together", async () => {
+  const site = new Site();
+  const { a, c } = await site.startAll(await site.addresses(["a", "b", "c"]));
+  await c.replica.stop();
+
+  const moved = await site.addresses(["c"]);
+  await (await site.start("c", moved)).replica.propose("moved", PATIENT);
+  await linesOf(a);
+  expect(a.replica.members.find(({ id }) => id === "c")?.address).toBe(moved.c);
+
+  await site.stopAll();
+  const { b } = await site.startAll(await site.addresses(["a", "b", "c"]));
+  expect(await linesOf(b)).toHaveLength(7);
+});
+
+test("a member with a wrong list is rejected, or cannot affect the cluster if it started first", async () => {
+  const site = new Site();
+  const { d, ...members } = await site.addresses(["a", "b", "c", "d"]);
+  const wrong = await site.start("d", { ...members, d });
+  const { a } = await site.startAll(members);
+
+  await expect.poll(() => site.codes, POLL).toContain("cluster-id-mismatch");
+  expect(votersOf(a)).toEqual(["a", "b", "c"]);
+  expect(wrong.replica.node.status()).toMatchObject({ term: 1, lead: "0" });
+
+  await wrong.replica.stop();
+  site.wipe("d");
+  await expect(site.start("d", { ...members, d })).rejects.toThrow("was created with different members");
+  const other = site.start("d", { ...members, d }, { ...JOIN, cluster: "other" });
+  await expect(other).rejects.toThrow("belongs to cluster test, not to other");
+});
+
+test("recovers from quorum loss", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b", "c"]);
+  await linesOf((await site.startAll(members)).b);
+  await site.stopAll();
+
+  const script = join(import.meta.dirname, "../../wal/examples/force-new-cluster.mjs");
+  execFileSync(process.execPath, ["--conditions=@kv/source", script, join(site.root, "b")]);
+
+  const b = await site.start("b", members);
+  expect(await b.replica.propose("alone", PATIENT)).toBe(4);
+  site.wipe("a");
+  expect(await linesOf(await site.start("a", members, JOIN))).toHaveLength(4);
+});

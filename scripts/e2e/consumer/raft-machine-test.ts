@@ -1,0 +1,1 @@
+// @kv/raft/guide/testing.md 1
