@@ -64,6 +64,9 @@ export const COVERED = [
   "barrierRead",
   "watchResumed",
   "watchGap",
+  "streamResumed",
+  "streamClosed",
+  "streamGap",
   "statesCompared",
 ] as const;
 

@@ -9,6 +9,7 @@ import { EventLog } from "./event-log.ts";
 import { Keys, type Attempt } from "./keys.ts";
 import { Leases } from "./leases.ts";
 import { Replicas } from "./replicas.ts";
+import { Streams } from "./streams.ts";
 import { Transfers } from "./transfers.ts";
 import { Ttls } from "./ttls.ts";
 import { Watches } from "./watches.ts";
@@ -22,6 +23,7 @@ export class Workload {
   readonly #transfers: Transfers;
   readonly #leases: Leases;
   readonly #watches: Watches;
+  readonly #streams: Streams;
   #pendingCount = 0;
 
   constructor(cluster: SimCluster) {
@@ -39,6 +41,7 @@ export class Workload {
     this.#transfers = new Transfers(context);
     this.#leases = new Leases(context, this.#transfers, this.#replicas);
     this.#watches = new Watches(context);
+    this.#streams = new Streams(context);
   }
 
   /** Whether every operation has returned. Watches do not count. */
@@ -75,6 +78,7 @@ export class Workload {
     this.#transfers.check();
     this.#leases.check();
     this.#watches.check();
+    this.#streams.check();
     this.#replicas.check();
   }
 
