@@ -515,6 +515,7 @@ export class Store {
     const event = new StoreEvent(action, shown, prevNode, index, { refresh: false, group: this.#group });
     const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
     this.#history.add(event, remembered);
+    this.changes.trim();
     if (this.#hub.count === 0) return event;
     // For a very large directory, check only the watched paths.
     const removed = node.isDirectory ? (remembered ?? this.#hub.pathsBelow(path, node)) : null;
@@ -527,6 +528,7 @@ export class Store {
     this.rules.index++;
     const event = new StoreEvent(action, node, prevNode, this.rules.index, { refresh, group: this.#group });
     this.#history.add(event, null);
+    this.changes.trim();
     if (!refresh) this.#hub.notify(event, null);
     return event;
   }

@@ -5,16 +5,12 @@
 
 import type { StoreEvent } from "../event.ts";
 import type { EventHistory } from "../event-history.ts";
-import { stringBytes } from "../memory-cost.ts";
+import { PackedEvents } from "./packed-events.ts";
 
 /** The changes that a store remembers, in index order. */
 export class ChangeLog {
   #recent: EventHistory;
-  /** The older events and their costs, from `#head` on. */
-  #events: (StoreEvent | null)[] = [];
-  #costs: number[] = [];
-  #head = 0;
-  #olderBytes = 0;
+  #older = new PackedEvents();
   #limitBytes = 0;
   #startIndex = 1;
 
@@ -31,7 +27,7 @@ export class ChangeLog {
 
   /** Estimated memory of all events, including the v2 history. */
   get sizeBytes(): number {
-    return this.#olderBytes + this.#recent.sizeBytes;
+    return this.#older.sizeBytes + this.#recent.sizeBytes;
   }
 
   /**
@@ -45,14 +41,14 @@ export class ChangeLog {
 
   /** Iterates over the events from index `since` on, including refreshes. Do not write during iteration. */
   *from(since: number): Generator<StoreEvent, void, void> {
-    const events = this.#events;
-    let start = this.#head;
-    for (let end = events.length; start < end;) {
+    const older = this.#older;
+    let start = 0;
+    for (let end = older.length; start < end;) {
       const middle = (start + end) >>> 1;
-      if (events[middle]!.etcdIndex < since) start = middle + 1;
+      if (older.indexAt(middle) < since) start = middle + 1;
       else end = middle;
     }
-    for (; start < events.length; start++) yield events[start]!;
+    for (; start < older.length; start++) yield older.at(start);
     yield* this.#recent.from(since);
   }
 
@@ -78,46 +74,25 @@ export class ChangeLog {
       const boundary = oldest?.etcdIndex ?? Number.POSITIVE_INFINITY;
       previous.evictBefore(boundary);
       // The snapshot's history may reach further back than the one that it replaces.
-      while ((this.#events.at(-1)?.etcdIndex ?? 0) >= boundary) {
-        this.#events.pop();
-        this.#olderBytes -= this.#costs.pop()!;
-      }
+      while (this.#older.length > 0 && this.#older.indexAt(this.#older.length - 1) >= boundary)
+        this.#older.pop();
       return;
     }
-    this.#events = [];
-    this.#costs = [];
-    this.#head = 0;
-    this.#olderBytes = 0;
+    this.#older = new PackedEvents();
     const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
     this.#startIndex = Math.max(1, recent.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
   }
 
   /**
-   * Evicts the oldest events that exceed the limit.
+   * Evicts the oldest events that exceed the limit. Call it after each change of the v2 history.
    *
    * @internal
    */
   trim(): void {
     const capacityBytes = Math.min(this.#limitBytes, this.#recent.limitBytes) - this.#recent.sizeBytes;
-    while (this.#olderBytes > capacityBytes && this.#head < this.#events.length) {
-      this.#startIndex = this.#events[this.#head]!.groupThrough + 1;
-      this.#olderBytes -= this.#costs[this.#head]!;
-      this.#events[this.#head++] = null;
-    }
-    if (this.#head < COMPACT_MIN || this.#head * 2 < this.#events.length) return;
-    this.#events = this.#events.slice(this.#head);
-    this.#costs = this.#costs.slice(this.#head);
-    this.#head = 0;
+    const older = this.#older;
+    while (older.sizeBytes > capacityBytes && older.length > 0) this.#startIndex = older.shift() + 1;
   }
 
-  readonly #add = (event: StoreEvent, eventBytes: number): void => {
-    const costBytes = eventBytes + (event.encoded === null ? 0 : stringBytes(event.encoded));
-    this.#events.push(event);
-    this.#costs.push(costBytes);
-    this.#olderBytes += costBytes;
-    this.trim();
-  };
+  readonly #add = (event: StoreEvent, costBytes: number): void => this.#older.push(event, costBytes);
 }
-
-/** Empty slots are removed in batches of at least this many, so that a tiny log is not copied for each event. */
-const COMPACT_MIN = 1_024;

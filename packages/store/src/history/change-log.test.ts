@@ -1,0 +1,73 @@
+import { expect, test } from "vitest";
+import type { StoreEvent } from "../event.ts";
+import { Store } from "../store.ts";
+
+const MIB = 1024 * 1024;
+const FILE = { dir: false, value: "v", expiration: null, refresh: false };
+const LEASE = "00000000000000ab";
+
+function newStore(limitBytes: number): Store {
+  const store = new Store({ now: () => 1_700_000_000_000_000_000n });
+  store.changes.limit(limitBytes);
+  return store;
+}
+
+function fill(store: Store, count: number, value = "v"): void {
+  for (let i = 0; i < count; i++) store.set(`/fill/${i % 10}`, { ...FILE, value });
+}
+
+function indexesOf(store: Store): number[] {
+  return [...store.changes.from(store.changes.startIndex)].map(({ etcdIndex }) => etcdIndex);
+}
+
+function range(from: number, through: number): number[] {
+  return Array.from({ length: through - from + 1 }, (_, i) => from + i);
+}
+
+test("returns every kind of event unchanged after it has left the v2 history", () => {
+  const store = newStore(4 * MIB);
+  const expiration = 1_700_000_060_000_000_000n;
+  const write = { op: "set", value: "\udcff", ttl: 0, lease: LEASE, recursive: false, owner: null } as const;
+  store.set("/d", { ...FILE, dir: true, expiration });
+  store.set("/d/a", { ...FILE, value: "", expiration });
+  store.update("/d/a", { value: "", expiration: expiration + 1n, refresh: true });
+  store.leases.grant(LEASE, 10, null);
+  store.transact({
+    checks: [],
+    reads: [],
+    writes: ["/x", "/y"].map((path) => ({ ...write, path })),
+    time: 0n,
+  });
+  store.delete("/x", { dir: false, recursive: false });
+  store.deleteExpired(expiration);
+  const events: StoreEvent[] = [...store.changes.from(1)];
+  fill(store, 1_000);
+
+  expect(events).toHaveLength(7);
+  expect([...store.changes.from(1)].slice(0, 7)).toStrictEqual(events);
+  expect(() => store.watch("/x", { recursive: false, stream: false, since: 1 })).toThrow("outdated");
+});
+
+test("stays contiguous and within the lower of its own limit and the store's", () => {
+  const store = newStore(4 * MIB);
+  fill(store, 20_000);
+  expect(store.historyBytes / MIB).toBeCloseTo(4, 2);
+  store.limitHistory(2 * MIB);
+  expect(store.historyBytes).toBeLessThanOrEqual(2 * MIB);
+  fill(store, 5, "x".repeat(300_000));
+  expect(store.historyBytes).toBeLessThanOrEqual(2 * MIB);
+  fill(store, 8_000);
+
+  expect(indexesOf(store).length).toBeGreaterThan(4_000);
+  expect(indexesOf(store)).toEqual(range(store.changes.startIndex, store.index));
+});
+
+test("drops its older events if a snapshot goes back", () => {
+  const [store, leader] = [newStore(4 * MIB), newStore(0)];
+  fill(store, 1_500);
+  fill(leader, 1_200);
+  const snapshot = Buffer.concat([...leader.freeze().slices()].filter((chunk) => chunk !== null));
+  store.recover(snapshot);
+
+  expect(indexesOf(store)).toEqual(range(201, 1_200));
+});

@@ -1,0 +1,139 @@
+// A double-ended queue that stores the fields of events in flat arrays, and rebuilds an event when it is read. Hot
+// path.
+//
+// Events normally die young. Retaining the objects of 50,000 events makes the garbage collector copy and promote
+// every one of them, which measurably slows writes.
+
+import { StoreEvent, type Action } from "../event.ts";
+import type { NodeExtern } from "../node-extern.ts";
+
+/** A slot has three fields of each kind for the event itself, then those of `node`, then those of `prevNode`. */
+const NODE_NUMBERS = 4;
+const NODE_REFERENCES = 3;
+const NUMBERS = 3 + 2 * NODE_NUMBERS;
+const REFERENCES = 3 + 2 * NODE_REFERENCES;
+
+const MIN_CAPACITY = 16;
+
+/** Events in index order, each with its cost in bytes. Positions count from the oldest event. */
+export class PackedEvents {
+  /** The number of events. */
+  length = 0;
+  /** The sum of their costs. */
+  sizeBytes = 0;
+  #numbers = new Float64Array(0);
+  #references: unknown[] = [];
+  /** The number of slots, a power of two. */
+  #capacity = 0;
+  #front = 0;
+
+  push(event: StoreEvent, costBytes: number): void {
+    if (this.length === this.#capacity) this.#resize(Math.max(MIN_CAPACITY, 2 * this.#capacity));
+    const slot = this.#slotOf(this.length++);
+    const n = slot * NUMBERS;
+    const r = slot * REFERENCES;
+    this.#numbers[n] = event.groupFrom;
+    this.#numbers[n + 1] = event.groupThrough;
+    this.#numbers[n + 2] = costBytes;
+    this.#references[r] = event.node.key;
+    this.#references[r + 1] = event.action;
+    this.#references[r + 2] = event.refresh;
+    this.#packNode(event.node, n + 3, r + 3);
+    if (event.prevNode === null) this.#numbers[n + 3 + NODE_NUMBERS] = -1;
+    else this.#packNode(event.prevNode, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES);
+    this.sizeBytes += costBytes;
+  }
+
+  /** Removes the oldest event and returns its `groupThrough`. */
+  shift(): number {
+    const slot = this.#front;
+    this.#front = this.#slotOf(1);
+    return this.#release(slot);
+  }
+
+  /** Removes the newest event. */
+  pop(): void {
+    this.#release(this.#slotOf(this.length - 1));
+  }
+
+  /** Returns the store index of an event without rebuilding it. */
+  indexAt(position: number): number {
+    return this.#numbers[this.#slotOf(position) * NUMBERS + 3]!;
+  }
+
+  /* oxlint-disable typescript/no-unsafe-type-assertion -- `push` has put a field of this type at each offset */
+
+  /** Returns a copy of an event. */
+  at(position: number): StoreEvent {
+    const slot = this.#slotOf(position);
+    const n = slot * NUMBERS;
+    const r = slot * REFERENCES;
+    const key = this.#references[r] as string;
+    const node = this.#unpackNode(key, n + 3, r + 3);
+    const hasPrevious = this.#numbers[n + 3 + NODE_NUMBERS] !== -1;
+    const prevNode = hasPrevious
+      ? this.#unpackNode(key, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES)
+      : null;
+    return new StoreEvent(this.#references[r + 1] as Action, node, prevNode, node.modifiedIndex, {
+      refresh: this.#references[r + 2] === true,
+      group: { from: this.#numbers[n]!, through: this.#numbers[n + 1]! },
+    });
+  }
+
+  #unpackNode(key: string, n: number, r: number): NodeExtern {
+    const lease = this.#references[r + 2] as string | undefined;
+    const node = {
+      key,
+      value: this.#references[r] as string | null,
+      dir: this.#numbers[n + 3] === 1,
+      expiration: this.#references[r + 1] as bigint | null,
+      ttl: this.#numbers[n + 2]!,
+      nodes: null,
+      modifiedIndex: this.#numbers[n]!,
+      createdIndex: this.#numbers[n + 1]!,
+    };
+    return lease === undefined ? node : { ...node, lease };
+  }
+
+  /* oxlint-enable typescript/no-unsafe-type-assertion */
+
+  #packNode(node: NodeExtern, n: number, r: number): void {
+    this.#numbers[n] = node.modifiedIndex;
+    this.#numbers[n + 1] = node.createdIndex;
+    this.#numbers[n + 2] = node.ttl;
+    this.#numbers[n + 3] = node.dir ? 1 : 0;
+    this.#references[r] = node.value;
+    this.#references[r + 1] = node.expiration;
+    this.#references[r + 2] = node.lease;
+  }
+
+  #release(slot: number): number {
+    const groupThrough = this.#numbers[slot * NUMBERS + 1]!;
+    this.sizeBytes -= this.#numbers[slot * NUMBERS + 2]!;
+    for (let r = slot * REFERENCES; r < (slot + 1) * REFERENCES; r++) this.#references[r] = null;
+    this.length--;
+    // If large values displace many small events, the empty slots would exceed the byte limit.
+    if (this.#capacity > MIN_CAPACITY && this.length * 4 < this.#capacity) this.#resize(this.#capacity / 2);
+    return groupThrough;
+  }
+
+  #resize(capacity: number): void {
+    const numbers = new Float64Array(capacity * NUMBERS);
+    // oxlint-disable-next-line unicorn/no-new-array -- Array.from would visit every element
+    const references = new Array<unknown>(capacity * REFERENCES);
+    for (let position = 0; position < this.length; position++) {
+      const slot = this.#slotOf(position);
+      for (let i = 0; i < NUMBERS; i++) numbers[position * NUMBERS + i] = this.#numbers[slot * NUMBERS + i]!;
+      for (let i = 0; i < REFERENCES; i++)
+        references[position * REFERENCES + i] = this.#references[slot * REFERENCES + i];
+    }
+    this.#numbers = numbers;
+    this.#references = references;
+    this.#capacity = capacity;
+    this.#front = 0;
+  }
+
+  #slotOf(position: number): number {
+    return (this.#front + position) & (this.#capacity - 1);
+  }
+}
