@@ -37,6 +37,19 @@ test("drops a write held during migration if its client has disconnected", async
   expect(enteredCount).toBe(0);
 });
 
+test.each([
+  ["v2", 404],
+  ["v3", 200],
+])("while the keys are in %s, /kv/ returns %i", async (api, status) => {
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- partial fake
+  const gateway = { gate: { api }, readiness: { isReady: true } } as unknown as Gateway;
+  const response: HttpResponse = { status: 200, headers: [], body: null };
+  const handle = throughGate(gateway, { local: () => response, forward: () => response });
+
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- partial fake
+  expect((await handle({ method: "GET", path: "/kv/features" } as HttpRequest)).status).toBe(status);
+});
+
 test("replaces etcd's cluster ID with the gateway's", async () => {
   const response: HttpResponse = {
     status: 200,

@@ -54,7 +54,8 @@ export class Streams {
   constructor(context: WorkloadContext) {
     this.#context = context;
     this.#random = context.world.random("streams");
-    for (const client of this.#clients) context.world.at(this.#random.below(5_000), () => void this.#follow(client));
+    for (const client of this.#clients)
+      context.world.at(this.#random.below(5_000), () => void this.#follow(client));
   }
 
   check(): void {
@@ -67,8 +68,13 @@ export class Streams {
           .toSorted((a, b) => a.etcdIndex - b.etcdIndex)
           .map(({ etcdIndex, groupThrough }) => `${etcdIndex}/${groupThrough}`);
         if (expected.join() !== received.join())
-          world.violate("watch", `a stream on ${paths.join()} received ${received.join()} instead of ${expected.join()}`);
-        const state = paths.flatMap((path) => [...log.filesAt(`${path}/`, from - 1)].map((file) => file.join("=")));
+          world.violate(
+            "watch",
+            `a stream on ${paths.join()} received ${received.join()} instead of ${expected.join()}`,
+          );
+        const state = paths.flatMap((path) =>
+          [...log.filesAt(`${path}/`, from - 1)].map((file) => file.join("=")),
+        );
         if (files !== null && files.toSorted().join() !== state.toSorted().join())
           world.violate("watch", `the state of ${paths.join()} at index ${from - 1} is not ${files.join()}`);
       }
@@ -112,7 +118,8 @@ export class Streams {
       await world.sleep(DELIVERED_WITHIN_MS);
       const { isAlive, pausedUntilMs } = member.process;
       const run = client.runs.at(-1)!;
-      if (isOpen && readDelayMs === 0 && isAlive && pausedUntilMs < startMs) run.through = Math.max(run.through, etcdIndex);
+      if (isOpen && readDelayMs === 0 && isAlive && pausedUntilMs < startMs)
+        run.through = Math.max(run.through, etcdIndex);
     };
     await Promise.race([read(), leave()]);
     isOpen = false;
@@ -126,10 +133,14 @@ export class Streams {
     const index = indexOf(id);
     const previous = indexOf(client.lastEventId);
     client.lastEventId = id;
-    if (event !== "reset" && index < previous) world.violate("watch", `${machine.name} sent ${id} after ${previous}`);
+    if (event !== "reset" && index < previous)
+      world.violate("watch", `${machine.name} sent ${id} after ${previous}`);
     const isLoss = event === "gap" || (event === "reset" && previous > 0);
     if (isLoss && previous >= server.etcdIndex - HISTORY_CAPACITY)
-      world.violate("watch", `${machine.name} lost the events after ${previous} at index ${server.etcdIndex}`);
+      world.violate(
+        "watch",
+        `${machine.name} lost the events after ${previous} at index ${server.etcdIndex}`,
+      );
     if (isLoss) world.count("streamGap");
     if (event === "gap") client.runs.push(runFrom(index + 1, null));
     else if (event === "reset") client.pending = [];
@@ -143,7 +154,8 @@ export class Streams {
     const run = client.runs.at(-1)!;
     run.through = Math.max(run.through, index);
     if (event !== "changes") return;
-    for (const { node } of data.events as { node: Node }[]) run.received.push(`${node.modifiedIndex}/${index}`);
+    for (const { node } of data.events as { node: Node }[])
+      run.received.push(`${node.modifiedIndex}/${index}`);
   }
 
   #hubOf(member: Incarnation): WatchHub {

@@ -4,6 +4,9 @@ import type { HttpHandler, HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 
 const ANY = "*";
 
+/** Lets a page resume a watch stream. The headers of other paths must stay identical to etcd's. */
+const ALLOW_LAST_EVENT_ID = ["Access-Control-Allow-Headers", "last-event-id"] as const;
+
 /** Matches the names of the headers that this middleware adds. */
 const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 

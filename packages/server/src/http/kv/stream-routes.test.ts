@@ -5,6 +5,7 @@ import { newRequest } from "../../requests/request.ts";
 import { brief, StreamReader } from "../../streams/streams.test.support.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { clientHandler } from "../client-handler.ts";
+import { withCors } from "../cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
 import { isStream } from "../engine/response-body.ts";
@@ -186,6 +187,11 @@ describe("requests for streams and listings", () => {
     ])
       expect(await fixture.lines(`/kv/${url}`)).toMatchObject([{ errorCode: 110 }]);
     expect(await fixture.keys("/kv/list/open?recursive=true")).toEqual(["/open/a"]);
+  });
+
+  it("may carry Last-Event-ID from an allowed origin", async () => {
+    const { headers } = await withCors(new Fixture().handler, ["*"])(fakeRequest("OPTIONS", "/kv/watch"));
+    expect(headers).toContainEqual(["Access-Control-Allow-Headers", "last-event-id"]);
   });
 
   it("close a stream after its permission was revoked", async () => {

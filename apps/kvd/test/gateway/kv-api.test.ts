@@ -1,0 +1,70 @@
+// Tests the /kv/ API of `kvd --gateway` against a real etcd 3.
+
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { startEtcd, TestGateway } from "../harness/gateway.ts";
+import { getJson, put } from "../harness/keys.ts";
+import { isInstalled, outputOf } from "../harness/programs.ts";
+
+const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
+
+describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
+  const stack = new AsyncDisposableStack();
+  let etcdUrl = "";
+  let url = "";
+
+  beforeAll(async () => {
+    etcdUrl = stack.use((await startEtcd())[0]!).clientUrl;
+    url = (await stack.use(await TestGateway.at([etcdUrl])).start()).clientUrl;
+  });
+  afterAll(() => stack.disposeAsync());
+
+  const v3 = (...words: string[]): Promise<string> =>
+    outputOf("etcdctl", ["--endpoints", etcdUrl, ...words], { ETCDCTL_API: "3" });
+  const post = (path: string, body: object): Promise<Response> =>
+    fetch(`${url}${path}`, { method: "POST", body: JSON.stringify(body) });
+
+  test("streams the changes of one revision as one event", async () => {
+    for (const name of ["a", "b", "c"]) await put(url, `/group/${name}`, "v");
+    const response = await fetch(`${url}/kv/watch?key=/group&recursive=true`);
+    await v3("del", "--prefix", "/group/");
+    let text = "";
+    for await (const chunk of response.body!.pipeThrough(new TextDecoderStream())) {
+      text += chunk;
+      if (text.includes("event: changes") && text.endsWith("\n\n")) break;
+    }
+    const { events } = JSON.parse(/event: changes\ndata: (.*)/.exec(text)?.[1] ?? "") as {
+      events: { action: string; node: { key: string } }[];
+    };
+
+    expect(events.map(({ action, node }) => `${action} ${node.key}`)).toEqual([
+      "delete /group/a",
+      "delete /group/b",
+      "delete /group/c",
+    ]);
+  });
+
+  test("lists and reads a v3 write, also if the latest revision is outside its keys", async () => {
+    await v3("put", "/read/a", "1");
+    await v3("put", "unrelated", "2");
+
+    expect(await (await fetch(`${url}/kv/list/read`)).text()).toMatch(
+      /"key":"\/read\/a","value":"1".*\n{"end":true/,
+    );
+    const read = await post("/kv/txn", {
+      checks: [{ key: "/read/a", value: "1" }],
+      reads: [{ key: "/read/a" }],
+    });
+    expect(await read.json()).toMatchObject({ reads: [{ key: "/read/a", value: "1" }], writes: [] });
+  });
+
+  test("returns error 605 for writing transactions and leases", async () => {
+    const responses = [
+      await post("/kv/txn", { writes: [{ op: "set", key: "/a", value: "1" }] }),
+      await post("/kv/leases", { ttl: 10 }),
+    ];
+
+    for (const response of responses)
+      expect([response.status, await response.json()]).toMatchObject([501, { errorCode: 605 }]);
+    expect(await getJson(`${url}/kv/features`)).toEqual({ level: 0, features: ["watch", "list", "txn"] });
+  });
+});
