@@ -473,7 +473,8 @@ export class Store {
     this.#hub.endGroup();
   }
 
-  #applyStep({ op, path, node: old, write }: Step, time: UnixNanos): void {
+  #applyStep({ path, node: old, write }: Step, time: UnixNanos): void {
+    const { op, value, ttl, lease } = write;
     const { tree, stats } = this.rules;
     if (op === "delete") {
       assert(old !== null, "a delete that takes an index has a node");
@@ -481,7 +482,6 @@ export class Store {
       this.#remove("delete", old, path);
       return;
     }
-    const { value, ttl, lease } = write;
     const index = this.index + 1;
     const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
     const prevNode = old === null ? null : externOf(old, path, this.#now);

@@ -35,8 +35,8 @@ export function checkTxnLimits({ checks, reads, writes }: Omit<Transaction, "tim
   for (const { path, value } of checks) units += path.length + (value?.length ?? 0);
   for (const { op, path, value, ttl, lease, recursive } of writes) {
     units += path.length + value.length;
-    if (op !== "delete") pathBytes += expandedPathBytes(cleanPath(path));
-    else if (recursive) recursiveDeletes++;
+    pathBytes += expandedPathBytes(cleanPath(path));
+    if (op === "delete" && recursive) recursiveDeletes++;
     if (!Number.isInteger(ttl) || ttl < 0) throw invalid("ttl must be a whole number of seconds");
     if (ttl > KEY_TTL_MAX) throw limitExceeded(`the ttl of a key can be at most ${KEY_TTL_MAX} seconds`);
     if (lease !== null && !LEASE_ID.test(lease)) throw invalid("a lease ID has 16 lower-case hex digits");

@@ -9,12 +9,12 @@ import { canonicalPath, inOrderName, isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import { LEASE_LIMITS } from "./leases.ts";
 import type { Transaction, TxnCheck, TxnFailure, TxnWrite } from "./transaction.ts";
-
-/** The part of a write that decides whether it overlaps another. */
-type Extent = Pick<TxnWrite, "op" | "path" | "recursive">;
+import { WriteSet } from "./write-set.ts";
 
 /** A validated write. */
-export interface Step extends Extent {
+export interface Step {
+  /** The clean path, which includes the generated name of an append. */
+  readonly path: string;
   readonly write: TxnWrite;
   /** The existing node that the write replaces or deletes. */
   readonly node: StoreNode | null;
@@ -31,13 +31,15 @@ export function planTransaction(rules: Rules, { checks, writes }: Transaction): 
     return { part: "check", position, reason };
   }
   const steps: Step[] = [];
+  const written = new WriteSet();
+  const cleared: string[] = [];
   let index = rules.index;
   for (const write of writes) {
     const position = steps.length;
     if (write.op !== "delete" && write.lease !== null && !rules.tree.leases.usable(write.lease, write.owner))
       return { part: "write", position, reason: "lease-not-found" };
     try {
-      const step = planWrite(rules, write, steps, index + 1);
+      const step = planWrite(rules, write, written, cleared, index + 1);
       index = step.modifiedIndex ?? index;
       steps.push(step);
     } catch (reason) {
@@ -53,14 +55,12 @@ export function planTransaction(rules: Rules, { checks, writes }: Transaction): 
  * before it is proposed. A collision with a generated in-order name is found only by `Store.transact`.
  */
 export function findOverlap(writes: readonly TxnWrite[]): TxnFailure | null {
-  const earlier: Extent[] = [];
-  for (const { op, path: rawPath, recursive } of writes) {
-    const path = canonicalPath(rawPath);
+  const written = new WriteSet();
+  for (const [position, write] of writes.entries()) {
+    const path = canonicalPath(write.path);
     // No clean path has a component that starts with a slash, so this stands for any unused name.
-    const extent = { op, path: op === "append" ? `${path}//${earlier.length}` : path, recursive };
-    if (overlaps(extent.path, earlier))
-      return { part: "write", position: earlier.length, reason: overlapError(path, 0) };
-    earlier.push(extent);
+    if (written.add(write.op === "append" ? `${path}//${position}` : path, write)) continue;
+    return { part: "write", position, reason: overlapError(path, 0) };
   }
   return null;
 }
@@ -76,32 +76,21 @@ function holds(check: TxnCheck, node: StoreNode | null): boolean {
 }
 
 /** @throws {EtcdError} If the write would fail. */
-function planWrite(rules: Rules, write: TxnWrite, earlier: readonly Step[], index: number): Step {
+function planWrite(rules: Rules, write: TxnWrite, written: WriteSet, cleared: string[], index: number): Step {
   const { op, recursive } = write;
   const path = canonicalPath(op === "append" ? `${write.path}/${inOrderName(index)}` : write.path);
-  if (overlaps(path, earlier)) throw overlapError(write.path, rules.index);
-  // A delete that finds nothing clears nothing: an ancestor of its path may be a file.
-  const isCleared = earlier.some((step) => step.node !== null && clears(step, path));
+  if (!written.add(path, write)) throw overlapError(write.path, rules.index);
+  const isCleared = cleared.some((top) => path === top || isBelow(path, top));
   const node = isCleared ? null : targetOf(rules, write, path);
-  return { op, path, recursive, write, node, modifiedIndex: op === "delete" && node === null ? null : index };
+  // A delete that finds nothing clears nothing: an ancestor of its path may be a file.
+  if (op === "delete" && recursive && node !== null) cleared.push(path);
+  return { path, write, node, modifiedIndex: op === "delete" && node === null ? null : index };
 }
 
 function targetOf(rules: Rules, { op, recursive }: TxnWrite, path: string): StoreNode | null {
   if (op === "set") return rules.placeToSet(path, { refresh: false }).node;
   if (op === "append") return rules.placeToCreate(path).node;
   return rules.tree.look(path) === null ? null : rules.nodeToDelete(path, { dir: false, recursive });
-}
-
-function overlaps(path: string, earlier: readonly Extent[]): boolean {
-  for (const other of earlier) {
-    const isRelated = other.path === path || isBelow(path, other.path) || isBelow(other.path, path);
-    if (isRelated && !clears(other, path)) return true;
-  }
-  return false;
-}
-
-function clears({ op, recursive, path: cleared }: Extent, path: string): boolean {
-  return op === "delete" && recursive && (path === cleared || isBelow(path, cleared));
 }
 
 function overlapError(path: string, index: number): EtcdError {
@@ -112,8 +101,8 @@ function overlapError(path: string, index: number): EtcdError {
 function findLeaseOverflow({ tree }: Rules, steps: readonly Step[]): TxnFailure | null {
   const counts = new Map<string, number>();
   let freed: ReadonlySet<StoreNode | null> | null = null;
-  for (const [position, { op, write }] of steps.entries()) {
-    if (op === "delete" || write.lease === null) continue;
+  for (const [position, { write }] of steps.entries()) {
+    if (write.op === "delete" || write.lease === null) continue;
     let count = counts.get(write.lease);
     if (count === undefined) {
       const files = tree.leases.filesOf(write.lease);

@@ -47,6 +47,7 @@ async function serve(call: KvCall, service: TxnService): Promise<HttpResponse> {
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
+  if (caller.identity.isRoot) return;
   for (const path of [...checks.map((check) => check.path), ...reads])
     caller.require({ key: clientKey(path), isWrite: false, recursive: false });
   for (const { path, recursive } of writes)
