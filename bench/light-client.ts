@@ -24,6 +24,18 @@ export class LightClient implements AsyncDisposable {
     await this.#send({ method: "PUT", path: `/v2/keys${path}`, headers: FORM, body: `value=${value}` });
   }
 
+  /** Sends a JSON body, if any, and returns the response text. @throws {Error} unless the response is a success. */
+  async post(path: string, json?: object): Promise<string> {
+    const { statusCode, body } = await this.#pool.request({
+      method: "POST",
+      path,
+      body: JSON.stringify(json),
+    });
+    const text = await body.text();
+    if (statusCode >= 300) throw new Error(`POST ${path} returned ${statusCode}: ${text}`);
+    return text;
+  }
+
   async #send(request: Dispatcher.RequestOptions): Promise<void> {
     const { statusCode, body } = await this.#pool.request(request);
     await body.dump();

@@ -15,6 +15,7 @@ ffi.cdef [[
 local VALUE = string.rep("v", 64)
 local LARGE_VALUE = string.rep("v", 65536)
 local FORM = { ["Content-Type"] = "application/x-www-form-urlencoded" }
+local JSON = { ["Content-Type"] = "application/json" }
 
 local function read(path)
   return wrk.format("GET", "/v2/keys" .. path)
@@ -39,6 +40,12 @@ local operations = {
   mixed = { keys = 1000, make = function(n)
     if n % 10 == 9 then return write("PUT", "/bench/" .. n, VALUE) end
     return read("/bench/" .. n)
+  end },
+  -- Overwrites the same 1,000 keys as `put`, 100 per request.
+  txn = { keys = 10, make = function(n)
+    local writes = {}
+    for i = 1, 100 do writes[i] = string.format('{"op":"set","key":"/bench/%d","value":"%s"}', n * 100 + i - 1, VALUE) end
+    return wrk.format("POST", "/kv/txn", JSON, '{"writes":[' .. table.concat(writes, ",") .. "]}")
   end },
   -- Each key is written once, so its name is inserted into a template during the run.
   create = { keys = 1, make = function(_, directory)

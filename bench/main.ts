@@ -2,6 +2,7 @@
 //
 //   pnpm bench [--members 1,3] [--operations get,put] [--connections 1,64] [--watchers 1000,10000] [--all]
 //              [--seconds 1.5] [--rounds 5] [--floor] [--cpus 0] [--etcd COMMAND] [--json FILE] [--record]
+//              [--transactions 1,3] [--leases 1,3]
 //
 // Requires Linux, `wrk`, and `etcd` 3.4 or older for the v2 API. README.md explains the options.
 
@@ -13,6 +14,7 @@ import { parseArgs } from "node:util";
 import { outputOf } from "../apps/kvd/test/harness/programs.ts";
 import { baselineOf } from "./baseline.ts";
 import type { Machine } from "./baseline.ts";
+import { leaseTable, measureLeases } from "./leases.ts";
 import { measureOperation } from "./measure.ts";
 import type { Measurement } from "./measure.ts";
 import { OPERATIONS } from "./operations.ts";
@@ -21,6 +23,7 @@ import { outcomesOf } from "./report.ts";
 import { programsOf, scenariosOf } from "./scenarios.ts";
 import { DEFAULT_ETCD, etcdCommand, startServer } from "./servers.ts";
 import { outcomeTable } from "./table.ts";
+import { measureTransactions, transactionTable } from "./transactions.ts";
 import { fanOutOutcomes, fanOutTable, measureFanOut } from "./watchers.ts";
 import type { FanOut } from "./watchers.ts";
 
@@ -30,6 +33,8 @@ const { values: options } = parseArgs({
     operations: { type: "string" },
     connections: { type: "string" },
     watchers: { type: "string", default: "1000,10000" },
+    transactions: { type: "string" },
+    leases: { type: "string" },
     all: { type: "boolean", default: false },
     seconds: { type: "string", default: "1.5" },
     rounds: { type: "string", default: "5" },
@@ -51,11 +56,13 @@ const machine: Machine = {
 };
 const measurements = await measureAll();
 const fanOuts = await measureFanOuts();
+const transactions = await measureKvd("transactions", measureTransactions);
+const leases = await measureKvd("leases", measureLeases);
 
 const outcomes = outcomesOf(measurements);
 const watches = fanOutOutcomes(fanOuts);
 const summary = baselineOf(machine, outcomes, watches);
-writeJson(options.json, { options, summary, outcomes, watches, measurements, fanOuts });
+writeJson(options.json, { options, summary, outcomes, watches, measurements, transactions, leases, fanOuts });
 if (options.record) writeJson(join(import.meta.dirname, "baseline.json"), summary);
 
 console.log(`\n${machine.etcd}, Node.js ${machine.node}, ${machine.cpuCount} × ${machine.cpu}`);
@@ -65,6 +72,9 @@ console.log(
 console.log(outcomeTable(outcomes));
 if (watches.length > 0)
   console.log(`\nOne write to many waiting clients of one member:\n\n${fanOutTable(watches)}`);
+if (transactions.length > 0)
+  console.log(`\nTransactions of 100 writes and single PUTs:\n\n${transactionTable(transactions)}`);
+if (leases.length > 0) console.log(`\n10,000 leases, each renewed every 3 s:\n\n${leaseTable(leases)}`);
 
 async function measureAll(): Promise<readonly Measurement[]> {
   const scenarios = scenariosOf({
@@ -102,6 +112,27 @@ async function measureFanOuts(): Promise<readonly FanOut[]> {
         taken.push({ program, round, ...(await measureFanOut(server, count)) });
       }
     }
+  }
+  return taken;
+}
+
+/** Runs a scenario that etcd cannot, once per cluster size. By default it runs unless `--operations` is given. */
+async function measureKvd<T>(
+  name: "transactions" | "leases",
+  measure: (settings: Parameters<typeof measureTransactions>[0]) => Promise<T>,
+): Promise<readonly T[]> {
+  const taken: T[] = [];
+  for (const members of numbers(options[name] ?? (options.operations === undefined ? options.members : ""))) {
+    console.error(`${name}, members: ${members}`);
+    taken.push(
+      await measure({
+        members,
+        cpus: pinnedTo,
+        etcd: options.etcd,
+        rounds,
+        seconds: number(options.seconds),
+      }),
+    );
   }
   return taken;
 }

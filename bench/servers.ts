@@ -4,8 +4,10 @@ import { join } from "node:path";
 import process from "node:process";
 import { freePorts, nextHost } from "../apps/kvd/test/harness/addresses.ts";
 import { startCluster } from "../apps/kvd/test/harness/cluster.ts";
+import { getJson } from "../apps/kvd/test/harness/keys.ts";
 import { serverCommand, ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
 import type { Command } from "../apps/kvd/test/harness/server-process.ts";
+import { until } from "../apps/kvd/test/harness/until.ts";
 import { pinned } from "./pinned.ts";
 import type { Program } from "./scenarios.ts";
 
@@ -24,6 +26,8 @@ export interface ServerOptions {
   readonly cpus: string | null;
   /** The command line of the server to compare with. */
   readonly etcd: string;
+  /** kvd's feature level. Default: 0. */
+  readonly featureLevel?: 1;
 }
 
 /**
@@ -40,10 +44,16 @@ export function etcdCommand(text: string): Command {
 }
 
 /** Starts a program and waits until it is ready. The floor is always a single process. */
-export async function startServer(program: Program, { members, cpus, etcd }: ServerOptions): Promise<Server> {
+export async function startServer(program: Program, options: ServerOptions): Promise<Server> {
+  const { members, cpus, etcd, featureLevel } = options;
   if (program === "floor") return startFloor(cpus);
   const command = program === "etcd" ? etcdCommand(etcd) : serverCommand();
-  const cluster = await startCluster(members, { command: pinned(cpus, [...command, SAME_WORK]) });
+  const flags = featureLevel === undefined ? [SAME_WORK] : [SAME_WORK, `--feature-level=${featureLevel}`];
+  const cluster = await startCluster(members, { command: pinned(cpus, [...command, ...flags]) });
+  for (const { clientUrl } of featureLevel === undefined ? [] : cluster.members) {
+    const levelOf = async () => (await getJson<{ level: number }>(`${clientUrl}/kv/features`)).level;
+    await until("the feature level", async () => ((await levelOf()) === featureLevel ? true : null));
+  }
   return {
     pids: cluster.members.map((member) => member.process.pid),
     url: async () => (await cluster.leader()).clientUrl,

@@ -12,7 +12,7 @@ const run = promisify(execFile);
 
 /** What to send, from how many connections, for how long. */
 export interface Load {
-  readonly operation: Operation;
+  readonly operation: Operation | "txn";
   readonly connections: number;
   readonly seconds: number;
   /** The directory for keys that the operation creates. */
