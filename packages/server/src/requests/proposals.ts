@@ -147,15 +147,17 @@ export class Proposals {
    * @throws {TypeError} like `validateRequest`.
    */
   propose(request: Request, caller: RequestContext | null = null): Promise<Result> {
-    return this.#propose(request, caller) as Promise<Result>;
+    return this.#propose(request, caller);
   }
 
   /** Like `propose`, for a TXN request that is within the limits. Takes ownership of the request. */
   proposeTxn(request: TxnRequest, caller: RequestContext | null): Promise<TxnOutcome> {
     if (request.time !== 0n) request.time = this.adjustForClockSkew(request.time);
-    return this.#propose(request, caller) as Promise<TxnOutcome>;
+    return this.#propose(request, caller);
   }
 
+  #propose(request: Request, caller: RequestContext | null): Promise<Result>;
+  #propose(request: TxnRequest, caller: RequestContext | null): Promise<TxnOutcome>;
   #propose(request: Proposal, caller: RequestContext | null): Promise<Applied> {
     const { ids, admit } = this.#deps;
     if (this.#stopped) return Promise.reject(stoppedError());

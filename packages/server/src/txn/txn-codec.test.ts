@@ -54,8 +54,7 @@ test("entries have the documented bytes", () => {
     leaseOps: [{ op: "grant", lease: "0102030405060708", ttl: 9, owner: "a" }],
   });
   request.idLow = 1;
-  const hex =
-    "0801" + "120354584e" + "7802" + "a20612" + "1210" + "0804" + "2009" + "290807060504030201" + "3a0161";
+  const hex = "0801 120354584e 7802 a20612 1210 0804 2009 290807060504030201 3a0161".replaceAll(" ", "");
   expect(Buffer.from(encodeTxnRequest(request)).toString("hex")).toBe(hex);
   expect(() => decodeTxnRequest(Buffer.from(hex.replace("0804", "0807"), "hex"))).toThrow(
     "invalid operation",

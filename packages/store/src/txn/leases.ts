@@ -1,7 +1,7 @@
 // Grants, renews, revokes and expires leases.
 //
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
-// stands still while the cluster has no leader, and wall clocks never affect it.
+// is paused while the cluster has no leader, and wall clocks never affect it.
 
 import { compareText } from "../byte-strings.ts";
 import { pathOf, type StoreNode } from "../node.ts";
