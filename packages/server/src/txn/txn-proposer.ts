@@ -16,6 +16,7 @@ import { requireFeatureLevel } from "../cluster/feature-level.ts";
 import type { Proposals } from "../requests/proposals.ts";
 import type { RequestContext, Server } from "../server-api.ts";
 import { waitUntilReady } from "../wait-ready.ts";
+import { withResolvers } from "../with-resolvers.ts";
 import { leaseError } from "./lease-errors.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "./txn-limits.ts";

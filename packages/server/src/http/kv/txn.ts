@@ -5,13 +5,14 @@ import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../assert.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../txn/lease-errors.ts";
 import type { TxnService } from "../../txn/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../txn/txn-limits.ts";
 import { nextIteration, SLICE_UNITS } from "../keys/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
-import { clientKey, nodeJson, textField } from "./coding.ts";
+import { clientKey, textField } from "./coding.ts";
 import { leaseUserOf } from "./leases.ts";
 import { flag, invalidField } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
@@ -72,19 +73,23 @@ function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnR
 function withReads(response: HttpResponse, reads: readonly (NodeExtern | null)[]): HttpResponse {
   assert(typeof response.body === "string", "a JSON response has a text body");
   const head = `${response.body.slice(0, -"}\n".length)},"reads":[`;
+  const parts = bodyParts(head, reads);
   const units = reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0);
-  const body = units > SLICE_UNITS ? streamReads(head, reads) : `${head}${reads.map(readJson).join(",")}]}\n`;
-  return { ...response, body };
+  return { ...response, body: units > SLICE_UNITS ? streamed(parts) : [...parts].join("") };
 }
 
-async function* streamReads(head: string, reads: readonly (NodeExtern | null)[]): AsyncGenerator<string> {
+function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Generator<string, void, void> {
+  yield head;
   for (const [position, node] of reads.entries()) {
-    yield `${position === 0 ? head : ","}${readJson(node)}`;
-    await nextIteration();
+    if (position > 0) yield ",";
+    yield* node === null ? ["null"] : nodeParts(node);
   }
   yield "]}\n";
 }
 
-function readJson(node: NodeExtern | null): string {
-  return node === null ? "null" : nodeJson(node);
+async function* streamed(parts: Iterable<string>): AsyncGenerator<string, void, void> {
+  for (const chunk of chunksOf(parts)) {
+    yield chunk;
+    await nextIteration();
+  }
 }
