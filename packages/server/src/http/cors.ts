@@ -32,7 +32,8 @@ export function withCors(handler: HttpHandler, origins: readonly string[]): Http
     const allowed = headersOf(request.header("origin") ?? "");
     const response = handler(request);
     if (allowed === null) return response;
-    const headers = request.header("accept") === ACCEPT_EXPOSED ? [...allowed, EXPOSE] : allowed;
+    const exposed = request.header("accept") === ACCEPT_EXPOSED ? [...allowed, EXPOSE] : allowed;
+    const headers = request.path === "/kv/watch" ? [...exposed, ALLOW_LAST_EVENT_ID] : exposed;
     return response instanceof Promise
       ? response.then((later) => withHeaders(later, headers))
       : withHeaders(response, headers);
