@@ -21,7 +21,6 @@ import { leaseError } from "./lease-errors.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "./txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "./txn-request.ts";
-import { withResolvers } from "../with-resolvers.ts";
 
 /** The least time between two batches of renewals, and so the longest that a renewal waits for its batch. */
 const RENEWAL_INTERVAL_MS = 10;
