@@ -11,13 +11,19 @@ import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
+import { changes } from "./kv/changes.ts";
+import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
+import { grantLease } from "./kv/lease.ts";
+import type { Lease, LeaseOptions } from "./kv/lease.ts";
+import { Txn } from "./kv/txn.ts";
+import { StreamSupport } from "./kv/watch-stream.ts";
 import { readFeatures } from "./kv/features.ts";
 import type { Features } from "./kv/features.ts";
 import { readChunks, sendJson } from "./kv/request.ts";
 import type { JsonRequestOptions } from "./kv/request.ts";
 import { cancellable } from "./cancellable-iterator.ts";
 import { Members } from "./members.ts";
-import { cleanKey } from "./percent-encoding.ts";
+import { base64, cleanKey } from "./percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
 import type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
 import { decode, jsonDecoder } from "./decoder.ts";
@@ -161,7 +167,14 @@ export class Client {
       closed: this.#closed.signal,
     });
     const prefix = cleanKey(options.prefix ?? "");
-    this.#watchDeps = { requester: this.#requester, prefix, clock, random, closed: this.#closed.signal };
+    this.#watchDeps = {
+      requester: this.#requester,
+      prefix,
+      clock,
+      random,
+      closed: this.#closed.signal,
+      streamSupport: new StreamSupport(this.#requester),
+    };
     this.keys = new Keys(this.#requester, prefix);
     this.members = new Members(this.#requester);
     this.stats = new Stats(this.#requester);
@@ -243,6 +256,39 @@ export class Client {
   }
 
   /**
+   * Watches up to 64 keys on one connection, and yields all events of a transaction together. Like
+   * {@link watch}, it resumes after reconnects and failovers, and yields a `gap` for missed events.
+   *
+   * @throws {EtcdError} if the server rejects the watch, with code 605 on etcd or an older kvd
+   * @throws {ClientError} if consecutive failures exceed `reconnectLimit`, or if the client is closed
+   * @throws signal.reason
+   */
+  changes(
+    keys: string | readonly string[],
+    options: ChangesOptions = {},
+  ): AsyncGenerator<ChangeGroup, never, void> {
+    return cancellable(options.signal, (signal) =>
+      changes(this.#watchDeps, [keys].flat(), { ...options, signal }),
+    );
+  }
+
+  /** Starts a transaction. Writes need feature level 1. */
+  txn(): Txn {
+    return new Txn(this.#requester, this.#watchDeps.prefix);
+  }
+
+  /**
+   * Grants a lease and keeps renewing it. Attach keys with {@link txn}, or pass it to a recipe.
+   *
+   * @throws {EtcdError} 600 below feature level 1, or 605 on etcd, a gateway or an older kvd
+   * @throws {ClientError} E_CONFIG for an invalid `ttl`, or E_LOST if the first renewal fails
+   * @throws signal.reason
+   */
+  lease(options: LeaseOptions): Promise<Lease> {
+    return grantLease(this, this.#requester, options);
+  }
+
+  /**
    * Returns the `/kv/` features of the responding server. etcd and older versions of kvd have none. Members
    * can differ during a rolling upgrade.
    */
@@ -273,7 +319,7 @@ export class Client {
   download(path: string, options: ServerOptions = {}): AsyncGenerator<Uint8Array, void, void> {
     const { endpoint, timeoutMs } = options;
     return cancellable(options.signal, (signal) =>
-      readChunks(this.#watchDeps, { path, endpoint, options: { timeoutMs, signal } }),
+      readChunks(this.#requester, { path, endpoint, options: { timeoutMs, signal } }),
     );
   }
 
@@ -320,8 +366,7 @@ function isHttps(url: string): boolean {
 }
 
 function basicAuthorization({ username, password }: { username: string; password: string }): string {
-  const bytes = new TextEncoder().encode(`${username}:${password}`);
-  return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))}`;
+  return `Basic ${base64(`${username}:${password}`.toWellFormed())}`;
 }
 
 function atLeast(name: string, value: number, minimum: number): number {

@@ -22,6 +22,10 @@ export type {
   SetOptions,
   WriteOptions,
 } from "./keys.ts";
+export type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
+export type { Lease, LeaseOptions } from "./kv/lease.ts";
+export type { Listing, ListOptions } from "./kv/listing.ts";
+export type { CommitOptions, ReadOptions, Txn, TxnCheck, TxnResult, TxnWriteOptions } from "./kv/txn.ts";
 export type { Features } from "./kv/features.ts";
 export type { JsonRequestOptions } from "./kv/request.ts";
 export type { Members } from "./members.ts";
@@ -38,6 +42,7 @@ export type { CacheChange, CachedFile } from "./recipes/cache.ts";
 export { Counter } from "./recipes/counter.ts";
 export { campaign, leader, leaders } from "./recipes/election.ts";
 export type { Leader } from "./recipes/election.ts";
+export type { WithLease } from "./recipes/leased-key.ts";
 export { lock } from "./recipes/lock.ts";
 export type { Lock, LockOptions } from "./recipes/lock.ts";
 export { Queue } from "./recipes/queue.ts";

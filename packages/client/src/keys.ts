@@ -1,7 +1,11 @@
-// The keys API. Each method sends one v2 operation.
+// The keys API. Each method sends one request. Only `getMany` and `list` need more than the v2 API.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
-import { encodeParameters, keyPath } from "./percent-encoding.ts";
+import { Listing } from "./kv/listing.ts";
+import type { ListOptions } from "./kv/listing.ts";
+import { Txn } from "./kv/txn.ts";
+import type { ReadOptions } from "./kv/txn.ts";
+import { checkValue, encodeParameters, isValue, keyPath } from "./percent-encoding.ts";
 import type { Parameters, Value } from "./percent-encoding.ts";
 import type { ApiResponse, ApiRequest, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
@@ -132,11 +136,26 @@ export class Keys {
     }
   }
 
+  /**
+   * Reads up to 128 keys at one store index. Returns each node without its children, or null if it is missing.
+   * Throws error 605 on etcd or an older kvd.
+   */
+  async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly (Node | null)[]> {
+    const txn = new Txn(this.#requester, this.#prefix);
+    for (const key of keys) txn.get(key);
+    return (await txn.commit(options)).reads;
+  }
+
+  /** Lists a directory of any size, or one page of it. Listing a file yields that file. */
+  list(key: string, options: ListOptions = {}): Listing {
+    return new Listing(this.#requester, this.#prefix, key, options);
+  }
+
   /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
   async set(key: string, value: Value, options: SetOptions = {}): Promise<KeyResult> {
     const { prevExist, dir, refresh, ttl } = options;
     const { prevValue, prevIndex } = compareQuery(options);
-    if (refresh !== true && dir !== true && !isValue(value)) throw noValue(key, value);
+    if (refresh !== true && dir !== true) checkValue(key, value);
     const sent = refresh === true ? undefined : sentValue(value, dir);
     const [inQuery, inForm] = fitsUrl(prevValue) ? [prevValue, undefined] : [undefined, prevValue];
     const query = { prevExist, dir, prevValue: inQuery, prevIndex };
@@ -155,7 +174,7 @@ export class Keys {
    */
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
     const { dir, ttl } = options;
-    if (dir !== true && !isValue(value)) throw noValue(directory, value);
+    if (dir !== true) checkValue(directory, value);
     const form = { value: sentValue(value, dir), ttl: ttl ?? undefined };
     return this.#write("POST", directory, { dir }, form, options);
   }
@@ -272,21 +291,6 @@ function withoutPrefix(node: Node, prefix: string): Node {
 export function etcdIndexOf(header: ApiResponse["header"]): number {
   const text = header("x-etcd-index");
   return text !== null && /^\d+$/.test(text) ? Number(text) : 0;
-}
-
-/**
- * Rejects values that bypass the types, such as parsed JSON objects, which would be written as empty values.
- */
-function isValue(value: unknown): boolean {
-  if (typeof value === "object")
-    return ArrayBuffer.isView(value) && "BYTES_PER_ELEMENT" in value && value.BYTES_PER_ELEMENT === 1;
-  return value !== undefined;
-}
-
-function noValue(key: string, value: unknown): ClientError {
-  return new ClientError("E_CONFIG", `the value of ${key} must be text or bytes, got ${String(value)}`, {
-    key,
-  });
 }
 
 /** Returns the value to send, or undefined for a directory without a value. */

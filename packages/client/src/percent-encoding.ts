@@ -2,6 +2,8 @@
 // A string is sent as UTF-8, except that lone surrogates U+DC80 to U+DCFF represent the raw bytes 0x80 to
 // 0xff.
 
+import { ClientError } from "./errors.ts";
+
 /** A value to write. A string is sent as UTF-8, and a Uint8Array is sent unchanged. */
 export type Value = string | Uint8Array;
 
@@ -14,8 +16,11 @@ type ByteSet = Readonly<Uint8Array>;
 const HEX = "0123456789ABCDEF";
 const PERCENT = 0x25;
 const BLANK = 0x20;
+/** Stays far below the limit on the number of function arguments. */
+const BASE64_CHUNK_BYTES = 4_096;
 const ESCAPE_LENGTH = "%00".length;
-const RAW_BYTE_SURROGATE_BASE = 0xdc00;
+/** A raw byte is represented by the code unit at this offset. */
+export const RAW_BYTE_SURROGATE_BASE = 0xdc00;
 
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder();
@@ -47,6 +52,21 @@ export function cleanKey(key: string): string {
  */
 export function keyPath(key: string): string {
   return encode(cleanKey(key) + (key.endsWith("/") ? "/" : ""), PATH_SAFE, "%20");
+}
+
+/** Rejects values that bypass the types, such as parsed JSON objects, which would be written as empty values. */
+export function isValue(value: unknown): boolean {
+  if (typeof value === "object")
+    return ArrayBuffer.isView(value) && "BYTES_PER_ELEMENT" in value && value.BYTES_PER_ELEMENT === 1;
+  return value !== undefined;
+}
+
+/** @throws {ClientError} E_CONFIG unless `value` is a value */
+export function checkValue(key: string, value: unknown): void {
+  if (isValue(value)) return;
+  throw new ClientError("E_CONFIG", `the value of ${key} must be text or bytes, got ${String(value)}`, {
+    key,
+  });
 }
 
 /** Encodes parameters as `application/x-www-form-urlencoded`, sorted by name. Omits undefined values. */
@@ -95,7 +115,7 @@ function isSafe(text: string, safe: ByteSet): boolean {
 }
 
 /** Returns the bytes that a string represents. */
-export function textBytes(text: string): Uint8Array {
+function textBytes(text: string): Uint8Array {
   if (text.isWellFormed()) return ENCODER.encode(text);
   const bytes = new Uint8Array(3 * text.length); // UTF-8 needs at most three bytes per UTF-16 code unit.
   let length = 0;
@@ -105,6 +125,16 @@ export function textBytes(text: string): Uint8Array {
     else length += ENCODER.encodeInto(character, bytes.subarray(length)).written;
   }
   return bytes.subarray(0, length);
+}
+
+/** Encodes a value as standard base64. */
+export function base64(value: Value): string {
+  const bytes = typeof value === "string" ? textBytes(value) : value;
+  let binary = "";
+  for (let start = 0; start < bytes.length; start += BASE64_CHUNK_BYTES) {
+    binary += String.fromCharCode(...bytes.subarray(start, start + BASE64_CHUNK_BYTES));
+  }
+  return btoa(binary);
 }
 
 function asciiSet(characters: string): ByteSet {

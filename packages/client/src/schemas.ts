@@ -23,7 +23,10 @@ export type Action =
 export interface Node {
   /** The absolute key. Empty for the root. */
   readonly key: string;
-  /** The value, or null for a directory or a deleted node. Invalid UTF-8 is returned as U+FFFD. */
+  /**
+   * The value, or null for a directory or a deleted node. A byte that is not valid UTF-8 is returned as U+FFFD,
+   * except by `txn`, `getMany`, `list` and `changes`. They return a lone surrogate, which writes the same byte.
+   */
   readonly value: string | null;
   /** True for a directory. In an `expire` event, it may be set only on `prevNode`. */
   readonly dir: boolean;
@@ -37,6 +40,8 @@ export interface Node {
   readonly createdIndex: number;
   /** The store index of the node's last change, including a TTL refresh or its deletion. */
   readonly modifiedIndex: number;
+  /** The ID of the key's lease, if any. Only `txn`, `getMany`, `list` and `changes` report it. */
+  readonly lease?: string;
 }
 
 /** An operation on one node. */
@@ -171,19 +176,15 @@ const node: Decoder<Node> = decoder(() =>
   }),
 );
 
+/** Validates an {@link Action}. */
+export const actionDecoder: Decoder<Action> = decoder(() =>
+  z.enum(["get", "set", "create", "update", "delete", "compareAndSwap", "compareAndDelete", "expire"]),
+);
+
 /** `/v2/keys` */
 export const keyEventDecoder: Decoder<KeyEvent> = decoder(() =>
   z.object({
-    action: z.enum([
-      "get",
-      "set",
-      "create",
-      "update",
-      "delete",
-      "compareAndSwap",
-      "compareAndDelete",
-      "expire",
-    ]),
+    action: actionDecoder(),
     node: node(),
     prevNode: orNull(node()),
   }),

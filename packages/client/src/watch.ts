@@ -9,7 +9,10 @@
 // A second consecutive 401 skips the retained events. Otherwise, a server that clears its oldest event faster
 // than the client can request it would return 401 forever.
 //
-// It does not use `stream=true`, because in etcd 2.3.8 a stream with a past waitIndex stops after one event,
+// If the server offers /kv/watch, the watch switches to that stream (kv/watch-stream.ts). A watch from "now"
+// still starts with a poll, because waiting for feature detection would miss the changes made meanwhile.
+//
+// It does not use v2's `stream=true`, because in etcd 2.3.8 a stream with a past waitIndex stops after one event,
 // and a slow stream is dropped silently.
 
 import { pause } from "./clock.ts";
@@ -17,6 +20,10 @@ import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
 import type { EtcdError } from "./errors.ts";
 import { etcdIndexOf, keyResult, keysUrl } from "./keys.ts";
 import type { KeyResult } from "./keys.ts";
+import { cursorOf } from "./kv/changes.ts";
+import { WatchStream } from "./kv/watch-stream.ts";
+import type { StreamSupport } from "./kv/watch-stream.ts";
+import { linkSignals } from "./link-signals.ts";
 import { detectRollback, probeOf } from "./index-rollback.ts";
 import type { ApiResponse, Requester } from "./transport/requester.ts";
 import { backoffMs, isRetryable } from "./transport/retry.ts";
@@ -64,6 +71,8 @@ export interface WatchOptions {
   readonly reconnectLimit?: number | undefined;
   /** The timeout per endpoint for the server to accept each poll. 0 disables it. Default: the client's. */
   readonly timeoutMs?: number | undefined;
+  /** Set to false to use only v2 long polls, even if the server offers watch streams. Default: true. */
+  readonly stream?: boolean | undefined;
   /** Cancels the watch, which then throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -74,9 +83,10 @@ export interface WatchDeps extends RetryDeps {
   /** The client's key prefix. See {@link Keys}. */
   readonly prefix: string;
   readonly closed: AbortSignal;
+  readonly streamSupport: StreamSupport;
 }
 
-/** See {@link Client.watch}. At most one request is in flight, and none while the consumer holds an event. */
+/** See {@link Client.watch}. No poll is in flight while the consumer holds an event. */
 export async function* watch(
   deps: WatchDeps,
   key: string,
@@ -84,36 +94,37 @@ export async function* watch(
 ): AsyncGenerator<WatchEvent, void, void> {
   const { reconnectLimit = Infinity, recursive, timeoutMs, signal } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
-  // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
-  let next = options.from === 0 ? null : (options.from ?? null);
-  let failures = 0;
+  const cursor = cursorOf(options);
+  const stream = new WatchStream(deps, options);
   let isAfterGap = false;
-  const history = { isSeen: options.seen === true };
   for (;;) {
+    if (cursor.next !== null && (await stream.isOffered())) yield* stream.events(key, cursor);
     const outcome = await poll(deps, key, {
       recursive,
       timeoutMs,
       signal,
-      from: next,
+      from: cursor.next,
       isAfterGap,
-      history,
+      history: cursor,
+      stream,
     });
-    next = outcome.next;
+    cursor.next = outcome.next;
     if (outcome.event !== null) {
-      failures = 0;
+      cursor.failures = 0;
       isAfterGap = outcome.event.type === "gap";
       yield outcome.event;
       continue;
     }
-    if (++failures > reconnectLimit) throw outcome.error;
+    if (outcome.error === null) continue;
+    if (++cursor.failures > reconnectLimit) throw outcome.error;
     const hasWaited = isTimeout(outcome.error);
-    if (hasWaited && (next === null || history.isSeen)) {
+    if (hasWaited && (cursor.next === null || cursor.isSeen)) {
       const present = await nextIndex(deps, key, options);
-      next ??= present;
+      const next = (cursor.next ??= present);
       // Combine the signals only on this rare path, because Node.js 22 retains each combined signal while the
       // client lives.
       const error =
-        history.isSeen && next !== null && present !== null && present < next
+        cursor.isSeen && next !== null && present !== null && present < next
           ? await detectRollback(deps, {
               key,
               recursive,
@@ -124,13 +135,13 @@ export async function* watch(
           : null;
       if (error !== null) {
         const seen = rollbackGap(error);
-        next = seen.next;
+        cursor.next = seen.next;
         isAfterGap = true;
         yield seen.event;
         continue;
       }
     }
-    await pause(deps.clock, backoffMs(hasWaited ? 1 : failures, deps.random), ended);
+    await pause(deps.clock, backoffMs(hasWaited ? 1 : cursor.failures, deps.random), ended);
   }
 }
 
@@ -140,6 +151,7 @@ interface PollOptions extends Pick<WatchOptions, "recursive" | "timeoutMs" | "si
   readonly isAfterGap: boolean;
   /** `isSeen` is set once a server has reached the index from which the watch resumes. */
   readonly history: { isSeen: boolean };
+  readonly stream: WatchStream;
 }
 
 interface Seen {
@@ -148,19 +160,21 @@ interface Seen {
   readonly next: number;
 }
 
+/** Without an event, a null `error` means that the watch should switch to a stream. */
 type PollOutcome =
   | Seen
-  | { readonly event: null; readonly error: ClientError | EtcdError; readonly next: number | null };
+  | { readonly event: null; readonly error: ClientError | EtcdError | null; readonly next: number | null };
 
 /** Performs one long poll. Throws errors that are not retryable. */
 async function poll(
   deps: WatchDeps,
   key: string,
-  { recursive, timeoutMs, signal, from, isAfterGap, history }: PollOptions,
+  { recursive, timeoutMs, signal, from, isAfterGap, history, stream }: PollOptions,
 ): Promise<PollOutcome> {
   const { requester, prefix } = deps;
   let next = from;
   const scope = new AbortController();
+  const release = linkSignals(scope, signal);
   const found: { rollbackGap: EtcdError | null } = { rollbackGap: null };
   try {
     const reply = await requester.send({
@@ -168,7 +182,7 @@ async function poll(
       path: keysUrl(prefix, key, { wait: true, recursive, waitIndex: from ?? undefined }),
       key,
       isIdempotent: true,
-      options: { timeoutMs, signal },
+      options: { timeoutMs, signal: scope.signal },
       longPoll: {
         // Record the start index, so that a watch from "now" misses nothing if it reconnects before its first
         // event.
@@ -176,6 +190,7 @@ async function poll(
           if (header("x-etcd-index") === null) return;
           const following = etcdIndexOf(header) + 1;
           next ??= following;
+          stream.whenOffered(scope.signal, () => scope.abort());
           if (following >= next) history.isSeen = true;
           if (following >= next || !history.isSeen) return;
           const check = { key, recursive, from: next, timeoutMs, signal: scope.signal };
@@ -191,8 +206,11 @@ async function poll(
     history.isSeen = true;
     return { event: { type: "event", ...result }, next: result.node.modifiedIndex + 1 };
   } catch (error) {
+    if (scope.signal.aborted && signal?.aborted !== true) return { event: null, error: null, next };
     if (found.rollbackGap !== null && isRetryable(error)) return rollbackGap(found.rollbackGap);
     if (isCode(error, EtcdErrorCode.EventIndexCleared) && error.index !== null) {
+      // Streams have a longer history.
+      if (await stream.isOffered()) return { event: null, error: null, next };
       const kept = isAfterGap ? null : oldestKept(error, from);
       const through = kept === null ? error.index : kept - 1;
       return { event: { type: "gap", from: from ?? through, through, error }, next: through + 1 };
@@ -200,6 +218,7 @@ async function poll(
     if (isRetryable(error)) return { event: null, error, next };
     throw error;
   } finally {
+    release();
     scope.abort();
   }
 }

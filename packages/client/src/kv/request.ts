@@ -4,7 +4,6 @@ import { ClientError } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
 import type { ServerOptions } from "../stats.ts";
 import type { ApiRequest, ApiResponse, OpenResponse, Requester } from "../transport/requester.ts";
-import type { WatchDeps } from "../watch.ts";
 
 /** Options for {@link Client.request}. */
 export interface JsonRequestOptions extends ServerOptions {
@@ -12,6 +11,8 @@ export interface JsonRequestOptions extends ServerOptions {
   readonly json?: unknown;
   /** Allows a retry after an unknown outcome. Default: true for GET, otherwise false. */
   readonly idempotent?: boolean | undefined;
+  /** Error statuses whose response is returned instead of thrown. Default: none. */
+  readonly accept?: readonly number[] | undefined;
 }
 
 /** A GET request whose response is streamed. */
@@ -30,7 +31,7 @@ export function sendJson(
   requester: Requester,
   method: ApiRequest["method"],
   path: string,
-  options: JsonRequestOptions & Pick<ApiRequest, "accept">,
+  options: JsonRequestOptions,
 ): Promise<ApiResponse> {
   const { json, endpoint, accept = [], idempotent = method === "GET" } = options;
   const body = json === undefined ? {} : { body: { type: "application/json", text: JSON.stringify(json) } };
@@ -43,9 +44,10 @@ export function sendJson(
  * @throws the errors of {@link Requester.send}
  */
 export async function* readChunks(
-  { requester, clock }: Pick<WatchDeps, "requester" | "clock">,
+  requester: Requester,
   { idleTimeoutMs = IDLE_TIMEOUT_MS, onOpen, ...request }: StreamRequest,
 ): AsyncGenerator<Uint8Array, void, void> {
+  const { clock } = requester.options;
   const scope = new AbortController();
   const release = linkSignals(scope, request.options.signal);
   // The attempt lasts until the body settles, so that the requester classifies errors and tracks the endpoint.

@@ -3,6 +3,7 @@
 
 import type { Client } from "../client.ts";
 import type { FollowEvent } from "../follow.ts";
+import { isGroupIncomplete } from "../kv/watch-stream.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { KeyEvent, Node } from "../schemas.ts";
 import { withResolvers } from "../with-resolvers.ts";
@@ -24,6 +25,8 @@ export interface CacheChange {
 
 /**
  * A local copy of the files under a directory, kept current until it is closed.
+ *
+ * If the server offers watch streams, all changes of a transaction appear together.
  *
  * It omits hidden keys, directories and TTLs. An expiring file is removed when the server reports the expiry.
  */
@@ -128,8 +131,11 @@ export class Cache implements AsyncDisposable {
 
   async #run(client: Client, key: string): Promise<void> {
     try {
+      // Apply a transaction's events in one step, so that no reader sees only some of them.
+      const group: FollowEvent[] = [];
       for await (const change of client.follow(key, { recursive: true, signal: this.#closed.signal })) {
-        this.#take(change);
+        group.push(change);
+        if (!isGroupIncomplete(change)) for (const one of group.splice(0)) this.#take(one);
       }
     } catch (error) {
       // Callers receive the error through `stopped` and `atLeast`.

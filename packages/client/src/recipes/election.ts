@@ -4,6 +4,7 @@ import type { Client } from "../client.ts";
 import { cancellable } from "../cancellable-iterator.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import type { Node } from "../schemas.ts";
+import type { WithLease } from "./leased-key.ts";
 import { lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
 
@@ -27,7 +28,7 @@ export async function campaign(
   client: Client,
   directory: string,
   value: string,
-  options: Omit<LockOptions, "label">,
+  options: Omit<LockOptions, "label"> | WithLease<Omit<LockOptions, "label">>,
 ): Promise<Lock> {
   return lock(client, directory, { ...options, label: value });
 }

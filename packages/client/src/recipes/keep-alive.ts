@@ -1,5 +1,5 @@
-// The heartbeat for the recipes. It refreshes the TTL of a key that this client owns and signals if the key
-// is lost.
+// The heartbeat for the recipes. It refreshes a lease, or the TTL of a key that this client owns, and signals
+// if it is lost.
 //
 //   refresh ─┬─ success ──► restart the local lease from the send time; repeat after a third of the TTL
 //            ├─ transient failure ──► retry with backoff; lost when the local lease expires
@@ -32,6 +32,19 @@ export interface OwnKey {
   readonly createdIndex?: number;
 }
 
+/** The requests that keep a key or a lease alive and remove it. Both must be idempotent. */
+export interface Heartbeat {
+  /** The key or lease, for error messages. */
+  readonly name: string;
+  /** The TTL in seconds. */
+  readonly ttl: number;
+  readonly refresh: (options: RequestOptions) => Promise<void>;
+  readonly remove: (options: RequestOptions) => Promise<void>;
+}
+
+/** A key that is kept alive by its own heartbeat or by a lease. */
+export type HeldKey = Pick<KeepAlive, "lost" | "stop" | "remove">;
+
 // The local lease as a fraction of the TTL. The margin allows for clock skew between members, which expire
 // keys every 500 ms.
 const LEASE_FRACTION = 0.8;
@@ -42,10 +55,10 @@ const REQUEST_TIMEOUT = 1 / 6;
 // The timeout for cleanup after an abort. Aborting should be quick, and a leftover key expires anyway.
 const CLEANUP_TIMEOUT_MS = 1_000;
 
-/** Keeps one key alive, with at most one request in flight. */
+/** Keeps one key or lease alive, with at most one request in flight. */
 export class KeepAlive {
   readonly #client: Client;
-  readonly #own: OwnKey;
+  readonly #heartbeat: Heartbeat;
   readonly #lost = new AbortController();
   readonly #ended = new AbortController();
   readonly #confirmed = withResolvers<void>();
@@ -53,9 +66,9 @@ export class KeepAlive {
   #cancelLease: () => void;
   #isRemoved = false;
 
-  private constructor(client: Client, own: OwnKey) {
+  private constructor(client: Client, heartbeat: Heartbeat) {
     this.#client = client;
-    this.#own = own;
+    this.#heartbeat = heartbeat;
     this.#cancelLease = this.#startLease();
     client.closed.addEventListener("abort", this.#onClosed, { once: true });
     this.#running = this.#run();
@@ -68,9 +81,13 @@ export class KeepAlive {
    * @throws {ClientError} E_LOST
    * @throws signal.reason
    */
-  static async start(client: Client, own: OwnKey, signal: AbortSignal | undefined): Promise<KeepAlive> {
+  static async start(
+    client: Client,
+    own: OwnKey | Heartbeat,
+    signal: AbortSignal | undefined,
+  ): Promise<KeepAlive> {
     signal?.throwIfAborted();
-    const keepAlive = new KeepAlive(client, own);
+    const keepAlive = new KeepAlive(client, "key" in own ? keyHeartbeat(client, own) : own);
     const abort = (): void => keepAlive.#confirmed.reject(signal?.reason);
     signal?.addEventListener("abort", abort, { once: true });
     try {
@@ -111,9 +128,7 @@ export class KeepAlive {
     this.#ended.abort();
     await this.#running;
     try {
-      await retry(this.#client, scope.signal, () =>
-        removeOwn(this.#client, this.#own, { signal: scope.signal }),
-      );
+      await retry(this.#client, scope.signal, () => this.#heartbeat.remove({ signal: scope.signal }));
       this.#isRemoved = true;
       this.#endLease();
     } catch (error) {
@@ -129,7 +144,7 @@ export class KeepAlive {
 
   async #run(): Promise<void> {
     const { clock, random } = this.#client;
-    const intervalMs = this.#own.ttl * 1_000 * REFRESH_EVERY;
+    const intervalMs = this.#heartbeat.ttl * 1_000 * REFRESH_EVERY;
     for (let failures = 0; !this.#ended.signal.aborted;) {
       const cancelNextLease = this.#startLease();
       const failure = await this.#refresh();
@@ -153,17 +168,10 @@ export class KeepAlive {
 
   /** Refreshes the key once. Returns the error, or null on success. */
   async #refresh(): Promise<unknown> {
-    const { key, value, ttl } = this.#own;
-    const timeoutMs = ttl * 1_000 * REQUEST_TIMEOUT;
+    const timeoutMs = this.#heartbeat.ttl * 1_000 * REQUEST_TIMEOUT;
     try {
-      // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
-      const options = { refresh: true, ttl, prevValue: value, idempotent: true, timeoutMs };
-      const { node } = await this.#client.keys.set(key, "", { ...options, signal: this.#ended.signal });
-      // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison
-      // would fail.
-      if (node.value !== "") return null;
-      const message = "the server empties keys that are refreshed: it is older than etcd 2.3.7";
-      return new ClientError("E_BAD_RESPONSE", message);
+      await this.#heartbeat.refresh({ timeoutMs, signal: this.#ended.signal });
+      return null;
     } catch (error) {
       return error;
     }
@@ -181,20 +189,35 @@ export class KeepAlive {
   }
 
   #startLease(): () => void {
-    const leaseMs = this.#own.ttl * 1_000 * LEASE_FRACTION;
+    const leaseMs = this.#heartbeat.ttl * 1_000 * LEASE_FRACTION;
     return this.#client.clock.after(leaseMs, () => this.#lose(null));
   }
 
   #lose(cause: unknown): void {
     if (this.#lost.signal.aborted) return;
-    const { key, ttl } = this.#own;
+    const { name, ttl } = this.#heartbeat;
     const reason = cause instanceof Error ? cause.message : `not refreshed within its TTL of ${ttl} s`;
-    const error = new ClientError("E_LOST", `${key} is lost: ${reason}`, { cause });
+    const error = new ClientError("E_LOST", `${name} is lost: ${reason}`, { cause });
     this.#endLease();
     this.#lost.abort(error);
     this.#ended.abort();
     this.#confirmed.reject(error);
   }
+}
+
+function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
+  const { key, value, ttl } = own;
+  const refresh = async (limits: RequestOptions): Promise<void> => {
+    // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
+    const options = { refresh: true, ttl, prevValue: value, idempotent: true, ...limits };
+    const { node } = await client.keys.set(key, "", options);
+    // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison would
+    // fail.
+    if (node.value !== "") return;
+    const message = "the server empties keys that are refreshed: it is older than etcd 2.3.7";
+    throw new ClientError("E_BAD_RESPONSE", message);
+  };
+  return { name: key, ttl, refresh, remove: (limits) => removeOwn(client, own, limits) };
 }
 
 /** Runs a best-effort cleanup, limited to {@link CLEANUP_TIMEOUT_MS}. */
@@ -282,7 +305,7 @@ export function permanentCause({ cause }: ClientError): EtcdError | ClientError 
 }
 
 /** @throws {ClientError} E_CONFIG unless `ttl` is a positive integer */
-export function checkTtl(ttl: number): void {
-  if (Number.isInteger(ttl) && ttl >= 1) return;
+export function checkTtl(ttl: number | undefined): asserts ttl is number {
+  if (ttl !== undefined && Number.isInteger(ttl) && ttl >= 1) return;
   throw new ClientError("E_CONFIG", `ttl must be a whole number of seconds, at least 1, got ${ttl}`);
 }

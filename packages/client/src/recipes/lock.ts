@@ -8,16 +8,22 @@
 // an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
 // that key is deleted. The same order makes the creation index a fencing token, which increases with each
 // holder.
+//
+// With a lease, the key is still created with a TTL and attached afterwards. A create request that is applied
+// late then leaves a key that expires, instead of one that blocks the lock for as long as the lease lives.
 
 import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
-import { ClientError } from "../errors.ts";
+import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
-import type { OwnKey } from "./keep-alive.ts";
+import { KeepAlive, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
+import type { HeldKey, OwnKey } from "./keep-alive.ts";
+import { LeasedKey, lifetimeOf } from "./leased-key.ts";
+import type { WithLease } from "./leased-key.ts";
+import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
 
@@ -56,10 +62,17 @@ export class Lock implements AsyncDisposable {
    * its TTL.
    */
   readonly fencingIndex: number;
-  readonly #keepAlive: KeepAlive;
+  /**
+   * A transaction check that holds only while this lock is held. Pass it to {@link Txn.check}, so that the
+   * server rejects the writes of a previous holder.
+   */
+  readonly check: TxnCheck;
+  readonly #keepAlive: HeldKey;
 
   /** Use {@link lock} to acquire a lock. */
-  constructor(entry: InOrderKey, keepAlive: KeepAlive) {
+  constructor(entry: InOrderKey & { readonly value?: string | null }, keepAlive: HeldKey) {
+    // The value is unique, whereas a cluster restored from backup can reuse keys and indexes.
+    this.check = { key: entry.key, exists: true, value: entry.value ?? undefined };
     this.key = entry.key;
     this.fencingIndex = creationIndex(entry);
     this.#keepAlive = keepAlive;
@@ -76,7 +89,7 @@ export class Lock implements AsyncDisposable {
   /**
    * Releases the lock and resolves when the next waiter can acquire it. Idempotent.
    *
-   * @throws signal.reason. The heartbeat has stopped by then, so the lock is released when its TTL expires.
+   * @throws signal.reason. The lock is then released when its TTL expires, or with a lease, in the background.
    * @throws {EtcdError} if the server rejects the deletion
    */
   async release(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
@@ -100,34 +113,46 @@ export type InOrderKey = Pick<Node, "key" | "createdIndex">;
 /**
  * Acquires the lock at `directory`. Waiters are served in FIFO order.
  *
- * A waiter that is disconnected for longer than the TTL rejoins at the end of the queue.
+ * A waiter that is disconnected for longer than the TTL rejoins at the end of the queue. With a lease, it fails
+ * with E_LOST instead.
  *
  * @throws {EtcdError} if the server rejects a request
  * @throws {ClientError} E_CONFIG, E_CLOSED
  * @throws signal.reason
  */
-export async function lock(client: Client, directory: string, options: LockOptions): Promise<Lock> {
-  const { ttl, label = "", signal, timeoutMs } = options;
-  checkTtl(ttl);
+export async function lock(
+  client: Client,
+  directory: string,
+  options: LockOptions | WithLease<LockOptions>,
+): Promise<Lock> {
+  const { label = "", signal, timeoutMs } = options;
+  const { lease, ttl } = lifetimeOf(options);
   // Servers return well-formed strings, so a label with a lone surrogate would never match the stored value.
   const value = `${globalThis.crypto.randomUUID()}/${label.toWellFormed()}`;
   for (;;) {
     signal?.throwIfAborted();
-    let keepAlive: KeepAlive | null = null;
+    lease?.ended.throwIfAborted();
+    let keepAlive: HeldKey | null = null;
     let release: (() => void) | null = null;
     try {
       const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
-      keepAlive = await KeepAlive.start(client, { key: entry.key, value, ttl }, signal);
+      const { key } = entry;
+      keepAlive =
+        lease === null
+          ? await KeepAlive.start(client, { key, value, ttl }, signal)
+          : await LeasedKey.start(client, { key, value, lease, mustExist: true }, { timeoutMs, signal });
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);
-      await waitUntilFirst(client, directory, { key: entry.key, value }, { signal: scope.signal, timeoutMs });
+      await waitUntilFirst(client, directory, { key, value }, { signal: scope.signal, timeoutMs });
       return new Lock(entry, keepAlive);
     } catch (error) {
-      const isAborted = signal?.aborted === true;
+      const isLeaseGone =
+        lease?.ended.aborted === true || (isLost(error) && isCode(error.cause, EtcdErrorCode.LeaseNotFound));
+      const isAborted = signal?.aborted === true || isLeaseGone;
       const isOver = isLost(error) && !isAborted;
       const rejection = isOver ? permanentCause(error) : null;
-      if (isOver && rejection === null) continue;
       await keepAlive?.stop();
+      if (isOver && rejection === null) continue;
       await tryCleanup((limit) => removeEntries(client, directory, value, limit));
       if (rejection !== null) throw rejection;
       throw error;
@@ -185,7 +210,7 @@ async function createEntry(
   client: Client,
   directory: string,
   { value, ttl, ...options }: RequestOptions & { readonly value: string; readonly ttl: number },
-): Promise<InOrderKey> {
+): Promise<Node> {
   const { signal } = options;
   for (let failures = 1; ; failures++) {
     try {

@@ -15,7 +15,7 @@ const POLL_INTERVAL_MS = 30_000;
  * @throws signal.reason
  */
 export async function nextChange(client: Client, key: string, options: WatchOptions): Promise<void> {
-  const changes = client.watch(key, { seen: true, ...options });
+  const changes = client.watch(key, { seen: true, stream: false, ...options });
   const change = changes.next();
   await pause(client.clock, POLL_INTERVAL_MS, options.signal ?? [], change);
   await changes.return();

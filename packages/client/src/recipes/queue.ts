@@ -14,11 +14,13 @@ import type { Client } from "../client.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { retry } from "../transport/retry.ts";
+import { isRetryable, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 import { KeepAlive, checkTtl, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
 import { byAge } from "./lock.ts";
 import { nextChange } from "./next-change.ts";
+import { nameOf, readHead } from "./queue-page.ts";
+import type { QueueHead } from "./queue-page.ts";
 
 /** Options for {@link Queue}. */
 export interface QueueOptions {
@@ -104,6 +106,7 @@ export class Queue {
   readonly #claims: string;
   readonly #directory: string;
   readonly #ttl: number;
+  #isPaged: boolean | null = null;
 
   /** @throws {ClientError} E_CONFIG if `ttl` is not a positive integer */
   constructor(client: Client, directory: string, { ttl }: QueueOptions) {
@@ -145,15 +148,27 @@ export class Queue {
     }
   }
 
-  async #readFree(
-    signal: AbortSignal | undefined,
-  ): Promise<{ readonly free: readonly Node[]; readonly etcdIndex: number }> {
+  async #readFree(signal: AbortSignal | undefined): Promise<QueueHead> {
+    if (await this.#hasListings(signal)) {
+      const head = await retry(this.#client, signal, () => readHead(this.#client, this.#directory, signal));
+      if (head !== null) return { ...head, free: head.free.toSorted(byAge) };
+    }
     const { node, etcdIndex } = await retry(this.#client, signal, () =>
       readState(this.#client, this.#directory, { recursive: true, signal }),
     );
     const claimed = new Set(childrenOf(node, "claims").map((claim) => nameOf(claim.key)));
     const free = childrenOf(node, "items").filter((item) => !claimed.has(nameOf(item.key)));
     return { free: free.toSorted(byAge), etcdIndex };
+  }
+
+  /** Probes the server's features once. If the probe fails, the v2 read that follows reports the problem. */
+  async #hasListings(signal: AbortSignal | undefined): Promise<boolean> {
+    try {
+      return (this.#isPaged ??= (await this.#client.features({ signal })).features.includes("list"));
+    } catch (error) {
+      if (!isRetryable(error) && signal?.aborted !== true) this.#isPaged = false;
+      return false;
+    }
   }
 
   /** Claims an item. Returns null if another consumer has claimed or completed it. */
@@ -212,8 +227,4 @@ export class Queue {
 function childrenOf(root: Node | null, name: string): readonly Node[] {
   const directory = root?.nodes?.find((child) => nameOf(child.key) === name);
   return (directory?.nodes ?? []).filter((child) => !child.dir);
-}
-
-function nameOf(key: string): string {
-  return key.slice(key.lastIndexOf("/") + 1);
 }

@@ -11,8 +11,10 @@ import type { KeyResult } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, tryCleanup, isLost, removeOwn } from "./keep-alive.ts";
-import type { OwnKey } from "./keep-alive.ts";
+import { KeepAlive, tryCleanup, isLost, removeOwn } from "./keep-alive.ts";
+import type { HeldKey, OwnKey } from "./keep-alive.ts";
+import { LeasedKey, lifetimeOf } from "./leased-key.ts";
+import type { WithLease } from "./leased-key.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** How many times the key may be lost before its first heartbeat succeeds. */
@@ -49,10 +51,10 @@ export class Registration implements AsyncDisposable {
   readonly #taken = new AbortController();
   readonly #closed = new AbortController();
   readonly #running: Promise<void>;
-  #keepAlive: KeepAlive;
+  #keepAlive: HeldKey;
 
   /** Use {@link register} to create a registration. */
-  constructor(client: Client, own: OwnKey, keepAlive: KeepAlive, timeoutMs: number | undefined) {
+  constructor(client: Client, own: OwnKey, keepAlive: HeldKey, timeoutMs: number | undefined) {
     this.#client = client;
     this.key = own.key;
     this.value = own.value;
@@ -63,7 +65,8 @@ export class Registration implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts if the registration fails, with the ClientError E_TAKEN or with the server's error.
+   * A signal that aborts if the registration fails, with the ClientError E_TAKEN or with the server's error. With
+   * a lease, it aborts only when the lease is lost or revoked, with E_LOST.
    */
   get signal(): AbortSignal {
     return this.#taken.signal;
@@ -97,6 +100,8 @@ export class Registration implements AsyncDisposable {
       for (;;) {
         await aborted(AbortSignal.any([this.#keepAlive.lost, this.#closed.signal]));
         if (this.#closed.signal.aborted) return;
+        // The key cannot be recreated without its lease.
+        if (this.#keepAlive instanceof LeasedKey) this.#keepAlive.lost.throwIfAborted();
         const written = await createAgain(this.#client, own, options);
         this.#keepAlive = (await startAgain(this.#client, written, this.#closed.signal)) ?? this.#keepAlive;
       }
@@ -110,7 +115,8 @@ export class Registration implements AsyncDisposable {
 
 /**
  * Sets `key` to `value`, overwriting any existing value, and keeps the key alive with a heartbeat. If the key
- * expires during an outage, it is recreated.
+ * expires during an outage, it is recreated. With a lease, the key has no heartbeat of its own and is not
+ * recreated.
  *
  * Use a unique key for each process. The write is retried if its response is lost, and the first attempt can
  * be applied late, even after `close`. It would then overwrite a successor's value or restore the key for one
@@ -125,13 +131,21 @@ export async function register(
   client: Client,
   key: string,
   value: string,
-  { ttl, timeoutMs, signal }: RegisterOptions,
+  { timeoutMs, signal, ...lifetime }: RegisterOptions | WithLease<RegisterOptions>,
 ): Promise<Registration> {
-  checkTtl(ttl);
+  const { lease, ttl } = lifetimeOf(lifetime);
   if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
   const options = { ttl, idempotent: true, timeoutMs, signal };
   const own = { key, value, ttl };
   signal?.throwIfAborted(); // Check before the cleanup scope: any existing key belongs to another process.
+  if (lease !== null) {
+    const held = await LeasedKey.start(
+      client,
+      { key, value, lease, mustExist: false },
+      { timeoutMs, signal },
+    );
+    return new Registration(client, own, held, timeoutMs);
+  }
   try {
     const { node } = await retry(client, signal, () => client.keys.set(key, value, options));
     const written = { ...own, createdIndex: node.createdIndex };

@@ -17,6 +17,8 @@ import { withResolvers } from "../with-resolvers.ts";
 
 /** The interval at which the server proposes SYNC entries, which expire keys. */
 const SYNC_INTERVAL_MS = 500;
+/** One SYNC entry advances leases by at most this long, so a longer jump takes several steps. */
+const LEASE_TICK_MAX_MS = 1_000;
 
 // Discards the server's log output to keep test output readable.
 const SILENT: Logger = {
@@ -38,7 +40,7 @@ export interface TestServer extends AsyncDisposable {
   readonly url: string;
   /**
    * Advances the server's clock by `ms` milliseconds, and resolves once the keys that expire in that time are
-   * deleted. Client clocks are unaffected, so locks and registrations send no heartbeats for the skipped
+   * deleted. Client clocks are unaffected, so leases, locks and registrations send no heartbeats for the skipped
    * time.
    *
    * @throws {ClientError} E_CONFIG unless `ms` is a non-negative integer, or E_CLOSED after `close`
@@ -51,7 +53,7 @@ export interface TestServer extends AsyncDisposable {
 /**
  * Starts an in-memory server and resolves when it accepts writes, which takes a few milliseconds.
  *
- * It has the real store and HTTP API, including TTLs, watches, authentication and statistics. Its data is
+ * It has the real store and HTTP API, at feature level 1, including TTLs, watches, transactions, leases, authentication and statistics. Its data is
  * discarded on close. Any number of servers can run concurrently.
  */
 export async function startTestServer(): Promise<TestServer> {
@@ -64,7 +66,7 @@ export async function startTestServer(): Promise<TestServer> {
     tls: null,
     logger: SILENT,
   });
-  const config = { name: "test", advertiseClientUrls: [listener.url] };
+  const config = { name: "test", advertiseClientUrls: [listener.url], featureLevel: 1 as const };
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));
   while (!isSettled(server)) await nextWrite(server);
@@ -105,11 +107,16 @@ class MemoryTestServer implements TestServer {
       throw new ClientError("E_CONFIG", `milliseconds must be a whole number, 0 or more, got ${ms}`);
     }
     if (this.#closing !== null) throw new ClientError("E_CLOSED", "the test server is closed");
-    // Drain pending proposals first, because the jump would time them out.
-    do await nextWrite(this.#server);
-    while (this.#server.metrics().proposalsPending > 0);
-    this.#clock.advance(ms, SYNC_INTERVAL_MS);
+    let leftMs = ms;
     await nextWrite(this.#server);
+    do {
+      // Drain pending proposals first, because the jump would time them out.
+      while (this.#server.metrics().proposalsPending > 0) await nextWrite(this.#server);
+      const stepMs = this.#server.metrics().leaseCount === 0 ? leftMs : Math.min(leftMs, LEASE_TICK_MAX_MS);
+      this.#clock.advance(stepMs, SYNC_INTERVAL_MS);
+      await nextWrite(this.#server);
+      leftMs -= stepMs;
+    } while (leftMs > 0);
   }
 
   close(): Promise<void> {

@@ -32,8 +32,14 @@ export class Attempts {
   readonly #failover: Failover;
   /** The attempts in flight. They share one listener, because adding a listener scans the existing ones. */
   readonly #running = new Set<Cancellation>();
+  readonly #onHead: (endpoint: string, response: TransportResponse) => void;
 
-  constructor(options: RequesterOptions, failover: Failover) {
+  constructor(
+    options: RequesterOptions,
+    failover: Failover,
+    onHead: (endpoint: string, response: TransportResponse) => void,
+  ) {
+    this.#onHead = onHead;
     this.#options = options;
     this.#failover = failover;
     options.closed.addEventListener("abort", () => {
@@ -98,6 +104,7 @@ export class Attempts {
       const onSending = (): void => void (mayBeSent = true);
       const response = await opened.send({ method, endpoint, path, headers, body, onSending }, cancellation);
       hasHead = true;
+      this.#onHead(endpoint, response);
       this.#failover.recordResponse(inflight, response.status);
       if (longPoll !== undefined || timeoutCovers === "head") cancelTimer();
       if (isSuccess(response.status)) longPoll?.onHead(response.header, () => end("abandoned"));

@@ -132,6 +132,8 @@ export class Requester {
   readonly #failover: Failover;
   /** The endpoints that have returned an etcd response. */
   readonly #known = new Set<string>();
+  /** The endpoints that have returned a cluster ID. */
+  readonly #members = new Set<string>();
 
   constructor(options: RequesterOptions) {
     this.#options = options;
@@ -139,7 +141,20 @@ export class Requester {
       ...options,
       sendProbe: (endpoint, path, signal) => this.#attempts.statusOf(endpoint, path, signal),
     });
-    this.#attempts = new Attempts(options, this.#failover);
+    this.#attempts = new Attempts(options, this.#failover, (endpoint, { header }) => {
+      if (header("x-etcd-cluster-id") !== null) this.#members.add(endpoint);
+    });
+  }
+
+  /** The client's settings. */
+  get options(): Pick<RequesterOptions, "clock" | "timeoutMs" | "responseLimitBytes"> {
+    return this.#options;
+  }
+
+  /** The pinned endpoint if it has responded as a cluster member, otherwise null. */
+  get currentMember(): string | null {
+    const [pinned = ""] = this.#options.endpoints.inOrder();
+    return this.#members.has(pinned) ? pinned : null;
   }
 
   /**
@@ -288,7 +303,8 @@ function notImplemented(
   });
 }
 
-function responseError(
+/** Converts an error response to an exception. */
+export function responseError(
   reply: ApiResponse,
   attempts: readonly Attempt[],
   key: string | undefined,

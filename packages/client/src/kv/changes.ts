@@ -1,0 +1,245 @@
+// Watch streams (GET /kv/watch). Reads Server-Sent Events and reconnects after the last index received.
+//
+// `progress` events advance that index while the watched keys are quiet, so a reconnect needs only a few
+// seconds of the server's history.
+
+import * as z from "zod/mini";
+import { pause } from "../clock.ts";
+import { decode, decoder } from "../decoder.ts";
+import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
+import { detectRollback } from "../index-rollback.ts";
+import { etcdIndexOf } from "../keys.ts";
+import { linkSignals } from "../link-signals.ts";
+import { encodeParameters } from "../percent-encoding.ts";
+import { actionDecoder } from "../schemas.ts";
+import type { KeyEvent } from "../schemas.ts";
+import type { OpenResponse } from "../transport/requester.ts";
+import { backoffMs, isRetryable } from "../transport/retry.ts";
+import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
+import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
+import { readChunks, readLines } from "./request.ts";
+
+/** What {@link Client.changes} yields: a group of events, or a gap in place of missed events. */
+export type ChangeGroup =
+  | {
+      /** One write, or all matching writes of a transaction or of a lease that expired or was revoked. */
+      readonly type: "changes";
+      /** The store index after the group. To resume later, pass `index + 1` as `from`. */
+      readonly index: number;
+      /** The events, in order. */
+      readonly events: readonly KeyEvent[];
+    }
+  | Extract<WatchEvent, { readonly type: "gap" }>;
+
+/** Options for {@link Client.changes}. */
+export type ChangesOptions = Omit<WatchOptions, "stream">;
+
+/** The position of a watch, which carries over between connections and between streams and long polls. */
+export interface Cursor {
+  /** The next index to watch, or null until a server has accepted the watch. */
+  next: number | null;
+  /** True once a server has reached the index before `next`. */
+  isSeen: boolean;
+  /** The number of reconnects since the last event or gap. */
+  failures: number;
+}
+
+/** One watch, across all its connections. */
+export interface StreamState {
+  readonly cursor: Cursor;
+  /** True if the caller can use long polls instead, and wants the errors that suggest doing so. */
+  readonly hasFallback: boolean;
+  /** The store index when the server accepted the current connection. */
+  acceptedIndex: number;
+  /** The number of Server-Sent Events received, not counting `closed`. */
+  received: number;
+  /** True if the server sent `closed` first on the current connection, as it does without a leader. */
+  isDeclined: boolean;
+}
+
+/** Three missed `progress` events mean that the member or the connection is dead. */
+const IDLE_TIMEOUT_MS = 15_000;
+/**
+ * How long the consumer may hold an event before the connection closes. An abandoned iterator would otherwise
+ * keep the process alive.
+ */
+const HOLD_LIMIT_MS = 1_000;
+
+const changesDecoder = decoder(() =>
+  z.object({
+    index: z.int(),
+    events: z.array(
+      z.object({ action: actionDecoder(), node: wireNodeDecoder(), prevNode: z.optional(wireNodeDecoder()) }),
+    ),
+  }),
+);
+const progressDecoder = decoder(() => z.object({ index: z.int() }));
+const gapDecoder = decoder(() => z.object({ from: z.int(), through: z.int() }));
+
+/** Returns the cursor at the start of a watch. */
+export function cursorOf({ from, seen }: ChangesOptions): Cursor {
+  // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
+  return { next: from === 0 ? null : (from ?? null), isSeen: seen === true, failures: 0 };
+}
+
+/** Returns the state before the first connection. */
+export function streamStateOf(cursor: Cursor, hasFallback: boolean): StreamState {
+  return { cursor, hasFallback, acceptedIndex: 0, received: 0, isDeclined: false };
+}
+
+/** See {@link Client.changes}. */
+export async function* changes(
+  deps: WatchDeps,
+  keys: readonly string[],
+  options: ChangesOptions,
+  state: StreamState = streamStateOf(cursorOf(options), false),
+): AsyncGenerator<ChangeGroup, never, void> {
+  const { reconnectLimit = Infinity, signal } = options;
+  const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
+  for (let retries = 1; ; retries++) {
+    const { received } = state;
+    try {
+      yield* readStream(deps, keys, options, state);
+    } catch (error) {
+      if (!shouldReconnect(error, state) || ++state.cursor.failures > reconnectLimit) throw error;
+      if (state.received > received) retries = 1;
+      await pause(deps.clock, backoffMs(retries, deps.random), ended);
+    }
+  }
+}
+
+function shouldReconnect(error: unknown, { hasFallback, received, isDeclined }: StreamState): boolean {
+  // After a stream has worked, a 404 comes from a proxy without a backend, or from a member not yet upgraded.
+  if (isCode(error, EtcdErrorCode.NotImplemented)) return !hasFallback && received > 0;
+  // A member without a leader still serves long polls from its history.
+  if (!isRetryable(error) || (hasFallback && isDeclined)) return false;
+  // A timeout or a 5xx before the first event may come from a proxy that buffers or blocks streams.
+  const isDown = error instanceof ClientError && ["E_UNREACHABLE", "E_CONNECTION"].includes(error.code);
+  return !hasFallback || received > 0 || isDown;
+}
+
+/** Reads one connection. Returns if the client closed it and can reconnect immediately; otherwise throws. */
+async function* readStream(
+  deps: WatchDeps,
+  keys: readonly string[],
+  { recursive, timeoutMs = deps.requester.options.timeoutMs, signal }: ChangesOptions,
+  state: StreamState,
+): AsyncGenerator<ChangeGroup, void, void> {
+  const { clock, closed, prefix, requester } = deps;
+  const { cursor, received } = state;
+  state.isDeclined = false;
+  const [key = "/"] = keys;
+  const scope = new AbortController();
+  const release = linkSignals(scope, signal);
+  const found: { open: OpenResponse | null; rollback: EtcdError | null } = { open: null, rollback: null };
+  const onOpen = (open: OpenResponse): void => {
+    found.open = open;
+    state.acceptedIndex = etcdIndexOf(open.response.header);
+    if (state.acceptedIndex === 0) return;
+    cursor.next ??= state.acceptedIndex + 1;
+    if (state.acceptedIndex + 1 >= cursor.next) cursor.isSeen = true;
+    else if (cursor.isSeen) void checkRollback(cursor.next);
+  };
+  const checkRollback = async (from: number): Promise<void> => {
+    found.rollback = await detectRollback(deps, { key, recursive, from, timeoutMs, signal: scope.signal });
+    if (found.rollback !== null) scope.abort();
+  };
+  const query = keys.map((one) => encodeParameters({ key: absoluteKey(prefix, one) }));
+  query.push(encodeParameters({ recursive: recursive === true, from: cursor.next ?? undefined }));
+  const chunks = readChunks(requester, {
+    path: `/kv/watch?${query.join("&")}`,
+    key,
+    options: { timeoutMs: timeoutMs || IDLE_TIMEOUT_MS, signal: scope.signal },
+    idleTimeoutMs: IDLE_TIMEOUT_MS,
+    longPoll: { onHead: () => undefined },
+    onOpen,
+  });
+  try {
+    for await (const { event, data } of serverSentEvents(
+      readLines(chunks, requester.options.responseLimitBytes),
+    )) {
+      // The member is stopping or has no leader, so fail over. The next read then throws.
+      if (event === "closed") found.open?.abandon();
+      else state.received++;
+      state.isDeclined = state.received === received;
+      const group = advance(
+        cursor,
+        event,
+        { endpoint: found.open?.endpoint ?? "", body: data },
+        { key, prefix },
+      );
+      if (group === null) continue;
+      cursor.failures = 0;
+      const cancelHold = clock.after(HOLD_LIMIT_MS, () => scope.abort());
+      try {
+        yield group;
+      } finally {
+        cancelHold();
+      }
+      signal?.throwIfAborted();
+      closed.throwIfAborted();
+    }
+    const endpoint = found.open?.endpoint ?? "";
+    const message = `${endpoint} closed the watch stream`;
+    const attempts = [{ endpoint, code: "E_CONNECTION", message, status: null } as const];
+    throw new ClientError("E_CONNECTION", message, { key, attempts });
+  } catch (error) {
+    if (!scope.signal.aborted || signal?.aborted === true) throw error;
+  } finally {
+    release();
+    scope.abort();
+  }
+  if (found.rollback === null) return;
+  const through = found.rollback.index ?? 0;
+  cursor.next = through + 1;
+  yield { type: "gap", from: 1, through, error: found.rollback };
+}
+
+/** Moves the cursor past one event. Returns null for `progress` and for event types added later. */
+function advance(
+  cursor: Cursor,
+  event: string,
+  reply: { readonly endpoint: string; readonly body: string },
+  { key, prefix }: { readonly key: string; readonly prefix: string },
+): ChangeGroup | null {
+  if (event === "changes") {
+    const { index, events } = decode(changesDecoder, reply);
+    cursor.next = index + 1;
+    cursor.isSeen = true;
+    const converted = events.map(({ action, node, prevNode }) => ({
+      action,
+      node: nodeOf(node, prefix),
+      prevNode: prevNode === undefined ? null : nodeOf(prevNode, prefix),
+    }));
+    return { type: "changes", index, events: converted };
+  }
+  if (event === "progress")
+    cursor.next = Math.max(cursor.next ?? 0, decode(progressDecoder, reply).index + 1);
+  if (event !== "gap") return null;
+  const { from, through } = decode(gapDecoder, reply);
+  cursor.next = through + 1;
+  const error = new EtcdError({
+    errorCode: EtcdErrorCode.EventIndexCleared,
+    message: "The event in requested index is outdated and cleared",
+    etcdCause: `the requested history has been cleared [${through + 1}/${from}]`,
+    index: through,
+    status: 400,
+    endpoint: reply.endpoint,
+    attempts: [],
+    key,
+  });
+  return { type: "gap", from, through, error };
+}
+
+/** Parses the subset of Server-Sent Events that kvd sends: one `event` and one `data` line per event. */
+async function* serverSentEvents(
+  batches: AsyncIterable<readonly string[]>,
+): AsyncGenerator<{ readonly event: string; readonly data: string }, void, void> {
+  let event = "";
+  for await (const lines of batches) {
+    for (const line of lines) {
+      if (line.startsWith("event: ")) event = line.slice("event: ".length);
+      else if (line.startsWith("data: ")) yield { event, data: line.slice("data: ".length) };
+    }
+  }
+}

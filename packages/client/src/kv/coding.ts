@@ -1,0 +1,77 @@
+// Converts keys, values and nodes to and from the JSON of the /kv/ routes. Bytes that are not valid UTF-8 are
+// base64 in JSON, and lone surrogates in strings (see percent-encoding.ts), so they survive a round trip.
+
+import * as z from "zod/mini";
+import { _default as withDefault } from "zod/mini";
+import { decoder } from "../decoder.ts";
+import type { Decoder } from "../decoder.ts";
+import { RAW_BYTE_SURROGATE_BASE, base64, cleanKey } from "../percent-encoding.ts";
+import type { Value } from "../percent-encoding.ts";
+import type { Node } from "../schemas.ts";
+
+/** A node as the /kv/ routes send it. */
+export interface WireNode extends Pick<Node, "key" | "dir" | "createdIndex" | "modifiedIndex"> {
+  readonly keyBase64?: string | undefined;
+  readonly value?: string | undefined;
+  readonly valueBase64?: string | undefined;
+  readonly ttl?: number | undefined;
+  readonly expiration?: string | undefined;
+  readonly lease?: string | undefined;
+}
+
+/** Validates a {@link WireNode}. */
+export const wireNodeDecoder: Decoder<WireNode> = decoder(() =>
+  z.object({
+    key: withDefault(z.string(), ""),
+    keyBase64: z.optional(z.base64()),
+    value: z.optional(z.string()),
+    valueBase64: z.optional(z.base64()),
+    dir: withDefault(z.boolean(), false),
+    ttl: z.optional(z.int()),
+    expiration: z.optional(z.string()),
+    lease: z.optional(z.string()),
+    createdIndex: withDefault(z.int(), 0),
+    modifiedIndex: withDefault(z.int(), 0),
+  }),
+);
+
+/** Matches a valid multi-byte UTF-8 sequence (RFC 3629, section 4), or else one byte above ASCII. */
+const NON_ASCII =
+  /[\xc2-\xdf][\x80-\xbf]|(?:\xe0[\xa0-\xbf]|[\xe1-\xec\xee\xef][\x80-\xbf]|\xed[\x80-\x9f])[\x80-\xbf]|(?:\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf]{2}|[\x80-\xff]/g;
+
+/** Converts a node and strips `prefix` from its key. An ancestor of the prefix becomes the client's root. */
+export function nodeOf(wire: WireNode, prefix: string): Node {
+  const key = wire.keyBase64 === undefined ? wire.key : textOf(wire.keyBase64);
+  const node = {
+    key: key.startsWith(prefix) && key !== "/" ? key.slice(prefix.length) : "",
+    value: wire.valueBase64 === undefined ? (wire.value ?? null) : textOf(wire.valueBase64),
+    dir: wire.dir,
+    ttl: wire.ttl ?? null,
+    expiration: wire.expiration ?? null,
+    nodes: null,
+    createdIndex: wire.createdIndex,
+    modifiedIndex: wire.modifiedIndex,
+  };
+  return wire.lease === undefined ? node : { ...node, lease: wire.lease };
+}
+
+/** Returns the server's key for a client key. As in v2, a trailing slash is kept for permission checks. */
+export function absoluteKey(prefix: string, key: string): string {
+  return prefix + (cleanKey(key) + (key.endsWith("/") ? "/" : "") || "/");
+}
+
+/** Returns the JSON field for a key or value, such as `{ value }` or `{ valueBase64 }`. */
+export function field(name: "key" | "value", content: Value): Readonly<Record<string, string>> {
+  if (typeof content === "string" && content.isWellFormed()) return { [name]: content };
+  return { [`${name}Base64`]: base64(content) };
+}
+
+function textOf(encoded: string): string {
+  return atob(encoded).replaceAll(NON_ASCII, (bytes) => {
+    const first = bytes.charCodeAt(0);
+    if (bytes.length === 1) return String.fromCharCode(RAW_BYTE_SURROGATE_BASE + first);
+    let codePoint = first & (0x7f >> bytes.length);
+    for (let i = 1; i < bytes.length; i++) codePoint = (codePoint << 6) | (bytes.charCodeAt(i) & 0x3f);
+    return String.fromCodePoint(codePoint);
+  });
+}

@@ -1,0 +1,95 @@
+// Leases (/kv/leases): one heartbeat that keeps many keys alive.
+
+import * as z from "zod/mini";
+import type { Client } from "../client.ts";
+import { decode, decoder } from "../decoder.ts";
+import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
+import { linkSignals } from "../link-signals.ts";
+import { KeepAlive, checkTtl } from "../recipes/keep-alive.ts";
+import type { RequestOptions, Requester } from "../transport/requester.ts";
+import { sendJson } from "./request.ts";
+
+/** Options for {@link Client.lease}. `signal` cancels only the grant. */
+export interface LeaseOptions extends RequestOptions {
+  /** The number of seconds after which the keys are deleted if the holder crashes, from 1 to 86,400. */
+  readonly ttl: number;
+}
+
+const grantDecoder = decoder(() => z.object({ id: z.string().check(z.regex(/^[0-9a-f]+$/)) }));
+
+/** A lease that is renewed three times per TTL until you revoke it, directly or with `await using`. */
+export class Lease implements AsyncDisposable {
+  /** The ID, with which other processes can attach keys. */
+  readonly id: string;
+  /** The TTL in seconds. */
+  readonly ttl: number;
+  readonly #keepAlive: KeepAlive;
+  readonly #ended = new AbortController();
+
+  /** Use {@link Client.lease} to create a lease. */
+  constructor(id: string, ttl: number, keepAlive: KeepAlive) {
+    this.id = id;
+    this.ttl = ttl;
+    this.#keepAlive = keepAlive;
+    linkSignals(this.#ended, keepAlive.lost);
+  }
+
+  /**
+   * A signal that aborts with the ClientError E_LOST if the server no longer has the lease, or if no renewal
+   * succeeds for 80% of the TTL. Renewals then stop. Your own call to `revoke` does not abort it.
+   */
+  get signal(): AbortSignal {
+    return this.#keepAlive.lost;
+  }
+
+  /** Like {@link signal}, but also aborts when you call `revoke`. */
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /**
+   * Stops renewing the lease and deletes its keys. If the lease is lost, they are left to expire. Idempotent.
+   *
+   * @throws signal.reason, in which case the keys expire with the TTL
+   * @throws {EtcdError} if the server rejects the request
+   */
+  async revoke(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
+    this.#ended.abort(new ClientError("E_LOST", `lease ${this.id} is lost: it was revoked`));
+    await this.#keepAlive.remove(options);
+  }
+
+  /** Calls `revoke`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.revoke();
+  }
+}
+
+/** See {@link Client.lease}. */
+export async function grantLease(
+  client: Client,
+  requester: Requester,
+  options: LeaseOptions,
+): Promise<Lease> {
+  const { ttl, timeoutMs, signal } = options;
+  checkTtl(ttl);
+  // A retry may grant a second lease, which has no keys and expires.
+  const grant = { json: { ttl }, idempotent: true, timeoutMs, signal };
+  const { id } = decode(grantDecoder, await sendJson(requester, "POST", "/kv/leases", grant));
+  const send = async (method: "POST" | "DELETE", path: string, limits: RequestOptions): Promise<void> => {
+    try {
+      await sendJson(requester, method, path, { ...limits, idempotent: true });
+    } catch (cause) {
+      if (method === "DELETE" && isCode(cause, EtcdErrorCode.LeaseNotFound)) return;
+      // The cluster has granted a lease, so these come from a proxy without a backend or a lagging member.
+      if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
+      throw new ClientError("E_UNREACHABLE", cause.etcdCause, { cause, attempts: cause.attempts });
+    }
+  };
+  const heartbeat = {
+    name: `lease ${id}`,
+    ttl,
+    refresh: (limits: RequestOptions) => send("POST", `/kv/leases/${id}/renew`, limits),
+    remove: (limits: RequestOptions) => send("DELETE", `/kv/leases/${id}`, limits),
+  };
+  return new Lease(id, ttl, await KeepAlive.start(client, heartbeat, signal));
+}

@@ -1,0 +1,98 @@
+// Listings (GET /kv/list): a directory's nodes at one store index, streamed as JSON lines.
+
+import * as z from "zod/mini";
+import { decode, decoder } from "../decoder.ts";
+import { ClientError } from "../errors.ts";
+import { encodeParameters, keyPath } from "../percent-encoding.ts";
+import type { Node } from "../schemas.ts";
+import type { Requester } from "../transport/requester.ts";
+import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
+import { readChunks, readLines } from "./request.ts";
+import type { ReadOptions } from "./txn.ts";
+
+/** Options for {@link Keys.list}. `timeoutMs` applies until the listing starts. */
+export interface ListOptions extends ReadOptions {
+  /** Lists all descendants, depth first, instead of only the children. Default: false. */
+  readonly recursive?: boolean | undefined;
+  /** The maximum number of nodes. Default: all. */
+  readonly limit?: number | undefined;
+  /** Starts after this key, usually the last of the previous page. It need not exist. */
+  readonly after?: string | undefined;
+  /** If false, every node's value is null. Default: true. */
+  readonly values?: boolean | undefined;
+  /**
+   * Fails with error 603 if the directory has changed after this index. Pass the first page's `index` to make
+   * all pages consistent.
+   */
+  readonly unchangedSince?: number | undefined;
+}
+
+const headDecoder = decoder(() => z.object({ index: z.int() }));
+const endDecoder = decoder(() => z.object({ end: z.literal(true), more: z.boolean() }));
+
+/** The nodes of a directory, with siblings in byte order. Each iteration sends a new request. */
+export class Listing implements AsyncIterable<Node> {
+  readonly #requester: Requester;
+  readonly #prefix: string;
+  readonly #key: string;
+  readonly #options: ListOptions;
+  #index = 0;
+  #more = false;
+
+  /** Use {@link Keys.list} to list a directory. */
+  constructor(requester: Requester, prefix: string, key: string, options: ListOptions) {
+    this.#requester = requester;
+    this.#prefix = prefix;
+    this.#key = key;
+    this.#options = options;
+  }
+
+  /** The store index at which all nodes were read. 0 until the iteration has started. */
+  get index(): number {
+    return this.#index;
+  }
+
+  /** True after the iteration if `limit` left out some nodes. */
+  get more(): boolean {
+    return this.#more;
+  }
+
+  /**
+   * Yields the nodes. The server closes a listing that is not read for 60 seconds.
+   *
+   * @throws {EtcdError} 100 if the key does not exist, or 605 on etcd or an older kvd
+   * @throws {ClientError} E_CONNECTION if the listing is incomplete
+   * @throws signal.reason
+   */
+  async *[Symbol.asyncIterator](): AsyncGenerator<Node, void, void> {
+    const { recursive, limit, values, unchangedSince, stale, ...options } = this.#options;
+    const [key, prefix] = [this.#key, this.#prefix];
+    const after = options.after === undefined ? undefined : absoluteKey(prefix, options.after);
+    const query = encodeParameters({ recursive, limit, after, values, unchangedSince, stale });
+    let endpoint = "";
+    const chunks = readChunks(this.#requester, {
+      path: `/kv/list${keyPath(absoluteKey(prefix, key))}${query === "" ? "" : `?${query}`}`,
+      key,
+      isQuorum: stale !== true,
+      options,
+      onOpen: (open) => (endpoint = open.endpoint),
+    });
+    let state: "head" | "nodes" | "end" = "head";
+    // Read past the last line, so that the connection can be reused.
+    for await (const lines of readLines(chunks, this.#requester.options.responseLimitBytes)) {
+      for (const body of lines) {
+        options.signal?.throwIfAborted();
+        const line = { endpoint, body };
+        if (state === "head") {
+          this.#index = decode(headDecoder, line).index;
+          state = "nodes";
+        } else if (body.startsWith('{"end"')) {
+          this.#more = decode(endDecoder, line).more;
+          state = "end";
+        } else yield nodeOf(decode(wireNodeDecoder, line), prefix);
+      }
+    }
+    if (state !== "end")
+      throw new ClientError("E_CONNECTION", `${endpoint} sent an incomplete listing`, { key });
+  }
+}

@@ -1,0 +1,184 @@
+// Transactions (POST /kv/txn): checks, reads and writes that are applied together or not at all.
+
+import * as z from "zod/mini";
+import { decode, decoder, parseJson } from "../decoder.ts";
+import { ClientError } from "../errors.ts";
+import { checkValue } from "../percent-encoding.ts";
+import type { Value } from "../percent-encoding.ts";
+import type { Node } from "../schemas.ts";
+import { responseError } from "../transport/requester.ts";
+import type { RequestOptions, Requester } from "../transport/requester.ts";
+import { absoluteKey, field, nodeOf, wireNodeDecoder } from "./coding.ts";
+import { sendJson } from "./request.ts";
+
+/** Conditions on one key. At least one is required, and all must hold. */
+export interface TxnCheck {
+  /** The key to check. */
+  readonly key: string;
+  /** If true, the key must exist. If false, it must not. */
+  readonly exists?: boolean | undefined;
+  /** The key must be a file with this value. */
+  readonly value?: Value | undefined;
+  /** The key must have this modifiedIndex. A directory's does not change with its children. */
+  readonly modifiedIndex?: number | undefined;
+  /** The key must have this createdIndex. */
+  readonly createdIndex?: number | undefined;
+}
+
+/** How long a written key lives. Give at most one option. By default, the key is permanent. */
+export interface TxnWriteOptions {
+  /** The time to live in seconds. */
+  readonly ttl?: number | undefined;
+  /** A {@link Lease}, or its ID. The key is deleted when the lease expires or is revoked. */
+  readonly lease?: { readonly id: string } | string | undefined;
+}
+
+/** Options for reads on the `/kv/` routes, which are linearizable by default. */
+export interface ReadOptions extends RequestOptions {
+  /** Reads the member's local state, which needs no quorum but may be stale. Default: false. */
+  readonly stale?: boolean | undefined;
+}
+
+/** Options for {@link Txn.commit}. `stale` is allowed only without writes. */
+export interface CommitOptions extends ReadOptions {
+  /**
+   * Allows a retry after an unknown outcome, which may apply the writes twice. A check can then fail because
+   * the first attempt succeeded. Default: true only if there are no writes.
+   */
+  readonly idempotent?: boolean | undefined;
+}
+
+/** The outcome of a transaction. */
+export interface TxnResult {
+  /** True if all checks held and the writes were applied. If false, nothing changed. */
+  readonly ok: boolean;
+  /** The store index after the transaction. */
+  readonly index: number;
+  /** The position of the first check that failed, counted from 0, or null if `ok`. */
+  readonly failedCheck: number | null;
+  /** For each `get`, the node before the transaction, without children, or null if it was missing. */
+  readonly reads: readonly (Node | null)[];
+  /** For each write, its key and index. The index is null for a deletion of a missing key. Empty unless `ok`. */
+  readonly writes: readonly { readonly key: string; readonly modifiedIndex: number | null }[];
+}
+
+const CHECK_FAILED_STATUS = 412;
+
+const resultDecoder = decoder(() =>
+  z.object({
+    index: z.int(),
+    reads: z.optional(z.array(z.nullable(wireNodeDecoder()))),
+    writes: z.optional(z.array(wireNodeDecoder())),
+  }),
+);
+const failedCheckDecoder = decoder(() => z.object({ failed: z.object({ check: z.int() }) }));
+
+/**
+ * Builds a transaction. Each method adds an operation and returns the same builder. Checks and reads see the
+ * state before the transaction, whatever the order of the calls.
+ *
+ * The server allows 128 each of checks, reads and writes, and 1 MiB in total. A written key must not equal or
+ * lie below another, except after a recursive delete.
+ */
+export class Txn {
+  readonly #requester: Requester;
+  readonly #prefix: string;
+  readonly #checks: object[] = [];
+  readonly #reads: object[] = [];
+  readonly #writes: object[] = [];
+
+  /** Use {@link Client.txn} to start a transaction. */
+  constructor(requester: Requester, prefix: string) {
+    this.#requester = requester;
+    this.#prefix = prefix;
+  }
+
+  /**
+   * Adds a check. Given a node, it checks that the key has not changed since the node was read.
+   *
+   * @throws {ClientError} E_CONFIG if there is no condition
+   */
+  check(check: TxnCheck | Node): this {
+    const conditions: TxnCheck =
+      "dir" in check ? { key: check.key, modifiedIndex: check.modifiedIndex } : check;
+    const { key, exists, value, modifiedIndex, createdIndex } = conditions;
+    if ((exists ?? value ?? modifiedIndex ?? createdIndex) === undefined) {
+      throw new ClientError("E_CONFIG", "a check needs exists, value, modifiedIndex or createdIndex", {
+        key,
+      });
+    }
+    const expected = value === undefined ? null : valueField(key, value);
+    this.#checks.push({ ...this.#key(key), ...expected, exists, modifiedIndex, createdIndex });
+    return this;
+  }
+
+  /** Adds a read. Its result is returned even if a check fails. */
+  get(key: string): this {
+    this.#reads.push(this.#key(key));
+    return this;
+  }
+
+  /** Creates or overwrites a file. */
+  set(key: string, value: Value, options: TxnWriteOptions = {}): this {
+    return this.#write("set", key, value, options);
+  }
+
+  /** Creates an in-order file in `directory`. The result's `writes` has its key. */
+  append(directory: string, value: Value, options: TxnWriteOptions = {}): this {
+    return this.#write("append", directory, value, options);
+  }
+
+  /** Deletes a file, or with `recursive` a directory and its contents. A missing key is not an error. */
+  delete(key: string, options: { readonly recursive?: boolean | undefined } = {}): this {
+    this.#writes.push({ op: "delete", ...this.#key(key), recursive: options.recursive });
+    return this;
+  }
+
+  /**
+   * Sends the transaction. A failed check resolves with `ok: false`.
+   *
+   * @throws {EtcdError} if the server rejects the transaction or one of its writes
+   * @throws {ClientError} with `outcomeUnknown` if the response to a transaction with writes is lost
+   * @throws signal.reason
+   */
+  async commit(options: CommitOptions = {}): Promise<TxnResult> {
+    const { stale, timeoutMs, signal } = options;
+    const reply = await sendJson(this.#requester, "POST", stale === true ? "/kv/txn?stale=true" : "/kv/txn", {
+      json: { checks: this.#checks, reads: this.#reads, writes: this.#writes },
+      idempotent: options.idempotent ?? this.#writes.length === 0,
+      accept: [CHECK_FAILED_STATUS],
+      timeoutMs,
+      signal,
+    });
+    const ok = reply.status !== CHECK_FAILED_STATUS;
+    const failedCheck = ok ? null : failedCheckDecoder().safeParse(parseJson(reply.body)).data?.failed.check;
+    if (failedCheck === undefined) throw responseError(reply, [], undefined); // A write was rejected.
+    const { index, reads = [], writes = [] } = decode(resultDecoder, reply);
+    return {
+      ok,
+      index,
+      failedCheck,
+      reads: reads.map((node) => (node === null ? null : nodeOf(node, this.#prefix))),
+      writes: writes.map((node) => ({
+        key: nodeOf(node, this.#prefix).key,
+        modifiedIndex: node.modifiedIndex === 0 ? null : node.modifiedIndex,
+      })),
+    };
+  }
+
+  #write(op: "set" | "append", key: string, value: Value, { ttl, lease }: TxnWriteOptions): this {
+    const id = typeof lease === "object" ? lease.id : lease;
+    this.#writes.push({ op, ...this.#key(key), ...valueField(key, value), ttl, lease: id });
+    return this;
+  }
+
+  #key(key: string): object {
+    return field("key", absoluteKey(this.#prefix, key));
+  }
+}
+
+function valueField(key: string, value: Value | number | boolean): object {
+  checkValue(key, value);
+  // Like v2 writes, accept a number or a boolean from untyped code.
+  return field("value", typeof value === "object" ? value : String(value));
+}

@@ -1,0 +1,121 @@
+// Serves `Client.watch` from a stream if the current endpoint offers one, with the results of a long poll.
+
+import { ClientError, EtcdError } from "../errors.ts";
+import type { Node } from "../schemas.ts";
+import type { Requester } from "../transport/requester.ts";
+import { isRetryable } from "../transport/retry.ts";
+import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
+import { changes, streamStateOf } from "./changes.ts";
+import type { Cursor } from "./changes.ts";
+import { readFeatures } from "./features.ts";
+
+/** How long a probe's result is valid, and how long a watch polls after its stream failed. */
+const RECHECK_MS = 5 * 60_000;
+/** Replaces {@link RECHECK_MS} if the endpoint was only temporarily unavailable. */
+const RETRY_MS = 5_000;
+/** A probe is shared between watches, so it also delays their cancellation by at most this long. */
+const PROBE_TIMEOUT_MS = 1_000;
+
+/** The events that are followed by another event of the same group. */
+const continued = new WeakSet<object>();
+
+/** Returns whether the next event of a watch belongs to the same group as `event`, and has already arrived. */
+export function isGroupIncomplete(event: object): boolean {
+  return continued.has(event);
+}
+
+/** Remembers which endpoints offer streams. Members differ during a rolling upgrade. */
+export class StreamSupport {
+  readonly #requester: Requester;
+  readonly #probes = new Map<string, { readonly result: Promise<boolean>; expiresAtMs: number }>();
+
+  constructor(requester: Requester) {
+    this.#requester = requester;
+  }
+
+  /** Returns whether the current endpoint offers streams. Only an endpoint known to be a member is probed. */
+  async isOffered(): Promise<boolean> {
+    const endpoint = this.#requester.currentMember;
+    if (endpoint === null) return false;
+    const known = this.#probes.get(endpoint);
+    if (known !== undefined && performance.now() < known.expiresAtMs) return known.result;
+    const result = readFeatures(this.#requester, { endpoint, timeoutMs: PROBE_TIMEOUT_MS }).then(
+      ({ features }) => features.includes("watch"),
+      (error: unknown) => {
+        // The long poll reports any error that is not specific to /kv/.
+        if (isRetryable(error)) probe.expiresAtMs = performance.now() + RETRY_MS;
+        return false;
+      },
+    );
+    const probe = { result, expiresAtMs: performance.now() + RECHECK_MS };
+    this.#probes.set(endpoint, probe);
+    return result;
+  }
+}
+
+/** The streaming side of one watch. */
+export class WatchStream {
+  readonly #deps: WatchDeps;
+  readonly #options: WatchOptions;
+  #pausedUntilMs: number;
+
+  constructor(deps: WatchDeps, options: WatchOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#pausedUntilMs = options.stream === false ? Infinity : 0;
+  }
+
+  /** Returns whether the watch should use a stream now. */
+  async isOffered(): Promise<boolean> {
+    return performance.now() >= this.#pausedUntilMs && this.#deps.streamSupport.isOffered();
+  }
+
+  /** Calls `onOffered` as soon as the watch should switch from a pending long poll, unless `polling` aborts. */
+  whenOffered(polling: AbortSignal, onOffered: () => void): void {
+    const check = (): void => void this.isOffered().then((isOffered) => isOffered && onOffered());
+    const pauseMs = this.#pausedUntilMs - performance.now();
+    if (pauseMs <= 0) return check();
+    if (pauseMs === Infinity) return;
+    const cancel = this.#deps.clock.after(pauseMs, () => {
+      this.#pausedUntilMs = 0;
+      check();
+    });
+    polling.addEventListener("abort", cancel, { once: true });
+  }
+
+  /** Yields events and advances `cursor`. Returns if the watch must continue with long polls. */
+  async *events(key: string, cursor: Cursor): AsyncGenerator<WatchEvent, void, void> {
+    const { reconnectLimit = Infinity, signal } = this.#options;
+    const state = streamStateOf(cursor, true);
+    try {
+      for await (const group of changes(this.#deps, [key], this.#options, state)) {
+        if (group.type === "gap") {
+          yield group;
+          continue;
+        }
+        for (const [i, { action, node, prevNode }] of group.events.entries()) {
+          signal?.throwIfAborted();
+          const event: WatchEvent = {
+            type: "event",
+            action,
+            node: asInV2(node),
+            prevNode: prevNode === null ? null : asInV2(prevNode),
+            etcdIndex: state.acceptedIndex,
+          };
+          if (i + 1 < group.events.length) continued.add(event);
+          yield event;
+        }
+      }
+    } catch (error) {
+      const isKnown = error instanceof ClientError || error instanceof EtcdError;
+      if (!isKnown || cursor.failures > reconnectLimit) throw error;
+      // If the error is not specific to streams, such as an abort, the long poll reports it.
+      this.#pausedUntilMs = performance.now() + (state.isDeclined ? RETRY_MS : RECHECK_MS);
+    }
+  }
+}
+
+/** Drops the lease and replaces each non-UTF-8 byte with U+FFFD. */
+function asInV2({ lease: _lease, ...node }: Node): Node {
+  return { ...node, key: node.key.toWellFormed(), value: node.value?.toWellFormed() ?? null };
+}
