@@ -176,7 +176,11 @@ describe("diff --file", () => {
 
 /** Writes more events than the server's history holds. */
 async function clearHistory(): Promise<void> {
-  for (let n = 0; n < 1_100; n++) await server.client.keys.set("/other", String(n));
+  for (let round = 0; round < 11; round++) {
+    const txn = server.client.txn();
+    for (let i = 0; i < 100; i++) txn.set(`/k${i}`, "");
+    await txn.commit();
+  }
 }
 
 describe("watch", () => {
@@ -208,14 +212,27 @@ describe("watch", () => {
     expect(stderr).toMatch(/^Error: {2}401: The event in requested index is outdated and cleared /);
   });
 
+  test("with --resume, starts from an index that has left the v2 history", async () => {
+    await clearHistory();
+
+    const result = await run(["watch", "--resume", "--recursive", "--after-index", "3", "/"]);
+
+    expect(result).toEqual({ exitCode: 0, stdout: "[set] /k0\n\n", stderr: "" });
+  });
+
   test("with --resume, reports missed events and continues", async () => {
+    // Exceed the 32 MiB of the stream history, and then the v2 history.
+    const large = "x".repeat(1_000_000);
+    for (let i = 0; i < 35; i++) await server.client.txn().set("/_large", large).commit();
     await clearHistory();
 
     const result = await run(["watch", "--resume", "--recursive", "--count", "2", "--after-index", "1", "/"]);
 
     expect(result).toMatchObject({
       exitCode: 0,
-      stderr: "Warning:  missed events 2 to 103: they are no longer in the server's history\n",
+      stderr: expect.stringMatching(
+        /^Warning: {2}missed events 2 to \d+: they are no longer in the server's history\n$/,
+      ),
     });
     expect(result.stdout.match(/^\[set\] /gm)).toHaveLength(2);
   });

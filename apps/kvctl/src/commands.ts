@@ -19,6 +19,8 @@ import { role } from "./commands/role.ts";
 import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
+import { lease } from "./transactions/lease.ts";
+import { txn } from "./transactions/txn.ts";
 import { data } from "./data/data-commands.ts";
 
 const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
@@ -34,6 +36,8 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   rmdir,
   watch,
   execWatch,
+  txn,
+  lease,
   exportCommand,
   importCommand,
   diff,

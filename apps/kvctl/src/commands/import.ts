@@ -13,6 +13,7 @@ import type { Entry } from "../dump/format.ts";
 import { decodeText } from "../io/text-file.ts";
 import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
 import { writeEntries } from "../dump/write.ts";
+import { checkAtomic, writeAtomically } from "../dump/write-atomic.ts";
 import type { Call, Command } from "./command.ts";
 
 const CONCURRENCY = 10;
@@ -23,6 +24,11 @@ export const importCommand: Command = {
   summary: "import the output of export under KEY; safe to run again",
   flags: [
     { name: "file", kind: "text", help: "read from this file (default: -, standard input)" },
+    {
+      name: "atomic",
+      kind: "boolean",
+      help: "write all keys in one transaction: at most 128 keys and 1 MiB",
+    },
     { name: "v3", kind: "boolean", help: "write the keys to the v3 API of an etcd 3 cluster" },
     { name: "snap", kind: "text", help: "import this etcd 0.4 snapshot (/v2/migration/snapshot) instead" },
     { name: "hidden", kind: "texts", help: "with --snap: also import this hidden key; may be repeated" },
@@ -36,6 +42,9 @@ export const importCommand: Command = {
     if (concurrency < 1) throw argumentError("-c must be at least 1");
     const isV3 = call.flags.has("v3");
     if (file !== undefined && isV3) throw argumentError("--snap cannot be used with --v3");
+    const isAtomic = call.flags.has("atomic");
+    if (isAtomic && (isV3 || file !== undefined))
+      throw argumentError("--atomic cannot be used with --v3 or --snap");
     if (file !== undefined) return importDump(call, file, concurrency);
     // export's --hidden takes no value, but this one does. If the user adds it here by habit, it consumes KEY
     // and everything is imported under /. Reject that only on a terminal, because existing scripts may rely
@@ -51,6 +60,7 @@ export const importCommand: Command = {
       throw argumentError(`nothing to import: ${source === "-" ? "standard input" : source} has no keys`);
     }
     if (isV3) return (await import("../data/lazy.ts")).importIntoV3(call, entries, concurrency);
+    if (isAtomic) return importAtomically(call, entries);
     let count = 0;
     try {
       await write(call, entries, concurrency, () => count++);
@@ -62,6 +72,20 @@ export const importCommand: Command = {
     return ExitCode.Success;
   },
 };
+
+async function importAtomically(
+  { words, printer, connect }: Call,
+  entries: readonly Entry[],
+): Promise<ExitCode> {
+  checkAtomic(entries);
+  const root = words[0] ?? "/";
+  await using session = await connect({ writes: true });
+  const index = await writeAtomically(session.client, entries, { root, signal: session.signal });
+  const warning = queueWarning(entries, root, index);
+  if (warning !== null) printer.error(warning);
+  printer.error(`imported ${entries.length} of ${entries.length} keys`);
+  return ExitCode.Success;
+}
 
 async function importDump(call: Call, file: string, concurrency: number): Promise<ExitCode> {
   const { printer, flags } = call;

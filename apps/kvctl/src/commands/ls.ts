@@ -1,7 +1,9 @@
 // `ls` prints the keys of a directory, one per line, depth first.
 
 import type { Node } from "@kv/client";
-import type { Command } from "./command.ts";
+import { argumentError } from "../errors.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import type { Call, Command } from "./command.ts";
 
 export const ls: Command = {
   name: "ls",
@@ -12,9 +14,13 @@ export const ls: Command = {
     { name: "recursive", short: "r", kind: "boolean", help: "list subdirectories recursively" },
     { name: "p", kind: "boolean", help: "append a slash to directories" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    { name: "limit", kind: "integer", help: "list at most this many keys, sorted" },
+    { name: "after", kind: "text", help: "list the keys after this one, sorted" },
   ],
   hasTable: true,
-  run: async ({ words, flags, globals, printer, connect }) => {
+  run: async (call) => {
+    const { words, flags, globals, printer, connect } = call;
+    if (flags.integer("limit") !== undefined || flags.text("after") !== undefined) return listPage(call);
     await using session = await connect();
     const { node } = await session.client.keys.get(words[0] ?? "/", {
       recursive: flags.has("recursive"),
@@ -31,6 +37,31 @@ export const ls: Command = {
     for (const key of node.dir ? keysBelow(node, slash) : [node.key]) printer.line(key);
   },
 };
+
+/** Prints one page of a listing. An empty --after starts at the beginning, which simplifies shell loops. */
+async function listPage({ words, flags, globals, printer, connect }: Call): Promise<void> {
+  const limit = flags.integer("limit");
+  if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
+  await using session = await connect({ lists: true });
+  const page = session.client.keys.list(words[0] ?? "/", {
+    recursive: flags.has("recursive"),
+    limit,
+    after: flags.text("after") || undefined,
+    values: globals.table,
+    stale: !flags.has("quorum"),
+    signal: session.signal,
+  });
+  printer.neverBlock(); // the server closes a listing that waits too long for its reader
+  const rows: (readonly string[])[] = [];
+  let last = "";
+  for await (const node of page) {
+    last = node.key;
+    if (globals.table) rows.push(rowOf(node));
+    else printer.line(node.dir && flags.has("p") ? `${node.key}/` : node.key);
+  }
+  if (globals.table) printer.text((await import("../io/table.ts")).formatTable(HEADINGS, rows));
+  if (page.more) printer.hint(`More keys follow. Continue with --after ${shellWord(last)}`);
+}
 
 function* keysBelow(directory: Node, slash: string): Generator<string> {
   for (const child of directory.nodes ?? []) {

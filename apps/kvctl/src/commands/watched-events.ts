@@ -49,6 +49,7 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
       // No timeout, as in etcdctl: proxies such as nginx hold back the response headers until an event
       // arrives.
       timeoutMs: resumes ? undefined : 0,
+      stream: resumes, // without --resume, send the same requests as etcdctl
       signal: interrupt.signal,
     });
     for await (const event of events) {

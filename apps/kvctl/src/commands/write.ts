@@ -1,6 +1,8 @@
 // The commands that write one key or directory: `set`, `mk`, `update`, `mkdir`, `setdir` and `updatedir`.
 
-import type { KeyResult, Keys, Value, WriteOptions } from "@kv/client";
+import type { Client, KeyResult, Value, WriteOptions } from "@kv/client";
+import { argumentError } from "../errors.ts";
+import { checkLeaseId, setWithLease } from "../transactions/lease.ts";
 import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "./arguments.ts";
 import type { Call, Command } from "./command.ts";
 
@@ -10,10 +12,17 @@ export const set = valueCommand({
   flags: [
     { name: "swap-with-value", kind: "text", help: "set only if the current value matches" },
     { name: "swap-with-index", kind: "integer", help: "set only if the modified index matches" },
+    { name: "lease", kind: "text", help: "delete the key when this lease expires or is revoked" },
   ],
   prepare: (call) => {
     const conditions = compareFlags(call, { value: "swap-with-value", index: "swap-with-index" });
-    return (keys, key, value, options) => keys.set(key, value, { ...options, ...conditions });
+    const lease = call.flags.text("lease");
+    if (lease === undefined)
+      return ({ keys }, key, value, options) => keys.set(key, value, { ...options, ...conditions });
+    if (ttlFlag(call) !== undefined) throw argumentError("--lease cannot be used with --ttl");
+    checkLeaseId(lease);
+    return (client, key, value, { signal }) =>
+      setWithLease(client, key, value, { ...conditions, lease, signal });
   },
 });
 
@@ -23,7 +32,7 @@ export const mk = valueCommand({
   flags: [{ name: "in-order", kind: "boolean", help: "create an in-order key in the directory KEY" }],
   prepare:
     ({ flags }) =>
-    (keys, ...write) =>
+    ({ keys }, ...write) =>
       flags.has("in-order") ? keys.createInOrder(...write) : keys.create(...write),
 });
 
@@ -33,7 +42,7 @@ export const update = valueCommand({
   flags: [],
   prepare:
     () =>
-    (keys, ...write) =>
+    ({ keys }, ...write) =>
       keys.update(...write),
 });
 
@@ -45,7 +54,7 @@ export const setdir = directoryCommand(
 );
 export const updatedir = directoryCommand("updatedir", "set or remove the TTL of a directory", "updateDir");
 
-type WriteValue = (keys: Keys, key: string, value: Value, options: WriteOptions) => Promise<KeyResult>;
+type WriteValue = (client: Client, key: string, value: Value, options: WriteOptions) => Promise<KeyResult>;
 
 interface ValueCommand extends Pick<Command, "name" | "summary" | "flags"> {
   /** Validates the command's own flags, before kvctl waits for a value on stdin. */
@@ -65,7 +74,7 @@ function valueCommand({ name, summary, flags, prepare }: ValueCommand): Command 
       const ttl = ttlFlag(call);
       const value = await valueArgument(call);
       await using session = await call.connect({ writes: true });
-      const result = await write(session.client.keys, key, value, { ttl, signal: session.signal });
+      const result = await write(session.client, key, value, { ttl, signal: session.signal });
       call.printer.result(result, call.globals.output);
     },
   };

@@ -1,6 +1,7 @@
 // The export format: a subtree as a list of entries, one JSON object per line. Keys are relative to the
 // subtree's root, so that an import can relocate them.
 
+import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import type { JsonPath } from "./json-scanner.ts";
@@ -53,6 +54,53 @@ export async function readSubtree(
 ): Promise<readonly Entry[]> {
   const { node } = await client.keys.get(key, { recursive: true, sorted: true, quorum, signal });
   return [...entriesOf(node, node.key.length)];
+}
+
+/**
+ * Yields the same entries as {@link readSubtree}, from a listing if the server offers them. Neither the server
+ * nor kvctl then holds the whole response.
+ *
+ * @throws any error of the client, possibly after some entries
+ */
+export async function* streamSubtree(
+  client: Client,
+  key: string,
+  options: ReadSubtreeOptions,
+): AsyncGenerator<Entry, void, void> {
+  const listed = listSubtree(client, key, options);
+  const first = await listed.next().catch((error: unknown) => {
+    // The v2 read reports any error that is not specific to /kv/, in etcdctl's words.
+    if (error instanceof EtcdError || error instanceof ClientError) return null;
+    throw error;
+  });
+  if (first === null || first.done === true) yield* await readSubtree(client, key, options);
+  else {
+    yield first.value;
+    yield* listed;
+  }
+}
+
+/** Yields nothing if the server has no listings or `key` is not a directory with visible contents. */
+async function* listSubtree(
+  client: Client,
+  key: string,
+  { quorum, signal }: ReadSubtreeOptions,
+): AsyncGenerator<Entry, void, void> {
+  if (!(await client.features({ signal })).features.includes("list")) return;
+  const options = { stale: !quorum, signal };
+  // A listing omits the directory itself, whose TTL is part of the export.
+  const [root] = await client.keys.getMany([key], options);
+  if (root?.dir !== true) return;
+  const rootLength = root.key.length;
+  let isFirst = true;
+  for await (const node of client.keys.list(key, { ...options, recursive: true })) {
+    if (isFirst) yield* entriesOf({ ...root, key: root.key.toWellFormed() }, rootLength);
+    isFirst = false;
+    yield* entriesOf(
+      { ...node, key: node.key.toWellFormed(), value: node.value?.toWellFormed() ?? null },
+      rootLength,
+    );
+  }
 }
 
 function* entriesOf(node: Node, rootLength: number): Generator<Entry> {

@@ -26,18 +26,28 @@ const UNKNOWN_FIELDS_MAX = 10;
  */
 export async function readEntries(
   file: string,
-  { printer, credentials }: Pick<Call, "printer" | "credentials">,
+  call: Pick<Call, "printer" | "credentials">,
 ): Promise<readonly Entry[]> {
-  const warn = (text: string): void => printer.warn(text);
-  if (file !== "-") return parseEntries(decodeText(readData(file), file), warn);
+  return parseEntries(await readInput(file, call, "JSON lines"), (text) => call.printer.warn(text));
+}
+
+/**
+ * Reads the text of a file, or of stdin for `-`. `expected` describes the input to a user at a terminal.
+ *
+ * @throws {KvctlError} E_FILE if the input is not readable text
+ */
+export async function readInput(
+  file: string,
+  { printer, credentials }: Pick<Call, "printer" | "credentials">,
+  expected: string,
+): Promise<string> {
+  if (file !== "-") return decodeText(readData(file), file);
   standardInput.hasKeys = true;
   await credentials();
-  if (isTerminal(STDIN)) {
-    printer.error("reading JSON lines from the terminal; press Ctrl-D to finish");
-  }
+  if (isTerminal(STDIN)) printer.error(`reading ${expected} from the terminal; press Ctrl-D to finish`);
   const chunks: Buffer[] = [];
   for await (const chunk of standardInput.rest()) chunks.push(chunk);
-  return parseEntries(decodeText(Buffer.concat(chunks), "standard input"), warn);
+  return decodeText(Buffer.concat(chunks), "standard input");
 }
 
 function readData(file: string): Buffer {

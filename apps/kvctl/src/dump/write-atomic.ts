@@ -1,0 +1,40 @@
+// Writes entries in one transaction, for `import --atomic`.
+
+import type { Client } from "@kv/client";
+import { argumentError } from "../errors.ts";
+import type { Entry } from "./format.ts";
+
+/**
+ * Checks that a transaction can express the entries. It writes only files, which create their directories.
+ *
+ * @throws {KvctlError} E_ARGUMENT for an empty directory or a directory with a TTL
+ */
+export function checkAtomic(entries: readonly Entry[]): void {
+  const filled = new Set<string>();
+  for (const { key, value } of entries) {
+    if (value === null) continue;
+    for (let end = 0; end >= 0; end = key.indexOf("/", end + 1)) filled.add(key.slice(0, end));
+  }
+  for (const { key, value, ttl } of entries) {
+    if (value !== null || (ttl === null && filled.has(key.replace(/\/+$/, "")))) continue;
+    const problem = ttl === null ? "is empty" : "has a TTL";
+    throw argumentError(`--atomic cannot import the directory ${key || "/"}, which ${problem}`);
+  }
+}
+
+/**
+ * Writes all files under `root` or none, and returns the store index. The server enforces the size limits.
+ *
+ * @throws any error of the client
+ */
+export async function writeAtomically(
+  client: Client,
+  entries: readonly Entry[],
+  { root, signal }: { readonly root: string; readonly signal: AbortSignal | undefined },
+): Promise<number> {
+  const txn = client.txn();
+  for (const { key, value, ttl } of entries) {
+    if (value !== null) txn.set(root.replace(/\/+$/, "") + key, value, { ttl: ttl ?? undefined });
+  }
+  return (await txn.commit({ signal })).index;
+}

@@ -1,0 +1,161 @@
+// `lease grant|renew|revoke|list`, and the write for `set --lease`.
+
+import { EtcdErrorCode } from "@kv/client";
+import type { Client, KeyResult, Value } from "@kv/client";
+import { argumentError, failure } from "../errors.ts";
+import type { Call, Command, CommandGroup } from "../commands/command.ts";
+import { createRetrier } from "../dump/bulk.ts";
+
+const grant: Command = {
+  name: "grant",
+  usage: "TTL",
+  summary: "create a lease that expires after TTL seconds, and print its ID",
+  flags: [],
+  run: async (call) => {
+    const [ttl = ""] = call.words;
+    if (call.words.length !== 1 || !/^\d+$/.test(ttl)) throw argumentError("expected a TTL in seconds");
+    call.printer.keepPromptsOffStdout();
+    await using session = await call.connect({ writes: true });
+    // A retry may grant a second lease, which has no keys and expires.
+    const options = { json: { ttl: Number(ttl) }, idempotent: true, signal: session.signal };
+    const lease = await session.client.request("POST", "/kv/leases", options);
+    print(call, lease, cell(lease, "id"));
+  },
+};
+
+const renew: Command = {
+  name: "renew",
+  usage: "ID",
+  summary: "restart the TTL of a lease",
+  flags: [
+    { name: "forever", short: "f", kind: "boolean", help: "renew three times per TTL until interrupted" },
+  ],
+  run: async (call) => {
+    const id = idArgument(call);
+    const isForever = call.flags.has("forever");
+    await using session = await call.connect({ writes: true, failsOver: isForever });
+    const send = (signal?: AbortSignal): Promise<unknown> =>
+      session.client.request("POST", `/kv/leases/${id}/renew`, { idempotent: true, signal });
+    // Leases do not expire without a leader, so keep trying for as long as an outage lasts.
+    const retry = createRetrier(Infinity);
+    const lease = await retry(() => send(session.signal));
+    print(call, lease, `lease ${id} renewed for ${cell(lease, "ttl")} s`);
+    if (!isForever) return;
+    const { setTimeout: delay } = await import("node:timers/promises");
+    for (;;) {
+      await delay((Number(cell(lease, "ttl")) * 1_000) / 3);
+      await retry(send);
+    }
+  },
+};
+
+const revoke: Command = {
+  name: "revoke",
+  usage: "ID",
+  summary: "delete a lease and its keys",
+  flags: [],
+  run: async (call) => {
+    const id = idArgument(call);
+    await using session = await call.connect({ writes: true });
+    const response = await session.client.request("DELETE", `/kv/leases/${id}`, { signal: session.signal });
+    print(call, response, `lease ${id} revoked`);
+  },
+};
+
+const list: Command = {
+  name: "list",
+  usage: "[ID]",
+  summary: "list all leases, or the keys of one lease",
+  flags: [],
+  hasTable: true,
+  run: async (call) => {
+    const path = call.words.length === 0 ? "/kv/leases" : `/kv/leases/${idArgument(call)}`;
+    await using session = await call.connect();
+    const response = await session.client.request("GET", path, { signal: session.signal });
+    if (call.globals.output === "json") call.printer.line(JSON.stringify(response));
+    else if (call.words.length > 0) {
+      for (const key of itemsOf(response, "keys")) call.printer.line(String(key));
+      for (const key of itemsOf(response, "keysBase64"))
+        call.printer.line(Buffer.from(String(key), "base64").toString());
+    } else {
+      const { formatTable } = await import("../io/table.ts");
+      const rows = itemsOf(response, "leases").map((one) => FIELDS.map((name) => cell(one, name)));
+      call.printer.text(formatTable(HEADINGS, rows));
+    }
+  },
+};
+
+const HEADINGS = ["ID", "TTL", "REMAINING", "KEYS", "OWNER"];
+const FIELDS = ["id", "ttl", "remaining", "keyCount", "owner"];
+
+export const lease: CommandGroup = {
+  name: "lease",
+  summary: "manage leases, which keep many keys alive with one heartbeat",
+  commands: [grant, renew, revoke, list],
+};
+
+/** The options of {@link setWithLease}. */
+export interface LeasedSetOptions {
+  readonly lease: string;
+  readonly prevValue: string | undefined;
+  readonly prevIndex: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Writes a key with a lease. The result has no `prevNode`, because transactions do not return it. */
+export async function setWithLease(
+  client: Client,
+  key: string,
+  value: Value,
+  { lease: id, prevValue, prevIndex, signal }: LeasedSetOptions,
+): Promise<KeyResult> {
+  const txn = client.txn().set(key, value, { lease: id });
+  if ((prevValue ?? prevIndex) !== undefined) txn.check({ key, value: prevValue, modifiedIndex: prevIndex });
+  const {
+    writes: [written],
+    index,
+  } = await txn.commit({ signal });
+  if (written === undefined)
+    throw failure(`${EtcdErrorCode.CompareFailed}: Compare failed (${key}) [${index}]`);
+  const text = typeof value === "string" ? value : Buffer.from(value).toString();
+  const fields = {
+    dir: false,
+    ttl: null,
+    expiration: null,
+    nodes: null,
+    createdIndex: index,
+    modifiedIndex: index,
+  };
+  return {
+    action: "set",
+    node: { key: written.key, value: text, ...fields },
+    prevNode: null,
+    etcdIndex: index,
+  };
+}
+
+/** Returns a valid lease ID. An empty one, from an unset variable, must not create a permanent key. */
+export function checkLeaseId(id: string): string {
+  if (/^[0-9a-f]{16}$/.test(id)) return id;
+  throw argumentError(`a lease ID has 16 hexadecimal digits, got '${id}'`);
+}
+
+function idArgument({ words }: Call): string {
+  if (words.length !== 1) throw argumentError("expected one lease ID");
+  return checkLeaseId(words[0] ?? "");
+}
+
+function print({ printer, globals }: Call, response: unknown, text: string): void {
+  printer.line(globals.output === "json" ? JSON.stringify(response) : text);
+}
+
+/** Formats a string or number field of a response. */
+function cell(response: unknown, name: string): string {
+  const value: unknown = Reflect.get(Object(response), name);
+  return typeof value === "string" || typeof value === "number" ? String(value) : "";
+}
+
+function itemsOf(response: unknown, name: string): readonly unknown[] {
+  const value: unknown = Reflect.get(Object(response), name);
+  return Array.isArray(value) ? value : [];
+}

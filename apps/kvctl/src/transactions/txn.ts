@@ -1,0 +1,35 @@
+// `txn` sends a transaction in the JSON format of POST /kv/txn and prints the response.
+
+import { argumentError, failure, messageOf } from "../errors.ts";
+import type { Command } from "../commands/command.ts";
+import { readInput } from "../dump/read.ts";
+
+const CHECK_FAILED_STATUS = 412;
+
+export const txn: Command = {
+  name: "txn",
+  usage: "",
+  summary: "apply a JSON transaction from standard input, all or nothing",
+  flags: [{ name: "file", kind: "text", help: "read from this file (default: -, standard input)" }],
+  run: async (call) => {
+    if (call.words.length > 0) throw argumentError("txn takes no arguments; use --file to read from a file");
+    call.printer.keepPromptsOffStdout();
+    const json = parse(await readInput(call.flags.text("file") ?? "-", call, "a JSON transaction"));
+    await using session = await call.connect({ writes: true });
+    const options = { json, accept: [CHECK_FAILED_STATUS], signal: session.signal };
+    const response = await session.client.request("POST", "/kv/txn", options);
+    // Print the response of a failed check too, because its reads show why the check failed.
+    call.printer.line(JSON.stringify(response));
+    const { errorCode, message, cause, index }: Readonly<Record<string, unknown>> = Object(response);
+    if (typeof errorCode !== "number") return;
+    throw failure(`${errorCode}: ${String(message)} (${String(cause)}) [${String(index)}]`);
+  },
+};
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw argumentError(`the transaction is not valid JSON: ${messageOf(error)}`);
+  }
+}
