@@ -15,6 +15,9 @@ const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-cl
   --listen-peer-urls http://localhost:2380 --initial-advertise-peer-urls http://localhost:2380 \\
   --initial-cluster default=http://localhost:2380`;
 
+/** Pages whose server needs feature level 1. */
+const NEEDS_LEVEL_1 = /^docs\/develop\/(transactions|leases|locks|retries)\.md$/;
+
 /** Pages that continue from the state that another page's examples leave. */
 const PREREQUISITES = new Map([["docs/secure/certificate-rotation.md", "docs/secure/tls.md"]]);
 
@@ -78,7 +81,9 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal();
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
-  if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) await terminal.run(SERVER);
+  if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
+    await terminal.run(NEEDS_LEVEL_1.test(page) ? `${SERVER} --feature-level=1` : SERVER);
+  }
   for (const { path, language, content, line } of blocks) {
     const run = language === "ts" ? terminal.runProgram(content) : terminal.run(content);
     await run.catch((error) => {
