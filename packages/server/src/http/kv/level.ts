@@ -6,7 +6,7 @@ import type { KvCall } from "./call.ts";
 import { NO_PARAMETERS } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
 
-export const levelBody: z.ZodType<{ level: number }> = z.strictObject({ level: z.int().nonnegative() });
+const levelBody = z.strictObject({ level: z.int().nonnegative() });
 
 /** Creates the route. It is idempotent. */
 export function levelRoutes({ server }: KvDeps): Route[] {

@@ -1,5 +1,6 @@
 // The route table of the /kv/ API.
 
+import { openApiRoutes } from "../openapi/document.ts";
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
@@ -15,4 +16,5 @@ export const ROUTES: readonly ((deps: KvDeps) => readonly Route[])[] = [
   txnRoutes,
   leaseRoutes,
   maintenanceRoutes,
+  openApiRoutes,
 ];

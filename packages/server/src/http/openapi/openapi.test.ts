@@ -1,0 +1,129 @@
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { z } from "zod";
+import type { HttpHandler } from "@kv/rafthttp/http";
+import { AuthStore } from "../../auth/auth-store.ts";
+import { Guard } from "../../auth/authorizer.ts";
+import { Passwords } from "../../auth/passwords.ts";
+import type { EtcdServer } from "../../server.ts";
+import { clientHandler } from "../client-handler.ts";
+import { KvCall } from "../kv/call.ts";
+import { invalidField } from "../kv/params.ts";
+import { ROUTES } from "../kv/routes.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { silentLogger as logger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+import { operations, type Operation } from "./operations.ts";
+import { namedSchemas } from "./schemas.ts";
+
+const schemas = namedSchemas();
+const described: Readonly<Record<string, Operation>> = operations(schemas);
+const now = (): bigint => BigInt(Date.now()) * 1_000_000n;
+let server: EtcdServer;
+let handler: HttpHandler;
+
+beforeAll(async () => {
+  server = await startedServer(1);
+  handler = clientHandler(server, { logger, now });
+});
+afterAll(() => server.close());
+
+/** Returns a schema's fields as JSON Schema, without prose. */
+function fieldsOf(schema: z.ZodType | undefined): Record<string, unknown> {
+  const { properties = {} } = z.toJSONSchema(schema ?? z.object({}), { io: "input", unrepresentable: "any" });
+  return JSON.parse(
+    JSON.stringify(properties, (name, value) => (name === "description" ? undefined : value)),
+  );
+}
+
+test("describes every route under /kv/, and no other", () => {
+  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
+  const guard = new Guard(new AuthStore(server, passwords), passwords);
+  const routes = ROUTES.flatMap((routesOf) => routesOf({ server, guard, logger, now })).map(
+    ({ method, path }) => `${method} ${path.replace("*", "{key}").replace(/:(\w+)/, "{$1}")}`,
+  );
+
+  expect(
+    Object.keys(described)
+      .filter((line) => line.includes(" /kv/"))
+      .toSorted(),
+  ).toEqual(["GET /kv/features", ...routes].toSorted());
+});
+
+test.each(Object.entries(described).filter(([line]) => line.includes(" /kv/")))(
+  "%s has the parameters and the body that its handler validates",
+  async (line, { query = {}, body }) => {
+    const [method = "", path = ""] = line.split(" ");
+    const queries = vi.spyOn(KvCall.prototype, "query");
+    const bodies = vi.spyOn(KvCall.prototype, "body").mockRejectedValue(invalidField("not executed"));
+    onTestFinished(() => void vi.restoreAllMocks());
+
+    // The unknown parameter stops a GET before it opens a stream.
+    await handler(fakeRequest(method, path.replace(/\{\w+\}/, "x") + (method === "GET" ? "?unknown" : "")));
+
+    expect(Object.keys(fieldsOf(queries.mock.calls[0]?.[0])).toSorted()).toEqual(
+      Object.keys(query).toSorted(),
+    );
+    expect(fieldsOf(bodies.mock.calls[0]?.[0])).toEqual(fieldsOf(body));
+  },
+);
+
+test("every JSON response matches its schema and has no undescribed field", async () => {
+  const untested = new Set(Object.keys(described));
+  const call = async (line: string, value = "", body?: object | string): Promise<Record<string, unknown>> => {
+    const [method = "", path = ""] = line.split(" ");
+    const text = typeof body === "object" ? JSON.stringify(body) : body;
+    const response = await handler(
+      fakeRequest(method, path.replace(/\{\w+\}/, value), text ? { body: text } : {}),
+    );
+    const { responses, error = schemas.Error } = described[line]!;
+    const schema = response.status >= 400 ? error : responses[response.status];
+    const json = JSON.parse(await bodyOf(response));
+    expect(schema instanceof z.ZodType && schema.parse(json), line).toEqual(json);
+    if (response.status < 400) untested.delete(line);
+    return json;
+  };
+
+  const id = String((await call("POST /kv/leases", "", { ttl: 60 }))["id"]);
+  const writes = [
+    { op: "set", key: "/a", value: "1", lease: id },
+    { op: "set", keyBase64: "/w==", valueBase64: "/w==", lease: id },
+    { op: "append", key: "/d", value: "1", ttl: 60 },
+    { op: "delete", key: "/missing" },
+  ];
+  await call("POST /kv/txn", "", { writes });
+  const reads = [{ key: "/a" }, { keyBase64: "/w==" }, { key: "/d" }, { key: "/missing" }];
+  await call("POST /kv/txn", "", { reads });
+  expect(await call("POST /kv/txn", "", { reads, checks: [{ key: "/a", exists: false }] })).toHaveProperty(
+    "failed",
+  );
+  for (const line of [
+    "GET /kv/leases/{id}",
+    "GET /kv/leases",
+    "POST /kv/leases/{id}/renew",
+    "DELETE /kv/leases/{id}",
+  ])
+    await call(line, id);
+  for (const form of ["value=1&ttl=60", "value=2", "prevValue=x"])
+    await call("PUT /v2/keys/{key}", "d/b", form);
+  await call("POST /v2/keys/{key}", "d", "noValueOnSuccess=true");
+  await call("GET /v2/keys/{key}", "?recursive=true");
+  await call("DELETE /v2/keys/{key}", "d/b");
+  await call("PUT /kv/level", "", { level: 1 });
+  await call("POST /kv/leader", "", { id: server.id });
+  for (const line of [
+    "GET /kv/features",
+    "GET /kv/openapi.json",
+    "POST /kv/backup/record",
+    "POST /kv/verify",
+    "GET /kv/members",
+  ])
+    await call(line);
+  await call("POST /kv/members", "", { peerURLs: ["http://127.0.0.1:1"] });
+
+  expect([...untested]).toEqual([
+    "GET /kv/watch",
+    "GET /kv/list/{key}",
+    "GET /kv/backup",
+    "HEAD /v2/keys/{key}",
+  ]);
+});

@@ -1,0 +1,58 @@
+// The named schemas of the OpenAPI description. openapi.test.ts checks real responses against them.
+
+import { z } from "zod";
+
+type Name = "Error" | "Node" | "V2Node" | "V2Event" | "TxnResult" | "TxnError" | "Member";
+
+/** Creates the schemas. This is a function, so that they cost nothing at startup. */
+export function namedSchemas(): Readonly<Record<Name, z.ZodType>> {
+  const index = z.int().nonnegative();
+  const text = z.string().optional();
+  const v2Fields = {
+    key: text,
+    value: text,
+    dir: z.boolean().optional(),
+    expiration: z.iso.datetime().optional(),
+    ttl: z.int().optional().describe("The remaining seconds, rounded up."),
+    modifiedIndex: index.optional(),
+    createdIndex: index.optional(),
+  };
+  const keyBase64 = text.describe("Replaces key if that is not valid UTF-8.");
+  const valueBase64 = text.describe("Replaces value if that is not valid UTF-8.");
+  const Node = z.object({
+    ...v2Fields,
+    keyBase64,
+    valueBase64,
+    lease: text,
+    modifiedIndex: index,
+    createdIndex: index,
+  });
+  const V2Node: z.ZodType = z.object({ ...v2Fields, nodes: z.array(z.lazy(() => V2Node)).optional() });
+  const reads = z.array(Node.nullable()).describe("One element per read; null if the key does not exist.");
+  const error = { errorCode: z.int(), message: z.string(), cause: text, index };
+  return {
+    Error: z.object(error),
+    Node,
+    V2Node,
+    V2Event: z.object({ action: z.string(), node: V2Node.optional(), prevNode: V2Node.optional() }),
+    TxnResult: z.object({
+      index,
+      writes: z.array(z.object({ key: text, keyBase64, modifiedIndex: index.optional() })),
+      reads,
+    }),
+    TxnError: z.object({
+      ...error,
+      failed: z.object({ check: index.optional(), write: index.optional() }).optional(),
+      reads: reads.optional(),
+    }),
+    Member: z.object({
+      id: z.string(),
+      name: z.string(),
+      peerURLs: z.array(z.string()),
+      clientURLs: z.array(z.string()),
+      isLearner: z.boolean(),
+      autoPromote: z.boolean().optional(),
+      behind: index.nullable().describe("The lag in raft entries, or null if it is unknown."),
+    }),
+  };
+}
