@@ -55,7 +55,7 @@ test("a member that joins from a level 1 snapshot gets the format record", () =>
   withCluster({ featureLevel: 1, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
     cluster.add(() => {});
     await world.sleep(5_000);
-    const { disk, running, restoredAtMs } = cluster.machines[3]!;
+    const { disk, running, restoredAtMs } = cluster.machine(3);
     expect([levels(cluster), restoredAtMs > 0]).toEqual([[1, 1, 1, 1], true]);
     const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
     const log = await readLog("/data/member/wal", { at, fileSystem: disk.mount(running!.process) });

@@ -134,11 +134,11 @@ describe("the /kv/ router", () => {
     ]);
   });
 
-  it("shares one raft entry among concurrent read barriers", async () => {
+  it("proposes no raft entry for read barriers", async () => {
     const proposals = (): number => server.metrics().proposal.counts.reduce((sum, count) => sum + count);
     const before = proposals();
     await Promise.all(Array.from({ length: 50 }, () => server.readBarrier()));
-    expect(proposals() - before).toBe(1);
+    expect(proposals() - before).toBe(0);
   });
 
   it("requires a prefix pattern for a recursive request, also from guests", async () => {
