@@ -145,7 +145,8 @@ export class Streams {
     if (event === "gap") client.runs.push(runFrom(index + 1, null));
     else if (event === "reset") client.pending = [];
     else if (event === "nodes") {
-      const files = (data.nodes as Node[]).filter(({ value }) => value !== undefined);
+      const nodes: readonly Node[] = data.nodes;
+      const files = nodes.filter(({ value }) => value !== undefined);
       client.pending?.push(...files.map(({ key, value }) => `/1${key}=${value}`));
     } else if (event === "progress" && client.pending !== null) {
       client.runs.push(runFrom(index + 1, client.pending));
@@ -154,8 +155,8 @@ export class Streams {
     const run = client.runs.at(-1)!;
     run.through = Math.max(run.through, index);
     if (event !== "changes") return;
-    for (const { node } of data.events as { node: Node }[])
-      run.received.push(`${node.modifiedIndex}/${index}`);
+    const events: readonly { readonly node: Node }[] = data.events;
+    for (const { node } of events) run.received.push(`${node.modifiedIndex}/${index}`);
   }
 
   #hubOf(member: Incarnation): WatchHub {

@@ -10,8 +10,8 @@ import type { LocalState } from "./local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
 import { WatchStream, type StreamContext, type StreamOptions } from "./watch-stream.ts";
 
-/** Work per event-loop iteration, in the units of `BatchReader.work`: 256 small writes, or a few large ones. */
-const SLICE_WORK = 131_072;
+/** Work per event-loop iteration, in the units of `BatchReader.work`: 512 small writes, or a few large ones. */
+const SLICE_WORK = 262_144;
 
 /** The work of one socket write, without its bytes. */
 const WRITE_WORK = 512;
@@ -35,6 +35,7 @@ export class WatchHub {
   #round: WatchStream[] = [];
   #nextRound: WatchStream[] = [];
   #isRunDue = false;
+  #isHurrying = false;
   #isStopped = false;
   #cancelOutageCheck: (() => void) | null = null;
 
@@ -46,7 +47,7 @@ export class WatchHub {
       this.#requestRun();
     };
     const remove = (stream: WatchStream, feed: Feed): void => this.#remove(stream, feed);
-    this.#context = { local, slots, metrics, frames, batches, schedule, remove };
+    this.#context = { local, slots, metrics, frames, batches, schedule, remove, hurry: () => this.#hurry() };
   }
 
   /** Opens a stream. The caller must iterate to its end or call `return`. */
@@ -94,17 +95,32 @@ export class WatchHub {
     this.#context.local.clock.defer(this.#run);
   }
 
+  /** Without this, a stream would send one chunk per iteration, and fall behind writers that are faster. */
+  #hurry(): void {
+    if (this.#isHurrying || this.#context.batches.work >= SLICE_WORK) return;
+    this.#isHurrying = true;
+    queueMicrotask(() => {
+      this.#isHurrying = false;
+      this.#serve();
+    });
+  }
+
   readonly #run = (): void => {
-    const { batches } = this.#context;
     this.#isRunDue = false;
+    this.#context.batches.work = 0;
+    this.#serve();
+    if (this.#round.length + this.#nextRound.length > 0) this.#requestRun();
+  };
+
+  #serve(): void {
+    const { batches } = this.#context;
     if (this.#round.length === 0) [this.#round, this.#nextRound] = [this.#nextRound.toReversed(), []];
-    for (batches.work = 0; batches.work < SLICE_WORK && this.#round.length > 0;) {
+    while (batches.work < SLICE_WORK && this.#round.length > 0) {
       const sentBytes = this.#round.pop()?.step() ?? 0;
       if (sentBytes > 0) batches.work += WRITE_WORK + (sentBytes >> 6);
     }
     if (this.#round.length === 0) batches.clear();
-    if (this.#round.length + this.#nextRound.length > 0) this.#requestRun();
-  };
+  }
 }
 
 function idOf({ paths, recursive }: WatchFilter): string {

@@ -94,6 +94,27 @@ describe("a watch stream", () => {
     expect(member.metrics.gaps).toBe(1);
   });
 
+  it("makes progress after a gap while writes keep evicting events", async () => {
+    const member = new TestMember();
+    const reader = await caughtUp(member, ["/a"]);
+    member.fill("/a", 1_001);
+    expect(brief(await reader.next())).toBe("gap c1-1");
+    member.set("/a/more");
+    expect(brief(await reader.next())).toBe("changes c1-2 /a/000001");
+  });
+
+  it("keeps up with more writes per event-loop iteration than fit into one chunk", async () => {
+    const member = new TestMember();
+    const reader = await caughtUp(member, ["/a"]);
+    const events = reader.until("closed");
+    for (let iteration = 0; iteration < 5; iteration++) {
+      member.fill("/a", 900);
+      await new Promise(setImmediate);
+    }
+    member.hub.stop();
+    expect((await events).filter(({ event }) => event === "changes")).toHaveLength(4_500);
+  });
+
   it("has no gap after more unrelated writes than the history holds", async () => {
     const member = new TestMember();
     const reader = await caughtUp(member, ["/a"]);

@@ -41,6 +41,8 @@ export interface StreamContext {
   readonly batches: BatchReader;
   /** Calls the stream's `step` in a later event-loop iteration. */
   schedule(stream: WatchStream): void;
+  /** Runs the scheduled steps in this iteration already, as far as its share of work allows. */
+  hurry(): void;
   /** Unregisters a closed stream. */
   remove(stream: WatchStream, feed: Feed): void;
 }
@@ -91,7 +93,9 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
     if (this.#last !== null) return Promise.resolve(this.#takeLast());
     return new Promise((resolve) => {
       this.#resolve = resolve;
-      if (this.#hasWork()) this.wake();
+      if (!this.#hasWork()) return;
+      this.wake();
+      this.#context.hurry();
     });
   }
 
@@ -151,7 +155,7 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
 
   /** Returns the next chunk, an empty one if there is more work, or null to wait. */
   #produce(): Chunk | null {
-    const { local, frames, batches } = this.#context;
+    const { local, frames } = this.#context;
     const { index, changes } = local.store;
     if (this.#transfer !== null) return this.#continueTransfer(this.#transfer);
     if (this.#position === "reset") return this.#reset();
@@ -164,6 +168,11 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
     }
     if (this.#quiet !== null) return this.#cursor < index ? "" : null;
     if (this.#cursor + 1 < changes.startIndex) return this.#lose(this.#cursor + 1, changes.startIndex - 1);
+    return this.#readBatch();
+  }
+
+  #readBatch(): Uint8Array {
+    const { frames, batches } = this.#context;
     const { through, bytes, largeGroup } = batches.read(this.#feed, this.#cursor + 1);
     if (largeGroup.length > 0) this.#transfer = chunksOf(frames.changesParts(through, largeGroup));
     this.#advance(through);
@@ -185,7 +194,9 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
     this.#position = "known";
     this.#progressAt = Math.min(this.#progressAt, this.#context.local.store.index);
     this.#advance(through);
-    return this.#context.frames.gap(from, through);
+    const gap = this.#context.frames.gap(from, through);
+    // The next write may evict the oldest event again, so a stream that paused here would send nothing but gaps.
+    return this.#quiet === null ? Buffer.concat([Buffer.from(gap), this.#readBatch()]) : gap;
   }
 
   #reset(): Chunk | null {
