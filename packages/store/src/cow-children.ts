@@ -8,6 +8,8 @@ import { compareText, sortByText } from "./byte-strings.ts";
 /** The number of children collected and sorted per step, which takes 1 to 2 ms. */
 const RUN_LENGTH = 4_096;
 
+const NON_ASCII = /[\u0080-\uffff]/;
+
 /** An iterator that returns each child once. */
 export interface Children {
   /** Returns the next child, or null at the end. */
@@ -20,13 +22,18 @@ export class NameRange {
   readonly #count: number;
   /** An upper bound of the selected names, once enough names have been seen. */
   #last: string | null = null;
+  /** Against ASCII bounds, the fast native comparison matches byte order. */
+  #isAscii: boolean;
 
   constructor(first: string, count: number) {
     this.#first = first;
+    this.#isAscii = !NON_ASCII.test(first);
     this.#count = count;
   }
 
   mayInclude(name: string): boolean {
+    if (this.#isAscii)
+      return (this.#last === null || name <= this.#last) && name >= this.#first && !isHiddenName(name);
     if (this.#last !== null && compareText(name, this.#last) > 0) return false;
     return !isHiddenName(name) && compareText(name, this.#first) >= 0;
   }
@@ -34,6 +41,7 @@ export class NameRange {
   /** Lowers the upper bound, given sorted nodes that passed `mayInclude`. */
   narrow(run: readonly StoreNode[]): void {
     this.#last = run[this.#count - 1]?.name ?? this.#last;
+    this.#isAscii &&= !NON_ASCII.test(this.#last ?? "");
   }
 }
 
