@@ -2,7 +2,7 @@
 //
 //   pnpm bench [--members 1,3] [--operations get,put] [--connections 1,64] [--watchers 1000,10000] [--all]
 //              [--seconds 1.5] [--rounds 5] [--floor] [--cpus 0] [--etcd COMMAND] [--json FILE] [--record]
-//              [--transactions 1,3] [--leases 1,3]
+//              [--transactions 1,3] [--leases 1,3] [--streams 1000]
 //
 // Requires Linux, `wrk`, and `etcd` 3.4 or older for the v2 API. README.md explains the options.
 
@@ -22,6 +22,7 @@ import type { Operation } from "./operations.ts";
 import { outcomesOf } from "./report.ts";
 import { programsOf, scenariosOf } from "./scenarios.ts";
 import { DEFAULT_ETCD, etcdCommand, startServer } from "./servers.ts";
+import { measureStreams, streamTable, type StreamSample } from "./streams.ts";
 import { outcomeTable } from "./table.ts";
 import { measureTransactions, transactionTable } from "./transactions.ts";
 import { fanOutOutcomes, fanOutTable, measureFanOut } from "./watchers.ts";
@@ -35,6 +36,7 @@ const { values: options } = parseArgs({
     watchers: { type: "string", default: "1000,10000" },
     transactions: { type: "string" },
     leases: { type: "string" },
+    streams: { type: "string" },
     all: { type: "boolean", default: false },
     seconds: { type: "string", default: "1.5" },
     rounds: { type: "string", default: "5" },
@@ -58,11 +60,22 @@ const measurements = await measureAll();
 const fanOuts = await measureFanOuts();
 const transactions = await measureKvd("transactions", measureTransactions);
 const leases = await measureKvd("leases", measureLeases);
+const streams = await measureAllStreams();
 
 const outcomes = outcomesOf(measurements);
 const watches = fanOutOutcomes(fanOuts);
 const summary = baselineOf(machine, outcomes, watches);
-writeJson(options.json, { options, summary, outcomes, watches, measurements, transactions, leases, fanOuts });
+writeJson(options.json, {
+  options,
+  summary,
+  outcomes,
+  watches,
+  measurements,
+  transactions,
+  leases,
+  streams,
+  fanOuts,
+});
 if (options.record) writeJson(join(import.meta.dirname, "baseline.json"), summary);
 
 console.log(`\n${machine.etcd}, Node.js ${machine.node}, ${machine.cpuCount} × ${machine.cpu}`);
@@ -75,6 +88,7 @@ if (watches.length > 0)
 if (transactions.length > 0)
   console.log(`\nTransactions of 100 writes and single PUTs:\n\n${transactionTable(transactions)}`);
 if (leases.length > 0) console.log(`\n10,000 leases, each renewed every 3 s:\n\n${leaseTable(leases)}`);
+if (streams.length > 0) console.log(`\nStreams on one directory with 64 writers:\n\n${streamTable(streams)}`);
 
 async function measureAll(): Promise<readonly Measurement[]> {
   const scenarios = scenariosOf({
@@ -112,6 +126,17 @@ async function measureFanOuts(): Promise<readonly FanOut[]> {
         taken.push({ program, round, ...(await measureFanOut(server, count)) });
       }
     }
+  }
+  return taken;
+}
+
+/** By default this runs unless `--operations` is given. */
+async function measureAllStreams(): Promise<readonly StreamSample[]> {
+  const settings = { cpus: pinnedTo, etcd: options.etcd, rounds, seconds: number(options.seconds) };
+  const taken: StreamSample[] = [];
+  for (const count of numbers(options.streams ?? (options.operations === undefined ? "1000" : ""))) {
+    console.error(`streams: ${count}`);
+    taken.push(...(await measureStreams(count, settings)));
   }
   return taken;
 }
