@@ -135,3 +135,11 @@ test("lets the process exit after close", async () => {
   expect(await errors).toBe("");
   expect([status, await output]).toEqual([0, "[]\n"]);
 });
+
+test("runs at feature level 1 unless level 0 is requested", async () => {
+  await using upgraded = await startTestServer();
+  await using compatible = await startTestServer({ featureLevel: 0 });
+
+  expect((await upgraded.client.features()).level).toBe(1);
+  expect((await compatible.client.features()).level).toBe(0);
+});

@@ -53,10 +53,15 @@ export interface TestServer extends AsyncDisposable {
 /**
  * Starts an in-memory server and resolves when it accepts writes, which takes a few milliseconds.
  *
- * It has the real store and HTTP API, at feature level 1, including TTLs, watches, transactions, leases, authentication and statistics. Its data is
- * discarded on close. Any number of servers can run concurrently.
+ * It has the real store and HTTP API, including TTLs, watches, transactions, leases, authentication and
+ * statistics. Its data is discarded on close. Any number of servers can run concurrently.
  */
-export async function startTestServer(): Promise<TestServer> {
+export async function startTestServer(
+  options: {
+    /** Level 0 rejects leases and transactions that write. Default: 1. */
+    readonly featureLevel?: 0 | 1;
+  } = {},
+): Promise<TestServer> {
   const clock = new RunningClock();
   const started = withResolvers<ReturnType<typeof clientHandler>>();
   // Listen first, because the member needs its URL in order to publish it.
@@ -66,7 +71,11 @@ export async function startTestServer(): Promise<TestServer> {
     tls: null,
     logger: SILENT,
   });
-  const config = { name: "test", advertiseClientUrls: [listener.url], featureLevel: 1 as const };
+  const config = {
+    name: "test",
+    advertiseClientUrls: [listener.url],
+    featureLevel: options.featureLevel ?? 1,
+  };
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));
   while (!isSettled(server)) await nextWrite(server);
