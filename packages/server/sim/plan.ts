@@ -121,7 +121,8 @@ export function drawShape(random: RandomStream, seed: number): Shape {
 }
 
 export function drawPlan(random: RandomStream, { options }: Shape): Action[] {
-  const kinds = options.featureLevel === 1 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
+  const kinds: readonly [Operation["kind"], ...Operation["kind"][]] =
+    options.featureLevel === 1 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
   const steps: (Step & { atMs: number })[] = [];
   const at = (): number => random.below(PLAN_END_MS);
   const operate = (atMs: number, kind: Operation["kind"] = random.pick(kinds)): void => {
@@ -160,7 +161,10 @@ export function withLevelActions(plan: readonly Action[], random: RandomStream):
     faults.length > 0 && random.chance(0.5)
       ? Math.min(
           PLAN_END_MS,
-          Math.max(0, random.pick(faults).atMs + random.between(-30, random.pick([5, 1_500]))),
+          Math.max(
+            0,
+            faults[random.below(faults.length)]!.atMs + random.between(-30, random.pick([5, 1_500])),
+          ),
         )
       : random.below(PLAN_END_MS);
   const added: (Step & { atMs: number })[] = [];
