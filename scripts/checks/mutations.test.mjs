@@ -9,6 +9,7 @@ import { DURABILITY } from "../../packages/raft/mutations/durability.mjs";
 import { ELECTIONS_AND_LOG } from "../../packages/raft/mutations/elections-and-log.mjs";
 import { LEASES_AND_PROFILES } from "../../packages/raft/mutations/leases-and-profiles.mjs";
 import { MEMBERSHIP_AND_STORAGE } from "../../packages/raft/mutations/membership-and-storage.mjs";
+import { REPLICA } from "../../packages/raft/mutations/replica.mjs";
 import { STARTS_AND_JOINS } from "../../packages/raft/mutations/starts-and-joins.mjs";
 
 const SOURCES = join(import.meta.dirname, "../../packages/raft/src");
@@ -19,6 +20,7 @@ const MUTATIONS = [
   LEASES_AND_PROFILES,
   STARTS_AND_JOINS,
   DRIVER,
+  REPLICA,
 ].flat();
 
 test("each mutation matches exactly one location in the raft sources", () => {

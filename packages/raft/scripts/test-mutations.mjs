@@ -15,12 +15,13 @@ import { DURABILITY } from "../mutations/durability.mjs";
 import { ELECTIONS_AND_LOG } from "../mutations/elections-and-log.mjs";
 import { LEASES_AND_PROFILES } from "../mutations/leases-and-profiles.mjs";
 import { MEMBERSHIP_AND_STORAGE } from "../mutations/membership-and-storage.mjs";
+import { REPLICA } from "../mutations/replica.mjs";
 import { STARTS_AND_JOINS } from "../mutations/starts-and-joins.mjs";
 
 const PACKAGE = resolve(import.meta.dirname, "..");
 const REPOSITORY = resolve(PACKAGE, "../..");
 /** Mutations that are not in the table, and so carry their own names. */
-const NAMED = [...LEASES_AND_PROFILES, ...STARTS_AND_JOINS, ...DRIVER];
+const NAMED = [...LEASES_AND_PROFILES, ...STARTS_AND_JOINS, ...DRIVER, ...REPLICA];
 const MUTATIONS = [...ELECTIONS_AND_LOG, ...MEMBERSHIP_AND_STORAGE, ...DURABILITY, ...NAMED];
 const WORKER_COUNT = 2;
 /** Matches the project's timeout, so that a slow machine is not mistaken for a caught mutation. */

@@ -1,7 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { parseNodeId } from "../codec/index.ts";
 import { MessageType } from "../message.ts";
+import { TestDisk } from "../node/cluster.test.support.ts";
+import { systemClock } from "../node/index.ts";
 import { TestCluster } from "../testing/index.ts";
-import { CommandError } from "./index.ts";
+import { CommandError, runReplica } from "./index.ts";
 import { Ledger } from "./ledger.test.support.ts";
 
 type Cluster = TestCluster<string, number, Ledger>;
@@ -60,6 +63,7 @@ describe("propose", () => {
     const { cluster, leader, follower } = await started();
     cluster.crash(leader);
     const proposal = cluster.propose(follower, "a");
+    await cluster.run(10); // the command is sent to the crashed leader
     for (const id of cluster.ids)
       if (id !== leader) cluster.replica(id).node.reportPeerDown(cluster.replica(id).node.leader);
 
@@ -184,4 +188,32 @@ describe("membership", () => {
 
     expect([null, leader]).not.toContain(cluster.leader);
   });
+});
+
+test("a disk error rejects pending commands, releases the resources and rejects `stopped`", async () => {
+  const self = { id: "a", nodeId: parseNodeId("a"), address: "a" };
+  const disk = new TestDisk();
+  let stopCount = 0;
+  const replica = runReplica({
+    self,
+    bootstrap: [self],
+    machine: new Ledger(),
+    memory: disk.load(),
+    stable: disk,
+    transport: { send() {} },
+    clock: systemClock,
+    random: () => 0,
+    heartbeatMs: 1,
+    onSnapshotError() {},
+    onStop: async () => void stopCount++,
+  });
+  await replica.propose("a", { timeoutMs: 25_000 });
+  const cause = new Error("EIO");
+  disk.save = () => Promise.reject(cause);
+
+  const results = await Promise.allSettled([replica.propose("b", { timeoutMs: Infinity }), replica.stopped]);
+
+  expect(results).toMatchObject([{ reason: { code: "E_UNKNOWN" } }, { reason: { code: "E_FATAL", cause } }]);
+  expect([disk.isClosed, stopCount]).toEqual([true, 1]);
+  await expect(replica.propose("c")).rejects.toMatchObject({ code: "E_FATAL" });
 });

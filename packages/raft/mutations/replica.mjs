@@ -1,0 +1,53 @@
+// Mutations 501 and up: reused IDs, lost snapshots and exactly-once commands. mutation.d.mts describes the format.
+
+/** @type {(import("./mutation.d.mts").Mutation & { readonly name: string })[]} */
+export const REPLICA = [
+  {
+    row: 501,
+    name: "a joining node commits its earlier membership",
+    edits: [["rejoin.ts", "if (addition !== undefined) return addition.index - 1;", ""]],
+    tests: ["rejoin"],
+  },
+  {
+    row: 502,
+    name: "a joining node campaigns on an old snapshot",
+    edits: [["election.ts", "if (raft.regressionGuard.isJoining(raft.log.lastIndex)) return;", ""]],
+    tests: ["rejoin"],
+  },
+  {
+    row: 503,
+    name: "a snapshot is sent to its only voter",
+    edits: [["node/snapshot-sends.ts", "isOnlyVoter(message.snapshot.meta.confState, message.to)", "false"]],
+    tests: ["node/snapshot-sends"],
+  },
+  {
+    row: 504,
+    name: "a duplicated command is applied again",
+    edits: [["replica/sessions.ts", " || session.outcomes.has(sequence)", ""]],
+    tests: ["replica/replica"],
+  },
+  {
+    row: 505,
+    name: "a snapshot loses the request IDs",
+    edits: [["replica/format.ts", "sessions.remember(record[1], record[2]);", "continue;"]],
+    tests: ["replica/replica"],
+  },
+  {
+    row: 506,
+    name: "the outcomes in a snapshot do not reach their callers",
+    edits: [
+      [
+        "replica/outbox.ts",
+        "for (const [sequence, outcome] of outcomes) this.#settle(sequence, outcome);",
+        "",
+      ],
+    ],
+    tests: ["replica/replica"],
+  },
+  {
+    row: 507,
+    name: "commands wait for their timer after a leader change",
+    edits: [["replica/replica.ts", "this.#outbox.markAllDue();", ""]],
+    tests: ["replica/replica"],
+  },
+];
