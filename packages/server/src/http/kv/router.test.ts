@@ -63,6 +63,8 @@ async function send(method: string, url: string, options?: FakeRequestOptions): 
   return [response.status, JSON.parse(await bodyOf(response))];
 }
 
+const proposals = (): number => server.metrics().proposal.counts.reduce((sum, count) => sum + count);
+
 describe("the /kv/ router", () => {
   it("is mounted on the client port", async () => {
     const response = await clientHandler(server)(fakeRequest("GET", "/kv/features"));
@@ -135,7 +137,6 @@ describe("the /kv/ router", () => {
   });
 
   it("proposes no raft entry for read barriers", async () => {
-    const proposals = (): number => server.metrics().proposal.counts.reduce((sum, count) => sum + count);
     const before = proposals();
     await Promise.all(Array.from({ length: 50 }, () => server.readBarrier()));
     expect(proposals() - before).toBe(0);
