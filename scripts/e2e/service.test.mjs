@@ -130,12 +130,13 @@ test("a container restore from a wrong backup path fails and keeps the existing 
     writeFileSync(join(directory, "volume/default/keys"), "all");
     const here = script
       .replaceAll("/backup", join(directory, "backup"))
-      .replace("/var/lib/kvd", join(directory, "volume"));
+      .replace("/var/lib/kvd", join(directory, "volume"))
+      .replace("kvctl", `"${process.execPath}" "${join(ROOT, "apps/kvctl/dist/main.js")}"`);
 
     const { status, stderr } = spawnSync("sh", ["-c", here], { encoding: "utf8" });
 
     expect(status).toBeGreaterThan(0);
-    expect(stderr).toContain("/backup/member");
+    expect(stderr).toContain(join(directory, "backup"));
     expect(readFileSync(join(directory, "volume/default/keys"), "utf8")).toBe("all");
   } finally {
     rmSync(directory, { recursive: true });

@@ -1,0 +1,48 @@
+# Choose a storage class that outlives the members' volumes and can be mounted in each of their zones.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: kvd-backups
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: { storage: 8Gi }
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: kvd-backup
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      activeDeadlineSeconds: 3600
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 1000
+            runAsGroup: 1000
+            fsGroup: 1000
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: { type: RuntimeDefault }
+          containers:
+            - name: backup
+              image: kvd
+              command: [kvctl, --endpoints, "http://kvd:2379", backup, --to, /backups/kvd, --keep, "14"]
+              # With authentication, this Secret must set ETCDCTL_USERNAME and ETCDCTL_PASSWORD.
+              envFrom:
+                - secretRef: { name: kvd-backup, optional: true }
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: [ALL] }
+              volumeMounts:
+                - { name: backups, mountPath: /backups }
+          volumes:
+            - name: backups
+              persistentVolumeClaim: { claimName: kvd-backups }
