@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { ServerProcess } from "../../apps/kvd/test/harness/server-process.ts";
 import { ROOT } from "../checks/documents.mjs";
@@ -79,9 +79,10 @@ test("each Compose service has its own named volume", () => {
 test("the probes pass, and the restore Job restores the CronJob's backup", { timeout: 120_000 }, async () => {
   const clientUrl = `http://127.0.0.1:${await freePort()}`;
   const peerUrl = `http://127.0.0.1:${await freePort()}`;
-  await using server = new ServerProcess(
+  const server = new ServerProcess(
     memberFlags({ name: "a", dataDir: join(directory, "a"), clientUrl, peerUrl }),
   );
+  onTestFinished(() => server.kill("SIGKILL"));
   await server.logged(/published/);
   for (const probe of ["startupProbe", "livenessProbe", "readinessProbe"]) {
     const statusOf = async () => (await fetch(clientUrl + memberContainer[probe].httpGet.path)).status;

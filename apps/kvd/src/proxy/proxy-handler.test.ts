@@ -446,15 +446,18 @@ describe("local responses", () => {
   );
 });
 
-describe("probes", () => {
-  const get = async (path: string) => {
-    const response = await fetch(proxy.url + path);
-    return [response.status, await response.text()];
-  };
+async function probe(path: string) {
+  const response = await fetch(proxy.url + path);
+  return [response.status, await response.text()];
+}
 
+describe("probes", () => {
   test("the proxy is live but not ready without members", async () => {
-    expect(await get("/livez")).toStrictEqual([200, "ok\n"]);
-    expect(await get("/readyz")).toStrictEqual([503, expect.stringContaining("[-]serializable_read failed")]);
+    expect(await probe("/livez")).toStrictEqual([200, "ok\n"]);
+    expect(await probe("/readyz")).toStrictEqual([
+      503,
+      expect.stringContaining("[-]serializable_read failed"),
+    ]);
   });
 
   test("readiness follows /health of a member that has no /readyz", async () => {
@@ -463,11 +466,14 @@ describe("probes", () => {
       const status = { "/health": healthStatus, "/version": 200 }[request.url ?? ""] ?? 404;
       response.writeHead(status).end("{}");
     });
-    expect(await get("/readyz")).toStrictEqual([200, "ok\n"]);
+    expect(await probe("/readyz")).toStrictEqual([200, "ok\n"]);
 
     healthStatus = 503;
 
-    expect(await get("/readyz")).toStrictEqual([503, expect.stringContaining("[-]linearizable_read failed")]);
-    expect(await get("/readyz?exclude=linearizable_read")).toStrictEqual([200, "ok\n"]);
+    expect(await probe("/readyz")).toStrictEqual([
+      503,
+      expect.stringContaining("[-]linearizable_read failed"),
+    ]);
+    expect(await probe("/readyz?exclude=linearizable_read")).toStrictEqual([200, "ok\n"]);
   });
 });
