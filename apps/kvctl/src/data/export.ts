@@ -30,6 +30,7 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
   const root = (NAMESPACE + cleanPath(`/${key}`)).replace(/\/$/, "");
   const count = countAt(store, root);
   store.deleteExpired(now); // as a server does on startup
+  store.leases.replaceWithTtls(now); // otherwise an import would make leased keys permanent
   const expiredCount = count - countAt(store, root);
   for (const text of notesOn(data, { expiredCount, isPast: before !== null })) printer.warn(text);
 

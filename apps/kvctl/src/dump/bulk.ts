@@ -59,7 +59,7 @@ export function createRetrier(
 
 export function isTransient(error: unknown): boolean {
   if (error instanceof KvctlError) return error.code === "E_AWAY";
-  if (error instanceof EtcdError) return error.status >= 500;
+  if (error instanceof EtcdError) return error.outcomeUnknown;
   // A proxy without a healthy backend returns a 5xx status with its own body.
   const isProxy = error instanceof ClientError && error.code === "E_BAD_RESPONSE";
   return isConnectionFailure(error) || (isProxy && (error.attempts.at(-1)?.status ?? 0) >= 500);

@@ -57,7 +57,7 @@ export async function readSubtree(
 }
 
 /**
- * Yields the same entries as {@link readSubtree}, from a listing if the server offers them. Neither the server
+ * Yields the entries of {@link readSubtree}, from a listing if the server offers them. Neither the server
  * nor kvctl then holds the whole response.
  *
  * @throws any error of the client, possibly after some entries
@@ -80,7 +80,7 @@ export async function* streamSubtree(
   }
 }
 
-/** Yields nothing if the server has no listings or `key` is not a directory with visible contents. */
+/** Yields nothing if the server has no listings, or if `key` is missing or an empty directory. */
 async function* listSubtree(
   client: Client,
   key: string,
@@ -89,18 +89,30 @@ async function* listSubtree(
   if (!(await client.features({ signal })).features.includes("list")) return;
   const options = { stale: !quorum, signal };
   // A listing omits the directory itself, whose TTL is part of the export.
-  const [root] = await client.keys.getMany([key], options);
-  if (root?.dir !== true) return;
-  const rootLength = root.key.length;
+  const [root = null] = await client.keys.getMany([key], options);
+  if (root === null) return;
+  const leaseTtls = new Map<string, number>();
   let isFirst = true;
   for await (const node of client.keys.list(key, { ...options, recursive: true })) {
-    if (isFirst) yield* entriesOf({ ...root, key: root.key.toWellFormed() }, rootLength);
+    if (isFirst && root.dir) yield* entriesOf(root, root.key.length);
     isFirst = false;
-    yield* entriesOf(
-      { ...node, key: node.key.toWellFormed(), value: node.value?.toWellFormed() ?? null },
-      rootLength,
-    );
+    const { lease } = node;
+    if (lease !== undefined && !leaseTtls.has(lease))
+      leaseTtls.set(lease, await leaseTtl(client, lease, signal));
+    yield {
+      key: node.key.slice(root.key.length).toWellFormed(),
+      value: node.dir ? null : (node.value ?? "").toWellFormed(),
+      // Without a TTL, an import would make a leased key permanent.
+      ttl: lease === undefined ? secondsLeft(node) : (leaseTtls.get(lease) ?? null),
+    };
   }
+}
+
+/** Returns a lease's remaining seconds. As for an expired key, it is 1 if the lease is gone or not the user's. */
+async function leaseTtl(client: Client, id: string, signal: AbortSignal | undefined): Promise<number> {
+  const lease = await client.request("GET", `/kv/leases/${id}?stale=true`, { accept: [404], signal });
+  const remaining: unknown = Reflect.get(Object(lease), "remaining");
+  return typeof remaining === "number" ? Math.max(1, remaining) : 1;
 }
 
 function* entriesOf(node: Node, rootLength: number): Generator<Entry> {

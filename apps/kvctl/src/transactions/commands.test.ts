@@ -127,7 +127,13 @@ test.each(["/", "/d", "d/", "/d/a", "/d/empty"])("export %s prints what a v2 rea
   expect(withoutSeconds(stdout)).toBe(
     withoutSeconds(expected.map((entry) => `${formatEntry(entry)}\n`).join("")),
   );
-  expect(stderr.includes("/v2/keys")).toBe(expected.length === 1);
+  expect(stderr.includes("/v2/keys")).toBe(root === "/d/empty");
+});
+
+test.each(["/d", "/d/a"])("export %s gives a leased key the remaining time of its lease", async (root) => {
+  await using lease = await server.client.lease({ ttl: 900 });
+  await server.client.txn().set("/d/a", "1", { lease }).commit();
+  expect((await run("export", root)).stdout).toMatch(/"value":"1","ttl":[89]\d\d\}\n$/);
 });
 
 function withoutSeconds(text: string): string {

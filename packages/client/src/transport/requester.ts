@@ -293,7 +293,7 @@ function notImplemented(
   return new EtcdError({
     message: "Not implemented",
     etcdCause: `${endpoint} does not serve ${route}; it may be etcd or an older kvd`,
-    index: null,
+    index: 0,
     ...(status === 501 ? fields : null),
     errorCode: EtcdErrorCode.NotImplemented,
     status,
