@@ -4,7 +4,7 @@
 import { mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { BackupDecoder, BackupError, backupFileName } from "@kv/server/stored";
-import { bareMessage } from "../cli/format-error.ts";
+import { bareMessage, isConnectionFailure } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { codeOf, KvctlError, messageOf } from "../errors.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
@@ -57,9 +57,9 @@ async function save(
 ): Promise<string> {
   const partial = partialPath(directory);
   const decoder = new BackupDecoder();
+  let sizeBytes = 0;
   try {
     await using file = await open(partial, "wx", 0o600);
-    let sizeBytes = 0;
     for await (const chunk of chunks) {
       decoder.push(chunk);
       await file.appendFile(chunk);
@@ -72,6 +72,10 @@ async function save(
     await using parent = await open(directory, "r");
     await parent.sync();
     return name;
+  } catch (cause) {
+    if (sizeBytes === 0 || !isConnectionFailure(cause)) throw cause;
+    const message = `backup failed: the download was interrupted after ${formatMegabytes(sizeBytes)}`;
+    throw new KvctlError("E_COMMAND", message, { cause });
   } finally {
     await rm(partial, { force: true });
   }
