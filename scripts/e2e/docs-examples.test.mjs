@@ -31,7 +31,8 @@ abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 \\
   ETCD_INITIAL_CLUSTER=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
 $ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
 a$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379
-abc$ kvd`;
+abc$ kvd
+$ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":1'; do sleep 0.2; done; done`;
 const NEEDS_CLUSTER = /^docs\/operate\/(membership|rolling-upgrade|backup-restore|disaster-recovery)\.md$/;
 
 const pages = documentPaths()

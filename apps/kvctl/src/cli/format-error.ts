@@ -36,7 +36,8 @@ export function bareMessage(error: unknown): string {
   if (isDeadline(error)) return "context deadline exceeded";
   if (attemptsOf(error) !== null) return UNAVAILABLE;
   if (error instanceof EtcdError && error.errorCode !== null) {
-    return `${error.errorCode}: ${error.message} (${error.etcdCause}) [${error.index}]`;
+    const index = error.index === null ? "" : ` [${error.index}]`;
+    return `${error.errorCode}: ${error.message} (${error.etcdCause})${index}`;
   }
   if (error instanceof EtcdError || error instanceof ClientError || error instanceof KvctlError)
     return error.message;

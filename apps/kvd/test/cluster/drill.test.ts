@@ -34,6 +34,7 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   const asRoot = (...args: string[]): Promise<string> => kvctl([first, second], ...ROOT, ...args);
   const backups = join(fresh.dir, "backups");
 
+  await Promise.all(cluster.members.map((member) => member.process.logged(/raised the feature level/)));
   await asRoot("user", "add", "root:secret");
   await asRoot("auth", "enable");
   await Promise.all([
