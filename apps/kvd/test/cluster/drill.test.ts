@@ -115,7 +115,7 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   // Exactly the writes after the backup are gone, and those include none that was acknowledged before it.
   const lost = (await load.differences(first.clientUrl)).map(({ expected }) => expected);
   const written = [...load.acknowledged.values()];
-  expect(lost).toStrictEqual(written.filter(({ modifiedIndex = 0 }) => modifiedIndex > backupIndex));
+  expect(lost).toStrictEqual(written.filter(({ modifiedIndex }) => modifiedIndex > backupIndex));
   expect(lost.length).toBeGreaterThan(0);
   expect(written.slice(0, acknowledgedBefore).filter((node) => lost.includes(node))).toStrictEqual([]);
   expect(await accounts()).toStrictEqual(accountsBefore);

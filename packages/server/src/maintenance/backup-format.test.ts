@@ -11,10 +11,11 @@ const header = {
 };
 const SNAPSHOT = Buffer.from('{"Root":"\xff\\n"}', "latin1");
 
+async function* snapshot(): AsyncGenerator<Uint8Array> {
+  yield* [SNAPSHOT.subarray(0, 4), SNAPSHOT.subarray(4)];
+}
+
 async function encoded(): Promise<Buffer> {
-  async function* snapshot(): AsyncGenerator<Uint8Array> {
-    yield* [SNAPSHOT.subarray(0, 4), SNAPSHOT.subarray(4)];
-  }
   const chunks: Uint8Array[] = [];
   for await (const chunk of encodeBackup(header, snapshot())) chunks.push(chunk);
   return Buffer.concat(chunks);

@@ -1,3 +1,4 @@
+import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import { BackupDecoder } from "../../maintenance/backup-format.ts";
 import { newRequest } from "../../requests/request.ts";
@@ -8,7 +9,12 @@ import { startedServer } from "../testing/started-server.ts";
 
 const PEER = "http://127.0.0.1:1";
 
-async function send(server: EtcdServer, method: string, url: string, body?: object): Promise<[number, any]> {
+interface Body {
+  readonly id: NodeId;
+  readonly members: unknown;
+}
+
+async function send(server: EtcdServer, method: string, url: string, body?: object): Promise<[number, Body]> {
   const response = await clientHandler(server)(
     fakeRequest(method, url, body && { body: JSON.stringify(body) }),
   );
