@@ -4,7 +4,7 @@
 //
 //   node scripts/bootstrap.mjs serve [kvd flags]   install, build and run the server
 //   node scripts/bootstrap.mjs test  [filters]     install, build and run the quick tests
-//   node scripts/bootstrap.mjs pack                install, build and pack kvd and kvctl
+//   node scripts/bootstrap.mjs pack                install, build and pack the programs and libraries
 //   node scripts/bootstrap.mjs prepare             build into release/ when npm installs from a git URL
 //   node scripts/bootstrap.mjs executable [FILE]   build a single executable that needs no Node
 //
@@ -61,8 +61,7 @@ if (command === "serve") {
   run("pnpm", ["--silent", "run", "test:quick", ...args]);
 } else if (command === "pack") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
-  for (const program of ["kvd", "kvctl"])
-    run("pnpm", ["--dir", `apps/${program}`, "pack", "--pack-destination", ROOT]);
+  run("node", [join(ROOT, "scripts", "release", "tarballs.mjs"), ROOT]);
 } else if (command === "executable") {
   run("pnpm", ["exec", "turbo", "run", "build", "--filter=kvd", "--output-logs=errors-only"]);
   run("node", [join(ROOT, "scripts", "release", "executable", "build.mjs"), ...args]);

@@ -4,6 +4,7 @@
 //   The templates in consumer/ supply what an example assumes, such as a server.
 // - The client must install without the server, and raft must type-check without Node's types.
 // - If KV_BUN names a Bun binary, raft's simulator must produce identical events there.
+// - The client's transport must pass client-runtime.mjs on each runtime.
 // - If KV_OLDEST_NODE names the oldest supported Node, the examples also run on it.
 
 import { spawnSync } from "node:child_process";
@@ -156,6 +157,33 @@ function runOnOldestNode(cwd, files) {
   }
 }
 
+/** Checks the client's transport on this Node, the oldest Node and Bun. */
+function tryRuntimes(cwd) {
+  const files = ["cert.pem", "key.pem"];
+  const key = [
+    "-newkey",
+    "ec",
+    "-pkeyopt",
+    "ec_paramgen_curve:P-256",
+    "-nodes",
+    "-out",
+    files[0],
+    "-keyout",
+    files[1],
+  ];
+  const subject = ["-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1"];
+  run("a certificate is generated", cwd, "openssl", ["req", "-x509", ...key, ...subject]);
+  cpSync(join(import.meta.dirname, "client-runtime.mjs"), join(cwd, "client-runtime.mjs"));
+  for (const [name, runtime] of Object.entries({
+    Node: process.execPath,
+    "the oldest Node": OLDEST_NODE,
+    Bun: BUN,
+  })) {
+    if (runtime !== undefined)
+      run(`the client works on ${name}`, cwd, runtime, ["client-runtime.mjs", ...files]);
+  }
+}
+
 const directory = mkdtempSync(join(tmpdir(), "kv-consumer-"));
 try {
   const tarballs = packAll(ROOT, directory);
@@ -194,6 +222,7 @@ try {
   writeFileSync(join(alone, "alone.ts"), ALONE);
   typeCheck("the client alone", alone, ["alone.ts"]);
   run("the client alone is loaded", alone, process.execPath, ["alone.ts"]);
+  tryRuntimes(alone);
   const hasServer = readdirSync(join(alone, "node_modules/.pnpm")).some((name) =>
     name.startsWith("@kv+server"),
   );

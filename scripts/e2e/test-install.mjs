@@ -1,9 +1,9 @@
-// Packs kvd and kvctl, installs them outside the checkout in each documented way, and writes and reads a key.
+// Packs the programs and libraries, installs them outside the checkout in each documented way, and uses them.
 //
 //   node scripts/e2e/test-install.mjs [PATH...]
 //
-// Each argument is a PATH value that selects a Node; the default is the current PATH. Prints
-// `N passed, N failed`.
+// Each argument is a PATH value that selects a Node; the default is the current PATH. The libraries run on the
+// first one. Prints `N passed, N failed`.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
@@ -23,7 +23,8 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { freePort } from "../support/free-port.mjs";
 import { memberFlags } from "../support/member-flags.mjs";
-import { filesOf, packApps } from "../release/packed-files.mjs";
+import { filesOf } from "../release/packed-files.mjs";
+import { EXAMPLES, runExample } from "./client-examples.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
@@ -38,16 +39,19 @@ const entries = globSync("packages/*/package.json", { cwd: ROOT }).flatMap((path
   return own.map((entry) => `${name.replace("@", "")}${entry.slice(1)}`);
 });
 const paths = process.argv.length > 2 ? process.argv.slice(2) : [process.env.PATH];
+const libraryEnv = { ...process.env, PATH: paths[0] };
 const directory = mkdtempSync(join(tmpdir(), "kv-install-"));
 const count = { passed: 0, failed: 0 };
 
 try {
-  const tarballs = packApps(ROOT, directory);
+  execFileSync(process.execPath, [join(ROOT, "scripts/release/tarballs.mjs"), directory]);
+  const tarballs = { kvd: packed("kvd-*.tgz")[0], kvctl: packed("kvctl-*.tgz")[0] };
   for (const [program, tarball] of Object.entries(tarballs))
     await check(`${program} is packed without tests and source maps`, () =>
       filesOf(tarball).every((file) => !TESTS_AND_MAPS.test(file)),
     );
   for (const path of new Set(paths)) await tryOn(path, tarballs.kvd, tarballs.kvctl);
+  await tryLibraries();
   await tryExecutable();
   await tryGit(releaseTree());
 } finally {
@@ -81,6 +85,61 @@ async function tryOn(path, kvd, kvctl) {
   await check(`${version}: npx --package`, () => {
     const args = ["--yes", "--package", kvctl, "kvctl", "--version"];
     return execFileSync("npx", args, { env, cwd: nowhere, encoding: "utf8" }).startsWith("kvctl version");
+  });
+}
+
+function packed(pattern) {
+  return globSync(pattern, { cwd: directory }).map((file) => join(directory, file));
+}
+
+/** Tests the libraries' tarballs: the client alone, and all of them without a registry. */
+async function tryLibraries() {
+  const all = newProject();
+  const bin = join(all, "node_modules", ".bin");
+  await check("tarballs: everything installs without a registry", () => {
+    const offline = ["--offline", "--cache", join(directory, "empty-cache")];
+    const files = [...packed("kv*.tgz"), ...packed("third-party/*.tgz")];
+    execFileSync("npm", ["install", ...offline, ...files], { env: libraryEnv, cwd: all, stdio: "pipe" });
+    return importsAll(all, "@kv/");
+  });
+  await check("tarballs: the README's client example runs", () => runsReadme(all, bin, "@kv/client"));
+
+  const alone = newProject();
+  await check("the client's tarball alone: the README's client example runs", () => {
+    install("npm", ["install", ...packed("kv-client-*.tgz")], { env: libraryEnv, cwd: alone });
+    return runsReadme(alone, bin, "@kv/client");
+  });
+  await check("the client's tarball alone: its examples run", () =>
+    serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "1" }, async (kvctl, endpoint) => {
+      for (const file of EXAMPLES)
+        await runExample(file, { project: alone, env: libraryEnv, endpoint, kvctl });
+      return true;
+    }),
+  );
+}
+
+function newProject() {
+  const project = mkdtempSync(join(directory, "project-"));
+  writeFileSync(join(project, "package.json"), '{ "private": true, "type": "module" }');
+  return project;
+}
+
+/** Imports every entry point. `scope` is `@kv/` or `kv/`. */
+function importsAll(project, scope) {
+  const imports = entries.map((entry) => `import "${entry.replace("kv/", scope)}";`).join("");
+  execFileSync("node", ["--input-type=module", "--eval", imports], { env: libraryEnv, cwd: project });
+  return true;
+}
+
+/** Runs the README's client example with the specifier that the README gives for this kind of install. */
+function runsReadme(project, bin, specifier) {
+  const readme = readFileSync(join(ROOT, "README.md"), "utf8");
+  if (!readme.includes(`\`${specifier}\``)) throw new Error(`the README does not mention ${specifier}`);
+  const example = /```ts\n([^]*?)```/.exec(readme)[1].replace('"@kv/client"', `"${specifier}"`);
+  return serves(bin, libraryEnv, (_, endpoint) => {
+    writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
+    const options = { env: libraryEnv, cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
+    return execFileSync("node", ["example.mjs"], options) === "10.0.0.1:80\n";
   });
 }
 
@@ -161,24 +220,14 @@ async function tryGit(url) {
 }
 
 async function tryProject(url, manager, command) {
-  const project = mkdtempSync(join(directory, "git-"));
-  writeFileSync(join(project, "package.json"), '{ "private": true, "type": "module" }');
+  const project = newProject();
   await check(`${manager}: programs from a git URL`, () => {
     install(manager, [...command, url], { cwd: project });
     return serves(join(project, "node_modules", ".bin"), process.env);
   });
-  await check(`${manager}: every library from a git URL`, () => {
-    const imports = entries.map((entry) => `import "${entry}";`).join("");
-    execFileSync(process.execPath, ["--input-type=module", "--eval", imports], { cwd: project });
-    return true;
-  });
+  await check(`${manager}: every library from a git URL`, () => importsAll(project, "kv/"));
   await check(`${manager}: the README's client example runs`, () =>
-    serves(join(project, "node_modules", ".bin"), process.env, (_, endpoint) => {
-      const [, example] = /```ts\n([^]*?)```/.exec(readFileSync(join(ROOT, "README.md"), "utf8"));
-      writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
-      const options = { cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
-      return execFileSync(process.execPath, ["example.mjs"], options) === "10.0.0.1:80\n";
-    }),
+    runsReadme(project, join(project, "node_modules", ".bin"), "kv/client"),
   );
 }
 

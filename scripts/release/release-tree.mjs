@@ -96,7 +96,7 @@ function importsOf(manifest) {
   const here = (path) => path.replace("./dist/", `./${shortName(manifest)}/`);
   return Object.entries(manifest.imports ?? {}).map(([specifier, conditions]) => [
     specifier,
-    Object.fromEntries(Object.entries(conditions).map(([name, target]) => [name, here(target.default)])),
+    Object.fromEntries(Object.entries(conditions).map(([name, files]) => [name, here(files.default)])),
   ]);
 }
 

@@ -53,10 +53,11 @@ test("closes the connection of an oversized response", async () => {
 
 test("fails a watch if CORS hides the index, as etcd's does", async () => {
   const response = Object.defineProperty(new Response(""), "type", { value: "cors" });
-  using _fetch = vi.spyOn(globalThis, "fetch").mockResolvedValue(response);
+  using fetchSpy = vi.spyOn(globalThis, "fetch").mockResolvedValue(response);
   await using client = new Client({ transport: new FetchTransport() });
 
   await expect(client.watch("/a").next()).rejects.toMatchObject({ code: "E_CONFIG" });
+  expect(fetchSpy).toHaveBeenCalled();
 });
 
 test("rejects the options that fetch cannot apply", () => {

@@ -196,7 +196,7 @@ test("reports a permanent error of a live value, but not its closing", async () 
   const denied = Promise.withResolvers<never>();
   vi.spyOn(client, "follow").mockImplementation(async function* () {
     yield { type: "state", node: null, etcdIndex: 1 };
-    return await denied.promise;
+    return denied.promise;
   });
   const live = await key.live({ onError });
 
