@@ -51,7 +51,7 @@ export { register } from "./recipes/register.ts";
 export type { RegisterOptions, Registration } from "./recipes/register.ts";
 
 // Typed values
-export type { StandardSchema, TypedOptions } from "./typed/codec.ts";
+export type { SchemaIssue, SchemaResult, StandardSchema, TypedOptions } from "./typed/codec.ts";
 export type { TypedEvent, TypedNode } from "./typed/events.ts";
 export type { Live, LiveOptions } from "./typed/live.ts";
 export { TypedDirectory } from "./typed/typed-directory.ts";

@@ -89,13 +89,13 @@ export class BackgroundTasks {
     ];
     health.run("start");
     void this.#purge();
+    const becomeReady = (): void => {
+      deps.onPublished();
+      health.run("ready");
+    };
     void this.#publish(
       () => replica.cluster.member(replica.id),
       () => {
-        const becomeReady = (): void => {
-          deps.onPublished();
-          health.run("ready");
-        };
         // Clients of a new single member must not see the level that it is about to leave.
         if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
         else becomeReady();

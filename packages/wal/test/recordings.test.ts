@@ -175,6 +175,8 @@ function rewrite(decoder: Decoder, encoder: Encoder): Uint8Array {
     case RecordType.Snapshot:
       encoder.putSnapshotPosition(decodeSnapshotPosition(data));
       break;
+    case RecordType.Format:
+      throw new Error("etcd does not write format records");
   }
   return Buffer.from(encoder.take());
 }

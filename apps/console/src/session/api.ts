@@ -142,7 +142,7 @@ export async function readBytes(response: Response, signal?: AbortSignal): Promi
 }
 
 /** Parses a JSON response body. @throws {ApiError} */
-export async function readJson<T>(response: Response, signal?: AbortSignal): Promise<T> {
+async function readJson<T>(response: Response, signal?: AbortSignal): Promise<T> {
   const bytes = await readBytes(response, signal);
   try {
     return JSON.parse(new TextDecoder().decode(bytes));

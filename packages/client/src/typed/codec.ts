@@ -8,16 +8,19 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   /** The properties that the standard defines. */
   readonly "~standard": {
     readonly version: 1;
-    readonly validate: (value: unknown) => Validation<Output> | Promise<Validation<Output>>;
+    /** Returns the validated value, or the issues found. */
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
   };
 }
 
-type Validation<Output> =
+/** The result of validating a value with a {@link StandardSchema}. */
+export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly Issue[] };
+  | { readonly issues: readonly SchemaIssue[] };
 
-interface Issue {
+/** One reason why a value does not match its schema. */
+export interface SchemaIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
@@ -104,7 +107,7 @@ export class Codec<Input, Output> {
   }
 }
 
-function describe({ message, path = [] }: Issue): string {
+function describe({ message, path = [] }: SchemaIssue): string {
   const field = path.map((step) => String(typeof step === "object" ? step.key : step)).join(".");
   return field === "" ? message : `${field}: ${message}`;
 }

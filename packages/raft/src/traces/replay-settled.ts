@@ -31,7 +31,6 @@ export function settledComparer(node: TracedNode, events: readonly TraceEvent[])
     node.raw.setRandomizedElectionTimeout(Number(Object.assign(state, changes)["rt"]));
     return null;
   };
-  const take = (messages: TraceMessage[]) => ({ messages: multiset(messages.splice(0)) });
   return {
     start: adopt,
     step(event, received) {
@@ -45,8 +44,9 @@ export function settledComparer(node: TracedNode, events: readonly TraceEvent[])
       }
       adopt(event.st ?? {});
       if (!lastReadys.has(event)) return null;
+      const [wanted, got] = [multiset(expected.splice(0)), multiset(actual.splice(0))];
       const difference = firstDifference(state, node.state(), STATE_FIELDS);
-      return difference ?? firstDifference(take(expected), take(actual), ["messages"]);
+      return difference ?? firstDifference({ messages: wanted }, { messages: got }, ["messages"]);
     },
   };
 }

@@ -29,12 +29,12 @@ test.each([
   }
 });
 
-test("exposes the index headers only to an allowed origin that requests them", async () => {
-  const exposed = async (origin: string, accept: string) => {
-    const request = fakeRequest("GET", "/v2/keys", { headers: { origin, accept } });
-    return headerOf(await withCors(now, ["http://a"])(request), "Access-Control-Expose-Headers");
-  };
+const exposed = async (origin: string, accept: string) => {
+  const request = fakeRequest("GET", "/v2/keys", { headers: { origin, accept } });
+  return headerOf(await withCors(now, ["http://a"])(request), "Access-Control-Expose-Headers");
+};
 
+test("exposes the index headers only to an allowed origin that requests them", async () => {
   expect(await exposed("http://a", "*/*; expose=etcd-headers")).toContain("X-Etcd-Index");
   expect(await exposed("http://a", "*/*")).toBeUndefined();
   expect(await exposed("http://b", "*/*; expose=etcd-headers")).toBeUndefined();
