@@ -15,7 +15,7 @@ const MISSING_LIBRARY =
   "error while loading shared libraries: libatomic.so.1: cannot open shared object file";
 
 /**
- * Runs `bootstrap.mjs pack` with a fake npm that copies `fetched` (file contents by path) into node_modules
+ * Runs `bootstrap.mjs test` with a fake npm that copies `fetched` (file contents by path) into node_modules
  * and runs no install scripts. `then` is the fake's last shell command, and `settings` holds the user's
  * environment variables.
  */
@@ -35,7 +35,7 @@ function firstStart(fetched, then = "", settings = {}) {
     for (const [path, text] of Object.entries(fetched)) writeProgram(join(bin, "fetched", path), text);
 
     const env = { ...settings, PATH: `${bin}:/usr/bin:/bin` };
-    const words = ["--import", AS_NODE_20, join(clone, "scripts/bootstrap.mjs"), "pack"];
+    const words = ["--import", AS_NODE_20, join(clone, "scripts/bootstrap.mjs"), "test"];
     return spawnSync("node", words, { env, encoding: "utf8" });
   } finally {
     rmSync(directory, { recursive: true });
