@@ -95,21 +95,12 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   await Promise.all(
     members.map((member) => member.crash().then(() => rm(member.dataDir, { recursive: true }))),
   );
-  await Promise.all(
-    members.map(async (member) => {
-      await kvctl(
-        [],
-        "restore",
-        backups,
-        "--data-dir",
-        member.dataDir,
-        "--name",
-        member.name,
-        ...initialCluster(members),
-      );
-      await member.start();
-    }),
-  );
+  const restoreAndStart = async (member: Member): Promise<void> => {
+    const target = ["--data-dir", member.dataDir, "--name", member.name, ...initialCluster(members)];
+    await kvctl([], "restore", backups, ...target);
+    await member.start();
+  };
+  await Promise.all(members.map(restoreAndStart));
   expect(await healthyMembers(members)).toHaveLength(3);
 
   // Exactly the writes after the backup are gone, and those include none that was acknowledged before it.
@@ -122,4 +113,9 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   expect(await kvctl(members, "-u", "alice:wonder", "get", "/app/_token")).toBe("t\n");
   await expect(kvctl(members, "get", "/app/_token")).rejects.toThrow("Insufficient credentials");
   expect(await asRoot("cluster", "verify")).toContain("All members have the same state");
+
+  // A member that is restored a second time has forgotten its votes, so it must not rejoin.
+  await fresh.crash();
+  await rm(fresh.dataDir, { recursive: true });
+  await expect(restoreAndStart(fresh)).rejects.toThrow("already-bootstrapped");
 }, 180_000);

@@ -10,8 +10,11 @@ import type { Logger } from "../logger.ts";
 import type { Member } from "../server-api.ts";
 import type { PeerProbe } from "../start/probe-peers.ts";
 
-/** `new` and `join` start without a WAL. `force` is before --force-new-cluster rewrites it, `forced` after. */
-export type StartMode = "new" | "join" | "force" | "forced";
+/**
+ * `new` and `join` start without a WAL, and `restored` is the first start after a restore. `force` is before
+ * --force-new-cluster rewrites the WAL, and `forced` after.
+ */
+export type StartMode = "new" | "join" | "restored" | "force" | "forced";
 
 /** What the starting member knows about itself. */
 export interface LocalState {
@@ -40,7 +43,7 @@ interface Rule extends Omit<StartDecision, "fields"> {
 const RULES: readonly Rule[] = [
   {
     // Without its WAL the member has forgotten its votes and acknowledgements, and no leader would notice.
-    modes: ["new", "join"],
+    modes: ["new", "join", "restored"],
     code: "already-bootstrapped",
     action: "E_BOOTSTRAPPED",
     message: "member {id} has already been bootstrapped",

@@ -97,6 +97,17 @@ test("members that are restored alike get identical state, and all others get an
     expect((await member(options)).clusterId).not.toBe(a.clusterId);
 });
 
+test("a directory that was restored as a single member does not start with a cluster's settings", async () => {
+  await using directory = await temporaryDirectory();
+  await restore(await backupFile(), { dataDir: directory.path });
+
+  await expect(startSingle({ ...memberConfig(directory.path), initialCluster: THREE })).rejects.toMatchObject(
+    {
+      fields: { code: "restored-as-single-member" },
+    },
+  );
+});
+
 test("level 0 resets both version marks", async () => {
   await using directory = await temporaryDirectory();
   await restore(await backupFile(), { dataDir: directory.path, level: 0 });

@@ -19,6 +19,7 @@ import {
 import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkDataDir, watchWalDir } from "../checks/data-dir.ts";
 import { updateForceMarker } from "../checks/force-new-cluster.ts";
+import { checkRestored } from "../checks/restored.ts";
 import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import type { ServerConfig } from "../config.ts";
@@ -132,6 +133,7 @@ async function restart(
       checkClusterVersion(store.peek(VERSION_PATH));
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
+    if (!config.forceNewCluster) await checkRestored(opened, store, context);
     const forced = config.forceNewCluster ? await forceNewCluster(opened, store, context) : null;
     await updateForceMarker(context);
     return {
