@@ -11,15 +11,16 @@ beforeEach(async () => {
 afterEach(() => rm(directory, { recursive: true }));
 
 const named = (day: number, index: number): string => `kv-2026010${day}T000000Z-${index}.backup`;
-const BACKUPS = [named(1, 500), named(2, 9), named(2, 10), named(3, 1)];
+const BACKUPS = [named(1, 5), named(2, 9), named(2, 10), named(3, 11)];
 
 test.each([
-  [2, named(3, 1), [named(2, 10), named(3, 1)]],
+  [2, named(3, 11), [named(2, 10), named(3, 11)]],
   [1, named(1, 500), [named(1, 500)]], // the server's clock was wrong
-  [9, named(3, 1), BACKUPS],
+  [1, named(4, 9), [named(2, 10), named(3, 11), named(4, 9)]], // the cluster lost data
+  [9, named(3, 11), BACKUPS],
 ])("keeps %i backups, including the latest one, and all other files", async (keep, latest, kept) => {
   const others = ["notes.txt", `${named(1, 1)}.gz`];
-  for (const name of [...BACKUPS, ...others]) await writeFile(join(directory, name), "");
+  for (const name of [...BACKUPS, latest, ...others]) await writeFile(join(directory, name), "");
   await rotate(directory, latest, keep);
   expect(new Set(await readdir(directory))).toStrictEqual(new Set([...kept, ...others]));
 });

@@ -30,9 +30,26 @@ export async function removeAbandoned(directory: string): Promise<void> {
   }
 }
 
-/** Removes all but `keep` backups. `latest` is always kept, even if a wrong clock makes it sort first. */
+/**
+ * Returns the backups with a higher store index than `name`. If `name` is newer than these, it is stale, or the
+ * cluster has lost its data and started empty.
+ */
+export function aheadOf(name: string, backups: readonly string[]): string[] {
+  return backups.filter((other) => indexOf(other) > indexOf(name));
+}
+
+function indexOf(name: string): number {
+  return Number.parseInt(name.slice(name.lastIndexOf("-") + 1), 10);
+}
+
+/**
+ * Removes all but `keep` backups. `latest` is always kept, even if a wrong clock makes it sort first. Backups
+ * that are {@link aheadOf} it are kept in addition, because they may hold the only copy of lost data.
+ */
 export async function rotate(directory: string, latest: string, keep: number): Promise<string[]> {
-  const others = (await listBackups(directory)).filter((name) => name !== latest);
+  const others = (await listBackups(directory)).filter(
+    (name) => name !== latest && indexOf(name) <= indexOf(latest),
+  );
   const removed = others.slice(0, Math.max(0, others.length - (keep - 1)));
   for (const name of removed) await rm(join(directory, name), { force: true });
   return removed;

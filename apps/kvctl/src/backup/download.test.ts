@@ -10,7 +10,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 
-const OLD = "kv-20250101T000000Z-1.backup";
+const OLD = "kv-20250101T000000Z-0.backup";
 const NEW = "kv-20260102T030405Z-0.backup";
 
 const snapshot = [...new Store({ namespaces: ["/0", "/1"], now: () => 0n }).freeze().slices()].map((chunk) =>
@@ -88,6 +88,16 @@ test("backup and restore show progress on a terminal, and restore takes the newe
     exitCode: 1,
     stderr: expect.stringContaining("already contains data"),
   });
+});
+
+test("a backup of a cluster that lost its data neither displaces nor outranks earlier ones", async () => {
+  const full = "kv-20250601T000000Z-900.backup";
+  await writeFile(join(directory, full), "");
+  expect((await run(["backup", "--to", directory, "--keep", "1"])).stderr).toContain(full);
+  expect(await readdir(directory)).toEqual([full, NEW]);
+
+  const restored = await run(["restore", directory, "--data-dir", join(directory, "data")]);
+  expect(restored).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(full) });
 });
 
 test("restored files belong to the owner of the parent directory", async () => {

@@ -8,7 +8,7 @@ import { bareMessage, isConnectionFailure } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { codeOf, KvctlError, messageOf } from "../errors.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
-import { partialPath, removeAbandoned, rotate } from "./directory.ts";
+import { aheadOf, listBackups, partialPath, removeAbandoned, rotate } from "./directory.ts";
 
 export interface DownloadOptions {
   readonly directory: string;
@@ -35,6 +35,9 @@ export async function downloadBackup(
     const name = await save(chunks, directory, progress);
     progress.end();
     printer.line(join(directory, name));
+    const ahead = aheadOf(name, await listBackups(directory)).at(-1);
+    if (ahead !== undefined)
+      printer.warn(`${ahead} has a higher index and is kept: did the cluster lose data?`);
     for (const old of keep === undefined ? [] : await rotate(directory, name, keep))
       printer.hint(`removed ${old}`);
   } catch (cause) {

@@ -8,7 +8,7 @@ import { pathsOf, WalError } from "@kv/wal";
 import { KvctlError, messageOf } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
-import { listBackups } from "./directory.ts";
+import { aheadOf, listBackups } from "./directory.ts";
 
 const READ_CHUNK_BYTES = 1024 * 1024;
 
@@ -37,8 +37,14 @@ export async function restoreFrom(source: string, options: RestoreOptions, print
 }
 
 async function newestIn(directory: string): Promise<string> {
-  const name = (await listBackups(directory)).at(-1);
-  if (name !== undefined) return join(directory, name);
+  const backups = await listBackups(directory);
+  const name = backups.at(-1);
+  if (name !== undefined) {
+    const ahead = aheadOf(name, backups).at(-1);
+    if (ahead === undefined) return join(directory, name);
+    const problem = `the newest backup, ${name}, has a lower index than ${ahead}`;
+    throw new KvctlError("E_FILE", `${problem}. Name the file to restore`);
+  }
   const hint = "To restore a copy from backup --data-dir, start kvd on it with --force-new-cluster";
   throw new KvctlError("E_FILE", `${directory} contains no kv-*.backup file. ${hint}`);
 }
