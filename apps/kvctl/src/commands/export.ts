@@ -2,7 +2,7 @@
 
 import { argumentError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
-import { REPLACEMENT_CHARACTER, formatEntry, streamSubtree } from "../dump/format.ts";
+import { REPLACEMENT_CHARACTER, exportSubtree, formatEntry } from "../dump/format.ts";
 import type { Command } from "./command.ts";
 
 export const exportCommand: Command = {
@@ -38,8 +38,7 @@ export const exportCommand: Command = {
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    printer.neverBlock(); // the server closes a listing that waits too long for its reader
-    for await (const entry of streamSubtree(client, root, { quorum: flags.has("quorum"), signal })) {
+    for (const entry of await exportSubtree(client, root, { quorum: flags.has("quorum"), signal })) {
       printer.line(formatEntry(entry));
       if (`${entry.key}${entry.value ?? ""}`.includes(REPLACEMENT_CHARACTER)) {
         printer.warn(

@@ -9,6 +9,8 @@ import type { JsonPath } from "./json-scanner.ts";
 /** The character that servers return in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
+const LISTING_ATTEMPTS = 3;
+
 /** A key or directory. A directory precedes its contents. */
 export interface Entry {
   /** The path relative to the subtree's root: "" for the root itself, otherwise with a leading slash. */
@@ -57,26 +59,29 @@ export async function readSubtree(
 }
 
 /**
- * Yields the entries of {@link readSubtree}, from a listing if the server offers them. Neither the server
- * nor kvctl then holds the whole response.
+ * Returns the entries of {@link readSubtree}, from a listing if the server offers them, so that leased keys get
+ * a TTL. The result is complete or an error: a truncated export would look valid to `import`.
  *
- * @throws any error of the client, possibly after some entries
+ * @throws any error of the client
  */
-export async function* streamSubtree(
+export async function exportSubtree(
   client: Client,
   key: string,
   options: ReadSubtreeOptions,
-): AsyncGenerator<Entry, void, void> {
-  const listed = listSubtree(client, key, options);
-  const first = await listed.next().catch((error: unknown) => {
+): Promise<readonly Entry[]> {
+  // A listing cannot fail over once it has begun, so it is repeated as a whole.
+  for (let attempt = 1; ; attempt++) {
+    const entries: Entry[] = [];
+    try {
+      for await (const entry of listSubtree(client, key, options)) entries.push(entry);
+      if (entries.length > 0) return entries;
+    } catch (error) {
+      if (!(error instanceof EtcdError || error instanceof ClientError)) throw error;
+      if (entries.length > 0 && attempt < LISTING_ATTEMPTS) continue;
+      if (entries.length > 0) throw error;
+    }
     // The v2 read reports any error that is not specific to /kv/, in etcdctl's words.
-    if (error instanceof EtcdError || error instanceof ClientError) return null;
-    throw error;
-  });
-  if (first === null || first.done === true) yield* await readSubtree(client, key, options);
-  else {
-    yield first.value;
-    yield* listed;
+    return readSubtree(client, key, options);
   }
 }
 
