@@ -15,7 +15,7 @@ const DISK_STALL_MS = 5_000;
 
 /** What a member's checks can inspect. */
 export interface MemberState {
-  readonly server: Pick<Server, "id" | "leader" | "members" | "peek"> & {
+  readonly server: Pick<Server, "id" | "leader" | "members" | "peek" | "featureLevel"> & {
     readonly readiness: { readonly isReady: boolean };
     /** Returns the IDs of the non-voting members. */
     learners(): readonly NodeId[];
@@ -90,6 +90,7 @@ export function memberChecks(): readonly Check<MemberState>[] {
       severity: "warn",
       message: "cluster has etcd 3 learners, which do not vote and add no fault tolerance",
       test({ server }) {
+        if ((server.featureLevel ?? 0) > 0) return null; // kv manages learners from level 1
         const learners = server.members().filter(({ id }) => server.learners().includes(id));
         return server.readiness.isReady && learners.length > 0 ? { learners: describe(learners) } : null;
       },
