@@ -18,6 +18,8 @@ export interface SnapshotSenderOptions {
   readonly clock: Clock;
   /** How long to wait for the result of a snapshot transfer. */
   readonly timeoutMs: number;
+  /** Whether the cluster may have etcd 2 members, which always get the snapshot, as from an etcd leader. */
+  readonly isEtcd2?: () => boolean;
   /** Called with a result that did not come from `reportSnapshot`. */
   readonly onEnd: (to: NodeId, delivered: boolean) => void;
 }
@@ -68,9 +70,9 @@ export class SnapshotSender {
   }
 
   #sendSnapshot(message: Message): void {
-    const { transport, onEnd } = this.#options;
+    const { transport, onEnd, isEtcd2 } = this.#options;
     // Wait for a newer snapshot, because the peer could elect itself after restoring this one and restarting.
-    if (isOnlyVoter(message.snapshot.meta.confState, message.to)) return onEnd(message.to, false);
+    if (isOnlyVoter(message.snapshot.meta.confState, message.to) && isEtcd2?.() !== true) return onEnd(message.to, false);
     if (transport.sendSnapshot === undefined) {
       this.#watch(message);
       transport.send([message]);

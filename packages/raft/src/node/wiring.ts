@@ -108,6 +108,7 @@ export function connectParts(
     transport: options.transport,
     clock,
     timeoutMs: options.snapshotTimeoutMs ?? DEFAULT_SNAPSHOT_TIMEOUT_MS,
+    isEtcd2: () => raft.compat === "etcd2",
     onEnd: onSnapshotSent,
   });
   const loopOptions: LoopOptions = {
