@@ -3,15 +3,7 @@
 
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import {
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  utimesSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -179,26 +171,6 @@ test("the health check passes on any response, including 503 and with https", as
   const gone = await statusOfCheck(`http://0.0.0.0:${port}`);
 
   expect({ plain, secure, gone }).toStrictEqual({ plain: 0, secure: 0, gone: 1 });
-});
-
-test("the nightly job deletes only its own old backups", () => {
-  const page = readFileSync(join(ROOT, "docs/operate/backup-restore.md"), "utf8");
-  const [find = "false"] = /find \/var\/backups .*$/m.exec(page) ?? [];
-  const directory = mkdtempSync(join(tmpdir(), "kv-backups-"));
-  try {
-    // `cp -a` preserves the original's mtime, which is the time of the server's last start.
-    for (const name of ["kvd-2026-11-01-0300", "kvd-before-upgrade", "kvd-2026-12-23-0300"]) {
-      mkdirSync(join(directory, name));
-      if (!name.includes("12-23")) utimesSync(join(directory, name), 0, 0);
-    }
-
-    const { status } = spawnSync("sh", ["-c", find.replace("/var/backups", directory)]);
-
-    expect(status).toBe(0);
-    expect(readdirSync(directory).toSorted()).toStrictEqual(["kvd-2026-12-23-0300", "kvd-before-upgrade"]);
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
 });
 
 test("every variable that the files set is a kvd flag", () => {

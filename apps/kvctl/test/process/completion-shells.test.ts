@@ -22,7 +22,7 @@ const CASES: readonly Completed[] = [
   [["-o"], ["-o"]],
   [
     ["member", ""],
-    ["list", "add", "remove", "update", "help"],
+    ["list", "add", "remove", "update", "transfer-leader", "help"],
   ],
   [["member", "re"], ["remove"]],
   [
@@ -39,7 +39,7 @@ const CASES: readonly Completed[] = [
   [["--endpoints", "get", "ls", "--rec"], ["--recursive"]],
   [
     ["--no-sync", "-o", "json", "ls", "-"],
-    ["--sort", "--recursive", "-p", "-q", "-r", "--quorum", "--help", "-h"],
+    ["--sort", "--recursive", "-p", "-q", "-r", "--quorum", "--limit", "--after", "--help", "-h"],
   ],
   [
     ["role", "grant", "reader", "--read"],
@@ -61,7 +61,10 @@ const CASES: readonly Completed[] = [
   // Completions must not leak between levels.
   [["set", "member", "l"], ["l"]],
   [["member", "list", "a"], ["a"]],
-  [["help", "clu"], ["cluster-health"]],
+  [
+    ["help", "clu"],
+    ["cluster", "cluster-health"],
+  ],
   [
     ["help", "user", ""],
     ["add", "get", "list", "remove", "grant", "revoke", "passwd"],

@@ -72,7 +72,8 @@ export class SnapshotSender {
   #sendSnapshot(message: Message): void {
     const { transport, onEnd, isEtcd2 } = this.#options;
     // Wait for a newer snapshot, because the peer could elect itself after restoring this one and restarting.
-    if (isOnlyVoter(message.snapshot.meta.confState, message.to) && isEtcd2?.() !== true) return onEnd(message.to, false);
+    if (isOnlyVoter(message.snapshot.meta.confState, message.to) && isEtcd2?.() !== true)
+      return onEnd(message.to, false);
     if (transport.sendSnapshot === undefined) {
       this.#watch(message);
       transport.send([message]);
