@@ -35,15 +35,17 @@ export function baselineOf(
   outcomes: readonly Outcome[],
   fanOuts: readonly FanOutOutcome[],
 ): Baseline {
-  const requests = outcomes.map(({ members, operation, connections, rateRatio, cpuRatio, etcd, kvd }) => ({
-    members,
-    operation,
-    connections,
-    rateRatio: rounded(rateRatio),
-    cpuRatio: rounded(cpuRatio),
-    cpuMicroseconds: { etcd: rounded(etcd.cpuPerRequest), kvd: rounded(kvd.cpuPerRequest) },
-  }));
-  const watches = fanOuts.map(({ watchers, rateRatio, cpuRatio, etcd, kvd }) => ({
+  const requests = outcomes
+    .filter(hasEtcd)
+    .map(({ members, operation, connections, rateRatio, cpuRatio, etcd, kvd }) => ({
+      members,
+      operation,
+      connections,
+      rateRatio: rounded(rateRatio),
+      cpuRatio: rounded(cpuRatio),
+      cpuMicroseconds: { etcd: rounded(etcd.cpuPerRequest), kvd: rounded(kvd.cpuPerRequest) },
+    }));
+  const watches = fanOuts.filter(hasEtcd).map(({ watchers, rateRatio, cpuRatio, etcd, kvd }) => ({
     members: 1,
     operation: "watch",
     connections: watchers,
@@ -55,6 +57,12 @@ export function baselineOf(
     },
   }));
   return { machine, entries: [...requests, ...watches] };
+}
+
+function hasEtcd<T extends { readonly etcd: object | null }>(
+  outcome: T,
+): outcome is T & { readonly etcd: object } {
+  return outcome.etcd !== null;
 }
 
 /** Rounds to three significant digits, which exceeds the measurement precision and keeps diffs readable. */

@@ -37,11 +37,11 @@ function init(args)
   end
 end
 
-function done()
+function done(summary)
   local delivered, last_ms = 0, 0
   for _, thread in ipairs(threads) do
     delivered = delivered + thread:get("delivered")
     last_ms = math.max(last_ms, thread:get("last_ms"))
   end
-  io.write(string.format('\n{"delivered":%d,"lastMs":%.3f}\n', delivered, last_ms))
+  io.write(string.format('\n{"delivered":%d,"lastMs":%.3f}\n', delivered - summary.errors.status, last_ms))
 end

@@ -1,40 +1,57 @@
 // A bare node:net server that sends one constant etcd-style response. It measures the floor: the cost of
 // Node, the kernel and wrk alone.
 //
-//   node bench/floor.ts PORT HOST
+//   node bench/floor.ts PORT HOST [TLS_PORT TLS_HOST CERT_FILE KEY_FILE]
 //
-// Only a connection's first request is inspected, to implement the start barrier in gate.ts.
+// It inspects only a connection's first request, and the request after the start barrier in gate.ts.
 
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import type { Socket } from "node:net";
 import process from "node:process";
+import { createServer as createTlsServer } from "node:tls";
 
 const EVENT = `{"action":"get","node":{"key":"/bench/0","value":"${"v".repeat(64)}","modifiedIndex":4,"createdIndex":4}}\n`;
 const RESPONSE = Buffer.from(response(EVENT, "keep-alive"), "latin1");
+const LAST_RESPONSE = Buffer.from(response(EVENT, "close"), "latin1");
+/** The kernel lowers this to its own limit. Node's default of 511 would drop connections in a storm. */
+const BACKLOG = 65_535;
 
 let waiting: Socket[] = [];
 
-const server = createServer({ noDelay: true }, (socket) => {
+const [port, host, tlsPort, tlsHost, certFile, keyFile] = process.argv.slice(2);
+await once(createServer({ noDelay: true }, accept).listen(Number(port), host, BACKLOG), "listening");
+if (certFile !== undefined && keyFile !== undefined) {
+  const options = { noDelay: true, cert: readFileSync(certFile), key: readFileSync(keyFile) };
+  await once(createTlsServer(options, accept).listen(Number(tlsPort), tlsHost, BACKLOG), "listening");
+}
+console.error("floor is ready");
+
+function accept(socket: Socket): void {
   socket.on("error", () => socket.destroy()); // wrk resets its connections at the end of a run.
   socket.once("data", (request) => handleFirstRequest(socket, request.toString("latin1")));
-});
-
-server.listen(Number(process.argv[2]), process.argv[3], () => console.error("floor is ready"));
+}
 
 function handleFirstRequest(socket: Socket, request: string): void {
   if (request.startsWith("GET /v2/stats/store")) {
     socket.end(response(`{"watchers":${waiting.length}}`, "close"));
     return;
   }
-  if (request.startsWith("PUT ")) {
+  if (request.startsWith("PUT ") && waiting.length > 0) {
     for (const waiter of waiting) waiter.write(RESPONSE);
     waiting = [];
-    socket.end(response(EVENT, "close"));
+    socket.end(LAST_RESPONSE);
     return;
   }
-  socket.on("data", () => socket.write(RESPONSE));
-  if (request.includes("?wait=true")) waiting.push(socket);
-  else socket.write(RESPONSE);
+  if (request.includes("?wait=true")) {
+    waiting.push(socket);
+    socket.once("data", (next) => handleFirstRequest(socket, next.toString("latin1")));
+  } else if (request.includes("Connection: close")) {
+    socket.write(LAST_RESPONSE, () => socket.destroy());
+  } else {
+    socket.on("data", () => socket.write(RESPONSE)).write(RESPONSE);
+  }
 }
 
 function response(body: string, connection: string): string {

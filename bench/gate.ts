@@ -4,9 +4,20 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { getJson, put } from "../apps/kvd/test/harness/keys.ts";
 import { until } from "../apps/kvd/test/harness/until.ts";
+import { keyWriter } from "./key-writer.ts";
+
+/** The barrier of one sample. */
+export interface Gate {
+  /** The path of the long poll that each connection sends first. */
+  readonly path: string;
+  /** Resolves once the connections have been waiting for the minimum time. */
+  allWaiting(connections: number): Promise<void>;
+  /** Releases all waiting connections. */
+  open(): Promise<unknown>;
+}
 
 /** The key that load.lua waits for. */
-const GATE_PATH = "/bench-gate";
+export const GATE_PATH = "/bench-gate";
 
 /**
  * The minimum wait at the barrier. It exceeds any real latency, so load.lua can remove these waits from its
@@ -14,10 +25,41 @@ const GATE_PATH = "/bench-gate";
  */
 const LONGEST_LATENCY_MS = 400;
 
-/** Resolves once `connections` long polls have been waiting for the minimum time. */
-export async function allWaiting(url: string, connections: number): Promise<void> {
+/** A generous estimate of the time that Consul needs per new connection, including a TLS handshake. */
+const CONSUL_CONNECT_MS = 2;
+
+/** Returns a barrier that uses v2 long polls. It waits longer if requests may take up to `latencyMaxMs`. */
+export function v2Gate(url: string, latencyMaxMs = 0): Gate {
+  return {
+    path: `/v2/keys${GATE_PATH}?wait=true`,
+    allWaiting: (connections) => allWaiting(url, connections, Math.max(LONGEST_LATENCY_MS, latencyMaxMs)),
+    open: () => put(url, GATE_PATH, "open"),
+  };
+}
+
+/** Returns a barrier that uses blocking queries. It waits for a fixed time instead of counting the queries. */
+export async function consulGate(url: string): Promise<Gate> {
+  const write = async (value: string): Promise<void> => {
+    await using writer = keyWriter("consul", url, 1);
+    await writer.put(GATE_PATH, value);
+  };
+  await write("closed");
+  const [{ ModifyIndex }] = await getJson<[{ ModifyIndex: number }]>(`${url}/v1/kv${GATE_PATH}`);
+  return {
+    path: `/v1/kv${GATE_PATH}?index=${ModifyIndex}`,
+    allWaiting: (connections) => delay(LONGEST_LATENCY_MS + connections * CONSUL_CONNECT_MS),
+    open: () => write("open"),
+  };
+}
+
+/** Resolves once `connections` long polls have been waiting for `waitMs`. */
+export async function allWaiting(
+  url: string,
+  connections: number,
+  waitMs = LONGEST_LATENCY_MS,
+): Promise<void> {
   await untilWatchers(url, connections);
-  await delay(LONGEST_LATENCY_MS);
+  await delay(waitMs);
 }
 
 /** Resolves once the server has exactly `count` watchers. */
@@ -26,9 +68,4 @@ export async function untilWatchers(url: string, count: number): Promise<void> {
     const { watchers } = await getJson<{ watchers: number }>(`${url}/v2/stats/store`);
     return watchers === count ? true : null;
   });
-}
-
-/** Releases all waiting connections. */
-export async function openGate(url: string): Promise<void> {
-  await put(url, GATE_PATH, "open");
 }

@@ -5,7 +5,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { cpuSeconds } from "./cpu-time.ts";
 import { LightClient } from "./light-client.ts";
 import { median } from "./median.ts";
-import { startServer, type ServerOptions } from "./servers.ts";
+import type { ServerOptions } from "./server.ts";
+import { startServer } from "./servers.ts";
 
 const LEASE_COUNT = 10_000;
 const PERIOD_MS = 3_000;

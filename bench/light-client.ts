@@ -6,7 +6,7 @@ import type { Dispatcher } from "undici";
 
 const FORM = { "content-type": "application/x-www-form-urlencoded" };
 
-/** A connection pool to one server, without pipelining. */
+/** A connection pool to one server, without pipelining. Disposing of it aborts pending requests. */
 export class LightClient implements AsyncDisposable {
   readonly #pool: Pool;
 
@@ -16,12 +16,12 @@ export class LightClient implements AsyncDisposable {
 
   /** @throws {Error} unless the response is a success or 404. */
   async get(path: string): Promise<void> {
-    await this.#send({ method: "GET", path: `/v2/keys${path}` });
+    await this.send({ method: "GET", path: `/v2/keys${path}` });
   }
 
   /** Sends `value` without form encoding. @throws {Error} unless the write is acknowledged. */
   async put(path: string, value: string): Promise<void> {
-    await this.#send({ method: "PUT", path: `/v2/keys${path}`, headers: FORM, body: `value=${value}` });
+    await this.send({ method: "PUT", path: `/v2/keys${path}`, headers: FORM, body: `value=${value}` });
   }
 
   /** Sends a JSON body, if any, and returns the response text. @throws {Error} unless the response is a success. */
@@ -36,7 +36,8 @@ export class LightClient implements AsyncDisposable {
     return text;
   }
 
-  async #send(request: Dispatcher.RequestOptions): Promise<void> {
+  /** Sends any request. @throws {Error} unless the response is a success, or 404 for a GET. */
+  async send(request: Dispatcher.RequestOptions): Promise<void> {
     const { statusCode, body } = await this.#pool.request(request);
     await body.dump();
     const isExpected = statusCode < 300 || (statusCode === 404 && request.method === "GET");
@@ -44,6 +45,6 @@ export class LightClient implements AsyncDisposable {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#pool.close();
+    return this.#pool.destroy();
   }
 }

@@ -1,4 +1,4 @@
--- Generates the requests. Usage: wrk -s load.lua URL -- OPERATION CONNECTIONS THREADS DIRECTORY
+-- Generates the requests. Usage: wrk -s load.lua URL -- OPERATION CONNECTIONS THREADS DIRECTORY GATE_PATH HEADER
 --
 -- Each connection starts with a long poll on one key. bench/gate.ts writes that key once all are waiting, so
 -- connection setup affects neither throughput nor latency.
@@ -25,6 +25,15 @@ local function write(method, path, value)
   return wrk.format(method, "/v2/keys" .. path, FORM, "value=" .. value)
 end
 
+local function consul(method, name, value)
+  return wrk.format(method, "/v1/kv/bench/" .. name, {}, value)
+end
+
+local function with_header(text, header)
+  if header == "" then return text end
+  return (text:gsub("\r\n\r\n", "\r\n" .. header .. "\r\n\r\n", 1))
+end
+
 -- `keys` is the number of distinct requests, and `make` builds one. bench/operations.ts creates the keys they need.
 -- `cas` writes the existing value, so no comparison fails.
 local operations = {
@@ -47,6 +56,13 @@ local operations = {
     for i = 1, 100 do writes[i] = string.format('{"op":"set","key":"/bench/%d","value":"%s"}', n * 100 + i - 1, VALUE) end
     return wrk.format("POST", "/kv/txn", JSON, '{"writes":[' .. table.concat(writes, ",") .. "]}")
   end },
+  ["kv-read"] = { keys = 1000, make = function(n)
+    return wrk.format("POST", "/kv/txn", JSON, '{"reads":[{"key":"/bench/' .. n .. '"}]}')
+  end },
+  ["kv-list"] = { keys = 1, make = function() return wrk.format("GET", "/kv/list/bench-list?recursive=true") end },
+  ["consul-get"] = { keys = 1000, make = function(n) return consul("GET", n .. "?stale") end },
+  ["consul-qget"] = { keys = 1000, make = function(n) return consul("GET", n .. "?consistent") end },
+  ["consul-put"] = { keys = 1000, make = function(n) return consul("PUT", n, VALUE) end },
   -- Each key is written once, so its name is inserted into a template during the run.
   create = { keys = 1, make = function(_, directory)
     return write("PUT", directory .. "/NAME?prevExist=false", VALUE)
@@ -86,12 +102,12 @@ end
 function init(args)
   local operation = operations[args[1]] or error("no operation " .. args[1])
   local requests = {}
-  for n = 0, operation.keys - 1 do requests[n] = operation.make(n, args[4]) end
+  for n = 0, operation.keys - 1 do requests[n] = with_header(operation.make(n, args[4]), args[6]) end
   local following = operation.is_fresh and fresh(requests[0]) or cycle(requests, operation.keys)
 
   connections = tonumber(args[2])
   is_error = operation.is_error or false
-  local gate = read("/bench-gate?wait=true")
+  local gate = wrk.format("GET", args[5])
   local waiting = connections / tonumber(args[3])
   -- wrk calls request() once on the first thread before the run, to validate it.
   if number == 0 then waiting = waiting + 1 end

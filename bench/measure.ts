@@ -1,15 +1,14 @@
 // Takes interleaved samples of one operation.
 
-import { startMeter } from "./meter.ts";
-import type { CpuUse } from "./meter.ts";
-import { fill, planOf, removeAll } from "./operations.ts";
-import type { Operation } from "./operations.ts";
-import { programsOf } from "./scenarios.ts";
-import type { Program, Scenario } from "./scenarios.ts";
-import { startServer } from "./servers.ts";
-import type { Server } from "./servers.ts";
-import { runWrk } from "./wrk.ts";
-import type { Sample } from "./wrk.ts";
+import { runGrpc } from "./grpc-load.ts";
+import { startMeter, type CpuUse } from "./meter.ts";
+import { fill, planOf, removeAll, type Operation } from "./operations.ts";
+import { AUTHORIZATION, requirePassword } from "./password.ts";
+import { orderOf, type Program } from "./programs.ts";
+import { programsOf, type Scenario } from "./scenarios.ts";
+import type { Server, Settings } from "./server.ts";
+import { startServers } from "./servers.ts";
+import { runWrk, type Load, type Sample } from "./wrk.ts";
 
 /** One sample of one program. Samples with the same round were taken consecutively. */
 export interface Measurement extends Scenario, Sample, CpuUse {
@@ -17,17 +16,15 @@ export interface Measurement extends Scenario, Sample, CpuUse {
   readonly round: number;
 }
 
-export interface MeasureOptions {
-  readonly rounds: number;
-  readonly seconds: number;
-  /** A taskset CPU list for the servers and load generator, or null for all CPUs. */
-  readonly cpus: string | null;
-  readonly floor: boolean;
-  readonly etcd: string;
-}
+/** The duration of the load that warms up the JIT and caches. The `etcd` peer may be another kvd build. */
+export const WARM_UP_SECONDS = { kvd: 3, etcd: 3, etcd3: 1, consul: 1, floor: 3 } as const;
+const WARM_UP_CONNECTIONS_MAX = 64;
 
-/** The load that warms up the JIT and caches before sampling. */
-const WARM_UP = { connectionsMax: 64, seconds: 3 };
+/** The minimum duration of a sample over TLS. */
+export const TLS_SECONDS_MIN = 5;
+
+/** etcd's v2 API runs bcrypt for each request, so its latency grows by up to this much per connection. */
+const BCRYPT_MS = 100;
 
 let directoryCount = 0;
 
@@ -39,42 +36,64 @@ export async function measureOperation(
   operation: Operation,
   members: number,
   connectionCounts: readonly number[],
-  options: MeasureOptions,
+  settings: Settings,
 ): Promise<readonly Measurement[]> {
-  await using servers = new AsyncDisposableStack();
-  const started = new Map<Program, Server>();
-  for (const program of programsOf(operation, 0, options)) {
-    const server = servers.use(await startServer(program, { members, ...options }));
-    started.set(program, server);
-    if (program !== "floor") await fill(await server.url(), operation);
-    const connections = Math.min(WARM_UP.connectionsMax, Math.max(...connectionCounts));
-    await sample(server, { members, operation, connections }, { ...options, seconds: WARM_UP.seconds });
+  const { hasTls = false, hasPassword } = planOf(operation);
+  await using stack = new AsyncDisposableStack();
+  const servers = await startServers(stack, programsOf(operation, settings), {
+    ...settings,
+    members,
+    hasTls,
+  });
+  for (const server of servers) {
+    if (server.program !== "floor") await fill(await server.url(), operation, server.program);
+    if (hasPassword) await requirePassword(await server.url());
+    const connections = Math.min(WARM_UP_CONNECTIONS_MAX, Math.max(...connectionCounts));
+    await sample(server, { members, operation, connections }, WARM_UP_SECONDS[server.program], settings.cpus);
   }
 
+  const seconds = Math.max(settings.seconds, hasTls ? TLS_SECONDS_MIN : 0);
   const taken: Measurement[] = [];
-  for (let round = 0; round < options.rounds; round++) {
+  for (let round = 0; round < settings.rounds; round++) {
     for (const connections of connectionCounts) {
       const scenario = { members, operation, connections };
-      for (const program of programsOf(operation, round, options)) {
-        const server = started.get(program);
-        if (server === undefined) throw new Error(`${program} was not started`);
-        taken.push({ ...scenario, program, round, ...(await sample(server, scenario, options)) });
+      for (const server of orderOf(servers, round)) {
+        const seen = await sample(server, scenario, seconds, settings.cpus);
+        taken.push({ ...scenario, program: server.program, round, ...seen });
       }
     }
   }
   return taken;
 }
 
-/** Runs wrk once, then deletes the keys it created. */
+/** Runs the load generator once, then deletes the keys it created. */
 async function sample(
   server: Server,
   { operation, connections }: Scenario,
-  { seconds, cpus }: MeasureOptions,
+  seconds: number,
+  cpus: string | null,
 ): Promise<Sample & CpuUse> {
-  const url = await server.url();
+  const { program, pids } = server;
+  const plan = planOf(operation);
+  const { url, loadUrl } = await server.leader();
   const directory = `/bench-sample-${directoryCount++}`;
-  const load = { operation, connections, seconds, directory, cpus };
-  const seen = await runWrk(url, load, (wrkPid) => startMeter(server.pids, wrkPid));
-  if (planOf(operation).grows) await removeAll(url, directory);
-  return seen;
+  const load: Load = {
+    operation: plan.request ?? operation,
+    connections,
+    seconds,
+    directory,
+    cpus,
+    program,
+    loadUrl,
+    ...(plan.reconnects ? { header: "Connection: close" } : {}),
+    ...(plan.hasPassword ? { header: AUTHORIZATION, latencyMaxMs: connections * BCRYPT_MS } : {}),
+  };
+  try {
+    if (program === "etcd3") return await runGrpc(loadUrl, load, () => startMeter(pids));
+    const seen = await runWrk(url, load, (wrkPid) => startMeter(pids, wrkPid));
+    if (plan.grows) await removeAll(url, directory);
+    return seen;
+  } catch (cause) {
+    throw new Error(`a sample of ${program} failed`, { cause });
+  }
 }

@@ -1,4 +1,4 @@
-// Measures the server's CPU time and the foreign load during a sample.
+// Measures the CPU time of the server and the load generator, and the foreign load, during a sample.
 
 import { cpuSeconds, machineTime, ownCpuSeconds } from "./cpu-time.ts";
 import type { MachineTime } from "./cpu-time.ts";
@@ -6,20 +6,27 @@ import type { MachineTime } from "./cpu-time.ts";
 export interface CpuUse {
   /** Summed over all server processes. */
   readonly cpuSeconds: number;
+  /** The CPU time of wrk and of this process. */
+  readonly generatorSeconds: number;
   /** The fraction of the machine used by neither the server nor the load generator. */
   readonly foreignShare: number;
 }
 
-/** Starts measuring. Call the returned function after wrk has exited. */
-export function startMeter(serverPids: readonly number[], wrkPid: number): () => CpuUse {
+/** Starts measuring. If wrk generates the load, call the returned function after wrk has exited. */
+export function startMeter(serverPids: readonly number[], wrkPid?: number): () => CpuUse {
   const machine = machineTime();
   const server = cpuSeconds(serverPids);
   // Count wrk's time so far. At the end, its total appears among this process's exited children.
-  const own = ownCpuSeconds() + cpuSeconds([wrkPid]);
+  const own = ownCpuSeconds() + cpuSeconds(wrkPid === undefined ? [] : [wrkPid]);
   return () => {
     const serverSeconds = cpuSeconds(serverPids) - server;
-    const ours = serverSeconds + ownCpuSeconds() - own;
-    return { cpuSeconds: serverSeconds, foreignShare: foreignShare(machine, machineTime(), ours) };
+    const generatorSeconds = ownCpuSeconds() - own;
+    const ours = serverSeconds + generatorSeconds;
+    return {
+      cpuSeconds: serverSeconds,
+      generatorSeconds,
+      foreignShare: foreignShare(machine, machineTime(), ours),
+    };
   };
 }
 

@@ -16,7 +16,8 @@ import { until } from "../apps/kvd/test/harness/until.ts";
 import { cpuSeconds, residentBytes } from "./cpu-time.ts";
 import { LightClient } from "./light-client.ts";
 import { lengthenLog } from "./long-log.ts";
-import { DEFAULT_ETCD, etcdCommand } from "./servers.ts";
+import { keyOf } from "./memory.ts";
+import { commandOf, DEFAULT_ETCD } from "./programs.ts";
 
 const { values: options } = parseArgs({
   options: {
@@ -37,7 +38,7 @@ const WRITES_PER_SECOND = 2_500;
 const START_TIMEOUT_MS = 120_000;
 
 for (const [program, command] of [
-  ["etcd", etcdCommand(options.etcd)],
+  ["etcd", commandOf(options.etcd)],
   ["kvd", serverCommand()],
 ] as const) {
   const stats = await measure(command, SNAPSHOTS[program]);
@@ -100,10 +101,6 @@ async function restarted(
   });
   const ms = Math.round(performance.now() - startMs);
   return { ms, cpuMs: Math.round(cpuSeconds([member.process.pid]) * 1_000) };
-}
-
-function keyOf(n: number): string {
-  return `/many/${n % 1_000}/${n}`;
 }
 
 /**

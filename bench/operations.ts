@@ -1,6 +1,8 @@
 // Defines the operations and the keys they need. The requests themselves are in load.lua.
 
-import { keys, put } from "../apps/kvd/test/harness/keys.ts";
+import { keys } from "../apps/kvd/test/harness/keys.ts";
+import { keyWriter } from "./key-writer.ts";
+import { PEERS, type Program } from "./programs.ts";
 
 /** A directory of keys named 0, 1, 2 and so on. */
 interface Filling {
@@ -10,35 +12,77 @@ interface Filling {
 }
 
 interface OperationPlan {
+  /** The name in the summary table and the chart. */
+  readonly title: string;
   readonly filling: Filling | null;
   /** Whether it goes through raft, which makes the cluster size relevant. */
   readonly isReplicated: boolean;
-  /** Set for small reads, which are comparable with the floor. */
-  readonly hasFloor?: true;
+  /** The programs besides kvd that have an equivalent. Default: etcd's v2 API. */
+  readonly others?: readonly Program[];
+  /** The request in load.lua. Default: the operation's name. */
+  readonly request?: "get" | "put";
+  readonly hasTls?: true;
+  readonly hasPassword?: true;
+  /** Set if each request uses a new connection. */
+  readonly reconnects?: true;
   /** Set if it creates keys. They are deleted after each sample. */
   readonly grows?: true;
   /** The default connection count. If absent, the whole sweep runs. */
   readonly connections?: number;
 }
 
-const SMALL: Filling = { directory: "/bench", count: 1_000, sizeBytes: 64 };
+/** The value of a small key. */
+export const VALUE = "v".repeat(64);
+
+/** The keys that most scenarios use. */
+export const SMALL: Filling = { directory: "/bench", count: 1_000, sizeBytes: 64 };
 const LARGE: Filling = { directory: "/bench-64k", count: 1_000, sizeBytes: 65_536 };
 const LIST: Filling = { directory: "/bench-list", count: 10_000, sizeBytes: 64 };
 
+const GET = { request: "get", filling: SMALL, isReplicated: false, connections: 64 } as const;
+const PUT = { request: "put", filling: SMALL, isReplicated: true, connections: 64 } as const;
+// etcd's v2 API runs bcrypt for each request. With more connections, much of its work would be unfinished at the
+// end of a sample.
+const PASSWORD = { hasTls: true, hasPassword: true, connections: 16 } as const;
+
 const PLANS = {
-  get: { filling: SMALL, isReplicated: false, hasFloor: true },
-  miss: { filling: null, isReplicated: false, connections: 64 },
-  qget: { filling: SMALL, isReplicated: true, hasFloor: true },
-  put: { filling: SMALL, isReplicated: true },
-  cas: { filling: SMALL, isReplicated: true, connections: 64 },
-  create: { filling: null, isReplicated: true, grows: true, connections: 64 },
-  post: { filling: null, isReplicated: true, grows: true, connections: 64 },
+  get: { title: "Local GET", filling: SMALL, isReplicated: false, others: [...PEERS, "floor"] },
+  miss: { title: "GET of a missing key", filling: null, isReplicated: false, connections: 64 },
+  qget: { title: "Linearizable GET", filling: SMALL, isReplicated: true, others: [...PEERS, "floor"] },
+  put: { title: "PUT", filling: SMALL, isReplicated: true, others: PEERS },
+  cas: { title: "Compare-and-swap", filling: SMALL, isReplicated: true, connections: 64 },
+  create: { title: "Create", filling: null, isReplicated: true, grows: true, connections: 64 },
+  post: { title: "In-order POST", filling: null, isReplicated: true, grows: true, connections: 64 },
   // Responses are 1 MB, so a few connections saturate the CPUs. With more, unfinished responses at the end of
   // a sample would inflate the CPU time per request.
-  list: { filling: LIST, isReplicated: false, connections: 4 },
-  get64k: { filling: LARGE, isReplicated: false, connections: 16 },
-  put64k: { filling: LARGE, isReplicated: true, connections: 16 },
-  mixed: { filling: SMALL, isReplicated: true, connections: 64 },
+  list: { title: "List of 10,000 keys", filling: LIST, isReplicated: false, connections: 4 },
+  get64k: { title: "GET of 64 KB", filling: LARGE, isReplicated: false, connections: 16 },
+  put64k: { title: "PUT of 64 KB", filling: LARGE, isReplicated: true, connections: 16 },
+  mixed: { title: "Nine GETs per PUT", filling: SMALL, isReplicated: true, connections: 64 },
+  "get-tls": { ...GET, title: "GET over TLS", hasTls: true, others: [...PEERS, "floor"] },
+  "put-tls": { ...PUT, title: "PUT over TLS", hasTls: true, others: PEERS },
+  "get-password": { ...GET, ...PASSWORD, title: "GET over TLS with a password" },
+  "put-password": { ...PUT, ...PASSWORD, title: "PUT over TLS with a password" },
+  "get-connect": {
+    ...GET,
+    title: "GET on a new connection",
+    reconnects: true,
+    others: ["etcd", "consul", "floor"],
+  },
+  "kv-read": {
+    title: "Linearizable /kv/txn read",
+    filling: SMALL,
+    isReplicated: true,
+    connections: 64,
+    others: [],
+  },
+  "kv-list": {
+    title: "/kv/list of 10,000 keys",
+    filling: LIST,
+    isReplicated: false,
+    connections: 4,
+    others: [],
+  },
 } as const satisfies Readonly<Record<string, OperationPlan>>;
 
 export type Operation = keyof typeof PLANS;
@@ -54,13 +98,14 @@ export function planOf(operation: Operation): OperationPlan {
 const WRITERS = 50;
 
 /** Creates the keys that the operation reads or overwrites. */
-export async function fill(url: string, operation: Operation): Promise<void> {
+export async function fill(url: string, operation: Operation, program: Program = "kvd"): Promise<void> {
   const { filling } = planOf(operation);
   if (filling === null) return;
   const value = "v".repeat(filling.sizeBytes);
+  await using client = keyWriter(program, url, WRITERS);
   let next = 0;
   const writer = async (): Promise<void> => {
-    while (next < filling.count) await put(url, `${filling.directory}/${next++}`, value);
+    while (next < filling.count) await client.put(`${filling.directory}/${next++}`, value);
   };
   await Promise.all(Array.from({ length: WRITERS }, writer));
 }

@@ -35,7 +35,11 @@ test("computes the rate from the measured duration and CPU time in microseconds"
 
   const [outcome] = outcomesOf([etcd, { ...kvd, seconds: 2, cpuSeconds: 0.02 }]);
 
-  expect(outcome).toMatchObject({ rateRatio: 0.5, cpuRatio: 2, kvd: { rate: 50, cpuPerRequest: 200 } });
+  expect(outcome).toMatchObject({
+    rateRatio: 0.5,
+    cpuRatio: 2,
+    kvd: { rate: 50, cpuPerRequest: 200, generatorCpuPerRequest: 50 },
+  });
 });
 
 test("reports each combination of members, operation and connections separately", () => {
@@ -62,6 +66,7 @@ function round(number: number, requests: { etcd: number; kvd: number }): [Measur
     p50: 1,
     p99: 2,
     cpuSeconds: 0.01,
+    generatorSeconds: 0.005,
     foreignShare: 0,
   };
   return [

@@ -2,41 +2,46 @@
 
 import type { Measurement } from "./measure.ts";
 import { median } from "./median.ts";
-import type { Program, Scenario } from "./scenarios.ts";
+import { planOf } from "./operations.ts";
+import type { Program } from "./programs.ts";
+import { formatCount, medianRatio, rowOf, type Row } from "./rows.ts";
+import type { Scenario } from "./scenarios.ts";
 
 /** Medians for one program. The rate is per second; latencies and CPU time are in microseconds. */
 export interface Stats {
   readonly rate: number;
   readonly cpuPerRequest: number;
+  readonly generatorCpuPerRequest: number;
   readonly p50: number;
   readonly p99: number;
   readonly foreignShare: number;
 }
 
-/** The result of one scenario. Each ratio is the median over the rounds of kvd divided by etcd. */
-export interface Outcome extends Scenario {
+/**
+ * The result of one scenario. Each ratio is the median over the rounds of kvd divided by etcd. A program that was
+ * not measured is null.
+ */
+export interface Outcome extends Scenario, Readonly<Record<Program, Stats | null>> {
   readonly rateRatio: number;
   readonly cpuRatio: number;
-  readonly etcd: Stats;
   readonly kvd: Stats;
-  /** Null if the floor was not measured. */
-  readonly floor: Stats | null;
 }
 
 /** The outcome of each scenario, in the order of the first samples. */
 export function outcomesOf(measurements: readonly Measurement[]): readonly Outcome[] {
-  const scenarios = Map.groupBy(measurements, (m) => `${m.members} ${m.operation} ${m.connections}`);
-  return [...scenarios.values()].map(outcomeOf);
+  return [...Map.groupBy(measurements, titleOf).values()].map(outcomeOf);
 }
 
-/** Returns the median over the rounds of kvd's `metric` divided by etcd's. */
-export function medianRatio<T extends { readonly program: Program; readonly round: number }>(
-  samples: readonly T[],
-  metric: (sample: T) => number,
-): number {
-  const ofEtcd = new Map(samples.filter((s) => s.program === "etcd").map((s) => [s.round, metric(s)]));
-  const ofKvd = samples.filter((s) => s.program === "kvd");
-  return median(ofKvd.map((sample) => metric(sample) / (ofEtcd.get(sample.round) ?? Number.NaN)));
+/** Returns the throughput of each scenario. */
+export function operationRows(measurements: readonly Measurement[]): readonly Row[] {
+  return [...Map.groupBy(measurements, titleOf)].map(([title, samples]) =>
+    rowOf({ title, unit: "req/s" }, samples, rate),
+  );
+}
+
+function titleOf({ operation, connections, members }: Scenario): string {
+  const title = `${planOf(operation).title}, ${formatCount(connections, "client")}`;
+  return members === 1 ? title : `${title}, ${members} members`;
 }
 
 function outcomeOf(samples: readonly Measurement[]): Outcome {
@@ -44,16 +49,18 @@ function outcomeOf(samples: readonly Measurement[]): Outcome {
   if (first === undefined) throw new Error("a scenario without samples");
   const { members, operation, connections } = first;
   const of = (program: Program) => samples.filter((sample) => sample.program === program);
-  const floor = of("floor");
+  const maybeStats = (program: Program) => (of(program).length === 0 ? null : statsOf(of(program)));
   return {
     members,
     operation,
     connections,
     rateRatio: medianRatio(samples, rate),
     cpuRatio: medianRatio(samples, cpuPerRequest),
-    etcd: statsOf(of("etcd")),
     kvd: statsOf(of("kvd")),
-    floor: floor.length === 0 ? null : statsOf(floor),
+    etcd: maybeStats("etcd"),
+    etcd3: maybeStats("etcd3"),
+    consul: maybeStats("consul"),
+    floor: maybeStats("floor"),
   };
 }
 
@@ -62,6 +69,7 @@ function statsOf(samples: readonly Measurement[]): Stats {
   return {
     rate: middle(rate),
     cpuPerRequest: middle(cpuPerRequest),
+    generatorCpuPerRequest: middle(({ generatorSeconds, requests }) => (generatorSeconds * 1e6) / requests),
     p50: middle(({ p50 }) => p50),
     p99: middle(({ p99 }) => p99),
     foreignShare: middle((sample) => sample.foreignShare),

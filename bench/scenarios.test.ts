@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { OPERATIONS } from "./operations.ts";
+import { PROGRAMS } from "./programs.ts";
 import { programsOf, scenariosOf } from "./scenarios.ts";
 import type { Scenario, Selection } from "./scenarios.ts";
 
@@ -17,6 +18,9 @@ test("by default, runs all operations on one member and replicated ones on three
     "post",
     "put64k",
     "mixed",
+    "put-tls",
+    "put-password",
+    "kv-read",
   ]);
 });
 
@@ -29,21 +33,29 @@ test("by default, sweeps from 1 to 1,000 connections", () => {
 });
 
 test("runs any explicitly selected scenario", () => {
-  expect(scenariosOf({ ...DEFAULT, members: [3], operations: ["get"], connections: [2, 4] })).toStrictEqual([
+  expect(
+    scenariosOf({ ...DEFAULT, members: [3], operations: [{ operation: "get" }], connections: [2, 4] }),
+  ).toStrictEqual([
     { members: 3, operation: "get", connections: 2 },
     { members: 3, operation: "get", connections: 4 },
   ]);
 });
 
-test("--all runs every combination", () => {
-  expect(scenariosOf({ ...DEFAULT, all: true })).toHaveLength(2 * OPERATIONS.length * 5);
+test("--all runs every combination, but does not sweep the two password operations", () => {
+  expect(scenariosOf({ ...DEFAULT, all: true })).toHaveLength(2 * ((OPERATIONS.length - 2) * 5 + 2));
 });
 
-test("alternates the program order and adds the floor only for reads", () => {
-  expect(programsOf("get", 0, { floor: true })).toStrictEqual(["etcd", "kvd", "floor"]);
-  expect(programsOf("get", 1, { floor: true })).toStrictEqual(["floor", "kvd", "etcd"]);
-  expect(programsOf("put", 1, { floor: true })).toStrictEqual(["kvd", "etcd"]);
-  expect(programsOf("get", 2, { floor: false })).toStrictEqual(["etcd", "kvd"]);
+test("runs an operation on the installed programs that support it", () => {
+  const all = { programs: PROGRAMS, isEtcdKvd: false };
+
+  expect(programsOf("get", all)).toStrictEqual(PROGRAMS);
+  expect(programsOf("put", { ...all, programs: ["kvd", "consul", "floor"] })).toStrictEqual([
+    "kvd",
+    "consul",
+  ]);
+  expect(programsOf("cas", all)).toStrictEqual(["kvd", "etcd"]);
+  expect(programsOf("kv-list", all)).toStrictEqual(["kvd"]);
+  expect(programsOf("kv-list", { ...all, isEtcdKvd: true })).toStrictEqual(["kvd", "etcd"]);
 });
 
 function operationsAt(scenarios: readonly Scenario[], members: number): readonly string[] {

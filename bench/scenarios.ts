@@ -2,9 +2,8 @@
 
 import { OPERATIONS, planOf } from "./operations.ts";
 import type { Operation } from "./operations.ts";
-
-/** The floor is the lower bound on cost for any Node server. */
-export type Program = "etcd" | "kvd" | "floor";
+import type { Program } from "./programs.ts";
+import type { Settings } from "./server.ts";
 
 /** A combination of operation, connection count and cluster size. */
 export interface Scenario {
@@ -13,10 +12,17 @@ export interface Scenario {
   readonly connections: number;
 }
 
+/** A selected operation. Its own counts take precedence over those of the selection. */
+export interface Choice {
+  readonly operation: Operation;
+  readonly connections?: number | undefined;
+  readonly members?: number | undefined;
+}
+
 /** The command-line selection. Null means the default. */
 export interface Selection {
   readonly members: readonly number[];
-  readonly operations: readonly Operation[] | null;
+  readonly operations: readonly Choice[] | null;
   readonly connections: readonly number[] | null;
   readonly all: boolean;
 }
@@ -27,44 +33,44 @@ const SWEEP = [1, 16, 64, 256, 1_000];
 /** Connection counts for clusters, where the other points add little. */
 const CLUSTER_SWEEP = [1, 64, 256];
 
-/** Returns the selected scenarios. The default set takes about 15 minutes. */
+/** Returns the selected scenarios without duplicates, ordered by cluster size. */
 export function scenariosOf(selection: Selection): readonly Scenario[] {
-  return selection.members.flatMap((members) =>
-    operationsOf(selection, members).flatMap((operation) =>
-      connectionsOf(selection, members, operation).map((connections) => ({
+  const choices = selection.operations ?? OPERATIONS.map((operation): Choice => ({ operation }));
+  const scenarios = choices.flatMap((choice) =>
+    membersOf(selection, choice).flatMap((members) =>
+      connectionsOf(selection, members, choice).map((connections) => ({
         members,
-        operation,
+        operation: choice.operation,
         connections,
       })),
     ),
   );
+  const unique = new Map(scenarios.map((scenario) => [JSON.stringify(scenario), scenario]));
+  return [...unique.values()].toSorted((a, b) => a.members - b.members);
 }
 
-/** Returns the program order for a round. It alternates so that machine drift affects both equally. */
+/** Returns the programs of a run that support the operation. */
 export function programsOf(
   operation: Operation,
-  round: number,
-  options: { readonly floor: boolean },
+  { programs, isEtcdKvd }: Pick<Settings, "programs" | "isEtcdKvd">,
 ): readonly Program[] {
-  const programs: Program[] = ["etcd", "kvd"];
-  if (options.floor && planOf(operation).hasFloor) programs.push("floor");
-  return round % 2 === 0 ? programs : programs.toReversed();
+  const { others = ["etcd"] } = planOf(operation);
+  return programs.filter((name) => name === "kvd" || others.includes(name) || (name === "etcd" && isEtcdKvd));
 }
 
-function operationsOf({ operations, all }: Selection, members: number): readonly Operation[] {
-  if (operations !== null) return operations;
+function membersOf({ members, operations, all }: Selection, choice: Choice): readonly number[] {
+  if (choice.members !== undefined) return [choice.members];
+  if (operations !== null || all || planOf(choice.operation).isReplicated) return members;
   // The cost of a local read does not depend on the cluster size.
-  return OPERATIONS.filter((operation) => all || members === 1 || planOf(operation).isReplicated);
+  return members.filter((count) => count === 1);
 }
 
-function connectionsOf(
-  { connections, all }: Selection,
-  members: number,
-  operation: Operation,
-): readonly number[] {
+function connectionsOf({ connections, all }: Selection, members: number, choice: Choice): readonly number[] {
+  if (choice.connections !== undefined) return [choice.connections];
   if (connections !== null) return connections;
-  if (all) return SWEEP;
-  const usual = planOf(operation).connections;
+  const { connections: usual, hasPassword } = planOf(choice.operation);
+  // etcd times out if hundreds of connections send a password.
+  if (all && !hasPassword) return SWEEP;
   if (usual !== undefined) return [usual];
   return members === 1 ? SWEEP : CLUSTER_SWEEP;
 }

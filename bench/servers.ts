@@ -3,73 +3,109 @@
 import { join } from "node:path";
 import process from "node:process";
 import { freePorts, nextHost } from "../apps/kvd/test/harness/addresses.ts";
-import { startCluster } from "../apps/kvd/test/harness/cluster.ts";
-import { getJson } from "../apps/kvd/test/harness/keys.ts";
+import { getJson, request } from "../apps/kvd/test/harness/keys.ts";
+import { initialCluster, newMember } from "../apps/kvd/test/harness/member.ts";
 import { serverCommand, ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
-import type { Command } from "../apps/kvd/test/harness/server-process.ts";
 import { until } from "../apps/kvd/test/harness/until.ts";
+import { startConsul } from "./consul.ts";
 import { pinned } from "./pinned.ts";
-import type { Program } from "./scenarios.ts";
+import { commandOf, type Program } from "./programs.ts";
+import type { Cluster, Server, ServerMember, ServerOptions } from "./server.ts";
+import { newTlsListener } from "./tls-listener.ts";
 
-/** A running server or cluster. Disposing of it stops it. */
-export interface Server extends AsyncDisposable {
-  /** The IDs of all its processes. */
-  readonly pids: readonly number[];
-  /** Returns the leader's client URL. */
-  url(): Promise<string>;
-}
-
-/** How servers are started. */
-export interface ServerOptions {
-  readonly members: number;
-  /** A taskset CPU list, or null for all CPUs. */
-  readonly cpus: string | null;
-  /** The command line of the server to compare with. */
-  readonly etcd: string;
-  /** kvd's feature level. Default: 0. */
-  readonly featureLevel?: 1;
-}
-
-/**
- * Gives both servers etcd 3.4's snapshot interval. kvd defaults to etcd 2.3's, which is ten times shorter.
- */
+/** Gives kvd and etcd the snapshot interval of etcd 3.4. kvd defaults to etcd 2.3's, which is ten times shorter. */
 const SAME_WORK = "--snapshot-count=100000";
-/** The default server to compare with. */
-export const DEFAULT_ETCD = "etcd --enable-v2=true";
-
-/** Splits a command line at spaces. */
-export function etcdCommand(text: string): Command {
-  const [program = "", ...words] = text.split(" ").filter((word) => word !== "");
-  return [program, ...words];
-}
 
 /** Starts a program and waits until it is ready. The floor is always a single process. */
 export async function startServer(program: Program, options: ServerOptions): Promise<Server> {
-  const { members, cpus, etcd, featureLevel } = options;
-  if (program === "floor") return startFloor(cpus);
-  const command = program === "etcd" ? etcdCommand(etcd) : serverCommand();
-  const flags = featureLevel === undefined ? [SAME_WORK] : [SAME_WORK, `--feature-level=${featureLevel}`];
-  const cluster = await startCluster(members, { command: pinned(cpus, [...command, ...flags]) });
-  for (const { clientUrl } of featureLevel === undefined ? [] : cluster.members) {
-    const levelOf = async () => (await getJson<{ level: number }>(`${clientUrl}/kv/features`)).level;
-    await until("the feature level", async () => ((await levelOf()) === featureLevel ? true : null));
-  }
+  await using stack = new AsyncDisposableStack();
+  const cluster = await launch(stack, program, options);
+  const { members } = cluster;
+  const leader = () =>
+    until(`a leader of ${program}`, async () => {
+      for (const member of members) if (await cluster.isLeader(member.url)) return member;
+      return null;
+    });
+  const owned = stack.move();
   return {
-    pids: cluster.members.map((member) => member.process.pid),
-    url: async () => (await cluster.leader()).clientUrl,
-    [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose](),
+    program,
+    members,
+    pids: members.map((member) => member.process.pid),
+    leader,
+    url: async () => (await leader()).url,
+    [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };
 }
 
-async function startFloor(cpus: string | null): Promise<Server> {
+/** Starts programs concurrently. `stack` stops them, even if one fails to start. */
+export async function startServers(
+  stack: AsyncDisposableStack,
+  programs: readonly Program[],
+  options: ServerOptions,
+): Promise<readonly Server[]> {
+  const starts = programs.map(async (program) => stack.use(await startServer(program, options)));
+  await Promise.allSettled(starts);
+  return Promise.all(starts);
+}
+
+function launch(stack: AsyncDisposableStack, program: Program, options: ServerOptions): Promise<Cluster> {
+  if (program === "floor") return startFloor(stack, options);
+  if (program === "consul") return startConsul(stack, options);
+  return startEtcdCompatible(stack, program, options);
+}
+
+async function startEtcdCompatible(
+  stack: AsyncDisposableStack,
+  program: "kvd" | "etcd" | "etcd3",
+  options: ServerOptions,
+): Promise<Cluster> {
+  const { cpus, commands, featureLevel } = options;
+  const command = pinned(cpus, program === "kvd" ? serverCommand() : commandOf(commands[program]));
+  const planned = [];
+  for (let n = 1; n <= options.members; n++) {
+    const member = stack.use(await newMember(`m${n}`, command));
+    planned.push({ member, tls: options.hasTls ? await newTlsListener(stack) : null });
+  }
+  const flags = [SAME_WORK, ...initialCluster(planned.map(({ member }) => member)), ...(options.flags ?? [])];
+  if (featureLevel !== undefined) flags.push(`--feature-level=${featureLevel}`);
+  const members = await Promise.all(
+    planned.map(async ({ member, tls }): Promise<ServerMember> => {
+      const url = member.clientUrl;
+      const tlsFlags =
+        tls === null
+          ? []
+          : [
+              `--listen-client-urls=${url},${tls.url.origin}`,
+              `--cert-file=${tls.cert}`,
+              `--key-file=${tls.key}`,
+            ];
+      await member.start([...flags, ...tlsFlags]);
+      return { process: member.process, url, loadUrl: tls?.url.origin ?? url };
+    }),
+  );
+  for (const { url } of featureLevel === undefined ? [] : members) {
+    const levelOf = async () => (await getJson<{ level: number }>(`${url}/kv/features`)).level;
+    await until("the feature level", async () => ((await levelOf()) === featureLevel ? true : null));
+  }
+  return { members, isLeader: program === "etcd3" ? isV3Leader : isV2Leader };
+}
+
+async function isV2Leader(url: string): Promise<boolean> {
+  return (await getJson<{ clientURLs: string[] }>(`${url}/v2/members/leader`)).clientURLs.includes(url);
+}
+
+async function isV3Leader(url: string): Promise<boolean> {
+  return /^etcd_server_is_leader 1$/m.test(await (await request("GET", `${url}/metrics`)).text());
+}
+
+async function startFloor(stack: AsyncDisposableStack, { cpus, hasTls }: ServerOptions): Promise<Cluster> {
   const host = nextHost();
   const [port] = await freePorts(host, 1);
-  const script = join(import.meta.dirname, "floor.ts");
-  const floor = new ServerProcess([`${port}`, host], { command: pinned(cpus, [process.execPath, script]) });
+  const tls = hasTls ? await newTlsListener(stack) : null;
+  const tlsWords = tls === null ? [] : [tls.url.port, tls.url.hostname, tls.cert, tls.key];
+  const command = pinned(cpus, [process.execPath, join(import.meta.dirname, "floor.ts")]);
+  const floor = stack.use(new ServerProcess([`${port}`, host, ...tlsWords], { command }));
   await floor.logged(/floor is ready/);
-  return {
-    pids: [floor.pid],
-    url: async () => `http://${host}:${port}`,
-    [Symbol.asyncDispose]: () => floor[Symbol.asyncDispose](),
-  };
+  const url = `http://${host}:${port}`;
+  return { members: [{ process: floor, url, loadUrl: tls?.url.origin ?? url }], isLeader: async () => true };
 }

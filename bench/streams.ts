@@ -6,9 +6,10 @@ import { until } from "../apps/kvd/test/harness/until.ts";
 import { cpuSeconds } from "./cpu-time.ts";
 import { LightClient } from "./light-client.ts";
 import { median } from "./median.ts";
-import { medianRatio } from "./report.ts";
-import { programsOf, type Program } from "./scenarios.ts";
-import { startServer, type Server, type ServerOptions } from "./servers.ts";
+import { orderOf, type Program } from "./programs.ts";
+import { formatCount, medianRatio, rowOf, type Row } from "./rows.ts";
+import type { Server, Settings } from "./server.ts";
+import { startServer } from "./servers.ts";
 
 const WRITERS = 64;
 const WARM_UP_MS = 1_500;
@@ -34,20 +35,28 @@ export interface StreamSample {
 }
 
 /** Takes alternating samples of etcd and kvd, each on a new server. */
-export async function measureStreams(
-  streams: number,
-  options: Omit<ServerOptions, "members"> & { readonly rounds: number; readonly seconds: number },
-): Promise<readonly StreamSample[]> {
+export async function measureStreams(streams: number, options: Settings): Promise<readonly StreamSample[]> {
+  const programs = options.programs.filter((program) => program === "kvd" || program === "etcd");
   const samples: StreamSample[] = [];
   for (let round = 0; round < options.rounds; round++) {
-    for (const program of programsOf("put", round, { floor: false })) {
+    for (const program of orderOf(programs, round)) {
       await using server = await startServer(program, { ...options, members: 1 });
-      const path = program === "kvd" ? "/kv/watch?key=/streams" : "/v2/keys/streams?wait=true&stream=true";
+      const path =
+        program === "kvd" || options.isEtcdKvd
+          ? "/kv/watch?key=/streams"
+          : "/v2/keys/streams?wait=true&stream=true";
       const rates = await sample(server, `${path}&recursive=true`, streams, options.seconds);
       samples.push({ program, round, streams, ...rates });
     }
   }
   return samples;
+}
+
+/** Returns the event rate for each stream count. */
+export function streamRows(samples: readonly StreamSample[]): readonly Row[] {
+  return [...Map.groupBy(samples, ({ streams }) => streams)].map(([count, group]) =>
+    rowOf({ title: formatCount(count, "watch stream"), unit: "events/s" }, group, (s) => s.eventsPerSecond),
+  );
 }
 
 /** Formats the medians as a Markdown table. */
@@ -60,7 +69,7 @@ export function streamTable(samples: readonly StreamSample[]): string {
       name,
       middle(({ writesPerSecond }) => writesPerSecond).toFixed(0),
       middle(({ eventsPerSecond }) => eventsPerSecond).toFixed(0),
-      group[0]?.program === "kvd"
+      group[0]?.program === "kvd" && both.length > group.length
         ? medianRatio(both, ({ eventsPerSecond }) => eventsPerSecond).toFixed(2)
         : "",
       middle(({ cpuPerEvent }) => cpuPerEvent).toFixed(2),

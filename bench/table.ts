@@ -1,52 +1,52 @@
-// Formats results as a Markdown table.
+// Formats results as Markdown tables.
 
-import type { Stats, Outcome } from "./report.ts";
+import { PROGRAMS, type Labels, type Program } from "./programs.ts";
+import type { Outcome } from "./report.ts";
+import { formatValue, type Row } from "./rows.ts";
 
-interface Column {
-  readonly title: string;
-  readonly cell: (outcome: Outcome) => string;
-  readonly isText?: true;
+/** Returns one line per row and one column per program. Parentheses hold kvd's value divided by the program's. */
+export function summaryTable(rows: readonly Row[], labels: Labels): string {
+  const programs = PROGRAMS.filter((program) => rows.some(({ medians }) => program in medians));
+  return markdown(
+    ["Scenario", "Unit", ...programs.map((program) => labels[program] ?? program)],
+    rows.map((row) => [row.title, row.unit, ...programs.map((program) => cellOf(row, program))]),
+  );
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: "members", cell: ({ members }) => `${members}` },
-  { title: "operation", cell: ({ operation }) => operation, isText: true },
-  { title: "connections", cell: ({ connections }) => `${connections}` },
-  { title: "etcd /s", cell: ({ etcd }) => etcd.rate.toFixed(0) },
-  { title: "kvd /s", cell: ({ kvd }) => kvd.rate.toFixed(0) },
-  { title: "kvd ÷ etcd", cell: ({ rateRatio }) => rateRatio.toFixed(2) },
-  { title: "etcd CPU µs", cell: ({ etcd }) => etcd.cpuPerRequest.toFixed(1) },
-  { title: "kvd CPU µs", cell: ({ kvd }) => kvd.cpuPerRequest.toFixed(1) },
-  { title: "etcd p50/p99 ms", cell: ({ etcd }) => latencies(etcd) },
-  { title: "kvd p50/p99 ms", cell: ({ kvd }) => latencies(kvd) },
-  {
-    title: "foreign load etcd/kvd",
-    cell: ({ etcd, kvd }) => `${percent(etcd.foreignShare)}/${percent(kvd.foreignShare)}`,
-  },
-];
-
-const FLOOR_COLUMNS: readonly Column[] = [
-  { title: "floor /s", cell: ({ floor }) => floor?.rate.toFixed(0) ?? "" },
-  { title: "floor CPU µs", cell: ({ floor }) => floor?.cpuPerRequest.toFixed(1) ?? "" },
-];
-
-/** Returns one row per scenario, with floor columns if the floor was measured. */
+/** Returns one line per scenario and program, with its latency and CPU time. */
 export function outcomeTable(outcomes: readonly Outcome[]): string {
-  const hasFloor = outcomes.some(({ floor }) => floor !== null);
-  const columns = hasFloor ? [...COLUMNS, ...FLOOR_COLUMNS] : COLUMNS;
-  return [
-    columns.map(({ title }) => title),
-    columns.map(({ isText }) => (isText ? "---" : "---:")),
-    ...outcomes.map((outcome) => columns.map(({ cell }) => cell(outcome))),
-  ]
-    .map((cells) => `| ${cells.join(" | ")} |`)
-    .join("\n");
+  const lines = outcomes.flatMap((outcome) =>
+    PROGRAMS.flatMap((program) => {
+      const stats = outcome[program];
+      if (stats === null) return [];
+      const cells = [
+        outcome.operation,
+        program,
+        `${outcome.members}`,
+        `${outcome.connections}`,
+        stats.rate.toFixed(0),
+        `${(stats.p50 / 1_000).toFixed(2)}/${(stats.p99 / 1_000).toFixed(2)}`,
+        stats.cpuPerRequest.toFixed(1),
+        stats.generatorCpuPerRequest.toFixed(1),
+        `${(stats.foreignShare * 100).toFixed(0)} %`,
+      ];
+      return [cells];
+    }),
+  );
+  const scenario = ["operation", "program", "members", "connections"];
+  return markdown([...scenario, "req/s", "p50/p99 ms", "CPU µs", "generator CPU µs", "foreign load"], lines);
 }
 
-function latencies({ p50, p99 }: Stats): string {
-  return `${(p50 / 1000).toFixed(2)}/${(p99 / 1000).toFixed(2)}`;
+function cellOf({ medians, ratios }: Row, program: Program): string {
+  const value = medians[program];
+  const ratio = ratios[program] ?? Number.NaN;
+  if (value === undefined) return "";
+  if (program === "kvd" || !Number.isFinite(ratio)) return formatValue(value);
+  return `${formatValue(value)} (${ratio < 10 ? ratio.toFixed(2) : formatValue(ratio)})`;
 }
 
-function percent(share: number): string {
-  return `${(share * 100).toFixed(0)} %`;
+/** The first two columns hold text, and the others hold numbers. */
+function markdown(titles: readonly string[], lines: readonly (readonly string[])[]): string {
+  const alignments = titles.map((_, column) => (column < 2 ? "---" : "---:"));
+  return [titles, alignments, ...lines].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }

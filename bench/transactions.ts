@@ -3,7 +3,8 @@
 import { median } from "./median.ts";
 import { startMeter } from "./meter.ts";
 import { fill } from "./operations.ts";
-import { startServer, type ServerOptions } from "./servers.ts";
+import type { ServerOptions } from "./server.ts";
+import { startServer } from "./servers.ts";
 import { runWrk } from "./wrk.ts";
 
 /** The keys that one request writes. load.lua builds the requests. */

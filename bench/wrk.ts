@@ -4,9 +4,10 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { allWaiting, openGate } from "./gate.ts";
+import { consulGate, v2Gate } from "./gate.ts";
 import type { Operation } from "./operations.ts";
 import { pinned } from "./pinned.ts";
+import type { Program } from "./programs.ts";
 
 const run = promisify(execFile);
 
@@ -19,6 +20,16 @@ export interface Load {
   readonly directory: string;
   /** A taskset CPU list for wrk, or null for all CPUs. */
   readonly cpus: string | null;
+  /** Selects the API. Default: kvd. */
+  readonly program?: Program;
+  /** The URL that wrk connects to. Default: the URL that controls the start barrier. */
+  readonly loadUrl?: string;
+  /** A header line for every request after the start barrier. */
+  readonly header?: string;
+  /** The longest expected latency, if it exceeds the usual wait at the start barrier. */
+  readonly latencyMaxMs?: number;
+  /** Runs after `seconds`. The load continues until it resolves. */
+  readonly beforeStop?: () => Promise<void>;
 }
 
 /** wrk's measurements after the start barrier. Latencies are in microseconds. */
@@ -48,17 +59,19 @@ export async function runWrk<T>(
   load: Load,
   onStart: (pid: number) => () => T,
 ): Promise<Sample & T> {
-  const [program, ...words] = pinned(load.cpus, ["wrk", ...wrkWords(url, load)]);
+  const gate = load.program === "consul" ? await consulGate(url) : v2Gate(url, load.latencyMaxMs);
+  const [program, ...words] = pinned(load.cpus, ["wrk", ...wrkWords(load.loadUrl ?? url, load, gate.path)]);
   const running = run(program, words);
   const { child } = running;
   const endedEarly = running.then(({ stdout }) => {
     throw new Error(`wrk ended before the load began:\n${stdout}`);
   });
   try {
-    await Promise.race([allWaiting(url, load.connections), endedEarly]);
+    await Promise.race([gate.allWaiting(load.connections), endedEarly]);
     const onEnd = onStart(child.pid ?? 0);
-    await openGate(url);
+    await gate.open();
     await delay(load.seconds * 1_000);
+    await load.beforeStop?.();
     child.kill("SIGINT");
     const { stdout } = await running;
     return { ...onEnd(), ...sampleOf(stdout) };
@@ -68,12 +81,20 @@ export async function runWrk<T>(
   }
 }
 
-function wrkWords(url: string, load: Load): readonly string[] {
+function wrkWords(url: string, load: Load, gatePath: string): readonly string[] {
   const threads = Math.min(THREADS_MAX, load.connections);
   if (load.connections % threads !== 0) throw new Error(`${load.connections} connections: must be 1 or even`);
   const flags = `-t ${threads} -c ${load.connections} -d ${DURATION_MAX_SECONDS}s --timeout ${TIMEOUT_SECONDS}s`;
   const script = join(import.meta.dirname, "load.lua");
-  const scriptWords = [load.operation, `${load.connections}`, `${threads}`, load.directory];
+  const request = load.program === "consul" ? `consul-${load.operation}` : load.operation;
+  const scriptWords = [
+    request,
+    `${load.connections}`,
+    `${threads}`,
+    load.directory,
+    gatePath,
+    load.header ?? "",
+  ];
   return [...flags.split(" "), "-s", script, url, "--", ...scriptWords];
 }
 
