@@ -8,7 +8,7 @@ const COLUMNS = 3;
 const MARGIN = 20;
 const HEADER_HEIGHT = 84;
 const PANEL = { width: 300, titleHeight: 26, gap: 28 };
-const BAR = { left: 104, widthMax: 126, height: 12, pitch: 17 };
+const BAR = { left: 112, widthMax: 118, height: 12, pitch: 17 };
 const COLORS = { text: "#1f2328", muted: "#59636e", kvd: "#0969da", peer: "#afb8c1", betterPeer: "#e16f24" };
 
 /** Draws every row that has a peer and is not a detail. `caption` describes the machine. */

@@ -33,7 +33,9 @@ export async function measureFailover(members: number, settings: Settings): Prom
     for (const server of orderOf(servers, round))
       samples.push({ program: server.program, round, ms: await failoverMs(server) });
   }
-  return [rowOf({ title: `Failover, ${members} members`, unit: "ms" }, samples, ({ ms }) => ms)];
+  return [
+    rowOf({ title: `Failover after SIGKILL, ${members} members`, unit: "ms" }, samples, ({ ms }) => ms),
+  ];
 }
 
 /**
