@@ -5,6 +5,7 @@
 // All waits have the same timeout, and joined waiters share the first waiter's deadline. Registration order
 // is therefore deadline order, and one sweep replaces per-request timers.
 
+import { ChurnMap } from "../churn-map.ts";
 import type { RequestContext } from "../server-api.ts";
 
 /**
@@ -38,7 +39,7 @@ export interface Sent<V> {
 
 /** The pending requests of one member, by ID. */
 export class Wait<V, R> {
-  readonly #places = new Map<number, Place<V, R>>();
+  readonly #places = new ChurnMap<number, Place<V, R>>();
   #size = 0;
   #onEmpty: (() => void) | null = null;
 

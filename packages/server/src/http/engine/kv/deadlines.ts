@@ -1,6 +1,7 @@
 // Tracks the deadlines of a listener's connections with a single coarse timer, which is precise enough for
 // these timeouts. The timer runs only while a deadline is set.
 
+import { ChurnMap } from "../../../churn-map.ts";
 import type { Clock } from "../../../clock.ts";
 
 /** Interval between deadline checks. */
@@ -15,7 +16,7 @@ export interface Expiring {
 /** A set of deadlines. A request that arrives in a single read never registers one. */
 export class Deadlines {
   readonly #clock: Pick<Clock, "now" | "after">;
-  readonly #deadlines = new Map<Expiring, number>();
+  readonly #deadlines = new ChurnMap<Expiring, number>();
   #cancelSweep: (() => void) | null = null;
 
   constructor(clock: Pick<Clock, "now" | "after">) {

@@ -4,6 +4,7 @@
 import { createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
+import { ChurnMap } from "../../../churn-map.ts";
 import { systemClock, type Clock } from "../../../clock.ts";
 import { Admission } from "../admission.ts";
 import { bind, type Shutdown } from "../bind.ts";
@@ -50,19 +51,19 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
 class KvConnections implements Shutdown {
   readonly #context: ConnectionContext;
   readonly #clock: Timers;
-  /** All TCP sockets, including those that are still in the TLS handshake. */
-  readonly #sockets = new Set<Socket>();
-  readonly #connections = new Set<KvConnection>();
+  /** The TCP sockets of a TLS listener, including those that are still in the handshake. */
+  readonly #sockets = new ChurnMap<Socket, Socket>();
+  readonly #connections = new ChurnMap<Socket, KvConnection>();
   #onEmpty: (() => void) | null = null;
 
   constructor(server: Server, context: ConnectionContext, clock: Timers, isSecure: boolean) {
     this.#context = context;
     this.#clock = clock;
-    server.on("connection", (socket: Socket) => this.#track(socket));
     if (!isSecure) {
       server.on("connection", (socket: Socket) => this.#accept(socket));
       return;
     }
+    server.on("connection", (socket: Socket) => this.#track(socket));
     server.on("secureConnection", (socket: Socket) => {
       // Allow half-open only after the handshake. Otherwise a client that rejects the certificate and
       // disconnects would hold a file descriptor until the two-minute handshake timeout, and peers dial ten
@@ -81,23 +82,22 @@ class KvConnections implements Shutdown {
     this.#context.isLeaving = true;
     this.#context.isClosing = true;
     this.#context.admission.close();
-    for (const connection of this.#connections) connection.close();
+    for (const [, connection] of this.#connections) connection.close();
     await this.#untilEmpty(graceMs);
-    for (const connection of this.#connections) connection.destroy();
-    for (const socket of this.#sockets) socket.destroy();
+    for (const [, connection] of this.#connections) connection.destroy();
+    for (const [socket] of this.#sockets) socket.destroy();
     this.#context.deadlines.close();
   }
 
   #track(socket: Socket): void {
-    this.#sockets.add(socket);
+    this.#sockets.set(socket, socket);
     socket.once("close", () => this.#sockets.delete(socket));
   }
 
   #accept(socket: Socket): void {
-    const connection = new KvConnection(socket, this.#context);
-    this.#connections.add(connection);
-    socket.once("close", () => {
-      this.#connections.delete(connection);
+    this.#connections.set(socket, new KvConnection(socket, this.#context));
+    socket.on("close", () => {
+      this.#connections.delete(socket);
       if (this.#connections.size === 0) this.#onEmpty?.();
     });
   }
