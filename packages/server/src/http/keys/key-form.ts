@@ -9,6 +9,7 @@ import {
   findBadEscape,
   findBadEscapeInSlices,
 } from "../percent.ts";
+import { flatCopy } from "./flat-string.ts";
 import { SLICE_UNITS } from "./time-slicing.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
@@ -17,7 +18,7 @@ const PARAMETERS_MAX = 10_000;
 /** Length of the longest known name with every character escaped. */
 const NAME_MAX_CHARS = "noValueOnSuccess".length * 3;
 
-/** A stored value may retain this much of the rest of its form without being copied. */
+/** A very long value may retain this much of the rest of its form without being copied. */
 const FORM_REST_UNITS = 4_096;
 
 /**
@@ -150,10 +151,11 @@ export class KeyForm {
   }
 
   /**
-   * Copies a value out of a large form. A substring retains its parent string, so a form with an equally long
+   * Copies a value out of its form. A substring retains its parent string, so a form with an equally long
    * `prevValue` would double the memory of the stored value.
    */
   #withoutForm(value: string, raw: string): string {
+    if (value.length <= SLICE_UNITS) return value === raw ? flatCopy(value) : value;
     if (this.#formUnits - raw.length <= FORM_REST_UNITS || value !== raw) return value;
     // A non-ASCII value was decoded into a new string already, and latin1 could not represent it.
     return Buffer.byteLength(value) === value.length

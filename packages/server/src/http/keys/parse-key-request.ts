@@ -3,6 +3,7 @@
 
 import { ErrorCode, EtcdError, MAX_PATH_DEPTH } from "@kv/store";
 import { newRequest, type Request, type RequestMethod, type Uint64 } from "../../requests/request.ts";
+import { flatConcat } from "./flat-string.ts";
 import { KeyForm } from "./key-form.ts";
 import { SLICE_UNITS } from "./time-slicing.ts";
 
@@ -108,7 +109,7 @@ function keyRequestOf(raw: RawKeyRequest, form: KeyForm, now: () => bigint): Key
 /** Returns the store path of a key: with the namespace, and without a trailing slash. */
 function storePath(key: string): string {
   const end = key.endsWith("/") ? key.length - 1 : key.length;
-  return KEYS_NAMESPACE + key.slice(0, end);
+  return flatConcat(KEYS_NAMESPACE, key.slice(0, end));
 }
 
 /** Rejects a path that is too deep. The store would too, but only after replicating the request. */
