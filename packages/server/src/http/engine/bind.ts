@@ -10,6 +10,9 @@ import { BACKLOG, CLOSE_GRACE_MS, FALLBACK_KEEPALIVE_MS, PROBE_INTERVAL_MS, PROB
 import { changedTls, checkTls, tlsWarnings } from "./tls-options.ts";
 import { logHandshakeFailures } from "./tls-errors.ts";
 
+/** A connection that closes within this time never gets TCP keepalive. */
+const SHORT_CONNECTION_MS = 100;
+
 /** How an engine closes its connections after the listener has stopped accepting new ones. */
 export interface Shutdown {
   /** Closes each connection after its next response. Resolves when none is left, or after `limitMs`. */
@@ -43,7 +46,7 @@ export async function bind(
     warnOfWeakTls(tls);
   }
   options.limit?.add(server);
-  server.prependListener("connection", probeWhenIdle);
+  server.prependListener("connection", probeIfLongLived);
   await once(server.listen({ host: options.host, port: options.port, backlog: BACKLOG }), "listening");
   server.on("error", (error) =>
     logger.error("listener failed", { code: "listener-failed", error: String(error) }),
@@ -97,6 +100,12 @@ export function probeWhenIdle(socket: Duplex): void {
   if (!(socket instanceof Socket)) return; // a server accepts any duplex stream as a connection
   if (isIntervalKnown) socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
   else socket.setKeepAlive(true, FALLBACK_KEEPALIVE_MS);
+}
+
+/** Enables TCP keepalive after a delay, which saves a connection for a single request four system calls. */
+function probeIfLongLived(socket: Duplex): void {
+  const timer = setTimeout(probeWhenIdle, SHORT_CONNECTION_MS, socket).unref();
+  socket.on("close", () => clearTimeout(timer));
 }
 
 function urlOf(server: Server, options: ListenOptions): string {

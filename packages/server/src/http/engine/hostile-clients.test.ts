@@ -1,5 +1,5 @@
 import { Duplex } from "node:stream";
-import type { Socket } from "node:net";
+import { Socket } from "node:net";
 import { assert as assertProperty, asyncProperty, string } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
@@ -345,6 +345,37 @@ test("responds to a thousand pipelined requests in order", async () => {
     ...paths,
     "/last",
   ]);
+});
+
+describe("Connection: close", () => {
+  const LAST = "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n";
+
+  test.each([
+    { name: "closes immediately after a complete request", rest: "\r\n", lingers: false },
+    { name: "lingers if more input follows", rest: `\r\n${GET}`, lingers: true },
+    { name: "lingers if a body is outstanding", rest: "Content-Length: 5\r\n\r\n", lingers: true },
+  ])("$name", async ({ rest, lingers }) => {
+    using end = vi.spyOn(Socket.prototype, "end");
+    await using connection = await RawConnection.open(listener.url);
+
+    connection.send(LAST + rest);
+
+    expect(await connection.untilClosed()).toMatch(/200 OK.*ok$/s);
+    // Only the server's sockets allow a half-open connection.
+    expect(end.mock.contexts.some((socket) => socket instanceof Socket && socket.allowHalfOpen)).toBe(
+      lingers,
+    );
+  });
+
+  test("does not truncate output that the kernel has not accepted yet", async () => {
+    const large = "x".repeat(16_000_000);
+    handler = () => ({ status: 200, headers: [["X-Large", large]], body: "end" });
+    await using connection = await RawConnection.open(listener.url);
+
+    connection.send(`${LAST}\r\n`);
+
+    expect((await connection.untilClosed()).slice(-3)).toBe("end");
+  });
 });
 
 test("a pipelined read sees the preceding write", async () => {

@@ -311,6 +311,7 @@ export class KvConnection implements BodyOwner, Expiring {
   #rejectV3(): void {
     const from = this.#socket.remoteAddress ?? "";
     this.#context.warnings.warn("rejected v3 API request", { code: "v3-api-unsupported", from });
+    this.#output.flush();
     this.#grpc = new GrpcUnimplemented(this.#socket, this.#input.view());
     this.#input.clear();
   }
@@ -430,7 +431,12 @@ export class KvConnection implements BodyOwner, Expiring {
     // Some clients read the response only after sending their whole body.
     const mayStillSend = !this.#isContinueDue && !this.#context.isLeaving && this.#body?.isTooLong === true;
     if (exchange.isKeepAlive || mayStillSend) this.#advance();
-    else this.#end();
+    else this.#end(this.#isLastInput(exchange.head));
+  }
+
+  /** Whether the client has announced that it sends nothing after this head, and has kept to that. */
+  #isLastInput(head: RequestHead): boolean {
+    return !head.isKeepAlive && head.bodyLength === 0 && this.#input.size === 0;
   }
 
   /** Rejects malformed input with an error page, unless a streaming response has already started. */
@@ -446,13 +452,21 @@ export class KvConnection implements BodyOwner, Expiring {
     this.#end();
   }
 
-  /** Half-closes the socket and gives the client `LINGER_MS` to read the response and close. */
-  #end(): void {
+  /**
+   * Half-closes the socket and gives the client `LINGER_MS` to read the response and close, because input that arrives
+   * after a full close resets the connection. If the client has sent its last byte, closes immediately if possible.
+   */
+  #end(isClientDone: boolean = this.#isInputEnded): void {
     this.#isEnded = true;
     this.#input.clear();
     this.#body?.fail("connection ends");
     this.#body = null;
     this.#context.deadlines.clear(this);
+    this.#output.flush();
+    if (isClientDone && this.#output.mayClose) {
+      this.#socket.destroy();
+      return;
+    }
     this.#socket.resume();
     this.#socket.end(() => {
       if (!this.#socket.destroyed) this.#context.deadlines.set(this, LINGER_MS);

@@ -1,16 +1,25 @@
 // The output side of a connection. Coalesces the writes of one event-loop iteration into one system call and
 // reports backpressure. Hot path.
 
-import type { Socket } from "node:net";
+import { Socket } from "node:net";
 import process from "node:process";
+import { TLSSocket } from "node:tls";
 import type { Batched, WriteBatcher } from "./write-batcher.ts";
+
+/** The longest text that is held outside the socket. It is below the socket's high-water mark. */
+const HELD_MAX_BYTES = 4_096;
 
 /** The write half of a socket. */
 export class Output implements Batched {
   readonly #socket: Socket;
   readonly #batcher: WriteBatcher;
   #isJoining = false;
-  #isHeldBack = false;
+  /**
+   * How writes are deferred to the end of the iteration. Most responses are one short string, which is cheaper to keep
+   * in `#heldText` than in a corked socket. Any other output corks the socket, which then accounts for backpressure.
+   */
+  #deferral: "none" | "text" | "corked" = "none";
+  #heldText = "";
   #waiting: (() => void)[] = [];
 
   constructor(socket: Socket, batcher: WriteBatcher) {
@@ -28,34 +37,48 @@ export class Output implements Batched {
     return this.#socket.destroyed;
   }
 
+  /** After `flush`, whether destroying the socket loses nothing: the kernel has all output, and no TLS alert is due. */
+  get mayClose(): boolean {
+    const socket = this.#socket;
+    return socket.writableLength === 0 && socket instanceof Socket && !(socket instanceof TLSSocket);
+  }
+
   /**
    * Must be called before a response is written, so that it can be batched with those of other connections.
    */
   beginResponse(): void {
-    if (!this.#batcher.countResponse() || this.#isHeldBack) return;
-    this.#isHeldBack = true;
-    this.#socket.cork();
+    if (!this.#batcher.countResponse() || this.#deferral !== "none") return;
+    this.#deferral = "text";
     this.#batcher.add(this);
   }
 
   /** Writes a string with one byte per character. */
   writeLatin1(text: string): void {
+    if (this.#deferral === "text" && this.#heldText === "" && text.length <= HELD_MAX_BYTES) {
+      this.#heldText = text;
+      return;
+    }
+    this.#corkIfDeferred();
     this.#socket.write(text, "latin1");
   }
 
   /** Writes `bytes`, which must not be modified until they are sent. */
   writeBytes(bytes: Uint8Array): void {
+    this.#corkIfDeferred();
     this.#socket.write(bytes);
   }
 
-  /** Flushes all corked writes before the socket is destroyed. */
+  /** Flushes all deferred writes. Call it before the socket is ended, destroyed or written to directly. */
   flush(): void {
+    this.flushBatch();
     while (this.#socket.writableCorked > 0) this.#socket.uncork();
   }
 
   flushBatch(): void {
-    this.#isHeldBack = false;
-    this.#socket.uncork();
+    const deferral = this.#deferral;
+    this.#deferral = "none";
+    if (deferral === "corked") this.#socket.uncork();
+    else this.#writeHeldText();
   }
 
   /** Corks the socket until the microtask queue is empty. */
@@ -80,6 +103,19 @@ export class Output implements Batched {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const resolve of waiting) resolve();
+  }
+
+  #corkIfDeferred(): void {
+    if (this.#deferral !== "text") return;
+    this.#deferral = "corked";
+    this.#socket.cork();
+    this.#writeHeldText();
+  }
+
+  #writeHeldText(): void {
+    const text = this.#heldText;
+    this.#heldText = "";
+    if (text !== "" && !this.isGone) this.#socket.write(text, "latin1");
   }
 
   readonly #afterMicrotasks = (): void => {
