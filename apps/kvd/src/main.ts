@@ -25,6 +25,7 @@ import {
   stopOnSignals,
 } from "./process/signals.ts";
 import { ServiceManager } from "./process/sd-notify.ts";
+import { tuneV8 } from "./process/v8-tuning.ts";
 import { start } from "./start.ts";
 
 const EXIT_FAILURE = 1;
@@ -100,6 +101,7 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
   log.info(`setting maximum number of CPUs to 1, total number of available CPUs is ${cpus}`);
   for (const { message, ...fields } of config.warnings) log.warn(message, fields);
 
+  tuneV8();
   ignoreSignals();
   exitOnSignalsDuringStartup();
   exitWithSupervisor();
