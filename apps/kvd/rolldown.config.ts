@@ -38,6 +38,10 @@ const output: OutputOptions = {
   intro: OLDER_NODE + OLDER_NODE_FOR_UNDICI,
   sourcemap: true,
   codeSplitting: false,
+  // The source stays in memory, and a single non-ASCII character in it costs 10 MB on Node.js 26. LICENSES.txt has the
+  // legal comments. Names and line breaks stay, for stack traces.
+  comments: false,
+  minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
 };
 
 // Members and proxies load one bundle, and gateways load a second, self-contained one. Shared code is

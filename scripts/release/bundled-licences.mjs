@@ -7,6 +7,8 @@ import { dirname, join, relative } from "node:path";
 /** The folder of the innermost package that a module belongs to. */
 const PACKAGE_FOLDER = /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+(?=[\\/])/;
 const LICENCE_FILE = /^(?:licen[cs]e|copying|notice)(?:[.-]|$)/i;
+/** A notice for code that a package has copied from elsewhere. Its licence file may not mention it. */
+const LEGAL_COMMENT = /(?<=^[ \t]*)\/\*![^]*?\*\//gm;
 const RULE = "-".repeat(80);
 const HEADER =
   "This program contains code of the packages below, each under the licence that stands with it.";
@@ -17,7 +19,13 @@ export function bundledLicences() {
     name: "bundled-licences",
     generateBundle(_options, bundle) {
       const modules = Object.values(bundle).flatMap(({ moduleIds }) => moduleIds ?? []);
-      this.emitFile({ type: "asset", fileName: "LICENSES.txt", source: licencesOf(modules) });
+      const notices = new Set(
+        modules.flatMap((id) => this.getModuleInfo(id)?.code?.match(LEGAL_COMMENT) ?? []),
+      );
+      const source = [licencesOf(modules), ...[...notices].map((notice) => `${notice}\n`)].join(
+        `\n${RULE}\n`,
+      );
+      this.emitFile({ type: "asset", fileName: "LICENSES.txt", source });
     },
   };
 }
