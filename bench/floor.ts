@@ -1,5 +1,5 @@
 // A bare node:net server that sends one constant etcd-style response. It measures the floor: the cost of
-// Node, the kernel and wrk alone.
+// Node, the kernel and wrk alone, and for a PUT also of an fsync.
 //
 //   node bench/floor.ts PORT HOST [TLS_PORT TLS_HOST CERT_FILE KEY_FILE]
 //
@@ -11,8 +11,9 @@ import { createServer } from "node:net";
 import type { Socket } from "node:net";
 import process from "node:process";
 import { createServer as createTlsServer } from "node:tls";
+import { durableResponder } from "./floor-wal.ts";
 
-const EVENT = `{"action":"get","node":{"key":"/bench/0","value":"${"v".repeat(64)}","modifiedIndex":4,"createdIndex":4}}\n`;
+const EVENT = `{"action":"get","node":${nodeJson(64)}}\n`;
 const RESPONSE = Buffer.from(response(EVENT, "keep-alive"), "latin1");
 const LAST_RESPONSE = Buffer.from(response(EVENT, "close"), "latin1");
 /** The kernel lowers this to its own limit. Node's default of 511 would drop connections in a storm. */
@@ -49,9 +50,26 @@ function handleFirstRequest(socket: Socket, request: string): void {
     socket.once("data", (next) => handleFirstRequest(socket, next.toString("latin1")));
   } else if (request.includes("Connection: close")) {
     socket.write(LAST_RESPONSE, () => socket.destroy());
+  } else if (request.startsWith("PUT ")) {
+    serveWrites(socket, request);
   } else {
     socket.on("data", () => socket.write(RESPONSE)).write(RESPONSE);
   }
+}
+
+/** Responds like etcd, with the new value and, unless the key is new, the previous one. */
+function serveWrites(socket: Socket, request: string): void {
+  const bodyBytes = Number(/^content-length: (\d+)/im.exec(request)?.[1]);
+  const node = nodeJson(bodyBytes - "value=".length);
+  const prevNode = request.includes("?prevExist=false") ? "" : `,"prevNode":${node}`;
+  const text = response(`{"action":"set","node":${node}${prevNode}}\n`, "keep-alive");
+  const onData = durableResponder(socket, bodyBytes, Buffer.from(text, "latin1"));
+  socket.on("data", onData);
+  onData(Buffer.from(request, "latin1"));
+}
+
+function nodeJson(valueBytes: number): string {
+  return `{"key":"/bench/0","value":"${"v".repeat(valueBytes)}","modifiedIndex":4,"createdIndex":4}`;
 }
 
 function response(body: string, connection: string): string {

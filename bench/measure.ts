@@ -40,7 +40,9 @@ export async function measureOperation(
 ): Promise<readonly Measurement[]> {
   const { hasTls = false, hasPassword } = planOf(operation);
   await using stack = new AsyncDisposableStack();
-  const servers = await startServers(stack, programsOf(operation, settings), {
+  // The floor does not replicate.
+  const programs = programsOf(operation, settings).filter((program) => program !== "floor" || members === 1);
+  const servers = await startServers(stack, programs, {
     ...settings,
     members,
     hasTls,
@@ -91,7 +93,7 @@ async function sample(
   try {
     if (program === "etcd3") return await runGrpc(loadUrl, load, () => startMeter(pids));
     const seen = await runWrk(url, load, (wrkPid) => startMeter(pids, wrkPid));
-    if (plan.grows) await removeAll(url, directory);
+    if (plan.grows && program !== "floor") await removeAll(url, directory);
     return seen;
   } catch (cause) {
     throw new Error(`a sample of ${program} failed`, { cause });

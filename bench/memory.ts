@@ -1,11 +1,13 @@
 // Measures the resident memory of a single member, both idle and per key.
 
+import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
+import { ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
 import { residentBytes } from "./cpu-time.ts";
 import { keyWriter } from "./key-writer.ts";
 import { VALUE } from "./operations.ts";
 import { formatCount, rowOf, type Row } from "./rows.ts";
-import type { Settings } from "./server.ts";
+import type { Server, Settings } from "./server.ts";
 import { startServer, startServers } from "./servers.ts";
 
 const WRITERS = 64;
@@ -13,12 +15,12 @@ const WRITERS = 64;
 /** Reads the RSS of empty members after `idleSeconds`. The rounds overlap, because idle members use little CPU. */
 export async function measureIdleMemory(idleSeconds: number, settings: Settings): Promise<readonly Row[]> {
   await using stack = new AsyncDisposableStack();
-  // The floor is no lower bound here: Node loads its TypeScript parser to run floor.ts.
   const programs = settings.programs.filter((program) => program !== "floor");
   const rounds = [];
   for (let round = 0; round < settings.rounds; round++) {
     const servers = await startServers(stack, programs, { ...settings, members: 1 });
-    rounds.push({ round, servers, dueMs: performance.now() + idleSeconds * 1_000 });
+    const floors = settings.programs.includes("floor") ? [startIdleFloor(stack)] : [];
+    rounds.push({ round, servers: [...servers, ...floors], dueMs: performance.now() + idleSeconds * 1_000 });
   }
   const samples = [];
   for (const { round, servers, dueMs } of rounds) {
@@ -26,6 +28,14 @@ export async function measureIdleMemory(idleSeconds: number, settings: Settings)
     for (const { program, pids } of servers) samples.push({ program, round, bytes: residentBytes(pids) });
   }
   return [rowOf({ title: "Resident memory, idle member", unit: "MB" }, samples, ({ bytes }) => bytes / 1e6)];
+}
+
+/** Starts Node.js with only the built-in modules that a member needs. floor.ts would also load a TypeScript parser. */
+function startIdleFloor(stack: AsyncDisposableStack): Pick<Server, "program" | "pids"> {
+  const script = `["crypto", "http", "tls", "zlib"].forEach((name) => require(name));
+    require("net").createServer().listen(0, "127.0.0.1");`;
+  const floor = stack.use(new ServerProcess(["--eval", script], { command: [process.execPath] }));
+  return { program: "floor", pids: [floor.pid] };
 }
 
 /** Reads the growth of the RSS immediately after writing the keys. It takes one sample, because each is slow. */

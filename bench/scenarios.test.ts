@@ -52,6 +52,7 @@ test("runs an operation on the installed programs that support it", () => {
   expect(programsOf("put", { ...all, programs: ["kvd", "consul", "floor"] })).toStrictEqual([
     "kvd",
     "consul",
+    "floor",
   ]);
   expect(programsOf("cas", all)).toStrictEqual(["kvd", "etcd"]);
   expect(programsOf("kv-list", all)).toStrictEqual(["kvd"]);
