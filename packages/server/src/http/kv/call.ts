@@ -76,6 +76,22 @@ export class KvCall {
     await server.readBarrier(this.request);
   }
 
+  /**
+   * Authorizes a local read. Unless `stale` is set, it then waits for the read barrier and authorizes again.
+   * Returns the caller as of the last check.
+   *
+   * @param authorize Throws if the caller lacks a permission.
+   */
+  async prepareRead(stale: boolean, authorize: (caller: Caller) => void): Promise<Caller> {
+    if (!stale) {
+      authorize(await this.caller());
+      await this.readBarrier();
+    }
+    const caller = await this.caller();
+    authorize(caller);
+    return caller;
+  }
+
   /** Returns a JSON response. */
   json(value: object, status: number = 200): HttpResponse {
     return this.jsonText(JSON.stringify(value), status);

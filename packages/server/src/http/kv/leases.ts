@@ -82,7 +82,8 @@ async function authorizeOwnerless(call: KvCall, { local }: LeaseService, caller:
 }
 
 async function show(call: KvCall, { local }: LeaseService, deps: KvDeps): Promise<HttpResponse> {
-  const { identity } = await prepareRead(call, deps, () => undefined);
+  const { identity } = await call.prepareRead(call.query(readQuery).stale, () => undefined);
+  requireFeatureLevel(deps.server, 1);
   const lease = local.get(call.param, leaseUserOf(identity));
   if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), deps.server.etcdIndex);
   const keys = local
@@ -100,7 +101,8 @@ async function show(call: KvCall, { local }: LeaseService, deps: KvDeps): Promis
 }
 
 async function list(call: KvCall, { local }: LeaseService, deps: KvDeps): Promise<HttpResponse> {
-  await prepareRead(call, deps, (caller) => caller.requireRoot());
+  await call.prepareRead(call.query(readQuery).stale, (caller) => caller.requireRoot());
+  requireFeatureLevel(deps.server, 1);
   // Collect in one step, so that the list is a consistent state. Serializing is the slow part.
   const leases = local.all().map((lease) => ({
     id: lease.id,
@@ -115,23 +117,6 @@ async function list(call: KvCall, { local }: LeaseService, deps: KvDeps): Promis
     slices.push(JSON.stringify(leases.slice(start, start + SLICE_LEASES)).slice(1, -1));
   }
   return call.jsonText(`{"leases":[${slices.join(",")}]}`);
-}
-
-/** Waits until a local read is linearizable, unless `stale` is set. Returns the caller as of that moment. */
-async function prepareRead(
-  call: KvCall,
-  { server }: KvDeps,
-  authorize: (caller: Caller) => void,
-): Promise<Caller> {
-  const { stale } = call.query(readQuery);
-  if (!stale) {
-    authorize(await call.caller());
-    await call.readBarrier();
-  }
-  const caller = await call.caller();
-  authorize(caller);
-  requireFeatureLevel(server, 1);
-  return caller;
 }
 
 function hasInput({ request }: KvCall): boolean {

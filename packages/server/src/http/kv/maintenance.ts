@@ -52,11 +52,7 @@ export function maintenanceRoutes(deps: KvDeps): Route[] {
 
 async function sendBackup(call: KvCall, maintenance: Maintenance, { server }: KvDeps): Promise<HttpResponse> {
   const { stale, record } = call.query(backupQuery);
-  (await call.caller()).requireRoot();
-  if (!stale) {
-    await call.readBarrier();
-    (await call.caller()).requireRoot();
-  }
+  await call.prepareRead(stale, (caller) => caller.requireRoot());
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
   const body = maintenance.openBackup({ record: record === "true" && !stale });
   const headers = [

@@ -84,13 +84,11 @@ async function list(call: KvCall, { local, clusterId, slots }: StreamDeps): Prom
   const { recursive, stale, values, limit, unchangedSince: since, ...position } = call.query(listQuery);
   const key = cleanKey(call.param || "/");
   const path = storePath(key);
-  const body = new ListingBody(slots, { path, recursive, after: afterOf(position), limit, values });
+  const after = afterOf(position.after, position.afterBase64);
+  const body = new ListingBody(slots, { path, recursive, after, limit, values });
   const { store } = local;
-  await requireRead(call, [key], recursive);
-  if (!stale || (since ?? 0) > store.index) {
-    await call.readBarrier();
-    await requireRead(call, [key], recursive);
-  }
+  const mayBeStale = stale && (since ?? 0) <= store.index;
+  await call.prepareRead(mayBeStale, (caller) => caller.require({ key, isWrite: false, recursive }));
   if (local.outage() === "unavailable")
     throw new KvError(KvErrorCode.Unsupported, "the keys are on another server");
   const requireUnchanged = async (through: number): Promise<void> => {
@@ -112,13 +110,7 @@ async function list(call: KvCall, { local, clusterId, slots }: StreamDeps): Prom
   }
 }
 
-function afterOf({
-  after,
-  afterBase64,
-}: {
-  after?: string | undefined;
-  afterBase64?: string | undefined;
-}): string | null {
+function afterOf(after: string | undefined, afterBase64: string | undefined): string | null {
   if (after !== undefined && afterBase64 !== undefined)
     throw invalidField("expected either after or afterBase64");
   const key = after ?? afterBase64;

@@ -31,20 +31,17 @@ export function txnRoutes({ server: { txn } }: KvDeps): Route[] {
 async function serve(call: KvCall, service: TxnService): Promise<HttpResponse> {
   const { stale } = call.query(query);
   const txn = await call.body(txnBody, TXN_MAX_BYTES);
+  if (txn.writes.length === 0) {
+    await call.prepareRead(stale, (caller) => authorize(caller, txn));
+    return respond(call, txn, service.read(txn));
+  }
   const caller = await call.caller();
   authorize(caller, txn);
-  if (txn.writes.length > 0) {
-    if (stale) throw invalidField("stale is only for transactions without writes");
-    if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
-    const owner = leaseUserOf(caller.identity);
-    const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
-    return respond(call, txn, await service.commit({ ...txn, writes }, call.request));
-  }
-  if (!stale) {
-    await call.readBarrier();
-    authorize(await call.caller(), txn);
-  }
-  return respond(call, txn, service.read(txn));
+  if (stale) throw invalidField("stale is only for transactions without writes");
+  if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
+  const owner = leaseUserOf(caller.identity);
+  const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
+  return respond(call, txn, await service.commit({ ...txn, writes }, call.request));
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
