@@ -56,20 +56,28 @@ export async function detectRollback(
     const { endpoint, header } = await request(true);
     const index = etcdIndexOf(header);
     if (index === 0 || index + 1 >= from) return null;
-    return new EtcdError({
-      errorCode: EtcdErrorCode.EventIndexCleared,
-      message: "The event in requested index is outdated and cleared",
-      etcdCause: `the store index went backwards from ${from - 1} to ${index}`,
-      index,
-      status: 400,
-      endpoint,
-      attempts: [],
-      key,
-    });
+    const etcdCause = `the store index went backwards from ${from - 1} to ${index}`;
+    return indexClearedError({ etcdCause, index, endpoint, key });
   } catch {
     // Either the watch was cancelled, or its next poll will hit the same error and report it.
     return null;
   }
+}
+
+/** Returns a synthetic error 401, for a gap that the server did not report with that error. */
+export function indexClearedError(fields: {
+  readonly etcdCause: string;
+  readonly index: number;
+  readonly endpoint: string;
+  readonly key: string;
+}): EtcdError {
+  return new EtcdError({
+    errorCode: EtcdErrorCode.EventIndexCleared,
+    message: "The event in requested index is outdated and cleared",
+    status: 400,
+    attempts: [],
+    ...fields,
+  });
 }
 
 /**

@@ -6,8 +6,9 @@
 import * as z from "zod/mini";
 import { pause } from "../clock.ts";
 import { decode, decoder } from "../decoder.ts";
-import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
-import { detectRollback } from "../index-rollback.ts";
+import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
+import type { EtcdError } from "../errors.ts";
+import { detectRollback, indexClearedError } from "../index-rollback.ts";
 import { etcdIndexOf } from "../keys.ts";
 import { linkSignals } from "../link-signals.ts";
 import { encodeParameters } from "../percent-encoding.ts";
@@ -218,16 +219,8 @@ function advance(
   if (event !== "gap") return null;
   const { from, through } = decode(gapDecoder, reply);
   cursor.next = through + 1;
-  const error = new EtcdError({
-    errorCode: EtcdErrorCode.EventIndexCleared,
-    message: "The event in requested index is outdated and cleared",
-    etcdCause: `the requested history has been cleared [${through + 1}/${from}]`,
-    index: through,
-    status: 400,
-    endpoint: reply.endpoint,
-    attempts: [],
-    key,
-  });
+  const etcdCause = `the requested history has been cleared [${through + 1}/${from}]`;
+  const error = indexClearedError({ etcdCause, index: through, endpoint: reply.endpoint, key });
   return { type: "gap", from, through, error };
 }
 
