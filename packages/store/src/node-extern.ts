@@ -2,7 +2,7 @@
 
 import { isHiddenName, type StoreNode } from "./node.ts";
 import { sortByText } from "./byte-strings.ts";
-import type { UnixNanos } from "./timestamp.ts";
+import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
 
 /** A node as of an event or a read. `key` is the full path, including the namespace (`/1/foo`). */
 export interface NodeExtern {
@@ -24,7 +24,6 @@ export interface NodeExtern {
 /** The clock used to compute `ttl`. It never affects the tree. */
 export type Now = () => UnixNanos;
 
-const NANOS_PER_SECOND = 1_000_000_000n;
 const INT64_MAX = (1n << 63n) - 1n;
 
 /** Copies a node without its children. */

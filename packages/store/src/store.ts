@@ -34,7 +34,7 @@ import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
-import type { UnixNanos } from "./timestamp.ts";
+import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
 import { pathsBelow, type Tree } from "./tree.ts";
 import { Leases, type LeasedFile } from "./txn/leases.ts";
 import { planTransaction, type Step } from "./txn/planner.ts";
@@ -51,8 +51,6 @@ const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
  * assumed to have existed.
  */
 const REMEMBERED_PATHS_MAX = 10_000;
-
-const NANOS_PER_SECOND = 1_000_000_000n;
 
 const PLAIN = { refresh: false };
 

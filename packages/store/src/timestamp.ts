@@ -9,7 +9,8 @@ export type UnixNanos = bigint;
 /** Go's zero time, which means "no expiration" in snapshots. */
 export const ZERO_TIME = "0001-01-01T00:00:00Z";
 
-const NANOS_PER_SECOND = 1_000_000_000n;
+/** One second in the unit of {@link UnixNanos}. */
+export const NANOS_PER_SECOND = 1_000_000_000n;
 /** The Gregorian calendar repeats every 400 years. Whole eras are counted separately, because Date's range is limited. */
 const NANOS_PER_ERA = 146_097n * 86_400n * NANOS_PER_SECOND;
 /** Unlike RFC 3339, this accepts years of any length, because callers can set any expiration. */

@@ -5,7 +5,7 @@
 
 import { compareText } from "../byte-strings.ts";
 import { pathOf, type StoreNode } from "../node.ts";
-import type { UnixNanos } from "../timestamp.ts";
+import { NANOS_PER_SECOND, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
 import type { Lease } from "./lease-table.ts";
 
@@ -21,8 +21,6 @@ export const LEASE_LIMITS = {
 
 /** After a tick has removed this many files, the remaining leases wait for the next tick. */
 const EXPIRED_FILES_PER_TICK = 1_024;
-
-const NANOS_PER_SECOND = 1_000_000_000n;
 
 /**
  * The reason why a lease operation failed. `lease-not-found` includes another user's lease, `lease-exists` is an ID
