@@ -2,7 +2,7 @@
 // replica/replica.ts wires up the components below it.
 
 import { randomInt } from "node:crypto";
-import { ConfChangeType, NONE, type NodeId } from "@kv/raft";
+import { NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
 import { nodeFileSystem, type FileSystem } from "@kv/wal";
@@ -30,27 +30,20 @@ import { HealthMonitor } from "./diagnostics/health-monitor.ts";
 import type { Check } from "./diagnostics/runner.ts";
 import { peerHandler } from "./http/peer-handler.ts";
 import { warningsOnly, type Logger } from "./logger.ts";
-import { encodeMemberContext, memberId, newMember, type LearnerOptions } from "./cluster/member.ts";
 import { MemberMaintenance, type Maintenance } from "./maintenance/maintenance.ts";
 import { collectMetrics, type Counts } from "./stats/collect.ts";
 import type { ServerMetrics } from "./stats/metrics.ts";
 import { memberStatus } from "./cluster/member-status.ts";
 import { statusPoller } from "./cluster/status-poller.ts";
-import { shownToClients, urlsBeforeGrowing } from "./cluster/placeholder-urls.ts";
+import { shownToClients } from "./cluster/placeholder-urls.ts";
 import { checkDivergence, digestLog, type LogDigest } from "./checks/log-divergence.ts";
-import {
-  checkMemberId,
-  checkQuorumAfterAdd,
-  checkQuorumAfterRemove,
-  checkVoterAfterRemove,
-} from "./cluster/reconfig-check.ts";
+import { Reconfigurer } from "./cluster/reconfigurer.ts";
 import { tryReadIndex } from "./replica/read-index.ts";
 import { Replica } from "./replica/replica.ts";
 import { validateRequest } from "./requests/validate-request.ts";
 import { newRequest, type Request } from "./requests/request.ts";
 import {
   type RequestContext,
-  MemberError,
   resultOf,
   type FollowerStats,
   type Member,
@@ -67,7 +60,6 @@ import { clusterVersionOf } from "./cluster/versions.ts";
 import type { LeaseService, TxnService } from "./txn/txn-api.ts";
 import { TxnProposer } from "./txn/txn-proposer.ts";
 import type { LocalState } from "./streams/local-state.ts";
-import { parsePeerUrls } from "./cluster/urls.ts";
 import { withResolvers } from "./with-resolvers.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
@@ -157,6 +149,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #replica: Replica;
   readonly #tasks: BackgroundTasks;
   readonly #maintenance: MemberMaintenance;
+  readonly #reconfigurer: Reconfigurer;
   readonly #readiness: StartReadiness;
   readonly programVersion: string | undefined;
   readonly #pollStatuses: ReturnType<typeof statusPoller>;
@@ -205,7 +198,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       clock,
       logger,
       replica: this.#replica,
-      addMember: (peerUrls, learner) => this.#addMember(peerUrls, learner),
+      addMember: (peerUrls, learner) => this.#reconfigurer.add(peerUrls, learner),
     });
     this.#readiness = new StartReadiness({
       clock,
@@ -215,6 +208,15 @@ export class EtcdServer implements Server, AsyncDisposable {
       hasOwnState: () => this.#replica.hasOwnState,
     });
     this.readiness = this.#readiness;
+    this.#reconfigurer = new Reconfigurer({
+      server: this,
+      config,
+      clock,
+      replica: this.#replica,
+      readiness: this.#readiness,
+      isClosing: () => this.#closing !== null,
+      isRemoved: () => this.#isRemoved,
+    });
     const { store, proposals } = this.#replica;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
     this.localState = {
@@ -379,42 +381,15 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   addMember(peerUrls: readonly string[]): Promise<Member> {
-    return this.#addMember(peerUrls, null);
+    return this.#reconfigurer.add(peerUrls, null);
   }
 
-  async #addMember(peerUrls: readonly string[], learner: LearnerOptions | null): Promise<Member> {
-    const urls = parsePeerUrls(peerUrls);
-    if (!this.#readiness.mayRead) await this.#whenMembersKnown();
-    const self = this.#replica.cluster.member(this.id);
-    const ownUrls = self === null ? null : urlsBeforeGrowing(self, this.#config.initialAdvertisePeerUrls);
-    if (ownUrls !== null) await this.updateMember(this.id, ownUrls);
-    if (this.#config.strictReconfigCheck && learner === null)
-      checkQuorumAfterAdd(this.members(), this.learners());
-    const seconds = Math.floor(this.#clock.unixMs() / 1_000);
-    const member = newMember(memberId(urls, "", seconds), urls);
-    const type = learner === null ? ConfChangeType.AddNode : ConfChangeType.AddLearner;
-    await this.#replica.membership.change(type, member.id, encodeMemberContext(member, learner));
-    return member;
+  removeMember(id: NodeId): Promise<void> {
+    return this.#reconfigurer.remove(id);
   }
 
-  async removeMember(id: NodeId): Promise<void> {
-    checkMemberId(id);
-    if (!this.#readiness.mayRead) await this.#whenMembersKnown();
-    checkVoterAfterRemove(this.members(), this.learners(), id);
-    if (this.#config.strictReconfigCheck) checkQuorumAfterRemove(this.members(), this.learners(), id);
-    try {
-      await this.#replica.membership.change(ConfChangeType.RemoveNode, id, null);
-    } catch (error) {
-      // A member usually learns of its own removal from its peers, before it can apply the entry.
-      if (id !== this.id || !this.#isRemoved) throw error;
-    }
-  }
-
-  async updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void> {
-    checkMemberId(id);
-    // Existence is checked when the change is applied, because the local membership may be stale.
-    const member = newMember(id, parsePeerUrls(peerUrls));
-    await this.#replica.membership.change(ConfChangeType.UpdateNode, id, encodeMemberContext(member));
+  updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void> {
+    return this.#reconfigurer.update(id, peerUrls);
   }
 
   async raiseFeatureLevel(level: number): Promise<void> {
@@ -478,11 +453,6 @@ export class EtcdServer implements Server, AsyncDisposable {
   #countRead(request: Request): void {
     if (request.recursive) this.#counts.recursiveReads++;
     else this.#counts.reads++;
-  }
-
-  async #whenMembersKnown(): Promise<void> {
-    const reason = await this.#readiness.wait("state", new AbortController().signal);
-    if (reason !== null) throw new MemberError(this.#closing === null ? "E_TIMEOUT" : "E_STOPPED", reason);
   }
 
   #get(request: Request): Result {
