@@ -38,7 +38,7 @@ const output: OutputOptions = {
   intro: OLDER_NODE + OLDER_NODE_FOR_UNDICI,
   sourcemap: true,
   codeSplitting: false,
-  // The source stays in memory, and a single non-ASCII character in it costs 10 MB on Node.js 26. LICENSES.txt has the
+  // The source stays in memory, and a single non-ASCII character in it costs 3 to 10 MB on Node.js 26. LICENSES.txt has the
   // legal comments. Names and line breaks stay, for stack traces.
   comments: false,
   minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
