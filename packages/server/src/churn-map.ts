@@ -43,7 +43,7 @@ export class ChurnMap<K, V extends object | number> {
     this.#map.clear();
   }
 
-  /** Iterates in insertion order. Entries deleted meanwhile are skipped, and entries added meanwhile may be. */
+  /** Iterates in insertion order. Skips deleted entries, and may miss entries that are added during iteration. */
   *[Symbol.iterator](): Generator<readonly [K, V], void, void> {
     for (const key of this.#map.keys()) {
       const value = this.#map.get(key);

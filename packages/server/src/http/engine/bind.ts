@@ -102,7 +102,7 @@ export function probeWhenIdle(socket: Duplex): void {
   else socket.setKeepAlive(true, FALLBACK_KEEPALIVE_MS);
 }
 
-/** Enables TCP keepalive after a delay, which saves a connection for a single request four system calls. */
+/** Enables TCP keepalive after a delay, so that short-lived connections skip its four system calls. */
 function probeIfLongLived(socket: Duplex): void {
   const timer = setTimeout(probeWhenIdle, SHORT_CONNECTION_MS, socket).unref();
   socket.on("close", () => clearTimeout(timer));

@@ -434,7 +434,7 @@ export class KvConnection implements BodyOwner, Expiring {
     else this.#end(this.#isLastInput(exchange.head));
   }
 
-  /** Whether the client has announced that it sends nothing after this head, and has kept to that. */
+  /** Whether the request disables keep-alive, has no body, and is not followed by buffered input. */
   #isLastInput(head: RequestHead): boolean {
     return !head.isKeepAlive && head.bodyLength === 0 && this.#input.size === 0;
   }
