@@ -1,7 +1,9 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
 // packages/server/src/start/released-directories.test.ts opens each recording.
 //
-//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS
+//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [LEVEL]
+//
+// Level 1 adds transactions and leases, and a backup file of the final state.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -26,34 +28,48 @@ const READS = [
   "/v2/members",
 ];
 
-const [release, kvd] = process.argv.slice(2);
-if (kvd === undefined) throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS");
-const target = join(import.meta.dirname, "../../packages/server/fixtures", release);
+const [release, kvd, level = "0"] = process.argv.slice(2);
+if (kvd === undefined) throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [LEVEL]");
+const target = join(
+  import.meta.dirname,
+  "../../packages/server/fixtures",
+  release,
+  level === "0" ? "" : `level-${level}`,
+);
+mkdirSync(target, { recursive: true });
 const dataDir = mkdtempSync(join(tmpdir(), "kv-release-"));
 const clientUrl = `http://127.0.0.1:${await freePort()}`;
 const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
+if (level !== "0") flags.push(`--feature-level=${level}`);
 const child = spawn(process.execPath, [kvd, ...flags], { stdio: ["ignore", "inherit", "pipe"] });
 const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
+const leasePaths = level === "0" ? [] : ["/kv/leases"];
 try {
   await logged("published");
+  if (level !== "0") {
+    // Raising the level takes a snapshot, which has no data yet.
+    await logged("saved snapshot");
+    output = "";
+  }
   await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
   await writeData("snapshot");
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
   await logged("saved snapshot");
   await writeData("tail");
   await put("/v2/auth/enable", "");
-  for (const path of READS) responses[path] = await (await send("GET", path)).json();
+  for (const path of [...READS, ...leasePaths]) responses[path] = await (await send("GET", path)).json();
+  if (level !== "0")
+    writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
 } finally {
   // SIGKILL leaves the entries after the snapshot in the WAL only.
   child.kill("SIGKILL");
   await exited;
 }
-mkdirSync(target, { recursive: true });
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member"]);
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
@@ -74,18 +90,44 @@ async function writeData(name) {
     permissions: { kv: { read: [`/${name}/*`], write: [] } },
   });
   await put(`/v2/auth/users/${name}`, { user: name, password: `${name}pw`, roles: [name] });
+  if (level !== "0") await writeTransactions(name);
+}
+
+// Writes a renewed and a revoked lease, and a committed and a rejected transaction.
+async function writeTransactions(name) {
+  const [kept, revoked] = [await grantLease(), await grantLease()];
+  const set = (key, fields) => ({ op: "set", key: `/${name}/txn/${key}`, value: key, ...fields });
+  const checks = [{ key: `/${name}/txn/plain`, exists: false }];
+  await put(`/v2/keys/${name}/txn/deleted`, "value=v");
+  const writes = [
+    set("plain"),
+    set("ttl", { ttl: CENTURY_SECONDS / 2 }),
+    set("leased", { lease: kept }),
+    set("revoked", { lease: revoked }),
+    { op: "delete", key: `/${name}/txn/deleted` },
+  ];
+  await send("POST", "/kv/txn", { checks, writes });
+  await send("POST", "/kv/txn", { checks, writes: [set("rejected")] }, 412);
+  await send("POST", `/kv/leases/${kept}/renew`, {});
+  await send("DELETE", `/kv/leases/${revoked}`);
+  leasePaths.push(`/kv/leases/${kept}`);
+}
+
+async function grantLease() {
+  return (await (await send("POST", "/kv/leases", { ttl: 86_400 })).json()).id;
 }
 
 function put(path, body) {
   return send("PUT", path, body);
 }
 
-async function send(method, path, body) {
+async function send(method, path, body, acceptedStatus) {
   const isJson = typeof body === "object";
   const type = isJson ? "application/json" : "application/x-www-form-urlencoded";
   const request = { method, headers: { authorization: ROOT_LOGIN, "content-type": type } };
   const response = await fetch(clientUrl + path, { ...request, body: isJson ? JSON.stringify(body) : body });
-  if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);
+  if (!response.ok && response.status !== acceptedStatus)
+    throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);
   return response;
 }
 

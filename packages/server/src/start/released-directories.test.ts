@@ -2,39 +2,65 @@
 // Each has a snapshot and a WAL tail; scripts/api/record-data-dir.mjs records them.
 
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { createReadStream, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
+import { restoreBackup } from "../maintenance/restore.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
 const RELEASES = readdirSync(join(import.meta.dirname, "../../../../api/releases"));
+const BEFORE_LEVEL_1 = new Set(["a016240", "3b9799aa"]);
+const LEVEL_1 = RELEASES.filter((name) => !BEFORE_LEVEL_1.has(name)).map((name) => `${name}/level-1`);
 
-test.for(RELEASES)("opens a data directory of release %s with all keys, users and roles", async (release) => {
+test.for([...RELEASES, ...LEVEL_1])(
+  "opens a data directory of release %s with all keys, users and roles",
+  async (release) => {
+    await using directory = await temporaryDirectory();
+    execFileSync("tar", ["-xzf", join(FIXTURES, release, "data.tar.gz"), "-C", directory.path]);
+    const expected = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as {
+      "/v2/members": { members: [{ clientURLs: string[] }] };
+    };
+    const advertiseClientUrls = expected["/v2/members"].members[0].clientURLs;
+
+    // The name is that of the recorded member.
+    const config = memberConfig(directory.path, { name: "lone", advertiseClientUrls });
+    await using server = (await startSingle(config)).server;
+    const handler = clientHandler(server, { logger: silentLogger });
+    const get = async (path: string, login: string) =>
+      handler(fakeRequest("GET", path, { headers: { authorization: `Basic ${btoa(login)}` } }));
+
+    for (const [path, body] of Object.entries(expected))
+      expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
+    expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
+    expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
+  },
+);
+
+test.for(LEVEL_1)("restores a backup of release %s with all keys, users and roles", async (release) => {
   await using directory = await temporaryDirectory();
-  execFileSync("tar", ["-xzf", join(FIXTURES, release, "data.tar.gz"), "-C", directory.path]);
-  const expected = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as {
-    "/v2/members": { members: [{ clientURLs: string[] }] };
-  };
-  const advertiseClientUrls = expected["/v2/members"].members[0].clientURLs;
-
-  // The name is that of the recorded member.
-  const config = memberConfig(directory.path, { name: "lone", advertiseClientUrls });
-  await using server = (await startSingle(config)).server;
+  await restoreBackup(createReadStream(join(FIXTURES, release, "kv.backup")), { dataDir: directory.path });
+  await using server = (await startSingle(memberConfig(directory.path))).server;
   const handler = clientHandler(server, { logger: silentLogger });
-  const get = async (path: string, login: string) =>
-    handler(fakeRequest("GET", path, { headers: { authorization: `Basic ${btoa(login)}` } }));
+  const headers = { authorization: `Basic ${btoa("root:rootpw")}` };
 
-  for (const [path, body] of Object.entries(expected))
-    expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
-  expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
-  expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
+  // A restore replaces the members, and turns each lease into an expiration of its keys.
+  const recorded = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as Record<
+    string,
+    object
+  >;
+  for (const [path, body] of Object.entries(recorded).filter(([one]) => /^\/v2\/(keys|auth)/.test(one)))
+    expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
+      body,
+    );
 });
 
-/** Parses JSON without the `ttl` fields, which count down. `expiration` is still compared. */
+/** Parses JSON without the `ttl` and `remaining` fields, which count down. `expiration` is still compared. */
 function parse(json: string): unknown {
-  return JSON.parse(json, (key, value: unknown) => (key === "ttl" ? undefined : value));
+  return JSON.parse(json, (key, value: unknown) =>
+    key === "ttl" || key === "remaining" ? undefined : value,
+  );
 }

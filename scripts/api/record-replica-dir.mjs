@@ -1,0 +1,56 @@
+// Records a directory written by a release of @kv/replica, with the outcome of each command.
+// packages/replica/test/released-directories.test.ts opens each recording.
+//
+//   record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS
+
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { pathToFileURL } from "node:url";
+import { freePort } from "../support/free-port.mjs";
+
+const [release, library] = process.argv.slice(2);
+if (library === undefined) throw new Error("usage: record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS");
+const { startReplica } = await import(pathToFileURL(library).href);
+const target = join(import.meta.dirname, "../../packages/replica/fixtures", release);
+const dir = mkdtempSync(join(tmpdir(), "kv-release-"));
+const lines = [];
+const outcomes = {};
+const machine = {
+  hasSnapshot: false,
+  apply(line) {
+    if (line.startsWith("invalid")) throw new Error(`rejected ${line}`);
+    return lines.push(line);
+  },
+  snapshot() {
+    machine.hasSnapshot = true;
+    return new TextEncoder().encode(JSON.stringify(lines));
+  },
+  restore() {
+    throw new Error("a new single member has no snapshot to restore");
+  },
+};
+const members = { a: `http://127.0.0.1:${await freePort()}` };
+const replica = await startReplica({
+  cluster: "ledger",
+  id: "a",
+  dir,
+  members,
+  machine,
+  snapshotEntries: 20,
+});
+await propose("invalid in the snapshot");
+for (let i = 0; !machine.hasSnapshot; i++) await propose(`é "${i}" 🙂`);
+for (const line of ["tail 1", "invalid in the tail", "tail 2"]) await propose(line);
+await replica[Symbol.asyncDispose]();
+mkdirSync(target, { recursive: true });
+execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dir, "."]);
+writeFileSync(join(target, "expected.json"), `${JSON.stringify({ lines, outcomes }, null, 2)}\n`);
+rmSync(dir, { recursive: true });
+
+// Each command is its own request ID.
+async function propose(line) {
+  outcomes[line] = await replica.propose(line, { requestId: line }).catch(String);
+}
