@@ -18,6 +18,7 @@ import type { Logger } from "./logger.ts";
 import { attributesJson } from "./cluster/member.ts";
 import { publishedUrls } from "./cluster/placeholder-urls.ts";
 import { publish } from "./cluster/publish.ts";
+import { awaitsIndexFloor, encodeIndexFloor, indexFloorAt } from "./replica/index-floor.ts";
 import type { Replica } from "./replica/replica.ts";
 import { encodeSync } from "./requests/request-codec.ts";
 import { LeaseTicker } from "./txn/lease-ticker.ts";
@@ -83,6 +84,7 @@ export class BackgroundTasks {
       every(clock, SWEEP_INTERVAL_MS, () => {
         if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
       }),
+      every(clock, VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()),
       every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
       every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
       every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
@@ -106,6 +108,7 @@ export class BackgroundTasks {
   /** Starts the lease clock and checks the member versions immediately after an election win. */
   becameLeader(): void {
     this.#leaseTicker.observeTerm();
+    if (awaitsIndexFloor(this.#deps.replica.store)) this.#sync();
     void this.#monitor.check();
   }
 
@@ -158,14 +161,25 @@ export class BackgroundTasks {
 
   /**
    * Proposes the leader's time and lease tick. They alone drive expiry, so all members expire the same keys
-   * at the same index.
+   * at the same index. A restored cluster gets its index floor first, because an expiry takes an index.
    */
   #sync(): void {
     const { replica, clock } = this.#deps;
     if (!replica.leadership.isOwn) return;
+    if (awaitsIndexFloor(replica.store)) {
+      replica.node.submit(
+        encodeIndexFloor({ atIndex: replica.store.index, floor: indexFloorAt(clock.unixMs()) }),
+      );
+      return;
+    }
     const leaseTickMs = replica.cluster.featureLevel > 0 ? this.#leaseTicker.tick() : 0;
     // Fire and forget: the next SYNC makes up for a lost time, and a lost tick only extends the leases.
     replica.node.submit(encodeSync(clock.unixNanos(), leaseTickMs));
+  }
+
+  #maybeResumeUpgrade(): void {
+    // Until the member has published, it may still be replaying or catching up to the upgrade.
+    if (!this.#isPublishing && this.#deps.replica.formatGuard.isMarked) void this.#monitor.resumeUpgrade();
   }
 
   async #purge(): Promise<void> {

@@ -3,8 +3,8 @@
 // stays in a service's configuration after a restore, or is used in an attempt to repair one member.
 
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Entry, NodeId } from "@kv/raft";
+import { systemClock, type Clock } from "../clock.ts";
 import { attributesPath } from "../cluster/cluster.ts";
 import type { ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
@@ -34,7 +34,7 @@ const SPLIT_BRAIN_POLL = { attempts: 20, intervalMs: 1_000 };
 export async function mayForceNewCluster(
   stored: LocalState,
   committed: readonly Entry[],
-  { config, paths, fileSystem, logger }: StartContext,
+  { config, paths, fileSystem, logger, clock = systemClock }: StartContext & { readonly clock?: Clock },
 ): Promise<boolean> {
   const self = stored.members.filter(({ id }) => id === stored.id);
   const others = stored.members.filter(({ id }) => id !== stored.id);
@@ -54,13 +54,13 @@ export async function mayForceNewCluster(
   // The check takes seconds. An operator who interrupts it must know that nothing has been forced yet.
   logger.notice("checking that the other members are down before forcing a new cluster");
   await lookUpNames(stored.members.flatMap(({ peerUrls }) => peerUrls));
-  const startMs = performance.now();
+  const startMs = clock.now();
   while (self.length > 0) {
     probes.push(...(await probePeers(others, "status", config)));
     enforce(decideStart("force", local, probes), logger);
     const electionTimeouts = livePeers(stored.id, probes).size > 0 ? 6 : 3;
-    if (performance.now() - startMs >= electionTimeouts * config.electionMs) break;
-    await delay(POLL_INTERVAL_MS);
+    if (clock.now() - startMs >= electionTimeouts * config.electionMs) break;
+    await new Promise<void>((resolve) => clock.after(POLL_INTERVAL_MS, resolve));
   }
   probes.push(...(await probePeers(stored.members, "cluster", config)));
   enforce(decideStart("force", local, probes), logger);

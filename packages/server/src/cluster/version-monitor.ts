@@ -65,6 +65,16 @@ export class VersionMonitor {
     await this.#propose(clusterVersionAt(level));
   }
 
+  /**
+   * Proposes level 1 again, on any member, if the cluster is still at level 0 and nothing prevents it. Call it
+   * if an upgrade has marked this member's WAL, which rules out a rollback. Never rejects.
+   */
+  async resumeUpgrade(): Promise<void> {
+    if (this.#deps.cluster.featureLevel > 0 || this.#obstacleTo(1) !== null) return;
+    this.#deps.logger.notice("resuming an interrupted upgrade to feature level 1");
+    await this.#proposeOrWarn(clusterVersionAt(1));
+  }
+
   /** Returns the reason why the cluster cannot move to a feature level, or null. */
   #obstacleTo(level: number): string | null {
     const { cluster, id, release, maxFeatureLevel } = this.#deps;
@@ -80,7 +90,7 @@ export class VersionMonitor {
   }
 
   async #update(): Promise<void> {
-    const { cluster, logger, wantedFeatureLevel } = this.#deps;
+    const { cluster, wantedFeatureLevel } = this.#deps;
     // Above level 0, the members' etcd versions no longer matter.
     const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel;
     const lowest = isPolled ? await this.#lowestVersion() : null;
@@ -88,12 +98,16 @@ export class VersionMonitor {
       ? clusterVersionAt(wantedFeatureLevel)
       : this.#versionFor(lowest);
     if (wanted === null || (cluster.version !== null && !isLowerRelease(cluster.version, wanted))) return;
+    await this.#proposeOrWarn(wanted);
+  }
+
+  async #proposeOrWarn(version: string): Promise<void> {
     try {
-      await this.#propose(wanted);
+      await this.#propose(version);
     } catch (error) {
-      logger.warn("cannot propose the cluster version", {
+      this.#deps.logger.warn("cannot propose the cluster version", {
         code: "version-proposal-failed",
-        version: wanted,
+        version,
         reason: reasonOf(error),
       });
     }

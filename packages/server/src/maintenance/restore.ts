@@ -3,17 +3,19 @@
 // The directory gets a snapshot whose membership is that of the new cluster, so the member starts like any
 // restarted one. The members of a larger cluster are restored separately and must end up with identical state.
 // Their IDs therefore derive from every input, and members that were restored differently reject each other.
+// For the same reason, the index floor of level 1 is left to the first leader: see replica/index-floor.ts.
 
-import { randomUUID } from "node:crypto";
-import { setImmediate as pause } from "node:timers/promises";
+import { randomInt } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import { Store, StoreDataError } from "@kv/store";
-import { checkDataDirEmpty, nodeFileSystem, seedDataDir } from "@kv/wal";
+import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from "@kv/wal";
+import { systemClock, type Clock } from "../clock.ts";
 import { attributesPath, MEMBERS, NAMESPACES, REMOVED, VERSION_PATH } from "../cluster/cluster.ts";
 import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts";
 import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
+import { INDEX_BUMP, indexFloorAt, RESTORED_INDEX_PATH } from "../replica/index-floor.ts";
 import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
 import { LAST_BACKUP_PATH } from "./backups.ts";
 
@@ -28,7 +30,10 @@ export interface RestoreOptions {
   readonly initialCluster?: string | undefined;
   /** Distinguishes clusters that are restored from the same backup with the same peer URLs. */
   readonly initialClusterToken?: string | undefined;
-  /** Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000. */
+  /**
+   * Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000 at level 0.
+   * At level 1, the cluster by default raises its index to a floor from the wall clock when it first starts.
+   */
   readonly bumpIndex?: number | undefined;
   /** The feature level, at most that of the backup, which is the default. */
   readonly level?: number | undefined;
@@ -40,16 +45,23 @@ export interface RestoreSummary {
   readonly memberId: NodeId;
   readonly clusterId: NodeId;
   readonly level: number;
-  /** The store index that the member starts with. */
+  /** The store index that the member starts with, before any floor from the wall clock. */
   readonly index: number;
   /** Whether authentication was enabled at the time of the backup, and so is now. */
   readonly isAuthEnabled: boolean;
 }
 
-const DEFAULT_INDEX_BUMP = 1_000_000_000;
+/** The environment of a restore, which the simulator replaces. */
+export interface RestoreDeps {
+  readonly fileSystem: FileSystem;
+  readonly clock: Clock;
+  /** Returns a random integer in [0, n). */
+  readonly random: (n: number) => number;
+}
 
 /** Leaves most of the safe integer range for later writes and restores. */
 const INDEX_BUMP_MAX = 10 ** 15;
+const INDEX_MAX = 8 * INDEX_BUMP_MAX;
 
 /** Replaces an etcd 3 version too, because the restored cluster has no etcd 3 member. */
 const LEVEL_0_VERSION = "2.3.0";
@@ -63,33 +75,44 @@ const NANOS_PER_MS = 1_000_000n;
  * @throws {BackupError} If the backup or an option is invalid.
  * @throws {WalError} `E_EXISTS` if the directory contains data, `E_LOCKED`, or a write error.
  */
-export async function restoreBackup(
+export function restoreBackup(
   backup: AsyncIterable<Uint8Array>,
   options: RestoreOptions,
 ): Promise<RestoreSummary> {
-  const { dataDir, walDir = "", bumpIndex = DEFAULT_INDEX_BUMP, initialClusterToken = "" } = options;
+  return restoreWith(backup, options, { fileSystem: nodeFileSystem, clock: systemClock, random: randomInt });
+}
+
+/** Runs {@link restoreBackup} in a given environment. */
+export async function restoreWith(
+  backup: AsyncIterable<Uint8Array>,
+  options: RestoreOptions,
+  { fileSystem, clock, random }: RestoreDeps,
+): Promise<RestoreSummary> {
+  const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
+  const { dataDir, walDir = "", bumpIndex = INDEX_BUMP, initialClusterToken = "" } = options;
   if (!Number.isInteger(bumpIndex) || bumpIndex < 0 || bumpIndex > INDEX_BUMP_MAX)
     throw invalidOption(`the index bump must be between 0 and ${INDEX_BUMP_MAX}`);
   const { own, peerUrlsByName } = plannedMembers(options);
-  await checkDataDirEmpty({ dataDir, walDir }, nodeFileSystem);
+  await checkDataDirEmpty({ dataDir, walDir }, fileSystem);
 
-  const { store, sha256, ...header } = await load(backup);
+  const { store, sha256, ...header } = await load(backup, pause);
   const { level = header.level } = options;
   if (header.level > MAX_FEATURE_LEVEL)
     throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
   if (!Number.isInteger(level) || level < 0 || level > header.level)
     throw invalidOption(`the level must be between 0 and that of the backup, which is ${header.level}`);
 
+  const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = peerUrlsByName.size === 1;
   const names = [...peerUrlsByName.keys()].toSorted(compareBytewise);
   const inputs = [
     sha256,
-    bumpIndex,
+    hasFloor ? "floor" : bumpIndex,
     level,
     initialClusterToken,
     names.map((one) => [one, peerUrlsByName.get(one)]),
   ];
-  const token = isSingle ? randomUUID() : JSON.stringify(inputs);
+  const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
   const memberNamed = (name: string) => {
     const urls = peerUrlsByName.get(name) ?? [];
     return newMember(memberId(urls, token, null), urls, name);
@@ -99,7 +122,9 @@ export async function restoreBackup(
   const put = (path: string, value: string): void =>
     void store.set(path, { dir: false, value, expiration: null, refresh: false });
   // Members that are restored separately have no common time except that of the backup.
-  store.leases.replaceWithTtls(BigInt(isSingle ? Date.now() : Date.parse(header.time)) * NANOS_PER_MS);
+  store.leases.replaceWithTtls(
+    BigInt(isSingle ? Math.floor(clock.unixMs()) : Date.parse(header.time)) * NANOS_PER_MS,
+  );
   for (const path of [MEMBERS, REMOVED])
     if (store.peekNode(path) !== null) store.delete(path, { dir: true, recursive: true });
   for (const { id, name, peerUrls } of members) {
@@ -109,7 +134,14 @@ export async function restoreBackup(
   put(VERSION_PATH, level === 0 ? LEVEL_0_VERSION : clusterVersionAt(level));
   store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
-  store.skipTo(Math.max(store.index, header.index + bumpIndex));
+  // The bump also serves an older kvd, which sets no floor. It must not overtake the clock, or the floor would
+  // have no effect and each restore of this backup would start at the same index.
+  const limit = hasFloor ? indexFloorAt(Date.parse(header.time)) : Infinity;
+  const bumped = header.index + bumpIndex;
+  const index = Math.max(store.index + (hasFloor ? 1 : 0), bumped < limit ? bumped : 0);
+  if (index > INDEX_MAX) throw invalidOption(`the index bump would raise the index above ${INDEX_MAX}`);
+  if (hasFloor) put(RESTORED_INDEX_PATH, String(index));
+  store.skipTo(index);
 
   const voters = members.map(({ id }) => id);
   const metadata = { nodeId: memberNamed(own).id, clusterId: clusterId(voters) };
@@ -119,7 +151,7 @@ export async function restoreBackup(
     confState: { voters, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
   };
   const state = store.freeze().encode({ pause, reuseBuffer: true });
-  await seedDataDir({ dataDir, walDir }, { metadata, meta, state }, nodeFileSystem);
+  await seedDataDir({ dataDir, walDir }, { metadata, meta, state }, fileSystem);
   const isAuthEnabled = store.peek("/2/enabled") === "true";
   return {
     backup: header,
@@ -149,6 +181,7 @@ function plannedMembers({ name = "", initialCluster }: RestoreOptions): {
 
 async function load(
   backup: AsyncIterable<Uint8Array>,
+  pause: () => Promise<void>,
 ): Promise<BackupHeader & { readonly store: Store; readonly sha256: string }> {
   const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
   const decoder = new BackupDecoder();

@@ -35,6 +35,11 @@ export class FormatGuard implements StableStorage {
     this.#isMarked = deps.isMarked;
   }
 
+  /** Whether the WAL locks out older programs. The record stays even if raft discards the entry that caused it. */
+  get isMarked(): boolean {
+    return this.#isMarked;
+  }
+
   save(batch: SaveBatch): Promise<void> {
     const { storage, featureLevel, onMark } = this.#deps;
     if (this.#isMarked || (featureLevel() === 0 && !batch.entries.some(requiresLevel1)))

@@ -30,6 +30,7 @@ import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { TimedSaves } from "./disk-stall.ts";
 import { FormatGuard } from "./format-guard.ts";
+import { awaitsIndexFloor, logIndexFloor } from "./index-floor.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Leadership } from "./leadership.ts";
 import { prepareShutdown } from "./leader-transfer.ts";
@@ -95,6 +96,7 @@ export class Replica {
   readonly compatMode: CompatMode;
   readonly snapshots: Snapshots;
   readonly memory: MemberMemory;
+  readonly formatGuard: FormatGuard;
   readonly disk: TimedSaves;
   readonly fsyncDurations: DurationHistogram;
   /** The time of the last apply, in monotonic milliseconds. */
@@ -103,6 +105,8 @@ export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #config: Pick<ServerConfig, "electionMs">;
   readonly #peers: Peers;
+  /** The index of a restored store that awaits its floor, or -1. */
+  readonly #restoredIndex: number;
   #appliedTerm = 0;
   readonly #preVoteFallback: PreVoteFallback;
 
@@ -124,18 +128,19 @@ export class Replica {
     this.fsyncDurations = started.storage.fsyncDurations;
     const now = (): number => clock.now();
     const isMarked = started.format !== undefined;
-    const guarded = new FormatGuard({
+    this.formatGuard = new FormatGuard({
       storage: started.storage,
       isMarked,
       featureLevel: () => this.cluster.featureLevel,
       onMark: () => this.transport.requireFeatureLevel(1),
     });
-    const stable = new InlineFsyncPolicy(guarded, deps.readCount, now);
+    const stable = new InlineFsyncPolicy(this.formatGuard, deps.readCount, now);
     this.disk = new TimedSaves(stable, now, () => this.node.status().isSaving);
     this.#deps = deps;
     this.#config = config;
     this.id = started.id;
     this.store = started.store;
+    this.#restoredIndex = awaitsIndexFloor(this.store) ? this.store.index : -1;
     this.store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
     this.cluster = new Cluster(started.clusterId, this.store, {
       onVersion: events.onVersion,
@@ -157,7 +162,8 @@ export class Replica {
       ids,
       timeoutMs,
       now: () => clock.now(),
-      submit: (data) => (this.snapshots.mustDelay(data.length) ? "dropped" : this.node.submit(data)),
+      submit: (data) =>
+        this.#isRecovering || this.snapshots.mustDelay(data.length) ? "dropped" : this.node.submit(data),
       term: () => this.node.term,
       leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
@@ -188,6 +194,10 @@ export class Replica {
         }),
         onHashRequest: () => {
           if (this.#hasReplayed) events.onHashRequest();
+        },
+        onIndexFloor: (entry, isRaised) => {
+          if (isRaised) logIndexFloor(logger, entry, this.store.index);
+          this.snapshots.compactThrough(this.applier.index);
         },
         onForeignEntry: (index) =>
           logger.warn("skipped an entry that is not a v2 request", {
@@ -493,6 +503,11 @@ export class Replica {
     if (!this.#isAlone) return;
     // Defer until raft has also registered the entries as applied.
     this.#deps.clock.defer(() => this.node.campaign());
+  }
+
+  /** Whether proposals must wait for the index floor and its snapshot. */
+  get #isRecovering(): boolean {
+    return this.store.index === this.#restoredIndex || this.snapshots.isCompacting;
   }
 
   get #isAlone(): boolean {

@@ -69,6 +69,8 @@ export class Snapshots {
   /** The feature level of the last snapshot. */
   #featureLevel: number;
   #taking: Promise<void> | null = null;
+  /** The index of an entry that must leave the raft log, or 0. */
+  #compactIndex = 0;
 
   /**
    * `lastIndex` and `stateBytes` describe the snapshot that the member started from, and are 0 without one.
@@ -102,6 +104,16 @@ export class Snapshots {
     return this.#taking !== null && entries.some(({ data }) => this.mustDelay(data?.length ?? 0));
   }
 
+  /** Makes a snapshot due that keeps no entries, so that no member receives or replays the one at `index`. */
+  compactThrough(index: number): void {
+    this.#compactIndex = index;
+  }
+
+  /** Whether the snapshot that `compactThrough` requested is not durable yet. */
+  get isCompacting(): boolean {
+    return this.#compactIndex > 0;
+  }
+
   /** Starts a snapshot if one is due. Call it with the last index after applying entries. */
   applied(index: number): void {
     if (this.#taking !== null || !this.#isDue(index)) return;
@@ -121,6 +133,7 @@ export class Snapshots {
   /** Records a snapshot from the leader, which postpones the next local one. */
   received(index: number): void {
     this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
+    this.#compactIndex = 0;
     this.#lastIndex = Math.max(this.#lastIndex, index);
     this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
@@ -145,7 +158,7 @@ export class Snapshots {
   // SNAPSHOT_LOG_BYTES.
   #isDue(index: number): boolean {
     const { snapshotCount, logLimitBytes } = this.#deps;
-    if (this.#appliedLevel > this.#featureLevel) return true;
+    if (this.#appliedLevel > this.#featureLevel || this.isCompacting) return true;
     if (this.#memoryBytes(index) > logLimitBytes() * TRIGGER_RATIO) return true;
     if (this.#logBytes > Math.max(SNAPSHOT_LOG_BYTES, this.#stateBytes)) return true;
     const entryCount = index - this.#lastIndex;
@@ -173,7 +186,9 @@ export class Snapshots {
       await this.#deps.yieldLoop();
       const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
       const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
-      await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
+      const keep = this.isCompacting ? { keepEntries: 0, keepBytes: 0 } : { keepEntries, keepBytes };
+      await this.#deps.save(index, confState, encode.call(this), keep);
+      if (index >= this.#compactIndex) this.#compactIndex = 0;
     } catch (error) {
       if (!isSuperfluous(error)) throw error;
       this.#deps.logger.info("dropped a snapshot", { raftIndex: index, reason: error.code });

@@ -4,6 +4,8 @@
 //   before   1 ... commit | writes | add d ...             cut at the first uncommitted conf change
 //   after    1 ... commit | writes | remove b, remove c    all of it is marked committed
 //
+// At feature level 1, a FLOOR entry precedes the removals, so that no crash leaves a single member without it.
+//
 // Writes after the commit index are kept because they may have been acknowledged: a member learns of a commit
 // after it has written the entry, and a power loss can make it forget.
 //
@@ -17,9 +19,12 @@ import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { previousPeers, mayForceNewCluster } from "../checks/force-new-cluster.ts";
-import { storedMembers } from "../cluster/cluster.ts";
+import { storedMembers, VERSION_PATH } from "../cluster/cluster.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
+import { featureLevelOf } from "../cluster/feature-level.ts";
+import { encodeIndexFloor, indexFloorAt } from "../replica/index-floor.ts";
+import { clusterVersionIn } from "../stored/entry-summary.ts";
 import type { Bootstrapped, StartContext } from "./bootstrap.ts";
 
 interface RaftLog {
@@ -43,11 +48,15 @@ export async function forceNewCluster(
   const members = [...fold.members.values()];
   if (!(await mayForceNewCluster({ id, clusterId, members }, committed, context))) return null;
   const urls = config.initialAdvertisePeerUrls;
+  const versions = [store.peek(VERSION_PATH), ...keptEntries(log).map(clusterVersionIn)];
+  // A member that is already alone needs the floor too, because its directory may be an old copy.
+  const hasFloor = versions.some((version) => featureLevelOf(version) > 0);
   const { hardState, entries, appended } = buildSingleMemberLog(
     id,
     log,
     snapshot?.meta.confState ?? null,
     urls,
+    hasFloor ? indexFloorAt(Number(context.now() / 1_000_000n)) : null,
   );
   if (appended.length > 0) {
     // etcd saves only the entries. With the hard state, a crash right after this leaves a single member.
@@ -67,29 +76,33 @@ export async function forceNewCluster(
 
 /**
  * Computes the single-member raft log. `appended` is the part that is not in the WAL yet, and is empty if the
- * member is already alone. A backup has a new ID that no entry names, so it is added at `peerUrls`.
+ * member is already alone and `floor` is null. A backup has a new ID that no entry names, so it is added at
+ * `peerUrls`.
  */
 export function buildSingleMemberLog(
   own: NodeId,
   { hardState, entries }: RaftLog,
   confState: ConfState | null,
   peerUrls: readonly string[] = RESTORED_PEER_URLS,
+  floor: number | null = null,
 ): RaftLog & { readonly appended: readonly Entry[] } {
-  const end = entries.findIndex(({ type, index }) => index > hardState.commit && type !== EntryType.Normal);
-  const kept = end === -1 ? entries : entries.slice(0, end);
+  const kept = keptEntries({ hardState, entries });
   const lastIndex = Math.max(hardState.commit, kept.at(-1)?.index ?? 0);
   // Every entry needs a term, and a log that never had a leader has none.
   const term = Math.max(1, hardState.term, kept.at(-1)?.term ?? 0);
   // The fold includes rejected additions, which is harmless: removing a non-member has no effect.
   const changes = confChanges(own, new ConfChangeFold(confState).applyEntries(kept), peerUrls);
-  const appended = changes.map((data, i) => ({
-    type: EntryType.ConfChange,
-    term,
-    index: lastIndex + 1 + i,
-    data,
-  }));
+  const appended = [
+    ...(floor === null ? [] : [{ type: EntryType.Normal, data: encodeIndexFloor({ atIndex: 0, floor }) }]),
+    ...changes.map((data) => ({ type: EntryType.ConfChange, data })),
+  ].map(({ type, data }, i) => ({ type, term, index: lastIndex + 1 + i, data }));
   const commit = lastIndex + appended.length;
   return { hardState: { ...hardState, term, commit }, entries: [...kept, ...appended], appended };
+}
+
+function keptEntries({ hardState, entries }: RaftLog): readonly Entry[] {
+  const end = entries.findIndex(({ type, index }) => index > hardState.commit && type !== EntryType.Normal);
+  return end === -1 ? entries : entries.slice(0, end);
 }
 
 function confChanges(

@@ -25,7 +25,7 @@ export class Frames {
 
   /** Returns the index of an event ID, or null if the ID is not from this cluster. */
   indexOf(id: string): number | null {
-    const [, clusterId, digits] = /^([0-9a-f]+)-(\d{1,15})$/.exec(id) ?? [];
+    const [, clusterId, digits] = /^([0-9a-f]+)-(\d{1,16})$/.exec(id) ?? [];
     return clusterId === this.#clusterId ? Number(digits) : null;
   }
 

@@ -1,0 +1,96 @@
+import { createReadStream } from "node:fs";
+import { cp } from "node:fs/promises";
+import { join } from "node:path";
+import { Store } from "@kv/store";
+import { pathsOf, reopenStorage } from "@kv/wal";
+import { expect, test, vi } from "vitest";
+import type { ServerConfig } from "../config.ts";
+import { encodeBackup } from "../maintenance/backup-format.ts";
+import { restoreBackup } from "../maintenance/restore.ts";
+import { newRequest } from "../requests/request.ts";
+import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import {
+  applyIndexFloor,
+  decodeIndexFloor,
+  encodeIndexFloor,
+  INDEX_BUMP,
+  indexFloorAt,
+} from "./index-floor.ts";
+
+const BACKUP = join(import.meta.dirname, "../../fixtures/4eaf3b2b/level-1/kv.backup");
+const NOW_MS = Date.UTC(2030, 0, 1);
+const FLOOR = 315_619_200_000_000;
+
+/** Runs a member at a wall clock time until it is ready. Publishing its attributes takes one index. */
+async function run(dataDir: string, unixMs: number, options: Partial<ServerConfig> = {}) {
+  const clock = new ManualClock();
+  vi.spyOn(clock, "unixMs").mockReturnValue(unixMs);
+  vi.spyOn(clock, "unixNanos").mockReturnValue(BigInt(unixMs) * 1_000_000n);
+  const { server, lines } = await startSingle(memberConfig(dataDir, options), clock);
+  await using _ = server;
+  const watch = () => server.do({ ...newRequest("GET", "/1/a"), wait: true, since: 1_000 });
+  return { index: server.etcdIndex, output: lines.join("\n"), watch };
+}
+
+test("restores of a backup that was taken just after a recovery start at different indexes", async () => {
+  const store = new Store({ now: () => 0n });
+  store.skipTo(FLOOR);
+  const time = new Date(NOW_MS + 1_000).toISOString();
+  const header = { level: 1, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: FLOOR, time };
+  for (const seconds of [2, 3]) {
+    await using directory = await temporaryDirectory();
+    const backup = encodeBackup(header, store.freeze().encode({ pause: async () => {} }));
+    await restoreBackup(backup, { dataDir: directory.path });
+    expect((await run(directory.path, NOW_MS + seconds * 1_000)).index).toBe(FLOOR + seconds * 1e6 + 1);
+    expect((await run(directory.path, NOW_MS + 60_000)).index).toBe(FLOOR + seconds * 1e6 + 2);
+  }
+});
+
+test.for([{ bumpIndex: INDEX_BUMP }, { level: 0 }])("a restore with %o sets no floor", async (options) => {
+  await using directory = await temporaryDirectory();
+  const { index, backup } = await restoreBackup(createReadStream(BACKUP), {
+    dataDir: directory.path,
+    ...options,
+  });
+  expect(index).toBe(backup.index + INDEX_BUMP);
+  expect((await run(directory.path, NOW_MS)).index).toBeLessThan(index + 10);
+});
+
+test("each forced start raises the index, and leaves no FLOOR entry for an older kvd to replay", async () => {
+  await using directory = await temporaryDirectory();
+  const [original, copy] = [join(directory.path, "original"), join(directory.path, "copy")];
+  await run(original, NOW_MS, { featureLevel: 1 });
+  await cp(original, copy, { recursive: true });
+  for (const [seconds, dataDir] of [original, original, copy].entries()) {
+    const { index, watch } = await run(dataDir, NOW_MS + seconds * 1_000, { forceNewCluster: true });
+    expect(index).toBe(FLOOR + seconds * 1e6 + 1);
+    expect(watch).toThrow(expect.objectContaining({ errorCode: 401 }));
+    const { stable, log } = await reopenStorage(pathsOf(dataDir));
+    await stable.close();
+    expect(log.entries.filter(({ data }) => data !== null && decodeIndexFloor(data) !== null)).toStrictEqual(
+      [],
+    );
+  }
+});
+
+test("a forced start at level 0 keeps the index", async () => {
+  await using directory = await temporaryDirectory();
+  const { index } = await run(directory.path, NOW_MS);
+  expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(index + 1);
+});
+
+test.for([1971, 2250])("a clock in %i leads to a fixed bump and a warning", async (year) => {
+  await using directory = await temporaryDirectory();
+  const before = await run(directory.path, NOW_MS, { featureLevel: 1 });
+  const { index, output } = await run(directory.path, Date.UTC(year, 0), { forceNewCluster: true });
+  expect(index).toBe(before.index + INDEX_BUMP + 1);
+  expect(output).toContain("index-ahead-of-clock");
+});
+
+test("a floor that a second leader repeats has no effect", () => {
+  const store = new Store({ now: () => 0n });
+  store.skipTo(5);
+  for (const unixMs of [NOW_MS, NOW_MS + 500])
+    applyIndexFloor(store, decodeIndexFloor(encodeIndexFloor({ atIndex: 5, floor: indexFloorAt(unixMs) }))!);
+  expect(store.index).toBe(FLOOR);
+});
