@@ -11,7 +11,7 @@ import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
-import { changes } from "./kv/changes.ts";
+import { changes, cursorOf, streamStateOf } from "./kv/changes.ts";
 import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 import { grantLease } from "./kv/lease.ts";
 import type { Lease, LeaseOptions } from "./kv/lease.ts";
@@ -238,7 +238,10 @@ export class Client {
    * @throws signal.reason
    */
   watch(key: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void, void> {
-    return cancellable(options.signal, (signal) => watch(this.#watchDeps, key, { ...options, signal }));
+    const cursor = cursorOf(options, this.#watchDeps);
+    return cancellable(options.signal, (signal) =>
+      watch(this.#watchDeps, key, { ...options, signal }, cursor),
+    );
   }
 
   /**
@@ -267,8 +270,9 @@ export class Client {
     keys: string | readonly string[],
     options: ChangesOptions = {},
   ): AsyncGenerator<ChangeGroup, never, void> {
+    const state = streamStateOf(cursorOf(options, this.#watchDeps), false);
     return cancellable(options.signal, (signal) =>
-      changes(this.#watchDeps, [keys].flat(), { ...options, signal }),
+      changes(this.#watchDeps, [keys].flat(), { ...options, signal }, state),
     );
   }
 

@@ -48,8 +48,10 @@ export async function* follow(
   const options = { recursive, timeoutMs, signal };
   for (;;) {
     const state = await retry(client, signal, () => readState(client, key, options));
+    // Create the watch before yielding, which ties it to the cluster that served the read.
+    const events = client.watch(key, { ...options, from: state.etcdIndex + 1, seen: true });
     yield state;
-    for await (const event of client.watch(key, { ...options, from: state.etcdIndex + 1, seen: true })) {
+    for await (const event of events) {
       if (event.type === "gap") break;
       yield event;
     }

@@ -64,6 +64,24 @@ export async function detectRollback(
   }
 }
 
+/**
+ * Moves a watch to the cluster that has responded. Returns a synthetic error 401 if the watch comes from another
+ * cluster, whose indexes mean nothing in this one.
+ */
+export function enterCluster(
+  cursor: { clusterId: string | null },
+  clusterId: string | null,
+  response: { readonly index: number; readonly endpoint: string; readonly key: string },
+): EtcdError | null {
+  const previous = cursor.clusterId;
+  cursor.clusterId = clusterId ?? previous;
+  if (previous === null || previous === cursor.clusterId) return null;
+  return indexClearedError({
+    ...response,
+    etcdCause: `the cluster ID changed from ${previous} to ${clusterId}`,
+  });
+}
+
 /** Returns a synthetic error 401, for a gap that the server did not report with that error. */
 export function indexClearedError(fields: {
   readonly etcdCause: string;

@@ -20,11 +20,11 @@ import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
 import type { EtcdError } from "./errors.ts";
 import { etcdIndexOf, keyResult, keysUrl } from "./keys.ts";
 import type { KeyResult } from "./keys.ts";
-import { cursorOf } from "./kv/changes.ts";
+import type { Cursor } from "./kv/changes.ts";
 import { WatchStream } from "./kv/watch-stream.ts";
 import type { StreamSupport } from "./kv/watch-stream.ts";
 import { linkSignals } from "./link-signals.ts";
-import { detectRollback, probeOf } from "./index-rollback.ts";
+import { detectRollback, enterCluster, probeOf } from "./index-rollback.ts";
 import type { ApiResponse, Requester } from "./transport/requester.ts";
 import { backoffMs, isRetryable } from "./transport/retry.ts";
 import type { RetryDeps } from "./transport/retry.ts";
@@ -41,14 +41,14 @@ export type WatchEvent =
        * Events were missed because the server has cleared them from its history. Read the key again. The
        * watch resumes right after the gap, so that read already includes any events up to its `etcdIndex`.
        *
-       * If the store index has gone backwards, as after a restore or a wiped data directory, the gap covers
-       * the server's whole history.
+       * If the cluster ID has changed or the store index has gone backwards, as after a restore or a wiped data
+       * directory, the gap covers the server's whole history.
        */
       readonly type: "gap";
       /** The first index that may have been missed. `through` is the last, inclusive. */
       readonly from: number;
       readonly through: number;
-      /** The server's error 401, or a synthetic one if the store index has gone backwards. */
+      /** The server's error 401, or a synthetic one after such a change. */
       readonly error: EtcdError;
     };
 
@@ -91,10 +91,10 @@ export async function* watch(
   deps: WatchDeps,
   key: string,
   options: WatchOptions,
+  cursor: Cursor,
 ): AsyncGenerator<WatchEvent, void, void> {
   const { reconnectLimit = Infinity, recursive, timeoutMs, signal } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
-  const cursor = cursorOf(options);
   const stream = new WatchStream(deps, options);
   let isAfterGap = false;
   for (;;) {
@@ -121,10 +121,12 @@ export async function* watch(
     if (hasWaited && (cursor.next === null || cursor.isSeen)) {
       const present = await nextIndex(deps, key, options);
       const next = (cursor.next ??= present);
+      const changed = present === null ? null : enterLatestCluster(deps, cursor, key, present - 1);
       // Combine the signals only on this rare path, because Node.js 22 retains each combined signal while the
       // client lives.
       const error =
-        cursor.isSeen && next !== null && present !== null && present < next
+        changed ??
+        (cursor.isSeen && next !== null && present !== null && present < next
           ? await detectRollback(deps, {
               key,
               recursive,
@@ -132,7 +134,7 @@ export async function* watch(
               timeoutMs,
               signal: AbortSignal.any(ended),
             })
-          : null;
+          : null);
       if (error !== null) {
         const seen = rollbackGap(error);
         cursor.next = seen.next;
@@ -150,7 +152,7 @@ interface PollOptions extends Pick<WatchOptions, "recursive" | "timeoutMs" | "si
   /** True if the watch last yielded a gap. */
   readonly isAfterGap: boolean;
   /** `isSeen` is set once a server has reached the index from which the watch resumes. */
-  readonly history: { isSeen: boolean };
+  readonly history: Cursor;
   readonly stream: WatchStream;
 }
 
@@ -175,7 +177,10 @@ async function poll(
   let next = from;
   const scope = new AbortController();
   const release = linkSignals(scope, signal);
-  const found: { rollbackGap: EtcdError | null } = { rollbackGap: null };
+  const found: Record<"rollbackGap" | "clusterGap", EtcdError | null> = {
+    rollbackGap: null,
+    clusterGap: null,
+  };
   try {
     const reply = await requester.send({
       method: "GET",
@@ -189,6 +194,8 @@ async function poll(
         onHead: (header, abandon) => {
           if (header("x-etcd-index") === null) return;
           const following = etcdIndexOf(header) + 1;
+          found.clusterGap = enterLatestCluster(deps, history, key, following - 1);
+          if (found.clusterGap !== null) return scope.abort();
           next ??= following;
           stream.whenOffered(scope.signal, () => scope.abort());
           if (following >= next) history.isSeen = true;
@@ -201,14 +208,18 @@ async function poll(
         },
       },
     });
+    if (found.clusterGap !== null) return rollbackGap(found.clusterGap);
     if (!hasEvent(reply.body)) return { event: null, error: endedWithoutEvent(reply), next };
     const result = keyResult(reply, prefix);
     history.isSeen = true;
     return { event: { type: "event", ...result }, next: result.node.modifiedIndex + 1 };
   } catch (error) {
+    if (found.clusterGap !== null && signal?.aborted !== true) return rollbackGap(found.clusterGap);
     if (scope.signal.aborted && signal?.aborted !== true) return { event: null, error: null, next };
     if (found.rollbackGap !== null && isRetryable(error)) return rollbackGap(found.rollbackGap);
     if (isCode(error, EtcdErrorCode.EventIndexCleared) && error.index !== null) {
+      const changed = enterLatestCluster(deps, history, key, error.index);
+      if (changed !== null) return rollbackGap(changed);
       // Streams have a longer history.
       if (await stream.isOffered()) return { event: null, error: null, next };
       const kept = isAfterGap ? null : oldestKept(error, from);
@@ -221,6 +232,16 @@ async function poll(
     release();
     scope.abort();
   }
+}
+
+/** Calls {@link enterCluster} for the response that has just arrived with the store index `index`. */
+function enterLatestCluster(
+  { requester }: WatchDeps,
+  cursor: Cursor,
+  key: string,
+  index: number,
+): EtcdError | null {
+  return enterCluster(cursor, requester.clusterId, { index, endpoint: requester.currentMember ?? "", key });
 }
 
 /** Returns a gap that covers the server's whole history. */

@@ -19,8 +19,8 @@ function stream(index: number, frames: readonly Frame[], ending: "end" | "open" 
 const changed = (index: number): Frame => ["changes", { index, events: [setEvent("/a", "v", index)] }];
 
 /** Adds the header by which the client recognizes a cluster member. */
-function member(step: Step): Step {
-  return (response, request) => step(response.setHeader("x-etcd-cluster-id", "1"), request);
+function member(step: Step, clusterId = "1"): Step {
+  return (response, request) => step(response.setHeader("x-etcd-cluster-id", clusterId), request);
 }
 
 async function take<T>(items: AsyncIterable<T>, count: number): Promise<T[]> {
@@ -181,5 +181,48 @@ describe("Client.watch on streams", () => {
       await cache.atLeast(index);
     }
     expect([...seen]).toEqual(["11", "22"]);
+  });
+});
+
+describe("after a change of the cluster ID", () => {
+  const expected = [{}, { type: "gap", from: 1, through: 50, error: { errorCode: 401 } }, {}];
+  const event = (index: number): Step => json(setEvent("/a", "v", index), 200, index);
+
+  it.for<[string, Frame[]]>([
+    ["an event", [changed(9)]],
+    ["nothing", []],
+  ])("a stream that receives %s yields a gap", async ([, frames]) => {
+    await using server = await ScriptedServer.start(
+      member(stream(7, [changed(8)])),
+      member(stream(50, frames, "open"), "2"),
+      member(stream(50, [changed(51)]), "2"),
+    );
+    await using client = new Client({ endpoints: [server.url], clock: instantClock(900) });
+    expect(await take(client.changes("/a"), 3)).toMatchObject(expected);
+    expect(server.lines.at(-1)).toContain("from=51");
+  });
+
+  it.for<[string, Step]>([
+    ["an event", json(setEvent("/a", "v", 9), 200, 50)],
+    ["nothing", stream(50, [], "open")],
+    ["error 401", json({ errorCode: 401, message: "cleared", cause: "[20/9]", index: 50 }, 400, 50)],
+  ])("a long poll that receives %s yields a gap", async ([, step]) => {
+    await using server = await ScriptedServer.start(
+      member(event(8)),
+      member(step, "2"),
+      member(event(51), "2"),
+    );
+    await using client = new Client({ endpoints: [server.url] });
+    expect(await take(client.watch("/a", { stream: false }), 3)).toMatchObject(expected);
+    expect(server.lines.at(-1)).toContain("waitIndex=51");
+  });
+
+  it("follow reads again, even if another request reached the new cluster before its watch", async () => {
+    await using server = await ScriptedServer.start(member(event(8)), member(event(50), "2"));
+    await using client = new Client({ endpoints: [server.url] });
+    const following = client.follow("/a");
+    await following.next();
+    await client.keys.get("/a");
+    expect(await take(following, 1)).toMatchObject([{ type: "state", etcdIndex: 50 }]);
   });
 });

@@ -8,7 +8,7 @@ import { pause } from "../clock.ts";
 import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
-import { detectRollback, indexClearedError } from "../index-rollback.ts";
+import { detectRollback, enterCluster, indexClearedError } from "../index-rollback.ts";
 import { etcdIndexOf } from "../keys.ts";
 import { linkSignals } from "../link-signals.ts";
 import { encodeParameters } from "../percent-encoding.ts";
@@ -39,6 +39,8 @@ export type ChangesOptions = Omit<WatchOptions, "stream">;
 export interface Cursor {
   /** The next index to watch, or null until a server has accepted the watch. */
   next: number | null;
+  /** The cluster that `next` refers to, or null if unknown. */
+  clusterId: string | null;
   /** True once a server has reached the index before `next`. */
   isSeen: boolean;
   /** The number of reconnects since the last event or gap. */
@@ -77,10 +79,11 @@ const changesDecoder = decoder(() =>
 const progressDecoder = decoder(() => z.object({ index: z.int() }));
 const gapDecoder = decoder(() => z.object({ from: z.int(), through: z.int() }));
 
-/** Returns the cursor at the start of a watch. */
-export function cursorOf({ from, seen }: ChangesOptions): Cursor {
+/** Returns the cursor at the start of a watch. `from` is taken to refer to the cluster that responded last. */
+export function cursorOf({ from, seen }: ChangesOptions, { requester }: WatchDeps): Cursor {
   // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
-  return { next: from === 0 ? null : (from ?? null), isSeen: seen === true, failures: 0 };
+  const next = from === 0 ? null : (from ?? null);
+  return { next, clusterId: next === null ? null : requester.clusterId, isSeen: seen === true, failures: 0 };
 }
 
 /** Returns the state before the first connection. */
@@ -93,7 +96,7 @@ export async function* changes(
   deps: WatchDeps,
   keys: readonly string[],
   options: ChangesOptions,
-  state: StreamState = streamStateOf(cursorOf(options), false),
+  state: StreamState,
 ): AsyncGenerator<ChangeGroup, never, void> {
   const { reconnectLimit = Infinity, signal } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
@@ -137,6 +140,9 @@ async function* readStream(
     found.open = open;
     state.acceptedIndex = etcdIndexOf(open.response.header);
     if (state.acceptedIndex === 0) return;
+    const accepted = { index: state.acceptedIndex, endpoint: open.endpoint, key };
+    found.rollback = enterCluster(cursor, open.response.header("x-etcd-cluster-id"), accepted);
+    if (found.rollback !== null) return scope.abort();
     cursor.next ??= state.acceptedIndex + 1;
     if (state.acceptedIndex + 1 >= cursor.next) cursor.isSeen = true;
     else if (cursor.isSeen) void checkRollback(cursor.next);
@@ -159,6 +165,7 @@ async function* readStream(
     for await (const { event, data } of serverSentEvents(
       readLines(chunks, requester.options.responseLimitBytes),
     )) {
+      if (found.rollback !== null) throw found.rollback; // Drops the events that arrived with the headers.
       // The member is stopping or has no leader, so fail over. The next read then throws.
       if (event === "closed") found.open?.abandon();
       else state.received++;

@@ -134,6 +134,7 @@ export class Requester {
   readonly #known = new Set<string>();
   /** The endpoints that have returned a cluster ID. */
   readonly #members = new Set<string>();
+  #clusterId: string | null = null;
 
   constructor(options: RequesterOptions) {
     this.#options = options;
@@ -142,13 +143,25 @@ export class Requester {
       sendProbe: (endpoint, path, signal) => this.#attempts.statusOf(endpoint, path, signal),
     });
     this.#attempts = new Attempts(options, this.#failover, (endpoint, { header }) => {
-      if (header("x-etcd-cluster-id") !== null) this.#members.add(endpoint);
+      const clusterId = header("x-etcd-cluster-id");
+      if (clusterId === null) return;
+      this.#members.add(endpoint);
+      this.#clusterId = clusterId;
     });
   }
 
   /** The client's settings. */
   get options(): Pick<RequesterOptions, "clock" | "timeoutMs" | "responseLimitBytes"> {
     return this.#options;
+  }
+
+  /**
+   * The cluster ID in the latest response that had one. Read it as soon as a request settles.
+   *
+   * @internal
+   */
+  get clusterId(): string | null {
+    return this.#clusterId;
   }
 
   /** The pinned endpoint if it has responded as a cluster member, otherwise null. */
@@ -216,6 +229,8 @@ export class Requester {
         return { error: this.#maybeMarkTransient(failure), mayRepeat };
       }
       if (isEtcdResponse(outcome)) this.#known.add(endpoint);
+      // Another response may have begun while this body was read.
+      this.#clusterId = outcome.header("x-etcd-cluster-id") ?? this.#clusterId;
 
       if (isSuccess(outcome.status) || request.accept?.includes(outcome.status) === true) {
         // undici itself requests that the connection be closed after a HEAD.
