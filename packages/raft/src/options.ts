@@ -50,7 +50,10 @@ export interface RaftOptions {
   readonly maxSizePerMsg?: number;
   /** The maximum number of unacknowledged appends per peer. Default 256. */
   readonly maxInflightMsgs?: number;
-  /** The maximum unacknowledged payload per peer, in bytes. Default 0, which means unlimited. */
+  /**
+   * The maximum unacknowledged payload per peer, in bytes. 0 means unlimited. Default: 0 for a `RawNode`, and
+   * for `runNode` the larger of 4 MiB and `maxSizePerMsg`.
+   */
   readonly maxInflightBytes?: number;
   /** The maximum payload of the leader's uncommitted entries, in bytes. 0 means unlimited. Default 1 GiB. */
   readonly maxUncommittedEntriesSize?: number;

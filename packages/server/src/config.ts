@@ -180,11 +180,6 @@ export const CATCH_UP: { readonly keepEntries: number; readonly keepBytes: numbe
   keepBytes: 128 * 1024 * 1024,
 };
 
-/**
- * The raft log size that triggers a snapshot before `snapshotCount` is reached, unless the store is larger.
- */
-export const SNAPSHOT_LOG_BYTES: number = 64 * 1024 * 1024;
-
 /** The default of `watchHistoryBytes`: about 60,000 small events. */
 export const WATCH_HISTORY_BYTES: number = 32 * 1024 * 1024;
 

@@ -71,6 +71,37 @@ describe("automatic snapshots", () => {
     expect(leader.disk.snapshots).toHaveLength(1);
   });
 
+  test("waits longer between snapshots of a large state, unless an interval is set", async () => {
+    const state = new Uint8Array(30_000 * 2_048);
+    const counts: number[] = [];
+    for (const numbers of [{}, { everyEntries: 10_000 }]) {
+      const { leader, write } = await withPolicy(numbers, { take: () => state });
+      for (let i = 0; i < 45; i++) await write(...Array.from({ length: 1_000 }, () => "x"));
+      counts.push(leader.disk.snapshots.length);
+    }
+
+    expect(counts).toEqual([2, 4]);
+  });
+
+  test("limits the default keepEntries in bytes", async () => {
+    const { leader, write } = await withPolicy({ everyBytes: 5_000, keepBytes: 3_000 });
+
+    for (let i = 0; i < 50; i++) await write("x".repeat(1_000));
+
+    const { firstIndex, lastIndex } = leader.node.status();
+    expect(lastIndex - firstIndex).toBeLessThan(8);
+  });
+
+  test("sends at most 4 MiB of the retained entries to a member that does not respond", async () => {
+    const { cluster, leader, write } = await withPolicy({});
+    const slow = cluster.member("3");
+    cluster.cut(slow);
+
+    for (let i = 0; i < 8; i++) await write("x".repeat(1024 * 1024));
+
+    expect(leader.node.status().progress?.[slow.id]).toMatchObject({ inflight: 4, paused: true });
+  });
+
   test("counts bytes applied before a restart of a persistent state machine", async () => {
     const snapshots = { take: () => bytes("state"), onError: () => {}, everyBytes: 1000 };
     const one = new Cluster(1, { snapshots });

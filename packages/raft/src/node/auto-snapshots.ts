@@ -17,9 +17,13 @@ import { EntryType, type ConfState, type Entry } from "../types.ts";
 import { PrefetchedChunks } from "./snapshot-chunks.ts";
 import { DEFAULT_KEPT_BYTES, inflightSnapshotIndex, type SnapshotRequest } from "./create-snapshot.ts";
 import { isPromise } from "./promises.ts";
+import { isSnapshotDue, SNAPSHOT_LOG_BYTES } from "./snapshot-interval.ts";
 
 const DEFAULT_ENTRIES = 10_000;
-const DEFAULT_BYTES = 64 * 1024 * 1024;
+/** The longest default interval. It fits in the default `keepBytes`, which retains whole intervals. */
+const MAX_INTERVAL_BYTES = DEFAULT_KEPT_BYTES * 0.75;
+/** Limits the memory of the default `keepEntries`. */
+const CATCH_UP_BYTES = 32 * 1024 * 1024;
 
 /** Controls when a node takes snapshots and how much of the log it retains. */
 export interface SnapshotPolicy {
@@ -40,11 +44,17 @@ export interface SnapshotPolicy {
    * in the meantime, so report the error.
    */
   readonly onError: (error: unknown) => void;
-  /** Number of applied entries that triggers a snapshot. Default 10,000. */
+  /**
+   * Number of applied entries that triggers a snapshot. Default 10,000. If neither this nor `everyBytes` is set,
+   * the interval grows with the state, up to 192 MiB of raft log. See `isSnapshotDue`.
+   */
   readonly everyEntries?: number;
   /** Total size of applied entry data, in bytes, that also triggers a snapshot. Default 64 MiB. */
   readonly everyBytes?: number;
-  /** Minimum number of entries before a snapshot to keep in memory. Default: half of `everyEntries`. */
+  /**
+   * Minimum number of entries before a snapshot to keep in memory. Default: half of `everyEntries`, or fewer if
+   * they exceed 32 MiB or `keepBytes`.
+   */
   readonly keepEntries?: number;
   /**
    * Memory limit, in bytes, for entries before a snapshot that the leader retains for lagging or unreachable
@@ -87,7 +97,7 @@ export class AutoSnapshots {
 
   /** @throws {RaftError} E_CONFIG if a number in the policy is invalid. */
   constructor(options: AutoSnapshotsOptions) {
-    const { everyEntries = DEFAULT_ENTRIES, everyBytes = DEFAULT_BYTES, ...kept } = options.policy;
+    const { everyEntries = DEFAULT_ENTRIES, everyBytes = SNAPSHOT_LOG_BYTES, ...kept } = options.policy;
     for (const [name, value] of Object.entries({ everyEntries, everyBytes })) check(name, value, 1);
     for (const name of ["keepEntries", "keepBytes"] as const) check(name, kept[name] ?? 0, 0);
     this.#options = options;
@@ -112,9 +122,8 @@ export class AutoSnapshots {
     this.#appliedBytes += payloadSizeBytes(entries);
     const { index, confState } = this.#options.applied();
     const isDue =
-      index - this.#last.index >= this.#everyEntries ||
-      (entries.at(-1)?.type !== EntryType.Normal && this.#hasOutgrownSingleVoter(confState)) ||
-      (index > this.#last.index && this.#appliedBytes - this.#last.bytes >= this.#everyBytes);
+      this.#hasIntervalEnded(index) ||
+      (entries.at(-1)?.type !== EntryType.Normal && this.#hasOutgrownSingleVoter(confState));
     if (!isDue || this.#isTaking) return;
     this.#isTaking = true;
     this.#last = { index, bytes: this.#appliedBytes };
@@ -125,6 +134,24 @@ export class AutoSnapshots {
   restored(index: number): void {
     this.#last = { index, bytes: this.#appliedBytes };
     this.#marks = [this.#last];
+  }
+
+  #hasIntervalEnded(index: number): boolean {
+    const { policy, memory } = this.#options;
+    const entryCount = index - this.#last.index;
+    const logBytes = this.#appliedBytes - this.#last.bytes;
+    if (entryCount <= 0) return false;
+    if (policy.everyEntries !== undefined || policy.everyBytes !== undefined)
+      return entryCount >= this.#everyEntries || logBytes >= this.#everyBytes;
+    const { data, source } = memory.snapshot();
+    const stateBytes = source?.sizeBytes ?? data?.length ?? 0;
+    return isSnapshotDue({
+      entryCount,
+      logBytes,
+      stateBytes,
+      minEntries: DEFAULT_ENTRIES,
+      maxMemoryBytes: MAX_INTERVAL_BYTES,
+    });
   }
 
   // Whether the latest snapshot has a single voter and the voters have changed since. If that voter loses its
@@ -161,7 +188,10 @@ export class AutoSnapshots {
     if (memory.snapshot().meta.index !== mark.index) return; // a newer one arrived from the leader
     this.#marks = [...this.#marks.filter((earlier) => memoryBetween(earlier, mark) <= keepBytes), mark];
     const replicated = lowestReplicatedIndex(status(), memory.firstIndex() - 1);
-    const through = Math.min(mark.index - keepEntries, Math.max(replicated, this.#marks[0]!.index));
+    let released = mark.index - keepEntries;
+    if (policy.keepEntries === undefined)
+      released = Math.max(released, memory.startOfLast(Math.min(keepBytes, CATCH_UP_BYTES), mark.index));
+    const through = Math.min(released, Math.max(replicated, this.#marks[0]!.index));
     if (through >= memory.firstIndex()) memory.compact(through);
   }
 }

@@ -8,6 +8,12 @@ import type { AsyncNodeOptions } from "./options.ts";
 import { isPromise } from "./promises.ts";
 import { releaseState } from "./snapshot-chunks.ts";
 
+/**
+ * The default limit for unacknowledged appends to one follower. After a rejection the leader resends all of them,
+ * so a follower with a much larger window receives the raft log many times and may never catch up.
+ */
+const INFLIGHT_BYTES = 4 * 1024 * 1024;
+
 /** A started RawNode and the state machine's applied index. */
 export interface Started {
   readonly raft: RawNode;
@@ -37,6 +43,7 @@ export function startRaft(options: AsyncNodeOptions): Started {
   const raft = new RawNode({
     retrySnapshotOnUnreachable: options.transport.sendSnapshot === undefined,
     ...others,
+    maxInflightBytes: others.maxInflightBytes ?? Math.max(INFLIGHT_BYTES, others.maxSizePerMsg ?? 0),
     ...(isCorrected ? { confState: corrected } : {}),
     applied,
     storage: memory,

@@ -2,16 +2,11 @@
 // instantly and encoded incrementally while entries continue to be applied.
 
 import { RaftError, type ConfState, type Entry } from "@kv/raft";
+import { isSnapshotDue } from "@kv/raft/node";
 import type { FrozenStore } from "@kv/store";
-import { CATCH_UP, SNAPSHOT_LOG_BYTES } from "../config.ts";
+import { CATCH_UP } from "../config.ts";
 import type { Logger } from "../logger.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-
-/**
- * A large store is snapshotted after one entry per this many bytes of its size. Writing 2 KiB costs about as
- * much CPU as replaying two entries at startup, and competes with WAL writes for the disk.
- */
-const STATE_BYTES_PER_ENTRY = 2_048;
 
 /** The longest snapshot interval, as a multiple of `snapshotCount`. */
 const MAX_STRETCH = 10;
@@ -153,18 +148,18 @@ export class Snapshots {
     return this.#logBytes + ENTRY_BYTES * (index - this.#lastIndex);
   }
 
-  // A large store waits for as many log bytes as its own size, which limits write amplification to 2×. The
-  // raft log stays in memory until then, so the wait ends once it exceeds both `snapshotCount` entries and
-  // SNAPSHOT_LOG_BYTES.
   #isDue(index: number): boolean {
     const { snapshotCount, logLimitBytes } = this.#deps;
     if (this.#appliedLevel > this.#featureLevel || this.isCompacting) return true;
-    if (this.#memoryBytes(index) > logLimitBytes() * TRIGGER_RATIO) return true;
-    if (this.#logBytes > Math.max(SNAPSHOT_LOG_BYTES, this.#stateBytes)) return true;
     const entryCount = index - this.#lastIndex;
-    if (entryCount <= snapshotCount) return false;
-    if (this.#logBytes > SNAPSHOT_LOG_BYTES) return true;
-    return entryCount > Math.min(this.#stateBytes / STATE_BYTES_PER_ENTRY, snapshotCount * MAX_STRETCH);
+    if (entryCount > snapshotCount * MAX_STRETCH) return true;
+    return isSnapshotDue({
+      entryCount,
+      logBytes: this.#logBytes,
+      stateBytes: this.#stateBytes,
+      minEntries: snapshotCount + 1,
+      maxMemoryBytes: logLimitBytes() * TRIGGER_RATIO,
+    });
   }
 
   async #take(index: number, confState: ConfState, frozen: FrozenStore): Promise<void> {
