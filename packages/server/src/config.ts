@@ -46,8 +46,13 @@ export interface ServerConfig {
   readonly peerTls?: PeerTlsSource | null;
   /** Carries all outgoing peer traffic, for example in a simulation. Default: the operating system's network. */
   readonly peerNetwork?: PeerNetwork | null;
-  /** Rejects membership changes that would leave fewer started members than a quorum. Default: false. */
+  /** Rejects additions and removals that would cause quorum loss, at every feature level. Default: false. */
   readonly strictReconfigCheck: boolean;
+  /**
+   * At feature level 1, rejects removals that would cause quorum loss even without `strictReconfigCheck`.
+   * Default: true, unless `strictReconfigCheck` is explicitly false.
+   */
+  readonly strictRemovalCheck?: boolean;
   /** How often the leader compares the members' state hashes; 0 turns this off. Default: 24 hours. */
   readonly verifyIntervalMs?: number;
   /** Removes all other members at startup. For disaster recovery only. Default: false. */
@@ -94,6 +99,8 @@ export function withDefaults({
   peerTls = null,
   peerNetwork = null,
   strictReconfigCheck = false,
+  strictReconfigCheck: explicitCheck,
+  strictRemovalCheck = explicitCheck !== false,
   verifyIntervalMs = VERIFY_INTERVAL_MS,
   forceNewCluster = false,
   takeOverV3Data = false,
@@ -111,6 +118,7 @@ export function withDefaults({
   // The string "false" from an environment variable would be truthy.
   for (const [option, value] of Object.entries({
     strictReconfigCheck,
+    strictRemovalCheck,
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
@@ -153,6 +161,7 @@ export function withDefaults({
     peerTls,
     peerNetwork,
     strictReconfigCheck,
+    strictRemovalCheck,
     verifyIntervalMs,
     forceNewCluster,
     takeOverV3Data,

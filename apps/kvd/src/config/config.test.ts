@@ -28,6 +28,7 @@ test("uses etcd's defaults without flags", () => {
       initialAdvertisePeerUrls: ["http://localhost:2380", "http://localhost:7001"],
       advertiseClientUrls: ["http://localhost:2379", "http://localhost:4001"],
       strictReconfigCheck: false,
+      strictRemovalCheck: true,
       forceNewCluster: false,
       takeOverV3Data: false,
       verifyIntervalMs: 86_400_000,

@@ -151,6 +151,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     initialAdvertisePeerUrls,
     advertiseClientUrls,
     strictReconfigCheck: flags.get("strict-reconfig-check"),
+    strictRemovalCheck: flags.get("strict-reconfig-check") || !flags.isSet("strict-reconfig-check"),
     verifyIntervalMs: flags.get("verify-interval"),
     forceNewCluster: flags.get("force-new-cluster"),
     takeOverV3Data: flags.get("take-over-v3-data"),

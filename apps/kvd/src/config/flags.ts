@@ -126,7 +126,7 @@ const TABLE = {
   "strict-reconfig-check": clustering(
     boolean,
     "false",
-    "reject membership changes that would cause quorum loss",
+    "reject membership changes that would cause quorum loss; if unset, feature level 1 checks removals",
   ),
   "verify-interval": clustering(
     duration,

@@ -58,7 +58,11 @@ export class Reconfigurer {
     checkMemberId(id);
     if (!readiness.mayRead) await this.#whenMembersKnown();
     checkVoterAfterRemove(server.members(), server.learners(), id);
-    if (config.strictReconfigCheck) checkQuorumAfterRemove(server.members(), server.learners(), id);
+    if (
+      config.strictReconfigCheck ||
+      (config.strictRemovalCheck === true && replica.cluster.featureLevel >= 1)
+    )
+      checkQuorumAfterRemove(server.members(), server.learners(), id);
     try {
       await replica.membership.change(ConfChangeType.RemoveNode, id, null);
     } catch (error) {
