@@ -102,10 +102,11 @@ function compare(specifier, report) {
 }
 
 function checksOf(kind, name, block) {
-  const [old, now] = [`old.${name}$`, `now.${name}`];
-  if (kind === "const") return [[name, reads(`typeof ${old}`, `typeof ${now}`)]];
-  if (kind === "function")
-    return [[name, reads(`typeof ${old}`, `typeof ${now}`) + calls(`typeof ${old}`, `typeof ${now}`)]];
+  const [oldValue, nowValue] = [`typeof old.${name}$`, `typeof now.${name}`];
+  if (kind === "const") return [[name, reads(oldValue, nowValue)]];
+  if (kind === "function") return [[name, reads(oldValue, nowValue) + calls(oldValue, nowValue)]];
+  const typeArguments = sampleTypeArguments(block);
+  const [old, now] = [`old.${name}$${typeArguments}`, `now.${name}${typeArguments}`];
   const implement = [`implements ${name}`, assigns(old, now)];
   if (kind === "type") return [[name, reads(`Widen<${old}>`, `Widen<${now}>`)], implement];
 
@@ -125,13 +126,19 @@ function checksOf(kind, name, block) {
     ...(kind === "interface"
       ? [implement]
       : [
-          [name, reads(`Omit<typeof ${old}, "prototype">`, `Omit<typeof ${now}, "prototype">`)],
+          [name, reads(`Omit<${oldValue}, "prototype">`, `Omit<${nowValue}, "prototype">`)],
           [
             `new ${name}`,
-            assigns(`ConstructorParameters<typeof ${old}>`, `ConstructorParameters<typeof ${now}>`),
+            assigns(`ConstructorParameters<${oldValue}>`, `ConstructorParameters<${nowValue}>`),
           ],
         ]),
   ];
+}
+
+// Returns a distinct type for each leading type parameter that has neither a constraint nor a default.
+function sampleTypeArguments(block) {
+  const parameters = /^<((?:\w+(?:, |>))+)/.exec(block.replace(DECLARATION, ""))?.[1].match(/\w+/g);
+  return parameters ? `<${parameters.map((name) => `{ sample: "${name}" }`).join(", ")}>` : "";
 }
 
 const assigns = (from, to) => `(value: ${from}): ${to} => value;`;

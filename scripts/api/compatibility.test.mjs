@@ -15,6 +15,10 @@ export function connect(transport: Transport, options?: {
         retries?: number;
     }): Client;
 
+export interface Machine<Command, Result> {
+    apply(command: Command): Result;
+}
+
 export interface Options {
     readonly prefix?: string;
     readonly url?: string;
@@ -41,6 +45,12 @@ const CHANGES = [
   ["renaming an option", "prefix?:", "root?:", ["Options.prefix"]],
   ["renaming an inline option", "timeoutMs?:", "deadlineMs?:", ["connect"]],
   ["removing an error code", ' | "E_B"', "", ["implements Code"]],
+  [
+    "swapping type parameters",
+    "<Command, Result>",
+    "<Result, Command>",
+    ["Machine.apply", "implements Machine"],
+  ],
   ["adding an error code", '"E_B"', '"E_B" | "E_C"', []],
   ["adding an optional member", "    send(", "    drain?(): void;\n    send(", []],
   ["adding a method to a class", "    get(", "    close(): void;\n    get(", []],
