@@ -73,7 +73,11 @@ export const restore: Command = {
       kind: "text",
       help: "gives the cluster other IDs than an earlier restore of this file",
     },
-    { name: "bump-index", kind: "integer", help: "added to the store index (default: 1000000000)" },
+    {
+      name: "bump-index",
+      kind: "integer",
+      help: "added to the store index (default: 1000000000; at level 1, from the clock)",
+    },
     {
       name: "level",
       kind: "integer",

@@ -118,4 +118,13 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   await fresh.crash();
   await rm(fresh.dataDir, { recursive: true });
   await expect(restoreAndStart(fresh)).rejects.toThrow("already-bootstrapped");
+
+  // A second restore with the same flags continues above the indexes of the first, even without one member.
+  const write = async (): Promise<number> =>
+    JSON.parse(await asRoot("-o", "json", "set", "/app/fence", "v")).node.modifiedIndex;
+  const lastIndex = await until("a write", write, { timeoutMs: 60_000 });
+  for (const member of [first, second])
+    await member.crash().then(() => rm(member.dataDir, { recursive: true }));
+  await Promise.all([first, second].map(restoreAndStart));
+  expect(await until("a write", write, { timeoutMs: 60_000 })).toBeGreaterThan(lastIndex);
 }, 180_000);

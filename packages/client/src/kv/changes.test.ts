@@ -16,6 +16,7 @@ function stream(index: number, frames: readonly Frame[], ending: "end" | "open" 
   };
 }
 
+const polled = (index: number): Step => json(setEvent("/a", "v", index), 200, index);
 const changed = (index: number): Frame => ["changes", { index, events: [setEvent("/a", "v", index)] }];
 
 /** Adds the header by which the client recognizes a cluster member. */
@@ -186,7 +187,6 @@ describe("Client.watch on streams", () => {
 
 describe("after a change of the cluster ID", () => {
   const expected = [{}, { type: "gap", from: 1, through: 50, error: { errorCode: 401 } }, {}];
-  const event = (index: number): Step => json(setEvent("/a", "v", index), 200, index);
 
   it.for<[string, Frame[]]>([
     ["an event", [changed(9)]],
@@ -208,9 +208,9 @@ describe("after a change of the cluster ID", () => {
     ["error 401", json({ errorCode: 401, message: "cleared", cause: "[20/9]", index: 50 }, 400, 50)],
   ])("a long poll that receives %s yields a gap", async ([, step]) => {
     await using server = await ScriptedServer.start(
-      member(event(8)),
+      member(polled(8)),
       member(step, "2"),
-      member(event(51), "2"),
+      member(polled(51), "2"),
     );
     await using client = new Client({ endpoints: [server.url] });
     expect(await take(client.watch("/a", { stream: false }), 3)).toMatchObject(expected);
@@ -218,7 +218,7 @@ describe("after a change of the cluster ID", () => {
   });
 
   it("follow reads again, even if another request reached the new cluster before its watch", async () => {
-    await using server = await ScriptedServer.start(member(event(8)), member(event(50), "2"));
+    await using server = await ScriptedServer.start(member(polled(8)), member(polled(50), "2"));
     await using client = new Client({ endpoints: [server.url] });
     const following = client.follow("/a");
     await following.next();

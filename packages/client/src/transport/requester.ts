@@ -155,11 +155,7 @@ export class Requester {
     return this.#options;
   }
 
-  /**
-   * The cluster ID in the latest response that had one. Read it as soon as a request settles.
-   *
-   * @internal
-   */
+  /** The cluster ID in the latest response that had one. Read it as soon as a request settles. */
   get clusterId(): string | null {
     return this.#clusterId;
   }

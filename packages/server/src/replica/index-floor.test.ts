@@ -2,11 +2,12 @@ import { createReadStream } from "node:fs";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { Store } from "@kv/store";
-import { pathsOf, reopenStorage } from "@kv/wal";
+import { nodeFileSystem, pathsOf, reopenStorage } from "@kv/wal";
 import { expect, test, vi } from "vitest";
+import { systemClock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
-import { restoreBackup } from "../maintenance/restore.ts";
+import { restoreBackup, restoreWith } from "../maintenance/restore.ts";
 import { newRequest } from "../requests/request.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 import {
@@ -54,6 +55,19 @@ test.for([{ bumpIndex: INDEX_BUMP }, { level: 0 }])("a restore with %o sets no f
   });
   expect(index).toBe(backup.index + INDEX_BUMP);
   expect((await run(directory.path, NOW_MS)).index).toBeLessThan(index + 10);
+});
+
+test("members that are restored with different clocks get the same index and cluster ID", async () => {
+  await using directory = await temporaryDirectory();
+  const initialCluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";
+  const restore = (name: string, unixMs: number) =>
+    restoreWith(
+      createReadStream(BACKUP),
+      { dataDir: join(directory.path, name), name, initialCluster },
+      { fileSystem: nodeFileSystem, clock: { ...systemClock, unixMs: () => unixMs }, random: () => 0 },
+    );
+  const { index, clusterId } = await restore("a", 0);
+  expect(await restore("b", NOW_MS)).toMatchObject({ index, clusterId });
 });
 
 test("each forced start raises the index, and leaves no FLOOR entry for an older kvd to replay", async () => {
