@@ -107,7 +107,8 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
   exitWithSupervisor();
   const manager = new ServiceManager(process.env, { logger: log, clock: systemClock });
   manager.starting();
-  const running = await start(config, logger);
+  // A script that waits for readiness may have to start the other members next.
+  const running = await start(config, logger, () => manager.ready());
   reportToSupervisor(running);
   void running.ready.then(() => manager.ready());
   const state = (): Readonly<Record<string, unknown>> => ({

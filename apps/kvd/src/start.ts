@@ -11,11 +11,11 @@ import type { Running } from "./running.ts";
 import { startProxy } from "./proxy/start.ts";
 
 /**
- * Starts the member, proxy or gateway.
+ * Starts the member, proxy or gateway. Calls `onWaiting` if the start depends on other members.
  *
  * @throws {KvdError | StartError} if startup fails.
  */
-export async function start(config: KvdConfig, logger: RootLogger): Promise<Running> {
+export async function start(config: KvdConfig, logger: RootLogger, onWaiting?: () => void): Promise<Running> {
   const log = logger.child({ pkg: "etcdmain" });
   if (config.gateway !== null) {
     // Import lazily, so that members do not load the gateway bundle.
@@ -34,7 +34,7 @@ export async function start(config: KvdConfig, logger: RootLogger): Promise<Runn
     return startProxy(config, logger);
   }
   try {
-    return await startMember(config, logger);
+    return await startMember(config, logger, onWaiting);
   } catch (error) {
     if (!(error instanceof KvdError) || !error.code.startsWith("E_DISCOVERY")) throw error;
     if (error.code !== "E_DISCOVERY_FULL" || config.discovery.fallback === "exit") {

@@ -22,6 +22,7 @@ export { TransportError, type TransportErrorCode } from "./errors.ts";
 export {
   fetchMembers,
   fetchLogDigest,
+  fetchPeerRoute,
   fetchStateHash,
   fetchStatus,
   fetchVersion,

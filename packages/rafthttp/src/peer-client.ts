@@ -45,7 +45,7 @@ export interface RemoteVersions {
  *   `signal` are passed on.
  */
 export async function fetchMembers(url: string, options: FetchOptions): Promise<RemoteCluster> {
-  const reply = await get(url, "/members", options);
+  const reply = await query(url, "/members", options);
   if (reply.status !== 200) throw unexpected("/members", reply);
   return { clusterId: readClusterId(reply.clusterId), members: decodeMembersJson(reply.text) };
 }
@@ -56,7 +56,7 @@ export async function fetchMembers(url: string, options: FetchOptions): Promise<
  * @throws The same errors as {@link fetchMembers}.
  */
 export async function fetchVersion(url: string, options: FetchOptions): Promise<RemoteVersions> {
-  const reply = await getOptional(url, "/version", options);
+  const reply = await queryOptional(url, "/version", options);
   if (reply === null) return { server: UNANNOUNCED_VERSION, cluster: UNANNOUNCED_VERSION };
   const server = /"etcdserver":"([^"\\]{1,64})"/.exec(reply.text)?.[1];
   const cluster = /"etcdcluster":"([^"\\]{1,64})"/.exec(reply.text)?.[1];
@@ -75,7 +75,7 @@ export async function fetchStatus(
   url: string,
   options: FetchOptions & { readonly clusterId?: NodeId },
 ): Promise<string | null> {
-  const reply = await getOptional(url, "/kv/status", options);
+  const reply = await queryOptional(url, "/kv/status", options);
   if (reply === null) return null;
   const { clusterId = reply.clusterId } = options;
   if (reply.clusterId === null || reply.clusterId === clusterId) return reply.text;
@@ -92,7 +92,7 @@ export async function fetchLogDigest(
   url: string,
   options: FetchOptions & { readonly clusterId: NodeId },
 ): Promise<string | null> {
-  const reply = await getOptional(url, "/kv/past", options);
+  const reply = await queryOptional(url, "/kv/past", options);
   return reply?.clusterId === options.clusterId ? reply.text : null;
 }
 
@@ -107,12 +107,28 @@ export async function fetchStateHash(
   raftIndex: number,
   options: FetchOptions & { readonly clusterId: NodeId },
 ): Promise<string | null> {
-  const reply = await getOptional(url, `/kv/hash?index=${raftIndex}`, options);
+  const reply = await queryOptional(url, `/kv/hash?index=${raftIndex}`, options);
   return reply?.clusterId === options.clusterId ? reply.text : null;
 }
 
-async function getOptional(url: string, path: string, options: FetchOptions): Promise<Reply | null> {
-  const reply = await get(url, path, options);
+/**
+ * Sends a request without a body to a route that the application serves on its peer port, and returns the
+ * response text. Returns null if the member at `url` has no such route. The default method is GET.
+ *
+ * @throws The same errors as {@link fetchMembers}.
+ */
+export async function fetchPeerRoute(
+  url: string,
+  path: string,
+  options: FetchOptions & { readonly method?: "GET" | "POST" },
+): Promise<string | null> {
+  return (await queryOptional(url, path, options))?.text ?? null;
+}
+
+type QueryOptions = Parameters<typeof fetchPeerRoute>[2];
+
+async function queryOptional(url: string, path: string, options: QueryOptions): Promise<Reply | null> {
+  const reply = await query(url, path, options);
   if (reply.status === 404) return null;
   if (reply.status !== 200) throw unexpected(path, reply);
   return reply;
@@ -124,7 +140,8 @@ interface Reply {
   readonly text: string;
 }
 
-async function get(url: string, path: string, options: FetchOptions): Promise<Reply> {
+async function query(url: string, path: string, options: QueryOptions): Promise<Reply> {
+  const { method = "GET" } = options;
   const origin = parsePeerUrl(url);
   const network = options.network ?? systemNetwork;
   const timeout = network.timeout(Math.min(options.timeoutMs, LONGEST_TIMER_MS));
@@ -140,7 +157,7 @@ async function get(url: string, path: string, options: FetchOptions): Promise<Re
     tls: options.tls ?? null,
   });
   try {
-    const response = await dispatcher.request({ origin, path, method: "GET", signal: controller.signal });
+    const response = await dispatcher.request({ origin, path, method, signal: controller.signal });
     const text = await readText(response.body, RESPONSE_LIMIT_BYTES);
     const clusterId = response.headers["x-etcd-cluster-id"];
     return { status: response.statusCode, clusterId: typeof clusterId === "string" ? clusterId : null, text };

@@ -133,7 +133,10 @@ export class BackgroundTasks {
       proposals: replica.proposals,
       logger,
       isStopped: () => this.#isStopped,
-      whenLeaderKnown: () => replica.leadership.waitUntilReady(),
+      async whenLeaderKnown() {
+        await replica.leadership.waitUntilReady();
+        await replica.firstContact?.finish();
+      },
       whenRestored: () => replica.whenRestored(),
       onPublished,
       known,

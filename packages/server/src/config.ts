@@ -37,7 +37,12 @@ export interface ServerConfig {
    * alone.
    */
   readonly initialCluster: string;
-  readonly initialClusterState: "new" | "existing";
+  /**
+   * What a member without data does: `new` bootstraps, `existing` joins after it has been added, and `auto`
+   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires `featureLevel: 1` and
+   * `ServerDeps.onWaiting`. Default: `new`.
+   */
+  readonly initialClusterState: "new" | "existing" | "auto";
   readonly initialClusterToken: string;
   readonly initialAdvertisePeerUrls: readonly string[];
   /** The client URLs that are published to the cluster at every start. */
@@ -138,8 +143,15 @@ export function withDefaults({
   check(walSegmentBytes === null || walSegmentBytes > 0, "walSegmentBytes must be above 0");
   check(heartbeatMs > 0, "heartbeatMs must be above 0");
   check(electionMs >= 2 * heartbeatMs, "electionMs must be at least twice heartbeatMs");
-  check(["new", "existing"].includes(initialClusterState), 'initialClusterState must be "new" or "existing"');
+  check(
+    ["new", "existing", "auto"].includes(initialClusterState),
+    'initialClusterState must be "new", "existing" or "auto"',
+  );
   check(featureLevel === 0 || featureLevel === 1, "featureLevel must be 0 or 1");
+  check(
+    featureLevel === 1 || initialClusterState !== "auto",
+    'featureLevel must be 1 with initialClusterState "auto"',
+  );
   check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");
   return {
     name,

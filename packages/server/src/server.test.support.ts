@@ -3,10 +3,12 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeFileSystem, type FileHandle, type FileSystem } from "@kv/wal";
+import { nodeFileSystem, pathsOf, type FileHandle, type FileSystem } from "@kv/wal";
+import { systemClock } from "./clock.ts";
 import type { ServerConfig } from "./config.ts";
 import type { LogFields, Logger } from "./logger.ts";
 import { createServer, type EtcdServer } from "./server.ts";
+import type { StartContext } from "./start/bootstrap.ts";
 import { ManualClock } from "./testing/manual-clock.ts";
 
 export { ManualClock };
@@ -124,6 +126,19 @@ export function memberConfig(dataDir: string, options: Partial<ServerConfig> = {
     takeOverV3Data: false,
     etcd3Peers: false,
     ...options,
+  };
+}
+
+/** Returns the inputs of a start-up step, on the real clock and disk. */
+export function startContext(config: ServerConfig, lines: string[] = []): StartContext {
+  return {
+    config,
+    logger: rememberingLogger(lines),
+    paths: pathsOf(config.dataDir),
+    fileSystem: nodeFileSystem,
+    clock: systemClock,
+    now: () => 0n,
+    random: () => 0,
   };
 }
 

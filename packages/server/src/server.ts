@@ -37,6 +37,7 @@ import { memberStatus } from "./cluster/member-status.ts";
 import { statusPoller } from "./cluster/status-poller.ts";
 import { shownToClients } from "./cluster/placeholder-urls.ts";
 import { checkDivergence, digestLog, type LogDigest } from "./checks/log-divergence.ts";
+import { Admissions } from "./cluster/admissions.ts";
 import { Reconfigurer } from "./cluster/reconfigurer.ts";
 import { tryReadIndex } from "./replica/read-index.ts";
 import { Replica } from "./replica/replica.ts";
@@ -76,6 +77,13 @@ export interface ServerDeps {
   readonly fileSystem?: FileSystem;
   /** Returns a random integer in [0, n), for election timeouts and IDs. Default: `crypto.randomInt`. */
   readonly random?: (n: number) => number;
+  /**
+   * Called at most once, if the start depends on the member's peers. Serve `peerHandler` on the peer URLs until
+   * `createServer` resolves, which can take indefinitely. Required with `initialClusterState: "auto"`.
+   */
+  readonly onWaiting?: (peerHandler: HttpHandler) => void;
+  /** Cancels a start that waits for its peers: `createServer` rejects with the abort reason. */
+  readonly signal?: AbortSignal;
   /** The version of the program that runs this member, which the console shows. Default: none. */
   readonly programVersion?: string;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
@@ -103,8 +111,12 @@ export async function createServer(
 ): Promise<EtcdServer> {
   const { clock = systemClock, fileSystem = nodeFileSystem, logger = warningsOnly } = deps;
   const config = withDefaults(options);
+  if (config.initialClusterState === "auto" && deps.onWaiting === undefined)
+    throw new TypeError('initialClusterState "auto" requires onWaiting');
   let server: EtcdServer | null = null;
   const started = await bootstrap(config, {
+    ...deps,
+    clock,
     logger: logger.child({ pkg: "etcdserver" }),
     fileSystem,
     now: () => server?.expiryNanos() ?? clock.unixNanos(),
@@ -187,6 +199,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       events: {
         onFatal: (error) => this.#fatal(error),
+        onRejected: (error) => this.#abort(error),
         onHashRequest: () => this.#maintenance.verifier.hashRequested(),
         onRemoved: (by) => this.#removed(by),
         onLeader: (leader, term) => this.#leaderChanged(leader, term),
@@ -206,6 +219,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       leaderlessTimeoutMs: 2 * config.electionMs,
       hasLeader: () => this.leader !== NONE,
       hasOwnState: () => this.#replica.hasOwnState,
+      isSuspended: () => this.#replica.firstContact?.isWaiting === true,
     });
     this.readiness = this.#readiness;
     this.#reconfigurer = new Reconfigurer({
@@ -237,6 +251,8 @@ export class EtcdServer implements Server, AsyncDisposable {
         memoryBudgetBytes: this.#replica.memory.budget.advertisedBytes,
       }),
       past: this.#digest,
+      loggedMembers: () => this.#replica.loggedMembers(),
+      admissions: new Admissions({ server: this, config, clock, logger, replica: this.#replica }),
       hash: (raftIndex) => this.#maintenance.verifier.report(raftIndex),
       members: () => this.#replica.cluster.members(),
       clusterVersion: () => this.#replica.cluster.version,
@@ -492,7 +508,12 @@ export class EtcdServer implements Server, AsyncDisposable {
       leader: () => this.leader,
       members: () => this.members().filter(({ id }) => !this.#replica.isRemoved(id)),
     });
-    if (error === null || this.#closing !== null) return;
+    if (error !== null) this.#abort(error);
+  }
+
+  /** Stops the member because a check has failed. */
+  #abort(error: unknown): void {
+    if (this.#closing !== null) return;
     this.#fatal(error);
     void this.#shutDown("closed"); // unlike after other fatal errors, the replica is still running
   }

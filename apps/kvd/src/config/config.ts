@@ -132,6 +132,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   const featureLevel = flags.get("feature-level") === "1" ? 1 : 0;
   if (featureLevel > 0 && flags.get("etcd3-peers"))
     throw verifyError("--feature-level=1 cannot be combined with --etcd3-peers");
+  if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
   const server: ServerConfig = Object.freeze({
@@ -306,6 +307,19 @@ function urlsOf(flags: FlagSet, name: keyof typeof ADDRESS_FLAGS, prefix: FlagPr
 function mayBecomeProxy(flags: FlagSet): boolean {
   if (flags.get("proxy") !== "off") return true;
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
+}
+
+function checkAuto(flags: FlagSet): void {
+  const where = flags.locate(["initial-cluster-state"]);
+  const conflicting =
+    flags.get("proxy") === "off"
+      ? (["discovery", "discovery-srv"] as const).find((name) => flags.get(name) !== "")
+      : "proxy";
+  if (conflicting !== undefined)
+    throw verifyError(`--initial-cluster-state=auto cannot be combined with --${conflicting}${where}`);
+  // Level 1 cannot be undone, so it is never implied.
+  if (flags.get("feature-level") !== "1")
+    throw verifyError(`--initial-cluster-state=auto requires --feature-level=1${where}`);
 }
 
 function checkElection(flags: FlagSet): void {

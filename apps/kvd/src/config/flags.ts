@@ -96,9 +96,9 @@ const TABLE = {
     "members to bootstrap the cluster with, as comma-separated name=URL pairs",
   ),
   "initial-cluster-state": clustering(
-    word(["new", "existing"]),
+    word(["new", "existing", "auto"]),
     "new",
-    "new (bootstrap a cluster) or existing (join a running cluster)",
+    "new (bootstrap a cluster), existing (join one) or auto (bootstrap, join or replace as needed)",
   ),
   "initial-cluster-token": clustering(
     text,

@@ -48,6 +48,15 @@ const STARTING: HttpResponse = {
   body: '{"health": "false"}\n',
 };
 
+const WAITING: HttpResponse = {
+  status: 503,
+  headers: [
+    ["Content-Type", "application/json"],
+    ["Retry-After", "1"],
+  ],
+  body: '{"message":"etcdserver: this member is waiting to bootstrap or join a cluster"}',
+};
+
 const starting = (): string => "member is starting";
 const STARTING_CHECKS: ProbeChecks = {
   livez: { serializable_read: () => null },
@@ -63,13 +72,17 @@ function respondWhileStarting(request: HttpRequest): HttpResponse | Promise<Http
 }
 
 /**
- * Starts a member and begins to serve.
+ * Starts a member and begins to serve. Calls `onWaiting` if the start depends on other members.
  *
  * @throws {KvdError | StartError} if it cannot start. The process must then exit to release its resources,
  *   except after `E_DISCOVERY_FULL`, when everything is closed. `E_DISCOVERY…` codes give the outcome of
  *   discovery.
  */
-export async function startMember(config: KvdConfig, logger: RootLogger): Promise<Running> {
+export async function startMember(
+  config: KvdConfig,
+  logger: RootLogger,
+  onWaiting?: () => void,
+): Promise<Running> {
   const log = logger.child({ pkg: "etcdmain" });
   checkInitialCluster(config.server.initialCluster);
   const rootPassword = await readPassword(config.rootPasswordFile, "root-password-file");
@@ -109,6 +122,11 @@ export async function startMember(config: KvdConfig, logger: RootLogger): Promis
       {
         logger,
         programVersion: ownVersion(),
+        onWaiting(peerHandler) {
+          forPeers.serve(peerHandler);
+          forClients.serve((request) => respondWhileStarting(request) ?? WAITING);
+          onWaiting?.();
+        },
         checks: [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))],
       },
     );

@@ -12,9 +12,9 @@ import type { PeerProbe } from "../start/probe-peers.ts";
 
 /**
  * `new` and `join` start without a WAL, and `restored` is the first start after a restore. `force` is before
- * --force-new-cluster rewrites the WAL, and `forced` after.
+ * --force-new-cluster rewrites the WAL, and `forced` after. `contact` is a later query by a joined or restored member.
  */
-export type StartMode = "new" | "join" | "restored" | "force" | "forced";
+export type StartMode = "new" | "join" | "restored" | "contact" | "force" | "forced";
 
 /** What the starting member knows about itself. */
 export interface LocalState {
@@ -26,9 +26,12 @@ export interface LocalState {
   readonly isFlagRepeated?: boolean;
 }
 
-/** `warn` starts as requested, `ignore-flag` restarts normally, and an error code rejects the start. */
+/**
+ * `warn` starts as requested, `wait` delays the start, `ignore-flag` restarts normally, and an error code rejects
+ * the start.
+ */
 export interface StartDecision {
-  readonly action: "warn" | "ignore-flag" | StartErrorCode;
+  readonly action: "warn" | "wait" | "ignore-flag" | StartErrorCode;
   readonly message: string;
   readonly fields: ErrorFields;
 }
@@ -43,7 +46,7 @@ interface Rule extends Omit<StartDecision, "fields"> {
 const RULES: readonly Rule[] = [
   {
     // Without its WAL the member has forgotten its votes and acknowledgements, and no leader would notice.
-    modes: ["new", "join", "restored"],
+    modes: ["new", "join", "restored", "contact"],
     code: "already-bootstrapped",
     action: "E_BOOTSTRAPPED",
     message: "member {id} has already been bootstrapped",
@@ -65,11 +68,11 @@ const RULES: readonly Rule[] = [
       isRunning(probe) && !lists(probe, id) && probe.cluster?.clusterId === clusterId,
   },
   {
-    // Legitimate while that cluster is replaced member by member. After a restore, it means stale flags.
+    // The peer goes away if its cluster is being replaced. After a restore or a scale-up, the flags are wrong.
     modes: ["new"],
     code: "other-cluster-running",
-    action: "warn",
-    message: "bootstrapping an empty cluster although a peer belongs to another running cluster",
+    action: "wait",
+    message: "waiting to bootstrap: a listed peer belongs to another running cluster",
     when: (probe, { clusterId }) => isRunning(probe) && probe.cluster?.clusterId !== clusterId,
   },
   {
@@ -79,16 +82,18 @@ const RULES: readonly Rule[] = [
     when: ({ versions }) => requiresNewerKvd(versions?.cluster ?? null),
   },
   {
-    // At least one peer must report a cluster version, and all reported versions must be supported.
+    // All reported cluster versions must be supported. If there is none yet, the cluster may need this member's
+    // vote to set it, so one peer with a supported server version is enough.
     modes: ["join"],
     code: "incompatible-cluster-version",
     action: "E_JOIN",
     message: "incomptible with current running cluster", // etcd's spelling, which scripts match
     when: ({ versions }, { release = RELEASE }, probes) =>
       versions?.cluster
-        ? isLowerRelease(versions.cluster, release.minCluster) ||
-          (featureLevelOf(versions.cluster) === 0 && isLowerRelease(release.version, versions.cluster))
-        : !probes.some((other) => other.versions?.cluster),
+        ? !supports(release, versions.cluster)
+        : !probes.some(
+            ({ versions: other }) => other && (other.cluster !== null || supports(release, other.server)),
+          ),
   },
   {
     // A copy of the data directory has the marker too. It must not rejoin while the original member runs.
@@ -162,7 +167,8 @@ export function decideStart(
 export function enforce(decision: StartDecision | null, logger: Logger): void {
   if (decision === null) return;
   const { action, message, fields } = decision;
-  if (action !== "warn" && action !== "ignore-flag") throw new StartError(action, message, { fields });
+  if (action !== "warn" && action !== "wait" && action !== "ignore-flag")
+    throw new StartError(action, message, { fields });
   logger.error(message, fields);
 }
 
@@ -186,6 +192,11 @@ const isRunning = (probe: PeerProbe) => membersOf(probe).some(hasStarted);
 
 /** If a member was added with a wrong URL, the process there may belong to another cluster. */
 const isExpectedMember = ({ peer, status }: PeerProbe) => peer.id !== undefined && status?.id === peer.id;
+
+function supports(release: Release, version: string): boolean {
+  if (isLowerRelease(version, release.minCluster)) return false;
+  return featureLevelOf(version) > 0 || !isLowerRelease(release.version, version);
+}
 
 function hasLeader(probe: PeerProbe): boolean {
   return isExpectedMember(probe) && probe.status?.leader !== null;

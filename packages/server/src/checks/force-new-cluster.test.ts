@@ -8,11 +8,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { parseNodeId, type NodeId } from "@kv/raft";
 import { systemHosts } from "@kv/rafthttp";
-import { nodeFileSystem, pathsOf } from "@kv/wal";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import type { ServerConfig } from "../config.ts";
 import type { Member } from "../server-api.ts";
-import { memberConfig, rememberingLogger, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startContext, temporaryDirectory } from "../server.test.support.ts";
 import type { StartContext } from "../start/bootstrap.ts";
 import {
   detectSplitBrain,
@@ -61,8 +60,7 @@ function kvPeer(id: NodeId, leader: NodeId | null, resetCount = 0): Promise<stri
 
 function contextOf(options: Partial<ServerConfig>, lines: string[] = []): StartContext {
   const config = memberConfig("/nonexistent", { electionMs: 20, ...options });
-  const logger = rememberingLogger(lines);
-  return { config, logger, paths: pathsOf(config.dataDir), fileSystem: nodeFileSystem, now: () => 0n };
+  return startContext(config, lines);
 }
 
 function force(otherUrl: string, electionMs = 20): Promise<boolean> {

@@ -4,7 +4,6 @@
 
 import { join } from "node:path";
 import type { Entry, NodeId } from "@kv/raft";
-import { systemClock, type Clock } from "../clock.ts";
 import { attributesPath } from "../cluster/cluster.ts";
 import type { ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
@@ -34,7 +33,7 @@ const SPLIT_BRAIN_POLL = { attempts: 20, intervalMs: 1_000 };
 export async function mayForceNewCluster(
   stored: LocalState,
   committed: readonly Entry[],
-  { config, paths, fileSystem, logger, clock = systemClock }: StartContext & { readonly clock?: Clock },
+  { config, paths, fileSystem, logger, clock }: StartContext,
 ): Promise<boolean> {
   const self = stored.members.filter(({ id }) => id === stored.id);
   const others = stored.members.filter(({ id }) => id !== stored.id);

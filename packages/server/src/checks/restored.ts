@@ -9,25 +9,55 @@ import { otherInitialUrls } from "../cluster/urls.ts";
 import { StartError } from "../errors.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
 import type { StartContext } from "../start/bootstrap.ts";
-import { probePeer } from "../start/probe-peers.ts";
+import type { MemberReport } from "../start/peer-reports.ts";
+import { probePeers, probeUrls } from "../start/probe-peers.ts";
+import { waitingHandler } from "../start/waiting.ts";
 import { decideStart, enforce, hasStarted } from "./decide-start.ts";
+import { firstStartFile } from "./first-contact.ts";
 
 /** Does nothing unless the directory is unchanged since a restore. @throws {StartError} */
 export async function checkRestored(
   { metadata: { nodeId: id, clusterId }, log, snapshot }: OpenedStorage,
   store: Store,
-  { config, logger }: StartContext,
+  context: StartContext,
 ): Promise<void> {
+  const { config, logger } = context;
   if (log.entries.length > 0 || log.hardState.term !== snapshot?.meta.term) return;
   const members = storedMembers(store);
   if (store.peek(LAST_BACKUP_PATH) === null || members.some(hasStarted)) return;
-  // Otherwise each machine that was restored this way would run as a cluster of its own.
-  if (members[0]?.peerUrls[0] === NO_PEER_URLS[0] && otherInitialUrls(config).length > 0) {
-    const message = "the data directory was restored as a single member, but --initial-cluster lists others";
-    throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "restored-as-single-member" } });
-  }
+  if (
+    members[0]?.peerUrls[0] === NO_PEER_URLS[0] ||
+    (members.length === 1 && config.initialClusterState === "auto")
+  )
+    await checkRestoredAlone({ id, clusterId, members }, context);
   // A second restore of the same file yields the same IDs, without the votes that the member has cast since.
   const peers = members.filter((member) => member.id !== id);
-  const probes = await Promise.all(peers.map((peer) => probePeer(peer, "cluster", config)));
+  const probes = await probePeers(peers, "logged", config);
   enforce(decideStart("restored", { id, clusterId, members }, probes), logger);
+  if (peers.length > 0) await firstStartFile(context).write({ mode: "restored", initialMembers: [] });
+}
+
+/** Prevents each machine that was restored as a single member from running as a cluster of its own. */
+async function checkRestoredAlone(
+  local: Pick<MemberReport, "id" | "clusterId" | "members">,
+  { config, onWaiting }: StartContext,
+): Promise<void> {
+  let urls = otherInitialUrls(config);
+  let conflict = "--initial-cluster lists others";
+  if (config.initialClusterState === "auto") {
+    // Empty peers will join. Respond before querying, so that members that start together see each other.
+    onWaiting?.(waitingHandler(() => ({ ...local, state: "member", isLeader: false, isAuto: true })));
+    const probes = await probeUrls(urls, "join", config);
+    urls = probes.flatMap(({ peer, join }) =>
+      join === null || join?.state === "member" ? peer.peerUrls : [],
+    );
+    conflict = "a listed peer has data too";
+  }
+  if (urls.length === 0) return;
+  const fields = { code: "restored-as-single-member", peerUrls: urls.join(",") };
+  throw new StartError(
+    "E_CLUSTER_CONFIG",
+    `the data directory was restored as a single member, but ${conflict}`,
+    { fields },
+  );
 }

@@ -37,6 +37,14 @@ export function attributesPath(id: NodeId): string {
   return `${MEMBERS}/${id}/attributes`;
 }
 
+/**
+ * The key at which the leader records whether a joiner is to be promoted. A conf change can mark only one learner
+ * for promotion, which would block all other joiners for as long as that learner is down.
+ */
+export function autoPromotePath(id: NodeId): string {
+  return `${MEMBERS}/${id}/autoPromote`;
+}
+
 /** The key at which the leader writes the cluster version. */
 export const VERSION_PATH = "/0/version";
 
@@ -90,6 +98,12 @@ export class Cluster {
   /** Returns a member's stored learner settings, or null if it has none. */
   learner(id: NodeId): LearnerOptions | null {
     return learnerIn(this.#store.peekNode(`${MEMBERS}/${id}/raftAttributes`)?.value ?? "");
+  }
+
+  /** Whether a member is a learner that the leader promotes once it has caught up. */
+  awaitsPromotion(id: NodeId): boolean {
+    const learner = this.learner(id);
+    return learner !== null && (learner.autoPromote || this.#store.peek(autoPromotePath(id)) === "true");
   }
 
   isRemoved(id: NodeId): boolean {

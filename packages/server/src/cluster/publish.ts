@@ -37,6 +37,7 @@ export async function publish(deps: PublishDeps): Promise<void> {
   while (!deps.isStopped()) {
     // Attempts are sequential, because each depends on the outcome of the previous one.
     await deps.whenLeaderKnown();
+    if (deps.isStopped()) break;
     const previousName = deps.known()?.name ?? "";
     if (previousName !== "" && previousName !== name && !isRenameLogged) {
       isRenameLogged = true;

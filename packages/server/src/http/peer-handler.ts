@@ -1,8 +1,11 @@
 // Handler for the peer port. It serves the member list and version to joining members and passes other
 // requests to the transport. Unlike in the client API, IDs are 64-bit JSON numbers.
 
-import type { HttpHandler } from "@kv/rafthttp/http";
+import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
+import type { Admissions } from "../cluster/admissions.ts";
+import { isPeerUrl } from "../cluster/urls.ts";
+import { JOIN_PATH, LOGGED_MEMBERS_PATH } from "../start/peer-reports.ts";
 import { encodeMemberContext } from "../cluster/member.ts";
 import type { MemberStatus } from "../cluster/member-status.ts";
 import type { LogDigest } from "../checks/log-divergence.ts";
@@ -11,6 +14,9 @@ import type { Member, Readiness, Server } from "../server-api.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
+
+/** Caps the connections that one join request causes. */
+const JOINER_URLS_MAX = 16;
 
 /** Optional features of the peer handler. */
 export interface PeerHandlerOptions {
@@ -25,6 +31,9 @@ export interface PeerHandlerOptions {
   readonly members?: () => readonly Member[];
   /** Returns the cluster version as stored, which stops older programs from joining above feature level 0. */
   readonly clusterVersion?: () => string | null;
+  /** Returns the members according to the whole raft log, or null if they are unknown for now. */
+  readonly loggedMembers?: () => readonly Member[] | null;
+  readonly admissions?: Pick<Admissions, "report" | "admit">;
 }
 
 /**
@@ -39,6 +48,8 @@ export function peerHandler(
     status,
     past,
     hash,
+    loggedMembers,
+    admissions,
     clusterVersion = () => server.clusterVersion,
     members = () => server.members(),
   }: PeerHandlerOptions = {
@@ -68,15 +79,49 @@ export function peerHandler(
   const reports = new Map<string, ((query: string) => unknown) | null | undefined>([
     ["/kv/status", status],
     ["/kv/past", past],
+    [JOIN_PATH, admissions && (() => admissions.report())],
+    [LOGGED_MEMBERS_PATH, loggedMembers && (() => clusterReport(server.clusterId, loggedMembers()))],
     ["/kv/hash", hash && ((query) => hash(Number(new URLSearchParams(query).get("index"))))],
   ]);
   return (request) => {
     if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
+    if (request.path === JOIN_PATH && request.method === "POST" && admissions !== undefined)
+      return serveJoin(request, server.clusterId, admissions);
     const own = reports.get(request.path);
     if (own === null || own === undefined) return transport(request);
     if (request.method !== "GET") return methodNotAllowed("GET");
-    const headers = [JSON_TYPE, clusterIdHeader(server.clusterId)];
-    return { status: 200, headers, body: `${JSON.stringify(own(request.query))}\n` };
+    const report = own(request.query);
+    return report === undefined
+      ? messageResponse(503, "member is restoring a snapshot")
+      : jsonResponse(report, server.clusterId);
+  };
+}
+
+function clusterReport(clusterId: string, members: readonly Member[] | null): object | undefined {
+  return members === null ? undefined : { clusterId, members };
+}
+
+async function serveJoin(
+  request: HttpRequest,
+  clusterId: string,
+  admissions: Pick<Admissions, "admit">,
+): Promise<HttpResponse> {
+  // Browsers send this header with every POST, and members never do.
+  if (request.header("origin") !== undefined) return messageResponse(403, "browsers cannot add members");
+  const query = new URLSearchParams(request.query);
+  if (query.get("clusterId") !== clusterId) return messageResponse(412, "cluster ID mismatch");
+  const id = query.get("id");
+  const peerUrls = (query.get("peerUrls") ?? "").split(",");
+  if (id === null || peerUrls.length > JOINER_URLS_MAX || !peerUrls.every(isPeerUrl))
+    return messageResponse(400, "id or peerUrls is missing or invalid");
+  return jsonResponse(await admissions.admit(id, peerUrls), clusterId);
+}
+
+function jsonResponse(value: unknown, clusterId: string): HttpResponse {
+  return {
+    status: 200,
+    headers: [JSON_TYPE, clusterIdHeader(clusterId)],
+    body: `${JSON.stringify(value)}\n`,
   };
 }
 

@@ -132,7 +132,7 @@ export class MemberMaintenance implements Maintenance {
   learner(id: NodeId): LearnerOptions | null {
     const { node, cluster } = this.#deps.replica;
     if (!node.appliedConfState.learners.includes(id)) return null;
-    return cluster.learner(id) ?? { autoPromote: false };
+    return { autoPromote: cluster.awaitsPromotion(id) };
   }
 
   stop(): void {
@@ -145,9 +145,7 @@ export class MemberMaintenance implements Maintenance {
     // A member has published its name once its proposals reach the leader.
     const isRunning = (id: NodeId): boolean =>
       transport.activeSince(id) !== null && cluster.member(id)?.name !== "";
-    return (
-      node.appliedConfState.learners.find((id) => isRunning(id) && cluster.learner(id)?.autoPromote) ?? null
-    );
+    return node.appliedConfState.learners.find((id) => isRunning(id) && cluster.awaitsPromotion(id)) ?? null;
   }
 
   async #fetchReport(member: Member, raftIndex: number): Promise<string | null> {

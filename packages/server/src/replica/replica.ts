@@ -9,13 +9,24 @@
 // The arrows show calls, not ordering. A leader replicates entries while it writes them; only votes and
 // acknowledgements wait for the disk. A committed entry is applied once it is also on the local disk.
 
-import { EntryType, MessageType, NONE, type ConfState, type NodeId, type Snapshot } from "@kv/raft";
+import {
+  EntryType,
+  MessageType,
+  NONE,
+  type ConfState,
+  type Message,
+  type NodeId,
+  type Snapshot,
+} from "@kv/raft";
 import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
 import { fetchStatus, forwardedProposals, type HttpTransport, type RaftReceiver } from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import { Applier } from "./applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
 import { withoutRemoved } from "../start/repair-conf-state.ts";
+import { FirstContact } from "../checks/first-contact.ts";
+import { hasStarted } from "../checks/decide-start.ts";
+import { loggedMembers } from "../cluster/logged-members.ts";
 import type { Clock } from "../clock.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import {
@@ -60,6 +71,8 @@ const NO_RESULTS: readonly unknown[] = Object.freeze([]);
 export interface ReplicaEvents {
   /** Called once after a fatal error, when the replica has stopped participating in raft. */
   readonly onFatal: (error: unknown) => void;
+  /** The first-contact check has failed. The replica receives no more messages, and must be closed. */
+  readonly onRejected: (error: unknown) => void;
   /** This member was removed, according to its own raft log or its peers. May be called more than once. */
   readonly onRemoved: (by: "log" | "peers") => void;
   /** An entry asks for a hash of the state. Not called during WAL replay. */
@@ -98,6 +111,8 @@ export class Replica {
   readonly memory: MemberMemory;
   readonly formatGuard: FormatGuard;
   readonly disk: TimedSaves;
+  /** Null if the member has published before this start. */
+  readonly firstContact: FirstContact | null;
   readonly fsyncDurations: DurationHistogram;
   /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -262,6 +277,7 @@ export class Replica {
       fetchStatus: (url) =>
         fetchStatus(url, { timeoutMs, ...dialOptions(config), clusterId: started.clusterId }),
     });
+    this.firstContact = this.#startFirstContact(config);
     this.node = this.#startNode(config);
     this.#campaignIfAlone(started.applied.index);
   }
@@ -284,6 +300,11 @@ export class Replica {
   /** Whether a member has been removed, including by an entry that has not been replayed yet. */
   isRemoved(id: NodeId): boolean {
     return this.cluster.isRemoved(id) || (!this.#hasReplayed && this.#removedLater.has(id));
+  }
+
+  /** Returns the members according to the whole raft log, or null while a snapshot is being restored. */
+  loggedMembers(): readonly Member[] | null {
+    return loggedMembers(this.cluster.members(), this.applier.index, this.#started.memory);
   }
 
   /** Adds members that were learned from a peer, and connects to all known members. */
@@ -311,6 +332,7 @@ export class Replica {
    * transport.
    */
   async close(): Promise<void> {
+    await this.firstContact?.stop();
     await this.snapshots.settle();
     await this.node.stop();
     await this.transport.close();
@@ -349,13 +371,7 @@ export class Replica {
     return {
       ...forwarded,
       process: (message) => {
-        if (message.type === MessageType.App)
-          this.#leaderCommit = Math.max(this.#leaderCommit, message.commit);
-        else if (message.type === MessageType.Vote && this.cluster.member(message.from) !== null)
-          this.#preVoteFallback.voteRequested(message.from);
-        // Raft treats a dropped append as lost, and the leader sends the entries again.
-        if (message.type === MessageType.App && this.snapshots.mustDelayEntries(message.entries)) return;
-        this.node.step(message);
+        if (this.firstContact?.holds(message) !== true) this.#step(message);
       },
       isRemoved: (id) => this.isRemoved(id),
       reportUnreachable: (id) => this.node.reportUnreachable(id),
@@ -369,6 +385,33 @@ export class Replica {
       },
       removedByCluster: () => this.#deps.events.onRemoved("peers"),
     };
+  }
+
+  #step(message: Message): void {
+    if (message.type === MessageType.App) this.#leaderCommit = Math.max(this.#leaderCommit, message.commit);
+    else if (message.type === MessageType.Vote && this.cluster.member(message.from) !== null)
+      this.#preVoteFallback.voteRequested(message.from);
+    // Raft treats a dropped append as lost, and the leader sends the entries again.
+    if (message.type === MessageType.App && this.snapshots.mustDelayEntries(message.entries)) return;
+    this.node.step(message);
+  }
+
+  #startFirstContact(config: ServerConfig): FirstContact | null {
+    const { id, clusterId, firstStart } = this.#started;
+    if (firstStart === undefined) return null;
+    const { clock, logger, events } = this.#deps;
+    return new FirstContact({
+      ...firstStart,
+      id,
+      clusterId,
+      config,
+      clock,
+      logger,
+      hasPublished: this.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
+      members: () => this.cluster.members(),
+      deliver: (message) => this.#step(message),
+      onFatal: events.onRejected,
+    });
   }
 
   #startNode(config: ServerConfig): RaftNode {

@@ -1,7 +1,8 @@
 // A member behind a one-way firewall dials its peers and sends by POST. Its pre-votes and pre-vote responses
 // are lost, because they travel only on streams that the recipient opens.
 
-import { createServer as createTcpServer, type AddressInfo } from "node:net";
+import { createServer as createHttpServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { Message, MessageType, NONE } from "@kv/raft";
 import { decodeMessage, encodeMessage } from "@kv/raft/codec";
@@ -34,7 +35,12 @@ async function* messagesIn(stream: StreamBody): AsyncGenerator<Message> {
 }
 
 test("elects a leader with the vote of a lagging member that cannot be dialled", async () => {
-  const firewall = createTcpServer((socket) => socket.destroy());
+  // Only the first-contact query passes, which a member no longer sends once it has run.
+  let report = "";
+  const firewall = createHttpServer((request, response) => {
+    if (request.url === "/kv/members" && report !== "") response.end(report);
+    else request.socket.destroy();
+  });
   await new Promise<void>((resolve) => firewall.listen(0, "127.0.0.1", resolve));
   const url = `http://127.0.0.1:${(firewall.address() as AddressInfo).port}`;
   await using directory = await temporaryDirectory();
@@ -43,6 +49,7 @@ test("elects a leader with the vote of a lagging member that cannot be dialled",
     memberConfig(directory.path, { initialCluster: `main=http://127.0.0.1:1,b=${url}` }),
     { clock, fileSystem: disk.fileSystem, logger: rememberingLogger(lines) },
   );
+  report = JSON.stringify({ clusterId: server.clusterId, members: server.members() });
   const b = server.members().find(({ id }) => id !== server.id)?.id ?? NONE;
   const headers = {
     "x-etcd-cluster-id": server.clusterId,

@@ -233,31 +233,42 @@ test("a removed member does not bootstrap its cluster again", async () => {
   expect(await readdir(directory.path)).toEqual([]);
 });
 
-test.each([
-  [
-    "is bootstrapping too",
-    `[{"id":17,"peerURLs":["http://127.0.0.1:3"]},{"id":${OWN_ID},"peerURLs":["http://127.0.0.1:1"]}]`,
-    0,
-  ],
-  [
-    "is a different one that is being replaced member by member",
-    `[${PEER},{"id":18,"peerURLs":["http://127.0.0.1:1"],"clientURLs":["http://127.0.0.1:2"]}]`,
-    1,
-  ],
-  ["is a different one", `[${PEER}]`, 1],
-])("bootstraps if the peer's cluster %s", async (_name, members, warningCount) => {
+test("bootstraps if the peer is bootstrapping too", async () => {
   await using directory = await temporaryDirectory();
-  await using peer = await fakePeer(() => members);
+  await using peer = await fakePeer(
+    () => `[{"id":17,"peerURLs":["http://127.0.0.1:3"]},{"id":${OWN_ID},"peerURLs":["http://127.0.0.1:1"]}]`,
+  );
   const config = memberConfig(directory.path, { initialCluster: `main=http://127.0.0.1:1,b=${peer.url}` });
 
-  const lines: string[] = [];
   await using server = await createServer(config, {
-    logger: rememberingLogger(lines),
+    logger: rememberingLogger([]),
     clock: new ManualClock(),
   });
 
   expect(nodeIdToBigInt(server.id)).toBe(OWN_ID);
-  expect(lines.filter((line) => line.includes("code=other-cluster-running"))).toHaveLength(warningCount);
+});
+
+test.each([
+  [
+    "has a member at this URL",
+    `[${PEER},{"id":18,"peerURLs":["http://127.0.0.1:1"],"clientURLs":["http://127.0.0.1:2"]}]`,
+  ],
+  ["does not know this URL", `[${PEER}]`],
+])("waits until it is cancelled if the peer is in another cluster that %s", async (_name, members) => {
+  await using directory = await temporaryDirectory();
+  await using peer = await fakePeer(() => members);
+  const config = memberConfig(directory.path, { initialCluster: `main=http://127.0.0.1:1,b=${peer.url}` });
+  const lines: string[] = [];
+  const cancel = new AbortController();
+
+  const starting = createServer(config, {
+    logger: rememberingLogger(lines),
+    signal: cancel.signal,
+    onWaiting: () => cancel.abort(new Error("cancelled")),
+  });
+
+  await expect(starting).rejects.toThrow("cancelled");
+  expect(lines.filter((line) => line.includes("code=other-cluster-running"))).toHaveLength(1);
 });
 
 test.each<[string, (url: string) => string, string]>([
@@ -282,24 +293,21 @@ test.each<[string, (url: string) => string, string]>([
   expect(await readdir(directory.path)).toEqual([]);
 });
 
-test.each(["2.1.0", "3.0.0", "not_decided"])(
-  "joining a cluster of version %s is rejected",
-  async (version) => {
-    await using directory = await temporaryDirectory();
-    await using peer = await fakePeer(
-      (url) => `[{"id":1,"peerURLs":["${url}"]},{"id":2,"peerURLs":["http://127.0.0.1:1"]}]`,
-      `{"etcdserver":"2.3.8","etcdcluster":"${version}"}`,
-    );
-    const config = memberConfig(directory.path, {
-      initialClusterState: "existing",
-      initialCluster: `main=http://127.0.0.1:1,b=${peer.url}`,
-    });
+test.each(["2.1.0", "3.0.0"])("joining a cluster of version %s is rejected", async (version) => {
+  await using directory = await temporaryDirectory();
+  await using peer = await fakePeer(
+    (url) => `[{"id":1,"peerURLs":["${url}"]},{"id":2,"peerURLs":["http://127.0.0.1:1"]}]`,
+    `{"etcdserver":"2.3.8","etcdcluster":"${version}"}`,
+  );
+  const config = memberConfig(directory.path, {
+    initialClusterState: "existing",
+    initialCluster: `main=http://127.0.0.1:1,b=${peer.url}`,
+  });
 
-    expect(await startError(config)).toBe(
-      "incomptible with current running cluster [code=incompatible-cluster-version]",
-    );
-  },
-);
+  expect(await startError(config)).toBe(
+    "incomptible with current running cluster [code=incompatible-cluster-version]",
+  );
+});
 
 test("a member that has lost its data cannot join with its old ID", async () => {
   await using directory = await temporaryDirectory();

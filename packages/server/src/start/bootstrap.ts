@@ -3,9 +3,12 @@
 //   WAL exists                 -> restart (or force-new-cluster.ts): IDs, membership and keys come from disk
 //   no WAL, state "new"        -> new-cluster.ts: every member computes the same first entries
 //   no WAL, state "existing"   -> join.ts: IDs come from the running cluster, and the raft log starts empty
+//   no WAL, state "auto"       -> auto.ts: either of the two, depending on what the peers report
 
+import { randomInt } from "node:crypto";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { MemoryStorage, type BootstrapPeer, type NodeId } from "@kv/raft";
+import type { HttpHandler } from "@kv/rafthttp";
 import { Store } from "@kv/store";
 import {
   createStorage,
@@ -18,8 +21,10 @@ import {
 } from "@kv/wal";
 import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkDataDir, watchWalDir } from "../checks/data-dir.ts";
+import { firstStartFile, type FirstStart } from "../checks/first-contact.ts";
 import { updateForceMarker } from "../checks/force-new-cluster.ts";
 import { checkRestored } from "../checks/restored.ts";
+import { systemClock, type Clock } from "../clock.ts";
 import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import type { ServerConfig } from "../config.ts";
@@ -30,11 +35,13 @@ import { processLimits } from "../memory/process-limits.ts";
 import type { Member } from "../server-api.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { joinStateFile, planAuto } from "./auto.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster } from "./force-new-cluster.ts";
 import { joinCluster } from "./join.ts";
-import { planNewCluster } from "./new-cluster.ts";
+import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { diskStorage, type MemberStorage } from "./storage.ts";
+import { startClock } from "./waiting.ts";
 
 /** A member's identity and the peers that it starts with. */
 export interface StartPlan {
@@ -58,6 +65,10 @@ export interface Bootstrapped extends StartPlan {
   readonly format?: number | undefined;
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
+  /** Set if the member has not published since it started without data. */
+  readonly firstStart?:
+    | { readonly mode: FirstStart["mode"]; readonly removeMarker: () => Promise<void> }
+    | undefined;
 }
 
 export interface BootstrapDeps {
@@ -67,19 +78,29 @@ export interface BootstrapDeps {
   readonly now: () => bigint;
   /** Yields to the event loop during long work. Default: `setImmediate`. */
   readonly yieldLoop?: () => Promise<void>;
+  /** This and the following are described in `ServerDeps`. */
+  readonly clock?: Clock;
+  readonly random?: ((n: number) => number) | undefined;
+  readonly onWaiting?: ((peerHandler: HttpHandler) => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The inputs of every start-up step. */
 export interface StartContext extends BootstrapDeps {
   readonly config: ServerConfig;
   readonly paths: DataDirPaths;
+  readonly clock: Clock;
+  readonly random: (n: number) => number;
 }
+
+const PLANNERS = { new: planNewCluster, join: joinCluster, auto: planAuto };
 
 /** Opens or creates the member's storage. @throws {StartError} without harming the data. */
 export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Promise<Bootstrapped> {
-  const { fileSystem, logger } = deps;
+  const { fileSystem, logger, random = (n: number) => randomInt(n) } = deps;
+  const clock = startClock(deps.clock ?? systemClock, config);
   const layout = { walDir: config.walDir ?? "" };
-  const context = { ...deps, config, paths: pathsOf(config.dataDir, layout) };
+  const context = { ...deps, config, clock, random, paths: pathsOf(config.dataDir, layout) };
   const fsyncDurations = slowHistogram();
   const onFsync = (durationMs: number): void => fsyncDurations.observe(durationMs / 1_000);
   const segmentSizeBytes = config.walSegmentBytes ?? walSegmentBytes(processLimits(), SEGMENT_SIZE_BYTES);
@@ -91,12 +112,19 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
       logger.info("migrated the etcd 2.0.0 layout into the member directory");
     }
     if (await checkDataDir(context)) return await restart(context, options, fsyncDurations);
-    const plan = await (config.initialClusterState === "new" ? planNewCluster : joinCluster)(config, logger);
+    const mode = config.initialClusterState === "existing" ? "join" : config.initialClusterState;
+    const plan = await PLANNERS[mode](context);
+    if (mode === "auto" || plan.known.length > 1)
+      await firstStartFile(context).write({ mode, initialMembers: plan.peers === null ? [] : plan.known });
     const metadata = { nodeId: plan.id, clusterId: plan.clusterId };
     const { stable } = await createStorage(context.paths, { ...options, metadata });
+    const firstStart = await continueFirstStart(context).catch(async (error: unknown) => {
+      await stable.close();
+      throw error;
+    });
     await updateForceMarker(context);
     const storage = diskStorage(stable, fsyncDurations, await watchWalDir(context));
-    return { ...plan, ...emptyState(deps.now), storage };
+    return { ...plan, ...emptyState(deps.now), storage, firstStart };
   } catch (error) {
     throw error instanceof WalError ? asStartError(error) : error;
   }
@@ -143,12 +171,21 @@ async function restart(
       store,
       applied: { index: snapshot?.meta.index ?? 0, term: snapshot?.meta.term ?? 0 },
       isRestart: plan === null,
+      firstStart: await continueFirstStart(context),
       format: opened.log.format,
     };
   } catch (error) {
     await stable.close();
     throw error;
   }
+}
+
+/** Discards the nonce, now that the WAL has the member's ID, and reads the marker of the first start. */
+async function continueFirstStart(context: StartContext): Promise<Bootstrapped["firstStart"]> {
+  await joinStateFile(context).remove();
+  const marker = firstStartFile(context);
+  const stored = await marker.read();
+  return stored === null ? undefined : { mode: stored.mode, removeMarker: () => marker.remove() };
 }
 
 function checkClusterVersion(clusterVersion: string | null): void {
@@ -163,12 +200,16 @@ function checkClusterVersion(clusterVersion: string | null): void {
  */
 async function resumeBootstrap(
   { metadata }: OpenedStorage,
-  { config, logger }: StartContext,
+  context: StartContext,
 ): Promise<StartPlan | null> {
+  const { config, logger } = context;
+  const marker = await firstStartFile(context).read();
+  if (marker?.mode === "auto")
+    return marker.initialMembers.length === 0 ? null : bootstrapPlan(metadata.nodeId, marker.initialMembers);
   if (config.initialClusterState !== "new") return null;
   let reason = "the flags now describe a different cluster";
   try {
-    const plan = await planNewCluster(config, logger);
+    const plan = await planNewCluster(context);
     if (plan.id === metadata.nodeId && plan.clusterId === metadata.clusterId) return plan;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;

@@ -3,18 +3,17 @@
 import type { RemoteCluster } from "@kv/rafthttp";
 import { decideStart, enforce } from "../checks/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
-import { releaseOf, type ServerConfig } from "../config.ts";
+import { releaseOf } from "../config.ts";
 import { StartError } from "../errors.ts";
-import type { Logger } from "../logger.ts";
 import type { Member } from "../server-api.ts";
-import type { StartPlan } from "./bootstrap.ts";
+import type { StartContext, StartPlan } from "./bootstrap.ts";
 import { readInitialCluster } from "./new-cluster.ts";
 import { probePeer, probePeers, type PeerProbe } from "./probe-peers.ts";
 
 const TIMEOUT_MS = 10_000;
 
 /** Takes the IDs from the first peer whose members match the flags. Writes nothing. @throws {StartError} */
-export async function joinCluster(config: ServerConfig, logger: Logger): Promise<StartPlan> {
+export async function joinCluster({ config, logger }: StartContext): Promise<StartPlan> {
   const listed = readInitialCluster(config);
   const options = { ...config, timeoutMs: TIMEOUT_MS };
   const urls = otherInitialUrls(config);

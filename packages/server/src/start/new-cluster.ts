@@ -1,8 +1,8 @@
 // Bootstraps a new cluster. Every member derives the same IDs and the same first entries from
 // --initial-cluster, without coordination.
 
-import { compareNodeIds } from "@kv/raft";
-import { decideStart, enforce } from "../checks/decide-start.ts";
+import { compareNodeIds, type NodeId } from "@kv/raft";
+import { decideStart, enforce, type LocalState } from "../checks/decide-start.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import {
   formatInitialCluster,
@@ -11,18 +11,20 @@ import {
   sameUrls,
   UrlError,
 } from "../cluster/urls.ts";
-import type { ServerConfig } from "../config.ts";
+import { requestTimeoutMs, type ServerConfig } from "../config.ts";
 import { StartError, type ErrorFields } from "../errors.ts";
-import type { Logger } from "../logger.ts";
-import type { StartPlan } from "./bootstrap.ts";
+import type { Member } from "../server-api.ts";
+import type { StartContext, StartPlan } from "./bootstrap.ts";
 import { probePeer, type PeerProbe } from "./probe-peers.ts";
 import { waitForNames } from "./wait-for-dns.ts";
+import { pause, waitingHandler, waitLogger } from "./waiting.ts";
 
-/** A restarting peer lists its members once it has a leader, or after some seconds without one. */
+/** While an older kvd restarts, it lists its members once it has a leader, or after some seconds without one. */
 const RESTARTING_PEER_TIMEOUT_MS = 10_000;
 
 /** Validates the initial cluster, computes its IDs and checks that it is not running. @throws {StartError} */
-export async function planNewCluster(config: ServerConfig, logger: Logger): Promise<StartPlan> {
+export async function planNewCluster(context: StartContext): Promise<StartPlan> {
+  const { config } = context;
   const { name, initialClusterToken: token } = config;
   const cluster = readInitialCluster(config);
   const ownUrls = cluster.get(name) ?? [];
@@ -33,14 +35,16 @@ export async function planNewCluster(config: ServerConfig, logger: Logger): Prom
   const duplicate = members.find((member, i) => member.id === members[i - 1]?.id);
   if (duplicate !== undefined)
     throw configError(`member exists with identical ID ${duplicate.id}`, { code: "duplicate-member-id" });
-  const ids = { id: memberId(ownUrls, token, null), clusterId: clusterId(members.map(({ id }) => id)) };
-  enforce(
-    decideStart("new", { ...ids, members }, await probeFirstPeer(config, members.length, logger)),
-    logger,
-  );
+  const plan = bootstrapPlan(memberId(ownUrls, token, null), members);
+  await checkPeers({ ...plan, members }, context);
+  return plan;
+}
+
+/** Returns the plan of one of a new cluster's `members`, which are sorted by ID. */
+export function bootstrapPlan(id: NodeId, members: readonly Member[]): StartPlan {
   const peers = members.map((member) => ({ id: member.id, context: encodeMemberContext(member) }));
   // With `known`, the member can respond to a vote request that arrives before the first entries are applied.
-  return { ...ids, peers, known: members };
+  return { id, clusterId: clusterId(members.map((member) => member.id)), peers, known: members };
 }
 
 /**
@@ -50,8 +54,9 @@ export async function planNewCluster(config: ServerConfig, logger: Logger): Prom
  * @throws {StartError} `E_CLUSTER_CONFIG`
  */
 export async function validateInitialCluster(config: ServerConfig): Promise<void> {
-  const ownUrls = readInitialCluster(config).get(config.name) ?? [];
-  if (config.initialClusterState === "new") await checkOwnUrls(config, ownUrls);
+  const listed = readInitialCluster(config);
+  const ownUrls = listed.get(config.name);
+  if (ownUrls !== undefined && config.initialClusterState !== "existing") await checkOwnUrls(config, ownUrls);
 }
 
 async function checkOwnUrls(config: ServerConfig, ownUrls: readonly string[]): Promise<void> {
@@ -72,6 +77,8 @@ async function checkOwnUrls(config: ServerConfig, ownUrls: readonly string[]): P
 export function readInitialCluster({
   name,
   initialCluster,
+  initialClusterState,
+  initialAdvertisePeerUrls,
 }: ServerConfig): ReadonlyMap<string, readonly string[]> {
   let cluster: ReadonlyMap<string, readonly string[]>;
   try {
@@ -83,35 +90,46 @@ export function readInitialCluster({
   }
   if (cluster.size === 0)
     throw configError("initial cluster unset and no discovery URL found", { code: "initial-cluster-unset" });
-  if (!cluster.has(name)) {
+  const urls = [...cluster.values()].flat();
+  // With `auto`, an unlisted member joins. If its URL is listed, its name is a mistake.
+  const isJoiner =
+    initialClusterState === "auto" && !initialAdvertisePeerUrls.some((url) => urls.includes(url));
+  if (!cluster.has(name) && !isJoiner) {
     const fields = { code: "name-not-in-initial-cluster", names: [...cluster.keys()].join(",") };
     throw configError(`couldn't find local name "${name}" in the initial cluster configuration`, fields);
   }
-  const urls = [...cluster.values()].flat();
   if (new Set(urls).size === urls.length) return cluster;
   const message = `initial cluster ${formatInitialCluster(cluster)} has duplicate url`;
   throw configError(message, { code: "duplicate-peer-url" });
 }
 
-/** Returns the membership from the first peer, in URL order, that reports one; or no probe at all. */
-async function probeFirstPeer(
-  config: ServerConfig,
-  memberCount: number,
-  logger: Logger,
-): Promise<PeerProbe[]> {
+/** Applies the decision table to all listed peers, and waits while one belongs to another running cluster. */
+async function checkPeers(local: LocalState, context: StartContext): Promise<void> {
+  const { config, clock, logger, onWaiting } = context;
   const urls = otherInitialUrls(config);
   await waitForNames(urls, logger);
-  for (const url of urls) {
-    const peer = { peerUrls: [url] };
-    const status = probePeer(peer, "status", config);
-    let probe = await probePeer(peer, "cluster", config);
-    // After a power loss the peers are restarting too. A commit index beyond the bootstrap entries shows
-    // that their cluster has run, so their membership is worth waiting for.
-    if (probe.cluster === undefined && ((await status).status?.commit ?? 0) > memberCount)
-      probe = await probePeer(peer, "cluster", { ...config, timeoutMs: RESTARTING_PEER_TIMEOUT_MS });
-    if (probe.cluster !== undefined) return [probe];
+  const log = waitLogger(context);
+  for (let seenAtMs: number | null = null; ; await pause(context)) {
+    const probes = await Promise.all(urls.map((url) => probeMembers(url, config, local.members.length)));
+    const decision = decideStart("new", local, probes);
+    if (decision?.action === "wait") {
+      if (seenAtMs === null) onWaiting?.(waitingHandler());
+      seenAtMs = clock.now();
+      log(decision.message, decision.fields);
+    } else enforce(decision, logger);
+    // A peer that misses a few queries may only be restarting.
+    if (seenAtMs === null || clock.now() - seenAtMs >= requestTimeoutMs(config)) return;
   }
-  return [];
+}
+
+async function probeMembers(url: string, config: ServerConfig, memberCount: number): Promise<PeerProbe> {
+  const peer = { peerUrls: [url] };
+  const status = probePeer(peer, "status", config);
+  const probe = await probePeer(peer, "logged", config);
+  // After a power loss the peers are restarting too. A commit index beyond the bootstrap entries shows
+  // that their cluster has run, so their membership is worth waiting for.
+  if (probe.cluster !== undefined || ((await status).status?.commit ?? 0) <= memberCount) return probe;
+  return probePeer(peer, "cluster", { ...config, timeoutMs: RESTARTING_PEER_TIMEOUT_MS });
 }
 
 function configError(message: string, fields: ErrorFields, cause?: unknown): StartError {

@@ -1,12 +1,19 @@
 // Queries other members on their peer ports, without raft. All start-up checks get their input here.
 
 import { NONE, type NodeId } from "@kv/raft";
-import { fetchMembers, fetchLogDigest, fetchStatus, fetchVersion } from "@kv/rafthttp";
+import { fetchMembers, fetchLogDigest, fetchPeerRoute, fetchStatus, fetchVersion } from "@kv/rafthttp";
 import type { FetchOptions, RemoteCluster, RemoteVersions } from "@kv/rafthttp";
 import type { Clock } from "../clock.ts";
 import { parseMemberStatus, type MemberStatus } from "../cluster/member-status.ts";
 import { dialOptions, type DialConfig, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
+import {
+  JOIN_PATH,
+  LOGGED_MEMBERS_PATH,
+  parseJoinReport,
+  parseLoggedMembers,
+  type JoinReport,
+} from "./peer-reports.ts";
 
 /** The result of one query to one peer: the field that was queried, or `error`. */
 export interface PeerProbe {
@@ -20,6 +27,8 @@ export interface PeerProbe {
   readonly status?: MemberStatus | null;
   /** GET /kv/past. Null if the peer lacks the route or belongs to another cluster. */
   readonly digest?: string | null;
+  /** GET /kv/join. Null from etcd and from releases that lack the route. */
+  readonly join?: JoinReport | null;
   readonly error?: string;
 }
 
@@ -30,7 +39,8 @@ export interface ProbeOptions extends DialConfig {
   readonly clusterId?: NodeId;
 }
 
-type Query = Exclude<keyof PeerProbe, "peer" | "error">;
+/** `logged` sets `cluster`, including what the peer has not applied yet, unless the peer has no member list. */
+type Query = Exclude<keyof PeerProbe, "peer" | "error"> | "logged";
 type Fetch = (url: string, options: FetchOptions) => Promise<Omit<PeerProbe, "peer">>;
 
 const QUERIES: Readonly<Record<Query, Fetch>> = {
@@ -38,7 +48,30 @@ const QUERIES: Readonly<Record<Query, Fetch>> = {
   versions: async (url, options) => ({ versions: await fetchVersion(url, options) }),
   status: async (url, options) => ({ status: parseMemberStatus((await fetchStatus(url, options)) ?? "") }),
   digest: async (url, options) => ({ digest: await fetchLogDigest(url, { clusterId: NONE, ...options }) }),
+  join: async (url, options) => ({ join: parseJoinReport(await fetchPeerRoute(url, JOIN_PATH, options)) }),
+  async logged(url, options) {
+    const cluster = parseLoggedMembers(await fetchPeerRoute(url, LOGGED_MEMBERS_PATH, options));
+    if (cluster !== null) return { cluster };
+    // etcd and older releases report only what they have applied. An older kvd that is joining reports nothing.
+    const { status } = await QUERIES.status(url, options);
+    if (status?.commit === 0 || (await fetchPeerRoute(url, "/members", options)) === null) return {};
+    return QUERIES.cluster(url, options);
+  },
 };
+
+/** Scales the timeout with the election timeout, for a query that must succeed on a slow network too. */
+export function slowLinkOptions(config: ServerConfig): ProbeOptions {
+  return { ...config, timeoutMs: 1_000 + config.electionMs };
+}
+
+/** Like {@link probePeers}, with one probe for each URL. */
+export function probeUrls(
+  urls: readonly string[],
+  query: Query,
+  options: ProbeOptions,
+): Promise<PeerProbe[]> {
+  return Promise.all(urls.map((url) => probePeer({ peerUrls: [url] }, query, options)));
+}
 
 /** Queries all peers concurrently and returns the results in the same order. Never rejects. */
 export function probePeers(

@@ -20,6 +20,8 @@ export interface StartReadinessDeps {
   readonly hasLeader: () => boolean;
   /** Whether this member has applied everything that it knows to be committed. */
   readonly hasOwnState: () => boolean;
+  /** Whether local state must not be served for now, even if it has been before. */
+  readonly isSuspended?: () => boolean;
 }
 
 interface Waiting {
@@ -46,7 +48,7 @@ export class StartReadiness implements Readiness {
     this.#cancel = every(deps.clock, SWEEP_INTERVAL_MS, () => this.#sweep());
   }
 
-  /** Whether requests that need only local state are served. Once true, it stays true. */
+  /** Whether requests that need only local state are served. */
   get mayRead(): boolean {
     return this.#isMet("state");
   }
@@ -107,7 +109,7 @@ export class StartReadiness implements Readiness {
   }
 
   #isMet(need: ReadinessLevel): boolean {
-    return this.isReady || (need === "state" && this.#mayRead);
+    return this.isReady || (need === "state" && this.#mayRead && this.#deps.isSuspended?.() !== true);
   }
 
   #releaseWaiting(): void {

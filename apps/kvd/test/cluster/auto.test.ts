@@ -1,0 +1,78 @@
+// Members with --initial-cluster-state auto, whose flags never change. No test calls the members API to change them.
+
+import { rm } from "node:fs/promises";
+import { expect, test } from "vitest";
+import { TestCluster } from "../harness/cluster.ts";
+import { initialCluster, newMember, type Member } from "../harness/member.ts";
+import { memberIds } from "../harness/members.ts";
+import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
+import { until } from "../harness/until.ts";
+
+const AUTO = ["--initial-cluster-state=auto", "--feature-level=1"];
+
+async function statusOf(url: string, init?: RequestInit): Promise<number> {
+  const response = await fetch(url, init);
+  await response.arrayBuffer();
+  return response.status;
+}
+
+/** A learner is not ready, so this also waits for the promotion. */
+async function startVoter(member: Member, flags: readonly string[]): Promise<void> {
+  member.spawn(flags);
+  const isReady = async () => (await statusOf(`${member.clientUrl}/readyz`)) === 200 || null;
+  await until(`${member.name} to be ready`, isReady, { timeoutMs: 60_000 });
+}
+
+function writerAt({ clientUrl }: Member): WriteInOrder {
+  return async (directory, value) => {
+    const status = await statusOf(`${clientUrl}/v2/keys${directory}?value=${value}`, { method: "POST" });
+    if (status !== 201) throw new Error(`status ${status}`);
+  };
+}
+
+test(
+  "loses no write while each of three members is wiped and two more join",
+  { timeout: 180_000 },
+  async () => {
+    await using cluster = new TestCluster(
+      await Promise.all(["a", "b", "c", "d", "e"].map((name) => newMember(name))),
+    );
+    const listed = cluster.members.slice(0, 3);
+    const flags = [...initialCluster(listed), ...AUTO];
+    await Promise.all(listed.map((member) => startVoter(member, flags)));
+    const firstIds = await memberIds((await cluster.leader(listed)).clientUrl);
+    const load = new SteadyWriters(listed.map(writerAt), 20);
+
+    try {
+      for (const member of listed) {
+        await load.more(20);
+        await member.crash();
+        await rm(member.dataDir, { recursive: true });
+        await startVoter(member, flags);
+      }
+      await Promise.all(cluster.members.slice(3).map((member) => startVoter(member, flags)));
+      await load.more(20);
+    } finally {
+      await load.stop();
+    }
+
+    for (const { clientUrl, name } of cluster.members) {
+      expect(await load.faults(clientUrl)).toStrictEqual({ lost: [], duplicated: [] });
+      const ids = await memberIds(clientUrl);
+      expect([...ids.keys()].toSorted()).toStrictEqual(["a", "b", "c", "d", "e"]);
+      expect(ids.get(name)).not.toBe(firstIds.get(name));
+    }
+  },
+);
+
+test("a waiting member is live, rejects clients and stops on SIGTERM", async () => {
+  await using member = await newMember("a");
+  await using absent = await newMember("b");
+
+  await member.spawn([...initialCluster([member, absent]), ...AUTO]).logged(/code=waiting-for-cluster/);
+
+  expect(await statusOf(`${member.clientUrl}/livez`)).toBe(200);
+  expect(await statusOf(`${member.clientUrl}/readyz`)).toBe(503);
+  expect(await statusOf(`${member.clientUrl}/v2/keys/a`)).toBe(503);
+  expect(await member.process.kill("SIGTERM")).toMatchObject({ signal: "SIGTERM" });
+});

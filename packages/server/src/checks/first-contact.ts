@@ -1,0 +1,181 @@
+// Applies the start-up decision table to peers that were down when this member started without data.
+//
+// A member that has lost its disk derives the same ID again, but has forgotten its votes and acknowledgements.
+// Raft therefore receives a peer's messages only after that peer has reported that the ID has never published.
+// Until then the member cannot vote for the peer, acknowledge its entries or count its vote.
+//
+//   marker written ─► WAL created ─► senders are checked ─► leader known ─► marker removed ─► member publishes
+//
+// The marker continues the check after a restart. While it exists, this data directory has not published, so
+// any publication that a peer knows came from a previous one.
+
+import type { Message, NodeId } from "@kv/raft";
+import { z } from "zod";
+import type { Clock } from "../clock.ts";
+import { otherInitialUrls } from "../cluster/urls.ts";
+import { requestTimeoutMs, type ServerConfig } from "../config.ts";
+import { StartError } from "../errors.ts";
+import type { Logger } from "../logger.ts";
+import type { Member } from "../server-api.ts";
+import type { StartContext } from "../start/bootstrap.ts";
+import { membersSchema } from "../start/peer-reports.ts";
+import { probePeer, type PeerProbe } from "../start/probe-peers.ts";
+import { StateFile } from "../start/state-file.ts";
+import { waitLogger } from "../start/waiting.ts";
+import { decideStart } from "./decide-start.ts";
+
+/** The messages that are held per sender. Raft treats the older ones as lost. */
+const HELD_MESSAGES_MAX = 64;
+const POLL_INTERVAL_MS = 1_000;
+
+/** How a member that has not published yet was first started. */
+export interface FirstStart {
+  readonly mode: "new" | "join" | "restored" | "auto";
+  /** The members that it bootstrapped with. With `auto`, their IDs do not follow from the flags. */
+  readonly initialMembers: readonly Member[];
+}
+
+/** The marker file. */
+export function firstStartFile(context: StartContext): StateFile<FirstStart> {
+  const schema = z.object({
+    mode: z.enum(["new", "join", "restored", "auto"]),
+    initialMembers: membersSchema,
+  });
+  return new StateFile(context, "first-start", schema);
+}
+
+export interface FirstContactDeps {
+  readonly id: NodeId;
+  readonly clusterId: NodeId;
+  readonly mode: FirstStart["mode"];
+  readonly config: ServerConfig;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Whether the member's own raft log has its publication. etcd and older releases leave the marker in place. */
+  readonly hasPublished: boolean;
+  readonly members: () => readonly Member[];
+  readonly removeMarker: () => Promise<void>;
+  /** Passes a message that was held to raft. */
+  readonly deliver: (message: Message) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Holds raft messages until their sender has been checked. */
+export class FirstContact {
+  readonly #deps: FirstContactDeps;
+  readonly #log: ReturnType<typeof waitLogger>;
+  readonly #held = new Map<NodeId, Message[]>();
+  /** A check covers one term, because the peer's raft log may have grown by the next election. */
+  readonly #checkedTerms = new Map<NodeId, number>();
+  /** Peer URLs as other members report them. A sender may have been added or moved since the bootstrap. */
+  readonly #reportedUrls = new Map<NodeId, readonly string[]>();
+  #state: "checking" | "passed" | "stopped";
+  #waitUntilMs = Number.NEGATIVE_INFINITY;
+  #finished: Promise<void> | null = null;
+
+  constructor(deps: FirstContactDeps) {
+    this.#deps = deps;
+    this.#log = waitLogger(deps);
+    // With `auto`, no two data directories have the same ID.
+    this.#state = deps.mode === "auto" || deps.hasPublished ? "passed" : "checking";
+    for (const url of otherInitialUrls(deps.config)) this.#poll(url);
+  }
+
+  /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
+  get isWaiting(): boolean {
+    return this.#state !== "passed" && this.#deps.clock.now() < this.#waitUntilMs;
+  }
+
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
+  holds(message: Message): boolean {
+    if (this.#state === "passed") return false;
+    if (this.#state === "stopped" || this.isWaiting) return true;
+    const held = this.#held.get(message.from);
+    if (held !== undefined) {
+      if (held.push(message) > HELD_MESSAGES_MAX) held.shift();
+      return true;
+    }
+    if (message.term <= (this.#checkedTerms.get(message.from) ?? -1)) return false;
+    this.#held.set(message.from, [message]);
+    this.#checkSender(message).catch((error: unknown) => this.#fail(error));
+    return true;
+  }
+
+  /** Ends the check once a leader is known. Await it before publishing. Never rejects. */
+  async finish(): Promise<void> {
+    if (this.#state !== "stopped")
+      this.#finished ??= this.#pass().catch((error: unknown) => this.#fail(error));
+    await this.#finished;
+  }
+
+  /** Stops querying peers, and resolves when the data directory is no longer in use. */
+  async stop(): Promise<void> {
+    if (this.#state === "checking") this.#state = "stopped";
+    await this.#finished;
+  }
+
+  async #pass(): Promise<void> {
+    this.#state = "passed";
+    for (const from of this.#held.keys()) this.#release(from);
+    await this.#deps.removeMarker();
+  }
+
+  async #checkSender({ from, term }: Message): Promise<void> {
+    const { members, clusterId } = this.#deps;
+    const known = members().find(({ id }) => id === from)?.peerUrls ?? [];
+    const peerUrls = [...new Set([...known, ...(this.#reportedUrls.get(from) ?? [])])];
+    const { cluster, error } = await this.#query(peerUrls);
+    if (this.#state !== "checking") return;
+    if (error === undefined && (cluster?.clusterId ?? clusterId) === clusterId && !this.isWaiting) {
+      this.#checkedTerms.set(from, term);
+      this.#release(from);
+      return;
+    }
+    this.#held.delete(from);
+    const reason =
+      peerUrls.length === 0 ? "its peer URL is unknown" : (error ?? "another cluster is running");
+    this.#log("ignoring a peer until it confirms that this member is new", {
+      code: "first-contact-failed",
+      peer: from,
+      reason,
+    });
+  }
+
+  #release(from: NodeId): void {
+    const held = this.#held.get(from) ?? [];
+    this.#held.delete(from);
+    for (const message of held) this.#deps.deliver(message);
+  }
+
+  /** Keeps querying a listed peer, because a member of another cluster sends no messages. */
+  #poll(url: string): void {
+    this.#deps.clock.after(POLL_INTERVAL_MS, () => {
+      if (this.#state === "checking") void this.#query([url]).then(() => this.#poll(url));
+    });
+  }
+
+  /** Queries a peer and acts on the decision table. Never rejects. */
+  async #query(peerUrls: readonly string[]): Promise<PeerProbe> {
+    const { id, clusterId, mode, config, clock, members } = this.#deps;
+    const timeoutMs = requestTimeoutMs(config);
+    const probe = await probePeer({ peerUrls }, "logged", { ...config, timeoutMs });
+    if (this.#state !== "checking") return probe;
+    if (probe.cluster?.clusterId === clusterId)
+      for (const member of probe.cluster.members) this.#reportedUrls.set(member.id, member.peerUrls);
+    const decision = decideStart(mode === "new" ? mode : "contact", { id, clusterId, members: members() }, [
+      probe,
+    ]);
+    if (decision?.action === "wait") {
+      this.#waitUntilMs = clock.now() + timeoutMs;
+      this.#log(decision.message, decision.fields);
+    } else if (decision !== null) {
+      this.#fail(new StartError("E_BOOTSTRAPPED", decision.message, { fields: decision.fields }));
+    }
+    return probe;
+  }
+
+  #fail(error: unknown): void {
+    this.#state = "stopped";
+    this.#deps.onFatal(error);
+  }
+}

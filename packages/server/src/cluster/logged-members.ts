@@ -1,0 +1,34 @@
+// The members according to the whole raft log. After a restart, the entry that shows that a member has run may
+// be neither applied nor known to be committed.
+
+import type { MemoryStorage } from "@kv/raft";
+import type { Member } from "../server-api.ts";
+import { mentionsPath, summarize } from "../stored/entry-summary.ts";
+import { attributesPath, MEMBERS } from "./cluster.ts";
+import { ConfChangeFold } from "./conf-change-fold.ts";
+import { parseAttributes } from "./member.ts";
+
+/**
+ * Adds the members and attributes in the entries after `appliedIndex` to `applied`. Returns null while a snapshot
+ * is being restored.
+ */
+export function loggedMembers(
+  applied: readonly Member[],
+  appliedIndex: number,
+  log: MemoryStorage,
+): readonly Member[] | null {
+  if (appliedIndex >= log.lastIndex()) return applied;
+  if (appliedIndex + 1 < log.firstIndex()) return null;
+  const entries = log.entries(appliedIndex + 1, log.lastIndex() + 1, Number.POSITIVE_INFINITY);
+  if (typeof entries !== "object" || !("length" in entries)) return null;
+  const added = new ConfChangeFold().applyEntries(entries).members.values();
+  const members = new Map([...added, ...applied].map((member) => [attributesPath(member.id), member]));
+  for (const entry of entries) {
+    const summary = mentionsPath(entry, MEMBERS) ? summarize(entry) : null;
+    if (summary?.kind !== "request") continue;
+    const { path, val } = summary.request;
+    const member = members.get(path);
+    if (member !== undefined) members.set(path, { ...member, ...parseAttributes(val) });
+  }
+  return [...members.values()];
+}

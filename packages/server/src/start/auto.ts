@@ -1,0 +1,183 @@
+// --initial-cluster-state auto on a member without data: polls the peers until it can bootstrap or join.
+//
+// The member's ID derives from a random nonce in its data directory. A crash keeps the ID, so every step can be
+// repeated. A lost disk changes it, so an empty member never runs under an ID that has voted before.
+
+import { createHash } from "node:crypto";
+import type { NodeId } from "@kv/raft";
+import { fetchPeerRoute, type HttpRequest } from "@kv/rafthttp";
+import { z } from "zod";
+import { decideAuto } from "../checks/decide-auto.ts";
+import { memberId } from "../cluster/member.ts";
+import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
+import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
+import { dialOptions, requestTimeoutMs, type ServerConfig } from "../config.ts";
+import { reasonOf } from "../errors.ts";
+import type { StartContext, StartPlan } from "./bootstrap.ts";
+import { bootstrapPlan, readInitialCluster, validateInitialCluster } from "./new-cluster.ts";
+import { JOIN_PATH, parseAdmission, type Admission, type EmptyReport } from "./peer-reports.ts";
+import { probeUrls, slowLinkOptions, type PeerProbe } from "./probe-peers.ts";
+import { StateFile } from "./state-file.ts";
+import { pause, waitingHandler, waitLogger } from "./waiting.ts";
+
+/**
+ * How long a member listens before it proposes to bootstrap. If the cluster has grown beyond the list, the
+ * unlisted members dial this member's URL within this time.
+ */
+const LISTEN_MS = 3_000;
+/** Caps the URLs that peers can make this member poll. It is ample for a large cluster. */
+const CONTACTS_MAX = 64;
+const NONCE_RANGE = 2 ** 32;
+
+interface JoinState {
+  readonly nonce: string;
+  /** The peer URLs of a cluster that was found. It stops dialling once it has removed this member's old ID. */
+  readonly contacts: readonly string[];
+}
+
+/** Remove this file before raft starts. Otherwise a member that loses only its WAL would keep its ID. */
+export function joinStateFile(context: StartContext): StateFile<JoinState> {
+  return new StateFile<JoinState>(
+    context,
+    "join-state",
+    z.object({ nonce: z.string(), contacts: z.array(z.string()) }),
+  );
+}
+
+/** Hashes the cluster token, so that peers can compare it without disclosing it. */
+export function hashToken({ initialClusterToken }: ServerConfig): string {
+  return createHash("sha256").update(initialClusterToken).digest("hex");
+}
+
+/** Waits, without a time limit, until this member has a place in a cluster. @throws {StartError} */
+export async function planAuto(context: StartContext): Promise<StartPlan> {
+  await validateInitialCluster(context.config);
+  const stored = await joinStateFile(context).read();
+  return new AutoStart(context, stored ?? { nonce: newNonce(context), contacts: [] }).run();
+}
+
+class AutoStart {
+  readonly #context: StartContext;
+  readonly #settings: Omit<EmptyReport, "id" | "proposal">;
+  /** The peer URLs of members that have dialled this one. */
+  readonly #diallers = new Set<string>();
+  #state: JoinState;
+  #proposal: NodeId | null = null;
+
+  constructor(context: StartContext, state: JoinState) {
+    const { config } = context;
+    const listed = readInitialCluster(config);
+    this.#context = context;
+    this.#state = state;
+    this.#settings = {
+      state: "empty",
+      name: config.name,
+      peerUrls: listed.get(config.name) ?? parsePeerUrls(config.initialAdvertisePeerUrls),
+      initialCluster: formatInitialCluster(listed),
+      tokenHash: hashToken(config),
+    };
+  }
+
+  async run(): Promise<StartPlan> {
+    const { clock, onWaiting } = this.#context;
+    await this.#save({});
+    const handler = waitingHandler(() => this.#report());
+    onWaiting?.((request) => {
+      this.#noteDialler(request);
+      return handler(request);
+    });
+    const log = waitLogger(this.#context);
+    for (const startMs = clock.now(); ; await pause(this.#context)) {
+      const result = await this.#round(clock.now() - startMs >= LISTEN_MS);
+      if (typeof result === "string")
+        log("waiting to bootstrap or join a cluster", { code: "waiting-for-cluster", reason: result });
+      else if (result !== null) return result;
+    }
+  }
+
+  /** Returns the plan, the reason for waiting, or null after a step forward. */
+  async #round(mayPropose: boolean): Promise<StartPlan | string | null> {
+    const self = this.#report();
+    const step = decideAuto(self, await this.#probe());
+    switch (step.action) {
+      case "bootstrap":
+        return bootstrapPlan(self.id, step.members);
+      case "join":
+        return { id: self.id, clusterId: step.clusterId, peers: null, known: step.members };
+      case "propose":
+        this.#proposal = mayPropose ? step.clusterId : null;
+        return null;
+      case "wait":
+        this.#proposal = null;
+        return step.reason;
+      case "request": {
+        this.#proposal = null;
+        const admission = await this.#requestAdmission(step.leaderUrl, step.clusterId);
+        if (admission.outcome === "wait") return admission.reason;
+        if (admission.outcome === "admitted") return null;
+        break;
+      }
+      case "renew-id":
+        break;
+    }
+    await this.#save({ nonce: newNonce(this.#context) });
+    return null;
+  }
+
+  #report(): EmptyReport {
+    const id = memberId(this.#settings.peerUrls, this.#state.nonce, null);
+    return { ...this.#settings, id, proposal: this.#proposal };
+  }
+
+  /** Queries all known peers, and records the members that they name, one of which may be the leader. */
+  async #probe(): Promise<readonly PeerProbe[]> {
+    const { config } = this.#context;
+    const { contacts } = this.#state;
+    const urls = this.#otherUrls([...otherInitialUrls(config), ...contacts, ...this.#diallers]);
+    const probes = await probeUrls(urls, "join", slowLinkOptions(config));
+    const members = probes.flatMap(({ join }) => (join?.state === "member" ? join.members : []));
+    const found = this.#otherUrls(members.flatMap(({ peerUrls }) => peerUrls)).slice(0, CONTACTS_MAX);
+    if (found.some((url) => !contacts.includes(url))) await this.#save({ contacts: found });
+    return probes;
+  }
+
+  #noteDialler(request: HttpRequest): void {
+    for (const url of this.#otherUrls(request.header("x-peerurls")?.split(",") ?? []))
+      if (this.#diallers.size < CONTACTS_MAX) this.#diallers.add(url);
+  }
+
+  #otherUrls(urls: readonly string[]): readonly string[] {
+    const skipped = new Set([...this.#settings.peerUrls, ...NO_PEER_URLS]);
+    return [...new Set(urls)].filter((url) => isPeerUrl(url) && !skipped.has(url));
+  }
+
+  async #requestAdmission(leaderUrl: string, clusterId: NodeId): Promise<Admission> {
+    const { config, signal } = this.#context;
+    const { id, peerUrls } = this.#report();
+    const query = new URLSearchParams({ clusterId, id, peerUrls: peerUrls.join() });
+    const options = {
+      ...dialOptions(config),
+      timeoutMs: requestTimeoutMs(config),
+      ...(signal && { signal }),
+    };
+    try {
+      const text = await fetchPeerRoute(leaderUrl, `${JOIN_PATH}?${query.toString()}`, {
+        ...options,
+        method: "POST",
+      });
+      return parseAdmission(text) ?? { outcome: "wait", reason: `${leaderUrl} sent an unknown response` };
+    } catch (error) {
+      return { outcome: "wait", reason: `the join request to ${leaderUrl} failed: ${reasonOf(error)}` };
+    }
+  }
+
+  async #save(change: Partial<JoinState>): Promise<void> {
+    const state = { ...this.#state, ...change };
+    await joinStateFile(this.#context).write(state);
+    this.#state = state;
+  }
+}
+
+function newNonce({ random }: StartContext): string {
+  return `${random(NONCE_RANGE)}-${random(NONCE_RANGE)}`;
+}

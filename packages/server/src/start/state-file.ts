@@ -1,0 +1,71 @@
+// Small JSON files in the member directory, which carry the progress of a first start across crashes.
+
+import { join } from "node:path";
+import type { z } from "zod";
+import { parseJsonObject } from "../cluster/member.ts";
+import { StartError } from "../errors.ts";
+import type { StartContext } from "./bootstrap.ts";
+
+/** Changes are atomic and durable. Every method throws a {@link StartError} if the disk fails. */
+export class StateFile<T> {
+  readonly #fileSystem: StartContext["fileSystem"];
+  readonly #directory: string;
+  readonly #path: string;
+  readonly #schema: z.ZodType<T>;
+
+  constructor({ fileSystem, paths }: StartContext, name: string, schema: z.ZodType<T>) {
+    this.#fileSystem = fileSystem;
+    this.#directory = paths.member;
+    this.#path = join(paths.member, name);
+    this.#schema = schema;
+  }
+
+  /** Returns null if the file does not exist. */
+  read(): Promise<T | null> {
+    return this.#access(async () => {
+      const status = await this.#fileSystem.status(this.#path);
+      if (status === null) return null;
+      const bytes = Buffer.alloc(status.sizeBytes);
+      const file = await this.#fileSystem.open(this.#path, "read", 0o600);
+      try {
+        await file.read(bytes, 0);
+      } finally {
+        await file.close();
+      }
+      return this.#schema.parse(parseJsonObject(bytes.toString()));
+    });
+  }
+
+  write(value: T): Promise<void> {
+    return this.#access(async () => {
+      const bytes = Buffer.from(JSON.stringify(value));
+      const unfinished = `${this.#path}.tmp`;
+      await this.#fileSystem.makeDirectory(this.#directory);
+      const file = await this.#fileSystem.open(unfinished, "create", 0o600);
+      try {
+        for (let offset = 0; offset < bytes.length;)
+          offset += await file.write(bytes.subarray(offset), bytes.length - offset, offset);
+        await file.datasync();
+      } finally {
+        await file.close();
+      }
+      await this.#fileSystem.rename(unfinished, this.#path);
+      await this.#fileSystem.syncDirectory(this.#directory);
+    });
+  }
+
+  remove(): Promise<void> {
+    return this.#access(async () => {
+      if ((await this.#fileSystem.status(this.#path)) !== null) await this.#fileSystem.remove(this.#path);
+      // An earlier process may have been killed between the two steps.
+      await this.#fileSystem.syncDirectory(this.#directory);
+    });
+  }
+
+  #access<R>(operation: () => Promise<R>): Promise<R> {
+    return operation().catch((cause: unknown) => {
+      const fields = { code: "data-dir-inaccessible", path: this.#path };
+      throw new StartError("E_DATA_DIR", "cannot access data directory", { cause, fields });
+    });
+  }
+}
