@@ -212,6 +212,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       logger,
       replica: this.#replica,
       addMember: (peerUrls, learner) => this.#reconfigurer.add(peerUrls, learner),
+      promoteMember: (id) => this.#reconfigurer.promote(id),
     });
     this.#readiness = new StartReadiness({
       clock,

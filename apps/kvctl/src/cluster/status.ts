@@ -1,20 +1,18 @@
-// `cluster status` prints each member's role, version, lag and health. It needs no credentials. Fields that etcd
-// or an older kvd does not report are null, or `-` in the table.
+// `cluster status` prints each member's role, version, lag and health, then the feature level and memory use. It
+// needs no credentials. Fields that etcd or an older kvd does not report are null, or `-` in the table.
 
-import type { Client, Member } from "@kv/client";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { usageError } from "../cli/flags.ts";
 import { nullOnFailure } from "../cli/format-error.ts";
 import type { Call, Command } from "../commands/command.ts";
 import type { MemberHealth } from "../commands/member-health.ts";
+import type { MemberMetrics } from "./member-metrics.ts";
 import type { MemberDetails } from "./responses.ts";
 
-interface MemberRow {
+interface MemberRow extends MemberMetrics {
   readonly name: string;
   readonly id: string;
   readonly role: "leader" | "follower" | "learner" | null;
-  /** The program and its version, such as `kvd 1.2.0` or `etcd 2.3.8`. */
-  readonly version: string | null;
   /** The number of committed raft entries that the member lacks. */
   readonly lag: number | null;
   readonly health: MemberHealth["state"] | "not started" | "catching up";
@@ -37,21 +35,24 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
   const { client, signal } = session;
   const { allMembers, probeMembers } = await import("../commands/member-health.ts");
   const { listMemberDetails } = await import("./responses.ts");
+  const { readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
+  const { describeSplit } = await import("./split.ts");
   const members = await allMembers(client, signal);
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
-  const [healths, details, versions] = await Promise.all([
+  const [healths, details, metrics, split] = await Promise.all([
     probeMembers(client, members, { signal: undefined, now: () => performance.now() }),
     listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure),
-    Promise.all(members.map((member) => versionOf(client, member))),
+    Promise.all(members.map((member) => readMemberMetrics(client, member))),
+    describeSplit(session, globals.timeoutMs),
   ]);
   const leader = healths.find(({ isLeader }) => isLeader);
   const rows = healths
     .map((health, at) => {
       const detail = details?.find(({ id }) => id === health.member.id);
-      return rowOf(health, { detail, leader, version: versions[at] ?? null });
+      return rowOf(health, { detail, leader, metrics: metrics[at] ?? null });
     })
     .toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-  const healthy = rows.length > 0 && rows.every(({ health }) => health === "healthy");
+  const healthy = split === null && rows.length > 0 && rows.every(({ health }) => health === "healthy");
   if (globals.output === "json") printer.line(JSON.stringify({ healthy, members: rows }));
   else {
     const cells = rows.map(({ name, id, role, version, lag, health }) =>
@@ -59,15 +60,22 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
     );
     const { formatTable } = await import("../io/table.ts");
     printer.text(formatTable(["NAME", "ID", "ROLE", "VERSION", "LAG", "HEALTH"], cells));
+    for (const line of summarizeMetrics(rows)) printer.line(line);
   }
+  if (split !== null) printer.error(split);
   return healthy ? ExitCode.Success : ExitCode.Unhealthy;
 }
 
 function rowOf(
   { member: { name, id, clientURLs }, state, isLeader, raftIndex }: MemberHealth,
-  known: { detail: MemberDetails | undefined; leader: MemberHealth | undefined; version: string | null },
+  known: {
+    detail: MemberDetails | undefined;
+    leader: MemberHealth | undefined;
+    metrics: MemberMetrics | null;
+  },
 ): MemberRow {
-  const { detail, leader, version } = known;
+  const { detail, leader } = known;
+  const { version = null, featureLevel = null, memory = null } = known.metrics ?? {};
   const isRunning = state === "healthy" || state === "unhealthy";
   const role = detail?.isLearner === true ? "learner" : isLeader ? "leader" : isRunning ? "follower" : null;
   // Without a report from a kvd leader, compare the applied indexes.
@@ -77,25 +85,5 @@ function rowOf(
   // A learner that awaits promotion is not healthy yet, so that scripts can wait for it.
   const isPending = state === "healthy" && detail?.autoPromote === true;
   const health = clientURLs.length === 0 ? "not started" : isPending ? "catching up" : state;
-  return { name, id, role, version, lag, health, clientURLs };
-}
-
-/** Reads kvd's version from its metrics, because `/version` reports the etcd version that kvd implements. */
-async function versionOf(client: Client, { clientURLs }: Member): Promise<string | null> {
-  for (const endpoint of clientURLs) {
-    const reported = await client.version({ endpoint }).catch(nullOnFailure);
-    if (reported === null) continue;
-    const metrics = (await readText(client.download("/metrics", { endpoint })).catch(nullOnFailure)) ?? "";
-    const own = /^kv_build_info\{.*\bversion="([^"]+)"/m.exec(metrics)?.[1];
-    if (own !== undefined) return `kvd ${own}`;
-    if (/^go_goroutines /m.test(metrics)) return `etcd ${reported.etcdserver}`;
-    return metrics === "" ? null : "kvd";
-  }
-  return null;
-}
-
-async function readText(chunks: AsyncIterable<Uint8Array>): Promise<string> {
-  const parts: Uint8Array[] = [];
-  for await (const chunk of chunks) parts.push(chunk);
-  return Buffer.concat(parts).toString();
+  return { name, id, role, version, lag, health, clientURLs, featureLevel, memory };
 }

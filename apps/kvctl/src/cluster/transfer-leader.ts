@@ -1,9 +1,10 @@
 // `member transfer-leader` finds the leader and has it hand over to another member.
 
-import { EtcdError, EtcdErrorCode, type Member } from "@kv/client";
+import { EtcdError, EtcdErrorCode } from "@kv/client";
 import { nullOnFailure } from "../cli/format-error.ts";
 import type { Call, Command } from "../commands/command.ts";
 import { KvctlError } from "../errors.ts";
+import { findMember } from "./find-member.ts";
 
 /** More redirects than this mean that leadership is changing anyway. */
 const REDIRECTS_MAX = 3;
@@ -48,12 +49,4 @@ async function transfer({ words, printer, connect }: Call): Promise<void> {
         throw new KvctlError("E_COMMAND", `cannot reach the leader at ${urls.join(",")}`, { cause: error });
     }
   }
-}
-
-function findMember(members: readonly Member[], target: string): Member {
-  const byId = members.filter(({ id }) => id === target);
-  const [found, ...others] = byId.length > 0 ? byId : members.filter(({ name }) => name === target);
-  if (found === undefined) throw new KvctlError("E_ARGUMENT", `no member has the ID or name ${target}`);
-  if (others.length > 0) throw new KvctlError("E_ARGUMENT", `several members are named ${target}; use an ID`);
-  return found;
 }

@@ -3,6 +3,7 @@
 import { ExitCode } from "../cli/exit-codes.ts";
 import { usageError } from "../cli/flags.ts";
 import type { Call, Command } from "../commands/command.ts";
+import { KvctlError } from "../errors.ts";
 
 const SHOWN_HASH_DIGITS = 16;
 
@@ -22,6 +23,9 @@ async function verifyCluster({ words, printer, globals, connect }: Call): Promis
   await using session = await connect({ lists: true, writes: true });
   const { client, signal } = session;
   const { compareStates } = await import("./responses.ts");
+  const { describeSplit } = await import("./split.ts");
+  const split = await describeSplit(session, globals.timeoutMs);
+  if (split !== null) throw new KvctlError("E_COMMAND", split, { exitCode: ExitCode.Different });
   const comparison = await compareStates(client, { signal });
   const { raftIndex, equal } = comparison;
   const hashes = Object.entries(comparison.members);

@@ -1,14 +1,18 @@
-// `member list|add|remove|update|transfer-leader`.
+// `member list|add|remove|update|promote|transfer-leader`.
 
 import type { Member } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { bareMessage, isOutcomeUnknown } from "../cli/format-error.ts";
+import { promote } from "../cluster/promote.ts";
 import { transferLeader } from "../cluster/transfer-leader.ts";
 import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "./command.ts";
 import { additionWarning, removalWarning } from "./quorum-warning.ts";
 import { checkPeerUrls, unreachableFrom } from "./peer-urls.ts";
+
+/** The default --timeout of a removal. The server waits a second or two for an unresponsive member. */
+const REMOVAL_TIMEOUT_MS = 3_000;
 
 const list: Command = {
   name: "list",
@@ -162,7 +166,7 @@ const remove: Command = {
   flags: [{ name: "yes", kind: "boolean", help: "skip the confirmation prompt" }],
   style: "members",
   sync: true,
-  run: async ({ words, flags, printer, confirm, connect }) => {
+  run: async ({ words, flags, globals, printer, confirm, connect }) => {
     const [id] = words;
     if (id === undefined || words.length > 1) throw wrongArguments("Provide a single member ID");
     await using session = await connect({ writes: true });
@@ -191,7 +195,13 @@ const remove: Command = {
       members.length === 2
         ? " A two-member cluster needs both members for quorum. If this member is permanently lost, restart the other once with --force-new-cluster, which removes it."
         : "";
-    await changed(client.members.remove(id, { signal: prompt === null ? signal : undefined }), printer, hint);
+    // Both timeouts equal --timeout if the user has set it.
+    const timeoutMs = Math.min(globals.listing.timeoutMs, Math.max(globals.timeoutMs, REMOVAL_TIMEOUT_MS));
+    await changed(
+      client.members.remove(id, { timeoutMs, signal: prompt === null ? signal : undefined }),
+      printer,
+      hint,
+    );
     printer.line(`Removed member ${id} from cluster`);
     if (members.length === 1 && printer.isStderrTerminal) {
       // Operators normally delete a removed member's data directory next.
@@ -230,7 +240,7 @@ const update: Command = {
 export const member: CommandGroup = {
   name: "member",
   summary: "manage cluster membership",
-  commands: [list, add, remove, update, transferLeader],
+  commands: [list, add, remove, update, promote, transferLeader],
 };
 
 /**

@@ -32,6 +32,8 @@ const RETRY_ATTEMPT_MS = 2_500;
 
 export class HttpTransport implements Transport {
   readonly reportsSending = true;
+  /** The cluster ID that each endpoint reported last. */
+  readonly clusterIds: Map<string, string> = new Map();
   readonly #tls: TlsOptions | null;
   readonly #proxy: ProxySettings | null;
   readonly #dialTimeoutMs: number;
@@ -80,6 +82,8 @@ export class HttpTransport implements Transport {
           const value = response.headers[name];
           return (Array.isArray(value) ? value[0] : value) ?? null;
         };
+        const clusterId = header("x-etcd-cluster-id");
+        if (clusterId !== null) this.clusterIds.set(endpoint, clusterId);
         resolve({ status: response.statusCode ?? 0, header, body: response });
       });
       sent.once("socket", (socket) => {

@@ -33,6 +33,10 @@ export interface Session extends AsyncDisposable {
   readonly signal: AbortSignal | undefined;
   /** Whether the endpoints are the members' advertised URLs. */
   readonly isAdvertised: boolean;
+  /** The endpoints that the user gave or DNS returned, before any sync. */
+  readonly configured: readonly string[];
+  /** The cluster ID that each endpoint reported last. */
+  readonly clusterIds: ReadonlyMap<string, string>;
 }
 
 export interface SessionOptions extends ConnectOptions {
@@ -80,9 +84,9 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       },
     });
   let client = clientOf(discovered ?? globals.endpoints);
+  const configured = client.endpoints;
   let isAdvertised = false;
   if (sync && globals.sync) {
-    const configured = client.endpoints;
     await syncEndpoints(client, options, signal);
     const usable = usableFromHere(client.endpoints, configured);
     isAdvertised = usable !== configured;
@@ -99,7 +103,14 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     stopAutoSync?.();
     return client.close();
   };
-  return { client, signal, isAdvertised, [Symbol.asyncDispose]: close };
+  return {
+    client,
+    signal,
+    isAdvertised,
+    configured,
+    clusterIds: transport.clusterIds,
+    [Symbol.asyncDispose]: close,
+  };
 }
 
 /**

@@ -22,7 +22,7 @@ const CASES: readonly Completed[] = [
   [["-o"], ["-o"]],
   [
     ["member", ""],
-    ["list", "add", "remove", "update", "transfer-leader", "help"],
+    ["list", "add", "remove", "update", "promote", "transfer-leader", "help"],
   ],
   [["member", "re"], ["remove"]],
   [

@@ -11,6 +11,9 @@ export function addMemoryMetrics(registry: MirrorRegistry, read: () => MemoryMet
     () => byArea(read()?.limit),
   );
   registry.gauge("kv_memory_used_bytes", "Estimated memory in use by each area.", () => byArea(read()?.used));
+  registry.gauge("kv_memory_budget_full", "1 while the memory budget for keys is rejecting writes.", () =>
+    Number(read()?.isFull === true),
+  );
   registry.counter(
     "kv_memory_rejected_writes_total",
     "Writes rejected because they exceeded the memory budget.",

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { startCluster } from "../harness/cluster.ts";
 import { keys, put } from "../harness/keys.ts";
 import { kvctl, runKvctl, settingsIn } from "../harness/kvctl.ts";
-import { newMember, type Member } from "../harness/member.ts";
+import { newMember, startSingle, type Member } from "../harness/member.ts";
 import { scrape } from "../harness/prometheus.ts";
 import { until } from "../harness/until.ts";
 
@@ -95,4 +95,63 @@ test("a new leader promotes a pending learner, and never a read replica", async 
   expect(table).toMatch(/^learner +\w+ +follower +kvd \S+ +\d+ +healthy$/m);
   expect(table).toMatch(/^replica +\w+ +learner +kvd \S+ +\d+ +healthy$/m);
   await put(replica.clientUrl, "/key", "forwarded");
+  expect(table).toMatch(/^Feature level: 1$/m);
+
+  await kvctl([previous], "member", "promote", "replica");
+  expect(await until("a healthy cluster", () => kvctl([previous], "cluster", "status"))).toMatch(
+    /^replica +\w+ +follower /m,
+  );
+});
+
+async function idOf({ clientUrl }: Member): Promise<string> {
+  return JSON.parse(await (await fetch(`${clientUrl}/v2/stats/self`)).text()).id;
+}
+
+test("at level 1, no removal makes the quorum depend on a member that has just frozen", async () => {
+  await using cluster = await startCluster(4, { flagsOf: () => ["--feature-level=1"] });
+  await Promise.all(cluster.members.map((member) => member.process.logged(/raised the feature level/)));
+  const leader = await cluster.leader();
+  const [frozen, ...healthy] = cluster.others(leader) as [Member, Member, Member];
+  const [frozenId, leaderId, ...ids] = await Promise.all([idOf(frozen), idOf(leader), ...healthy.map(idOf)]);
+  const remove = (id: string) => kvctl([leader], "--no-sync", "member", "remove", id);
+  frozen.process.signal("SIGSTOP");
+
+  // Either removal is safe alone.
+  const responses = await Promise.all(
+    ids.map((id) => fetch(`${leader.clientUrl}/v2/members/${id}`, { method: "DELETE" })),
+  );
+  expect(new Set(responses.map(({ status }) => status))).toEqual(new Set([204, 409]));
+  await expect(remove(leaderId)).rejects.toThrow(`${frozenId} (${frozen.name})`);
+  await remove(frozenId);
+  await put(leader.clientUrl, "/key", "value");
+});
+
+test("status and verify fail for separate clusters, even if these have the same IDs", async () => {
+  const url = "http://127.0.0.1:1";
+  const same = ["--name=twin", `--initial-advertise-peer-urls=${url}`, `--initial-cluster=twin=${url}`];
+  await using first = await startSingle(same);
+  await using twin = await startSingle(same);
+  await using other = await startSingle();
+  const output = expect.stringContaining("different clusters");
+
+  for (const second of [twin, other]) {
+    expect(await runKvctl([first, second], "cluster", "status")).toMatchObject({ code: 5, output });
+    expect(await runKvctl([first, second], "cluster", "verify")).toMatchObject({ code: 6, output });
+  }
+});
+
+test("status reports a full memory budget until keys are deleted", async () => {
+  await using member = await newMember("small");
+  member.env = { ETCD_INITIAL_CLUSTER: `small=${member.peerUrl}`, NODE_OPTIONS: "--max-old-space-size=96" };
+  await member.start();
+  const directory = `${member.clientUrl}/v2/keys/big?noValueOnSuccess=true`;
+  const body = new URLSearchParams({ value: "x".repeat(1_000_000) });
+  await until("a rejected write", async () => !(await fetch(directory, { method: "POST", body })).ok || null);
+
+  expect(await kvctl([member], "cluster", "status")).toMatch(/\((9\d|100)%\)\n.*rejecting writes/);
+  await kvctl([member], "rm", "--recursive", "/big");
+  await until(
+    "headroom",
+    async () => !(await kvctl([member], "cluster", "status")).includes("rejecting") || null,
+  );
 });

@@ -1,8 +1,15 @@
-// Rejects membership changes before they are proposed: any that leaves no voter and, with
-// --strict-reconfig-check, any that leaves too few started members for a quorum.
+// Rejects membership changes before they are proposed: any that leaves no voter and, with the strict
+// checks, any that leaves too few started or connected voters for a quorum.
 
 import type { NodeId } from "@kv/raft";
 import { MemberError, type Member } from "../server-api.ts";
+
+/** A change that would make the quorum depend on a disconnected member. Clients receive the message. */
+export class QuorumLossError extends MemberError {
+  constructor(reason: string) {
+    super("E_NOT_ENOUGH_STARTED", `etcdserver: ${reason}`);
+  }
+}
 
 /** Rejects a malformed member ID, such as a name or `undefined`. @throws {MemberError} `E_ID_NOT_FOUND` */
 export function checkMemberId(id: unknown): void {
@@ -34,6 +41,20 @@ export function checkQuorumAfterRemove(
   if (remaining.filter(isStarted).length < quorumOf(remaining.length)) throw tooFewStarted();
 }
 
+/** Checks that a quorum of the voters that remain after a removal is connected. @throws {QuorumLossError} */
+export function checkConnectedQuorum(remaining: readonly Member[], connected: ReadonlySet<NodeId>): void {
+  if (remaining.length === 0) throw new QuorumLossError("cannot remove the only voter");
+  const missing = remaining.filter(({ id }) => !connected.has(id));
+  if (remaining.length - missing.length >= quorumOf(remaining.length)) return;
+  const names = missing.map(describeMember).join(", ");
+  throw new QuorumLossError(`removal would cause quorum loss; disconnected or lagging: ${names}`);
+}
+
+/** Identifies a member in an error message, by its peer URLs if it has no name yet. */
+export function describeMember({ id, name, peerUrls }: Member): string {
+  return `${id} (${name || peerUrls.join(",")})`;
+}
+
 /** Checks that not only learners remain, regardless of the flag. @throws {MemberError} `E_LAST_VOTER` */
 export function checkVoterAfterRemove(
   members: readonly Member[],
@@ -55,7 +76,8 @@ function isStarted(member: Member): boolean {
   return member.name !== "";
 }
 
-function quorumOf(memberCount: number): number {
+/** Returns the size of a majority. */
+export function quorumOf(memberCount: number): number {
   return Math.floor(memberCount / 2) + 1;
 }
 

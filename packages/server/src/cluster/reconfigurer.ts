@@ -1,27 +1,43 @@
-// Validates requests to add, remove or update a member, and proposes them as conf changes.
+// Validates requests to add, promote, remove or update a member, and proposes them as conf changes.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import type { Clock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
 import type { Replica } from "../replica/replica.ts";
-import { MemberError, type Member, type Server } from "../server-api.ts";
+import { MemberError, type Member, type MemberProbeResult, type Server } from "../server-api.ts";
+import { probePeer } from "../start/probe-peers.ts";
 import type { StartReadiness } from "../start/readiness.ts";
 import { urlsBeforeGrowing } from "./placeholder-urls.ts";
 import {
+  checkConnectedQuorum,
   checkMemberId,
   checkQuorumAfterAdd,
   checkQuorumAfterRemove,
   checkVoterAfterRemove,
+  QuorumLossError,
+  quorumOf,
 } from "./reconfig-check.ts";
-import { encodeMemberContext, memberId, newMember, type LearnerOptions } from "./member.ts";
+import {
+  encodeMemberContext,
+  encodePromotionContext,
+  memberId,
+  newMember,
+  type LearnerOptions,
+} from "./member.ts";
+import { memberStatus, type StatusSource } from "./member-status.ts";
+import { findReplicating, isReplicating, type ReplicationProbeDeps } from "./replication-probe.ts";
 import { parsePeerUrls } from "./urls.ts";
+
+/** A probe opens a new connection, which can take longer than a short election timeout. */
+const PROBE_TIMEOUT_MIN_MS = 1_000;
 
 /** Dependencies of a `Reconfigurer`. */
 export interface ReconfigurerDeps {
-  readonly server: Pick<Server, "id" | "members"> & { learners(): readonly NodeId[] };
+  readonly server: StatusSource &
+    Pick<Server, "members"> & { learners(): readonly NodeId[]; readBarrier(): Promise<void> };
   readonly config: ServerConfig;
   readonly clock: Clock;
-  readonly replica: Pick<Replica, "cluster" | "membership">;
+  readonly replica: Pick<Replica, "cluster" | "membership" | "transport">;
   readonly readiness: StartReadiness;
   readonly isClosing: () => boolean;
   /** Whether this member has learned of its own removal. */
@@ -31,9 +47,18 @@ export interface ReconfigurerDeps {
 /** Implements `addMember`, `removeMember` and `updateMember` of {@link Server}. */
 export class Reconfigurer {
   readonly #deps: ReconfigurerDeps;
+  readonly #probeDeps: ReplicationProbeDeps;
+  /** The removals in progress on this member. */
+  readonly #removals = new Set<{ readonly id: NodeId }>();
 
   constructor(deps: ReconfigurerDeps) {
     this.#deps = deps;
+    this.#probeDeps = {
+      clock: deps.clock,
+      electionMs: deps.config.electionMs,
+      leader: () => deps.server.leader,
+      probe: (id) => this.#probe(id),
+    };
   }
 
   /** Adds a learner, or a voter if `learner` is null. */
@@ -58,17 +83,33 @@ export class Reconfigurer {
     checkMemberId(id);
     if (!readiness.mayRead) await this.#whenMembersKnown();
     checkVoterAfterRemove(server.members(), server.learners(), id);
-    if (
-      config.strictReconfigCheck ||
-      (config.strictRemovalCheck === true && replica.cluster.featureLevel >= 1)
-    )
-      checkQuorumAfterRemove(server.members(), server.learners(), id);
+    if (config.strictReconfigCheck) checkQuorumAfterRemove(server.members(), server.learners(), id);
+    const isChecked =
+      config.strictReconfigCheck || (config.strictRemovalCheck === true && replica.cluster.featureLevel >= 1);
+    const removal = { id };
+    const earlier = [...this.#removals].map((one) => one.id);
+    this.#removals.add(removal);
     try {
+      if (isChecked) await this.#checkRemoval(id, earlier);
       await replica.membership.change(ConfChangeType.RemoveNode, id, null);
     } catch (error) {
       // A member usually learns of its own removal from its peers, before it can apply the entry.
       if (id !== server.id || !isRemoved()) throw error;
+    } finally {
+      this.#removals.delete(removal);
     }
+  }
+
+  /** Makes a learner a voter, if it keeps up with the leader. */
+  async promote(id: NodeId): Promise<void> {
+    const { server, replica } = this.#deps;
+    checkMemberId(id);
+    // The checks need the current membership, and a leader that reports the learner's progress.
+    await server.readBarrier();
+    replica.cluster.checkPromote(id);
+    if (!(await isReplicating(id, this.#probeDeps)))
+      throw new QuorumLossError("can only promote a learner member which is in sync with leader");
+    await replica.membership.change(ConfChangeType.AddNode, id, encodePromotionContext(id));
   }
 
   async update(id: NodeId, peerUrls: readonly string[]): Promise<void> {
@@ -76,6 +117,39 @@ export class Reconfigurer {
     // Existence is checked when the change is applied, because the local membership may be stale.
     const member = newMember(id, parsePeerUrls(peerUrls));
     await this.#deps.replica.membership.change(ConfChangeType.UpdateNode, id, encodeMemberContext(member));
+  }
+
+  /** Checks that a connected quorum remains, whether or not the `earlier` removals in progress succeed. */
+  async #checkRemoval(id: NodeId, earlier: readonly NodeId[]): Promise<void> {
+    const { server } = this.#deps;
+    const voters = server.members().filter((member) => !server.learners().includes(member.id));
+    const remaining = voters.filter((member) => member.id !== id);
+    if (remaining.length === voters.length) return;
+    const enough = quorumOf(remaining.length) + earlier.length;
+    const connected = await findReplicating(
+      remaining.map((member) => member.id),
+      enough,
+      this.#probeDeps,
+    );
+    // In the worst case, only the removals of connected voters succeed.
+    const staying = remaining.filter((member) => !(earlier.includes(member.id) && connected.has(member.id)));
+    checkConnectedQuorum(staying, connected);
+  }
+
+  async #probe(id: NodeId): Promise<MemberProbeResult> {
+    const { server, config, clock, replica } = this.#deps;
+    if (id === server.id) return { isReachable: true, status: memberStatus(server, clock.unixMs()) };
+    const member = replica.cluster.member(id);
+    if (member === null) return { isReachable: false, status: null };
+    const timeoutMs = Math.max(PROBE_TIMEOUT_MIN_MS, config.electionMs);
+    const { status } = await probePeer(member, "status", {
+      ...config,
+      timeoutMs,
+      clusterId: replica.cluster.id,
+    });
+    // Another process may respond at the member's URL. etcd reports no ID, so its raft stream identifies it.
+    const isReachable = status === null ? replica.transport.activeSince(id) !== null : status?.id === id;
+    return { isReachable, status: isReachable ? (status ?? null) : null };
   }
 
   async #whenMembersKnown(): Promise<void> {

@@ -1,7 +1,8 @@
 // strictReconfigCheck on a running server. reconfig-check.test.ts covers which changes it rejects.
 
 import { expect, test } from "vitest";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { createServer } from "../server.ts";
+import { rememberingLogger, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 test("with strictReconfigCheck a change that would lose quorum is rejected before it is proposed", async () => {
   await using directory = await temporaryDirectory();
@@ -26,4 +27,18 @@ test("without strictReconfigCheck the only member may be removed", async () => {
 
   expect(server.members()).toEqual([]);
   await server.close();
+});
+
+test.each([
+  [{}, "rejected"],
+  [{ strictReconfigCheck: false }, "fulfilled"],
+])("at level 1 with the options %j, removing the only member is %s", async (options, status) => {
+  await using directory = await temporaryDirectory();
+  await using server = await createServer(
+    { name: "one", dataDir: directory.path, featureLevel: 1, ...options },
+    { logger: rememberingLogger([]) },
+  );
+  await expect.poll(() => server.featureLevel, { timeout: 30_000 }).toBe(1);
+
+  expect(await Promise.allSettled([server.removeMember(server.id)])).toMatchObject([{ status }]);
 });

@@ -5,6 +5,7 @@ import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
 import type { Guard } from "../auth/authorizer.ts";
+import { QuorumLossError } from "../cluster/reconfig-check.ts";
 import type { Logger } from "../logger.ts";
 import { MemberError, type Member, type MemberErrorCode, type Server } from "../server-api.ts";
 import {
@@ -123,7 +124,7 @@ export class MembersHandler {
       throw error; // the client has disconnected
     }
     if (error instanceof MemberError) {
-      const status = STATUS[error.code];
+      const status = error instanceof QuorumLossError ? 409 : STATUS[error.code];
       if (status !== undefined) return messageResponse(status, error.message, this.#headers);
       this.#logger.warn("membership change failed", {
         code: "member-change-failed",

@@ -24,6 +24,7 @@ export interface MaintenanceDeps {
   readonly replica: Replica;
   /** Adds a member as a learner. */
   readonly addMember: (peerUrls: readonly string[], learner: LearnerOptions) => Promise<Member>;
+  readonly promoteMember: (id: NodeId) => Promise<void>;
 }
 
 /** A member's maintenance operations. */
@@ -47,6 +48,12 @@ export interface Maintenance {
   transferLeadership(to: NodeId | null): Promise<NodeId>;
   /** Adds a non-voting member. @throws {KvError | MemberError} 600 at feature level 0. */
   addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member>;
+  /**
+   * Makes a learner a voter. `EtcdServer` always provides it.
+   *
+   * @throws {KvError | MemberError} 600 at feature level 0, or `E_NOT_ENOUGH_STARTED` if it has not caught up.
+   */
+  promoteLearner?(id: NodeId): Promise<void>;
   /** Returns a learner's settings, or null if the member is not a learner. */
   learner(id: NodeId): LearnerOptions | null;
 }
@@ -121,6 +128,12 @@ export class MemberMaintenance implements Maintenance {
       { node, transport, leader: leadership.leader, electionMs: config.electionMs },
       to,
     );
+  }
+
+  async promoteLearner(id: NodeId): Promise<void> {
+    const { cluster, store } = this.#deps.replica;
+    requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, 1);
+    await this.#deps.promoteMember(id);
   }
 
   async addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member> {

@@ -26,6 +26,9 @@ const OVERWRITE_RATIO = 0.5;
 /** The fraction of the history's limit for events. The store adds a quarter for the paths of removed directories. */
 const EVENTS_RATIO = 0.8;
 
+/** How long a rejected write that still does not fit marks the budget as full. */
+const RECENT_REJECTION_MS = 60_000;
+
 const REJECTION_LOG_INTERVAL_MS = 60_000;
 
 /** The memory budget and its use. */
@@ -36,6 +39,8 @@ export interface MemoryMetrics {
   readonly used: MemoryAreas;
   /** Writes rejected since the start because they did not fit. */
   readonly rejectedWrites: number;
+  /** Whether the keys leave no headroom for a small write, or for a write that was rejected in the last minute. */
+  readonly isFull?: boolean;
 }
 
 export interface MemoryBudgetDeps {
@@ -57,6 +62,7 @@ export class MemoryBudget {
   #inFlightWeight = 1;
   #inFlightBytes = 0;
   #rejectedWrites = 0;
+  #lastRejection = { costBytes: 0, atMs: 0 };
   #loggedAtMs = Number.NEGATIVE_INFINITY;
 
   /** `peerBudgets` is as for `setPeers`. */
@@ -125,7 +131,10 @@ export class MemoryBudget {
   metrics(raftLogBytes: number): MemoryMetrics {
     const { treeBytes, historyBytes } = this.#deps.store;
     const used = { keysBytes: treeBytes, historyBytes, raftLogBytes };
-    return { limit: this.#limit, used, rejectedWrites: this.#rejectedWrites };
+    const { costBytes, atMs } = this.#lastRejection;
+    const wantedBytes = this.#deps.now() - atMs < RECENT_REJECTION_MS ? costBytes : 0;
+    const isFull = treeBytes + Math.max(wantedBytes, TRACKED_BYTES) > this.#limit.keysBytes;
+    return { limit: this.#limit, used, rejectedWrites: this.#rejectedWrites, isFull };
   }
 
   #headroomBytes(): number {
@@ -154,6 +163,7 @@ export class MemoryBudget {
   #countRejection(costBytes: number): void {
     const { logger, now, store } = this.#deps;
     this.#rejectedWrites++;
+    this.#lastRejection = { costBytes, atMs: now() };
     if (now() - this.#loggedAtMs < REJECTION_LOG_INTERVAL_MS) return;
     this.#loggedAtMs = now();
     logger.error("memory budget exceeded, rejecting writes", {

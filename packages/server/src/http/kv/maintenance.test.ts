@@ -59,7 +59,19 @@ test("POST /kv/members needs level 1, and admits any read replicas but one learn
   expect(await add(2, { autoPromote: false })).toMatchObject([201, { isLearner: true, autoPromote: false }]);
   const [, learner] = await add(1);
   expect(learner).toMatchObject({ peerURLs: [PEER], isLearner: true, autoPromote: true });
-  expect(await add(3)).toMatchObject([413, { errorCode: 602 }]);
+  expect(await add(3)).toMatchObject([
+    413,
+    { errorCode: 602, cause: expect.stringContaining(`${learner.id} (${PEER})`) },
+  ]);
+  for (const [id, cause] of [
+    [learner.id, /in sync with leader/],
+    [server.id, /a learner member$/],
+    ["abc", /not found/],
+  ] as const)
+    expect(await send(server, "POST", "/kv/members/promote", { id })).toMatchObject([
+      400,
+      { cause: expect.stringMatching(cause) },
+    ]);
   expect(await add(3, { autoPromote: false })).toMatchObject([201, {}]);
   expect(await add(1, { autoPromote: false })).toMatchObject([400, { errorCode: 209 }]);
   expect(await add(1, { peerURLs: ["host"] })).toMatchObject([400, { errorCode: 209 }]);
@@ -96,6 +108,7 @@ test("with authentication enabled, a guest can only list the members", async () 
     ["POST", "/kv/verify"],
     ["POST", "/kv/leader"],
     ["POST", "/kv/members"],
+    ["POST", "/kv/members/promote"],
   ] as const)
     expect(await send(server, method, path)).toMatchObject([401, { errorCode: 110 }]);
   expect(await send(server, "GET", "/kv/members")).toMatchObject([200, { members: [{ name: "memory" }] }]);

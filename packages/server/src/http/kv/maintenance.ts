@@ -1,10 +1,12 @@
 // The routes for operators: backups, state comparison, leader transfer and learners. As for membership changes
 // in /v2, the caller must be root while authentication is enabled. Listing the members needs no credentials.
 
+import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
+import { describeMember } from "../../cluster/reconfig-check.ts";
 import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import type { Maintenance } from "../../maintenance/maintenance.ts";
@@ -17,13 +19,12 @@ import type { KvDeps, Route } from "./route.ts";
 
 const NO_FIELDS = z.strictObject({});
 const backupQuery = z.strictObject({ stale: flag, record: z.enum(["true", "false"]).default("true") });
-const leaderBody = z.strictObject({
-  id: z
-    .string()
-    .regex(/^[0-9a-f]{1,16}$/, "expected a member ID")
-    .transform(parseNodeId)
-    .optional(),
-});
+const memberId = z
+  .string()
+  .regex(/^[0-9a-f]{1,16}$/, "expected a member ID")
+  .transform(parseNodeId);
+const leaderBody = z.strictObject({ id: memberId.optional() });
+const promotionBody = z.strictObject({ id: memberId });
 const learnerBody = z.strictObject({
   peerURLs: z.array(z.string()).min(1),
   autoPromote: z.boolean().default(true),
@@ -34,6 +35,7 @@ type Handler = (call: KvCall, maintenance: Maintenance, deps: KvDeps) => Promise
 /** Creates the maintenance routes. */
 export function maintenanceRoutes(deps: KvDeps): Route[] {
   const { maintenance } = deps.server;
+  const promote = maintenance?.promoteLearner?.bind(maintenance);
   const route = (method: Route["method"], path: string, feature: string, handle: Handler): Route => ({
     method,
     path,
@@ -47,6 +49,12 @@ export function maintenanceRoutes(deps: KvDeps): Route[] {
     route("POST", "/kv/leader", "leader", transferLeadership),
     route("GET", "/kv/members", "members", listMembers),
     route("POST", "/kv/members", "members", addLearner),
+    {
+      method: "POST",
+      path: "/kv/members/promote",
+      feature: "members",
+      handle: promote === undefined ? null : (call) => promoteLearner(call, promote, deps),
+    },
   ];
 }
 
@@ -102,7 +110,11 @@ async function listMembers(
   return call.json({ members });
 }
 
-async function addLearner(call: KvCall, maintenance: Maintenance, { logger }: KvDeps): Promise<HttpResponse> {
+async function addLearner(
+  call: KvCall,
+  maintenance: Maintenance,
+  { server, logger }: KvDeps,
+): Promise<HttpResponse> {
   const { peerURLs, autoPromote } = await rootBody(call, learnerBody);
   try {
     const member = await maintenance.addLearner(peerURLs, { autoPromote });
@@ -110,8 +122,28 @@ async function addLearner(call: KvCall, maintenance: Maintenance, { logger }: Kv
     return call.json({ ...memberFields(member, maintenance), behind: null }, 201);
   } catch (error) {
     if (error instanceof UrlError) throw invalidField(`peerURLs: ${error.message}`);
+    if (!(error instanceof MemberError)) throw error;
+    if (error.code !== "E_BAD_CONTEXT") throw asApiError(error);
+    const pending = server.members().find(({ id }) => maintenance.learner(id)?.autoPromote);
+    const hint =
+      pending === undefined ? "" : `: ${describeMember(pending)} awaits promotion; start it or remove it`;
+    throw new KvError(KvErrorCode.LimitExceeded, error.message + hint);
+  }
+}
+
+async function promoteLearner(
+  call: KvCall,
+  promote: (id: NodeId) => Promise<void>,
+  { logger }: KvDeps,
+): Promise<HttpResponse> {
+  const { id } = await rootBody(call, promotionBody);
+  try {
+    await promote(id);
+  } catch (error) {
     throw error instanceof MemberError ? asApiError(error) : error;
   }
+  logChange(call.request, logger);
+  return call.json({});
 }
 
 /** Checks that the caller is root, and then reads the body of a route that has no query parameters. */
@@ -126,8 +158,7 @@ function memberFields({ id, name, peerUrls, clientUrls }: Member, maintenance: M
   return { id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner: learner !== null, ...learner };
 }
 
-function asApiError({ code, message }: MemberError): EtcdError | KvError {
+function asApiError({ code, message }: MemberError): EtcdError {
   if (code === "E_TIMEOUT" || code === "E_STOPPED") return new EtcdError(ErrorCode.RaftInternal, message, 0);
-  if (code === "E_BAD_CONTEXT") return new KvError(KvErrorCode.LimitExceeded, message);
   return invalidField(message);
 }

@@ -119,11 +119,13 @@ test("every JSON response matches its schema and has no undescribed field", asyn
   ])
     await call(line);
   await call("POST /kv/members", "", { peerURLs: ["http://127.0.0.1:1"] });
+  await call("POST /kv/members/promote", "", { id: server.id });
 
   expect([...untested]).toEqual([
     "GET /kv/watch",
     "GET /kv/list/{key}",
     "GET /kv/backup",
+    "POST /kv/members/promote", // succeeds only with a second running member
     "HEAD /v2/keys/{key}",
   ]);
 });

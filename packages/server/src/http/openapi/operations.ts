@@ -184,6 +184,12 @@ function clusterOperations({ Member }: Schemas): Operations {
       body: z.strictObject({ peerURLs: z.array(z.string()).min(1), autoPromote: z.boolean().default(true) }),
       responses: { 201: Member },
     },
+    "POST /kv/members/promote": {
+      id: "promoteLearner",
+      summary: "Make a learner that has caught up a voter; requires root and feature level 1",
+      body: z.strictObject({ id: z.string().regex(/^[0-9a-f]{1,16}$/) }),
+      responses: { 200: z.object({}) },
+    },
   };
 }
 

@@ -1,0 +1,77 @@
+// Reads the fields of `cluster status` that a member reports only in its metrics. Import this file lazily.
+
+import type { Client, Member } from "@kv/client";
+import { nullOnFailure } from "../cli/format-error.ts";
+
+const MIB = 1024 * 1024;
+
+/** A field is null if the member is unreachable or does not report it. */
+export interface MemberMetrics {
+  /** The program and its version, such as `kvd 1.2.0` or `etcd 2.3.8`. */
+  readonly version: string | null;
+  readonly featureLevel: number | null;
+  /** The memory budget for keys. */
+  readonly memory: {
+    readonly usedBytes: number;
+    readonly budgetBytes: number;
+    readonly full: boolean;
+  } | null;
+}
+
+/** Reads a member's metrics at the first of its client URLs that responds. */
+export async function readMemberMetrics(
+  client: Client,
+  { clientURLs }: Member,
+): Promise<MemberMetrics | null> {
+  for (const endpoint of clientURLs) {
+    const reported = await client.version({ endpoint }).catch(nullOnFailure);
+    if (reported === null) continue;
+    const text = (await readText(client.download("/metrics", { endpoint })).catch(nullOnFailure)) ?? "";
+    const usedBytes = sample(text, 'kv_memory_used_bytes{area="keys"}');
+    const budgetBytes = sample(text, 'kv_memory_budget_bytes{area="keys"}');
+    const full = sample(text, "kv_memory_budget_full") === 1;
+    return {
+      version: versionIn(text, reported.etcdserver),
+      featureLevel: sample(text, "kv_feature_level"),
+      memory: usedBytes === null || budgetBytes === null ? null : { usedBytes, budgetBytes, full },
+    };
+  }
+  return null;
+}
+
+/** Returns lines with the cluster's feature level and memory use, as far as they are known. */
+export function summarizeMetrics(members: readonly MemberMetrics[]): string[] {
+  const levels = members.flatMap(({ featureLevel }) => featureLevel ?? []);
+  const memories = members.flatMap(({ memory }) => memory ?? []);
+  const lines = levels.length === 0 ? [] : [`Feature level: ${Math.max(...levels)}`];
+  if (memories.length === 0) return lines;
+  const used = Math.max(...memories.map(({ usedBytes }) => usedBytes)) / MIB;
+  const budget = Math.min(...memories.map(({ budgetBytes }) => budgetBytes)) / MIB;
+  lines.push(
+    `Memory for keys: ${used.toFixed(1)} of ${budget.toFixed(1)} MiB (${Math.round((100 * used) / budget)}%)`,
+  );
+  if (memories.some(({ full }) => full))
+    lines.push(
+      "The memory budget is full and is rejecting writes. Delete keys or give the members more memory.",
+    );
+  return lines;
+}
+
+async function readText(chunks: AsyncIterable<Uint8Array>): Promise<string> {
+  const parts: Uint8Array[] = [];
+  for await (const chunk of chunks) parts.push(chunk);
+  return Buffer.concat(parts).toString();
+}
+
+function sample(metrics: string, series: string): number | null {
+  const line = metrics.split("\n").find((one) => one.startsWith(`${series} `));
+  return line === undefined ? null : Number(line.slice(series.length));
+}
+
+/** Prefers kvd's version from its metrics, because `/version` reports the etcd version that kvd implements. */
+function versionIn(metrics: string, etcdVersion: string): string | null {
+  const own = /^kv_build_info\{.*\bversion="([^"]+)"/m.exec(metrics)?.[1];
+  if (own !== undefined) return `kvd ${own}`;
+  if (/^go_goroutines /m.test(metrics)) return `etcd ${etcdVersion}`;
+  return metrics === "" ? null : "kvd";
+}
