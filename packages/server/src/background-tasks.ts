@@ -18,7 +18,6 @@ import type { Logger } from "./logger.ts";
 import { attributesJson } from "./cluster/member.ts";
 import { publishedUrls } from "./cluster/placeholder-urls.ts";
 import { publish } from "./cluster/publish.ts";
-import { awaitsIndexFloor, encodeIndexFloor, indexFloorAt } from "./replica/index-floor.ts";
 import type { Replica } from "./replica/replica.ts";
 import { encodeSync } from "./requests/request-codec.ts";
 import { LeaseTicker } from "./txn/lease-ticker.ts";
@@ -76,6 +75,7 @@ export class BackgroundTasks {
       },
     });
     this.#cancels = [
+      every(clock, SWEEP_INTERVAL_MS, () => replica.floorAgreement.tick()),
       every(clock, SWEEP_INTERVAL_MS, () => replica.proposals.sweep()),
       every(clock, SWEEP_INTERVAL_MS, () => replica.memory.tick()),
       every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
@@ -108,7 +108,6 @@ export class BackgroundTasks {
   /** Starts the lease clock and checks the member versions immediately after an election win. */
   becameLeader(): void {
     this.#leaseTicker.observeTerm();
-    if (awaitsIndexFloor(this.#deps.replica.store)) this.#sync();
     void this.#monitor.check();
   }
 
@@ -168,13 +167,7 @@ export class BackgroundTasks {
    */
   #sync(): void {
     const { replica, clock } = this.#deps;
-    if (!replica.leadership.isOwn) return;
-    if (awaitsIndexFloor(replica.store)) {
-      replica.node.submit(
-        encodeIndexFloor({ atIndex: replica.store.index, floor: indexFloorAt(clock.unixMs()) }),
-      );
-      return;
-    }
+    if (!replica.leadership.isOwn || replica.floorAgreement.isPending) return;
     const leaseTickMs = replica.cluster.featureLevel > 0 ? this.#leaseTicker.tick() : 0;
     // Fire and forget: the next SYNC makes up for a lost time, and a lost tick only extends the leases.
     replica.node.submit(encodeSync(clock.unixNanos(), leaseTickMs));

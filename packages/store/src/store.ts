@@ -341,13 +341,15 @@ export class Store {
   /**
    * Returns a copy-on-write view of the store. It copies only the list of leases. Until the view is encoded or closed, each
    * write first saves the data that it overwrites.
+   *
+   * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
    */
-  freeze(): FrozenStore {
+  freeze(skipTo?: number): FrozenStore {
     return new FrozenStore(this.rules.tree, {
-      index: this.#reachedIndex(),
+      index: skipTo ?? this.#reachedIndex(),
       version: this.#version,
       featureLevel: this.featureLevel,
-      history: this.#history.state(),
+      history: (skipTo === undefined ? this.#history : EventHistory.after(skipTo)).state(),
       stats: { ...this.rules.stats },
     });
   }

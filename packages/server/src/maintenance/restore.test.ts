@@ -56,7 +56,7 @@ async function snapshotIn(dataDir: string): Promise<string> {
 
 test("a restored member starts alone with the keys, a higher index, no history and TTLs for leases", async () => {
   await using directory = await temporaryDirectory();
-  const summary = await restore(await backupFile(), { dataDir: directory.path });
+  const summary = await restore(await backupFile(), { dataDir: directory.path, bumpIndex: 1e9 });
   const { server, lines } = await startSingle(memberConfig(directory.path));
   await using _ = server;
 

@@ -3,7 +3,7 @@
 // The directory gets a snapshot whose membership is that of the new cluster, so the member starts like any
 // restarted one. The members of a larger cluster are restored separately and must end up with identical state.
 // Their IDs therefore derive from every input, and members that were restored differently reject each other.
-// For the same reason, the index floor of level 1 is left to the first leader: see replica/index-floor.ts.
+// For the same reason, their index floor is left to the first leader: see replica/floor-agreement.ts.
 
 import { randomInt } from "node:crypto";
 import type { NodeId } from "@kv/raft";
@@ -15,7 +15,9 @@ import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts
 import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
-import { INDEX_BUMP, indexFloorAt, RESTORED_INDEX_PATH } from "../replica/index-floor.ts";
+import { warningsOnly } from "../logger.ts";
+import { AGREEMENT_PATH } from "../replica/floor-agreement.ts";
+import { INDEX_BUMP, indexFloorAt, recoveredIndex } from "../replica/index-floor.ts";
 import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
 import { LAST_BACKUP_PATH } from "./backups.ts";
 
@@ -32,7 +34,7 @@ export interface RestoreOptions {
   readonly initialClusterToken?: string | undefined;
   /**
    * Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000 at level 0.
-   * At level 1, the cluster by default raises its index to a floor from the wall clock when it first starts.
+   * At level 1, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
    */
   readonly bumpIndex?: number | undefined;
   /** The feature level, at most that of the backup, which is the default. */
@@ -45,7 +47,7 @@ export interface RestoreSummary {
   readonly memberId: NodeId;
   readonly clusterId: NodeId;
   readonly level: number;
-  /** The store index that the member starts with, before any floor from the wall clock. */
+  /** The store index that the member starts with. Several members raise it to their floor once they run. */
   readonly index: number;
   /** Whether authentication was enabled at the time of the backup, and so is now. */
   readonly isAuthEnabled: boolean;
@@ -134,14 +136,17 @@ export async function restoreWith(
   put(VERSION_PATH, level === 0 ? LEVEL_0_VERSION : clusterVersionAt(level));
   store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
-  // The bump also serves an older kvd, which sets no floor. It must not overtake the clock, or the floor would
-  // have no effect and each restore of this backup would start at the same index.
-  const limit = hasFloor ? indexFloorAt(Date.parse(header.time)) : Infinity;
-  const bumped = header.index + bumpIndex;
-  const index = Math.max(store.index + (hasFloor ? 1 : 0), bumped < limit ? bumped : 0);
-  if (index > INDEX_MAX) throw invalidOption(`the index bump would raise the index above ${INDEX_MAX}`);
-  if (hasFloor) put(RESTORED_INDEX_PATH, String(index));
-  store.skipTo(index);
+  if (!hasFloor) store.skipTo(Math.max(store.index, header.index + bumpIndex));
+  else if (isSingle) store.skipTo(recoveredIndex(store.index, clock.unixMs(), warningsOnly));
+  else {
+    // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
+    // this backup would start at the same index.
+    const bumped = header.index + bumpIndex;
+    const index = bumped < indexFloorAt(Date.parse(header.time)) ? bumped : store.index + 1;
+    put(AGREEMENT_PATH, String(index));
+    store.skipTo(index);
+  }
+  if (store.index > INDEX_MAX) throw invalidOption(`the index bump would raise the index above ${INDEX_MAX}`);
 
   const voters = members.map(({ id }) => id);
   const metadata = { nodeId: memberNamed(own).id, clusterId: clusterId(voters) };

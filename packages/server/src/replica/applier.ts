@@ -26,7 +26,6 @@ import { TxnApplier } from "../txn/txn-applier.ts";
 import { decodeTxnRequest } from "../txn/txn-codec.ts";
 import { HASH_PATH, type Request } from "../requests/request.ts";
 import type { Wait, Waiter } from "../requests/wait.ts";
-import { applyIndexFloor, decodeIndexFloor, type IndexFloor } from "./index-floor.ts";
 
 /** Receives applied membership changes, in order to update the transport or stop a removed member. */
 export interface MembershipObserver {
@@ -50,8 +49,6 @@ export interface ApplierDeps {
   readonly onForeignEntry: (index: number) => void;
   /** Called for an entry that asks every member to hash its state. It must not change the store. */
   readonly onHashRequest?: () => void;
-  /** Called after a FLOOR entry, even a repeated one. */
-  readonly onIndexFloor?: (entry: IndexFloor, isRaised: boolean) => void;
   /**
    * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
    */
@@ -124,24 +121,17 @@ export class Applier {
     const own = waiter?.value;
     const request = own === undefined || own.method === "TXN" ? requestIn(data) : own;
     if (request === null) {
-      if (this.#deps.cluster.featureLevel > 0) this.#applyFloor(index, data);
-      else this.#deps.onForeignEntry(index);
+      if (this.#deps.cluster.featureLevel > 0) {
+        const message = "cannot apply an entry with an unknown method";
+        throw new ClusterDataError(message, { code: "unknown-entry", raftIndex: index });
+      }
+      this.#deps.onForeignEntry(index);
       return;
     }
     this.#execute(request, waiter);
     // Reads that share this entry. They change only the local stats.
     if (waiter !== null && waiter.joined !== null)
       for (const reader of waiter.joined) this.#execute(reader.value, reader);
-  }
-
-  #applyFloor(index: number, data: Uint8Array): void {
-    const entry = decodeIndexFloor(data);
-    if (entry === null) {
-      const message = "cannot apply an entry with an unknown method";
-      throw new ClusterDataError(message, { code: "unknown-entry", raftIndex: index });
-    }
-    const isRaised = applyIndexFloor(this.#deps.store, entry);
-    this.#deps.onIndexFloor?.(entry, isRaised);
   }
 
   #execute(request: Proposal, waiter: Waiter<Proposal, Applied> | null): void {

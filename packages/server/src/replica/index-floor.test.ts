@@ -2,21 +2,17 @@ import { createReadStream } from "node:fs";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { Store } from "@kv/store";
-import { nodeFileSystem, pathsOf, reopenStorage } from "@kv/wal";
+import { nodeFileSystem } from "@kv/wal";
 import { expect, test, vi } from "vitest";
 import { systemClock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
 import { restoreBackup, restoreWith } from "../maintenance/restore.ts";
 import { newRequest } from "../requests/request.ts";
+import { silentLogger } from "../http/testing/silent-logger.ts";
+import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
-import {
-  applyIndexFloor,
-  decodeIndexFloor,
-  encodeIndexFloor,
-  INDEX_BUMP,
-  indexFloorAt,
-} from "./index-floor.ts";
+import { INDEX_BUMP } from "./index-floor.ts";
 
 const BACKUP = join(import.meta.dirname, "../../fixtures/4eaf3b2b/level-1/kv.backup");
 const NOW_MS = Date.UTC(2030, 0, 1);
@@ -41,7 +37,12 @@ test("restores of a backup that was taken just after a recovery start at differe
   for (const seconds of [2, 3]) {
     await using directory = await temporaryDirectory();
     const backup = encodeBackup(header, store.freeze().encode({ pause: async () => {} }));
-    await restoreBackup(backup, { dataDir: directory.path });
+    const clock = { ...systemClock, unixMs: () => NOW_MS + seconds * 1_000 };
+    await restoreWith(
+      backup,
+      { dataDir: directory.path },
+      { fileSystem: nodeFileSystem, clock, random: () => 0 },
+    );
     expect((await run(directory.path, NOW_MS + seconds * 1_000)).index).toBe(FLOOR + seconds * 1e6 + 1);
     expect((await run(directory.path, NOW_MS + 60_000)).index).toBe(FLOOR + seconds * 1e6 + 2);
   }
@@ -70,7 +71,7 @@ test("members that are restored with different clocks get the same index and clu
   expect(await restore("b", NOW_MS)).toMatchObject({ index, clusterId });
 });
 
-test("each forced start raises the index, and leaves no FLOOR entry for an older kvd to replay", async () => {
+test("each forced start raises the index, and a restart keeps it", async () => {
   await using directory = await temporaryDirectory();
   const [original, copy] = [join(directory.path, "original"), join(directory.path, "copy")];
   await run(original, NOW_MS, { featureLevel: 1 });
@@ -79,11 +80,7 @@ test("each forced start raises the index, and leaves no FLOOR entry for an older
     const { index, watch } = await run(dataDir, NOW_MS + seconds * 1_000, { forceNewCluster: true });
     expect(index).toBe(FLOOR + seconds * 1e6 + 1);
     expect(watch).toThrow(expect.objectContaining({ errorCode: 401 }));
-    const { stable, log } = await reopenStorage(pathsOf(dataDir));
-    await stable.close();
-    expect(log.entries.filter(({ data }) => data !== null && decodeIndexFloor(data) !== null)).toStrictEqual(
-      [],
-    );
+    expect((await run(dataDir, NOW_MS)).index).toBe(index + 1);
   }
 });
 
@@ -101,10 +98,16 @@ test.for([1971, 2250])("a clock in %i leads to a fixed bump and a warning", asyn
   expect(output).toContain("index-ahead-of-clock");
 });
 
-test("a floor that a second leader repeats has no effect", () => {
-  const store = new Store({ now: () => 0n });
-  store.skipTo(5);
-  for (const unixMs of [NOW_MS, NOW_MS + 500])
-    applyIndexFloor(store, decodeIndexFloor(encodeIndexFloor({ atIndex: 5, floor: indexFloorAt(unixMs) }))!);
-  expect(store.index).toBe(FLOOR);
+test("a forced start that is interrupted before its snapshot changes nothing", async () => {
+  await using directory = await temporaryDirectory();
+  const before = await run(directory.path, NOW_MS, { featureLevel: 1 });
+  const fileSystem = { ...nodeFileSystem, rename: () => Promise.reject(new Error("power loss")) };
+  const config = memberConfig(directory.path, { forceNewCluster: true });
+  const interrupt = () =>
+    expect(createServer(config, { fileSystem, logger: silentLogger })).rejects.toThrow(/snap/);
+  await interrupt();
+  for (const count of [1, 2]) expect((await run(directory.path, NOW_MS)).index).toBe(before.index + count);
+  await interrupt();
+  expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(FLOOR + 1);
+  expect((await run(directory.path, NOW_MS)).index).toBe(FLOOR + 2);
 });

@@ -40,8 +40,8 @@ import {
 import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { TimedSaves } from "./disk-stall.ts";
+import { FloorAgreement } from "./floor-agreement.ts";
 import { FormatGuard } from "./format-guard.ts";
-import { awaitsIndexFloor, logIndexFloor } from "./index-floor.ts";
 import { IdGenerator } from "../requests/id-generator.ts";
 import { Leadership } from "./leadership.ts";
 import { prepareShutdown } from "./leader-transfer.ts";
@@ -109,6 +109,7 @@ export class Replica {
   readonly compatMode: CompatMode;
   readonly snapshots: Snapshots;
   readonly memory: MemberMemory;
+  readonly floorAgreement: FloorAgreement;
   readonly formatGuard: FormatGuard;
   readonly disk: TimedSaves;
   /** Null if the member has published before this start. */
@@ -120,8 +121,6 @@ export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #config: Pick<ServerConfig, "electionMs">;
   readonly #peers: Peers;
-  /** The index of a restored store that awaits its floor, or -1. */
-  readonly #restoredIndex: number;
   #appliedTerm = 0;
   readonly #preVoteFallback: PreVoteFallback;
 
@@ -140,6 +139,7 @@ export class Replica {
     this.#replayUntil = started.peers?.length ?? started.memory.initialState().hardState.commit;
     this.#removedLater = pendingRemovals(started.memory);
     this.#started = started;
+    const applied = started.memory.snapshot().meta;
     this.fsyncDurations = started.storage.fsyncDurations;
     const now = (): number => clock.now();
     const isMarked = started.format !== undefined;
@@ -155,7 +155,14 @@ export class Replica {
     this.#config = config;
     this.id = started.id;
     this.store = started.store;
-    this.#restoredIndex = awaitsIndexFloor(this.store) ? this.store.index : -1;
+    this.floorAgreement = new FloorAgreement({
+      id: this.id,
+      store: this.store,
+      node: () => this.node,
+      clock,
+      logger,
+      onFatal: events.onFatal,
+    });
     this.store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
     this.cluster = new Cluster(started.clusterId, this.store, {
       onVersion: events.onVersion,
@@ -178,7 +185,9 @@ export class Replica {
       timeoutMs,
       now: () => clock.now(),
       submit: (data) =>
-        this.#isRecovering || this.snapshots.mustDelay(data.length) ? "dropped" : this.node.submit(data),
+        this.floorAgreement.isPending || this.snapshots.mustDelay(data.length)
+          ? "dropped"
+          : this.node.submit(data),
       term: () => this.node.term,
       leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
@@ -190,7 +199,7 @@ export class Replica {
     this.membership = new ConfChangeProposer({
       ids,
       timeoutMs,
-      submit: (change) => this.node.submitConfChange(change),
+      submit: (change) => (this.floorAgreement.isPending ? "dropped" : this.node.submitConfChange(change)),
       term: () => this.node.term,
       after: (delayMs, callback) => clock.after(delayMs, callback),
     });
@@ -210,17 +219,13 @@ export class Replica {
         onHashRequest: () => {
           if (this.#hasReplayed) events.onHashRequest();
         },
-        onIndexFloor: (entry, isRaised) => {
-          if (isRaised) logIndexFloor(logger, entry, this.store.index);
-          this.snapshots.compactThrough(this.applier.index);
-        },
         onForeignEntry: (index) =>
           logger.warn("skipped an entry that is not a v2 request", {
             code: "non-v2-entry",
             raftIndex: index,
           }),
       },
-      started.applied,
+      applied,
     );
     this.snapshots = new Snapshots(
       {
@@ -237,7 +242,7 @@ export class Replica {
         yieldLoop: () => this.#yieldLoop(),
         onFatal: events.onFatal,
       },
-      started.applied.index,
+      applied.index,
       stateBytesOf(started.memory.snapshot()),
     );
     this.#preVoteFallback = new PreVoteFallback({
@@ -279,7 +284,7 @@ export class Replica {
     });
     this.firstContact = this.#startFirstContact(config);
     this.node = this.#startNode(config);
-    this.#campaignIfAlone(started.applied.index);
+    this.#campaignIfAlone(applied.index);
   }
 
   /**
@@ -423,7 +428,7 @@ export class Replica {
         id: this.id,
         electionTick,
         heartbeatTick: 1,
-        applied: started.applied.index,
+        applied: this.applier.index,
         maxInflightMsgs: MAX_INFLIGHT_APPENDS,
         compat: this.compatMode.compat,
         keepElectionTimer: true,
@@ -533,8 +538,8 @@ export class Replica {
 
   /** Connects to the members that are known before WAL replay. */
   #connectKnownMembers(): void {
-    const { applied, known } = this.#started;
-    if (applied.index > 0) this.cluster.recover();
+    const { known } = this.#started;
+    if (this.applier.index > 0) this.cluster.recover();
     this.meet(known);
   }
 
@@ -546,11 +551,6 @@ export class Replica {
     if (!this.#isAlone) return;
     // Defer until raft has also registered the entries as applied.
     this.#deps.clock.defer(() => this.node.campaign());
-  }
-
-  /** Whether proposals must wait for the index floor and its snapshot. */
-  get #isRecovering(): boolean {
-    return this.store.index === this.#restoredIndex || this.snapshots.isCompacting;
   }
 
   get #isAlone(): boolean {

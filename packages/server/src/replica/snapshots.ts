@@ -64,8 +64,6 @@ export class Snapshots {
   /** The feature level of the last snapshot. */
   #featureLevel: number;
   #taking: Promise<void> | null = null;
-  /** The index of an entry that must leave the raft log, or 0. */
-  #compactIndex = 0;
 
   /**
    * `lastIndex` and `stateBytes` describe the snapshot that the member started from, and are 0 without one.
@@ -99,16 +97,6 @@ export class Snapshots {
     return this.#taking !== null && entries.some(({ data }) => this.mustDelay(data?.length ?? 0));
   }
 
-  /** Makes a snapshot due that keeps no entries, so that no member receives or replays the one at `index`. */
-  compactThrough(index: number): void {
-    this.#compactIndex = index;
-  }
-
-  /** Whether the snapshot that `compactThrough` requested is not durable yet. */
-  get isCompacting(): boolean {
-    return this.#compactIndex > 0;
-  }
-
   /** Starts a snapshot if one is due. Call it with the last index after applying entries. */
   applied(index: number): void {
     if (this.#taking !== null || !this.#isDue(index)) return;
@@ -128,7 +116,6 @@ export class Snapshots {
   /** Records a snapshot from the leader, which postpones the next local one. */
   received(index: number): void {
     this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
-    this.#compactIndex = 0;
     this.#lastIndex = Math.max(this.#lastIndex, index);
     this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
@@ -150,7 +137,7 @@ export class Snapshots {
 
   #isDue(index: number): boolean {
     const { snapshotCount, logLimitBytes } = this.#deps;
-    if (this.#appliedLevel > this.#featureLevel || this.isCompacting) return true;
+    if (this.#appliedLevel > this.#featureLevel) return true;
     const entryCount = index - this.#lastIndex;
     if (entryCount > snapshotCount * MAX_STRETCH) return true;
     return isSnapshotDue({
@@ -181,9 +168,7 @@ export class Snapshots {
       await this.#deps.yieldLoop();
       const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
       const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
-      const keep = this.isCompacting ? { keepEntries: 0, keepBytes: 0 } : { keepEntries, keepBytes };
-      await this.#deps.save(index, confState, encode.call(this), keep);
-      if (index >= this.#compactIndex) this.#compactIndex = 0;
+      await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
     } catch (error) {
       if (!isSuperfluous(error)) throw error;
       this.#deps.logger.info("dropped a snapshot", { raftIndex: index, reason: error.code });

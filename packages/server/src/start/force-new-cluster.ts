@@ -4,7 +4,7 @@
 //   before   1 ... commit | writes | add d ...             cut at the first uncommitted conf change
 //   after    1 ... commit | writes | remove b, remove c    all of it is marked committed
 //
-// At feature level 1, a FLOOR entry precedes the removals, so that no crash leaves a single member without it.
+// At feature level 1, the result is saved as a snapshot instead, which also raises the store index.
 //
 // Writes after the commit index are kept because they may have been acknowledged: a member learns of a commit
 // after it has written the entry, and a power loss can make it forget.
@@ -13,8 +13,9 @@
 // of the state machine. This one drops them, because the applier would make an uncommitted removal of the
 // survivor permanent, and it writes the member JSON that etcd expects.
 
+import { setImmediate } from "node:timers/promises";
 import { ConfChangeType, EntryType, MemoryStorage } from "@kv/raft";
-import type { ConfState, Entry, HardState, NodeId } from "@kv/raft";
+import type { ConfState, Entry, HardState, NodeId, Snapshot } from "@kv/raft";
 import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
@@ -23,8 +24,10 @@ import { storedMembers, VERSION_PATH } from "../cluster/cluster.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
 import { featureLevelOf } from "../cluster/feature-level.ts";
-import { encodeIndexFloor, indexFloorAt } from "../replica/index-floor.ts";
+import { StartError } from "../errors.ts";
+import { recoveredIndex } from "../replica/index-floor.ts";
 import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { StoredState } from "../stored/stored-state.ts";
 import type { Bootstrapped, StartContext } from "./bootstrap.ts";
 
 interface RaftLog {
@@ -36,73 +39,117 @@ interface RaftLog {
 /** The default peer URLs of a restored backup, in etcd's order. */
 const RESTORED_PEER_URLS = ["http://localhost:7001", "http://localhost:2380"];
 
+/** Limits the entries applied between yields to the event loop. */
+const SLICE_ENTRIES = 256;
+
 /** Rewrites the WAL. Returns null if the flag is ignored. @throws {StartError} if the old cluster runs. */
 export async function forceNewCluster(
-  { stable, metadata: { nodeId: id, clusterId }, log, snapshot }: OpenedStorage,
+  opened: OpenedStorage,
   store: Store,
   context: StartContext,
 ): Promise<Pick<Bootstrapped, "memory" | "previousPeers"> | null> {
   const { config, logger } = context;
+  const { stable, log, snapshot } = opened;
+  const { nodeId: id, clusterId } = opened.metadata;
   const committed = log.entries.filter(({ index }) => index <= log.hardState.commit);
   const fold = new ConfChangeFold(null, storedMembers(store)).applyEntries(committed);
   const members = [...fold.members.values()];
   if (!(await mayForceNewCluster({ id, clusterId, members }, committed, context))) return null;
   const urls = config.initialAdvertisePeerUrls;
-  const versions = [store.peek(VERSION_PATH), ...keptEntries(log).map(clusterVersionIn)];
-  // A member that is already alone needs the floor too, because its directory may be an old copy.
-  const hasFloor = versions.some((version) => featureLevelOf(version) > 0);
   const { hardState, entries, appended } = buildSingleMemberLog(
     id,
     log,
     snapshot?.meta.confState ?? null,
     urls,
-    hasFloor ? indexFloorAt(Number(context.now() / 1_000_000n)) : null,
   );
-  if (appended.length > 0) {
+  const versions = [store.peek(VERSION_PATH), ...entries.map(clusterVersionIn)];
+  // A member that is already alone needs the floor too, because its directory may be an old copy.
+  const hasFloor = versions.some((version) => featureLevelOf(version) > 0);
+  const memory = new MemoryStorage();
+  if (hasFloor) {
+    const raised = await saveRaisedSnapshot(opened, { hardState, entries }, store, context);
+    memory.applySnapshot(raised);
+    memory.setHardState({ ...hardState, commit: raised.meta.index });
+  } else {
+    if (snapshot !== null) memory.applySnapshot(snapshot);
+    memory.setHardState(hardState);
+    memory.append(entries);
+  }
+  if (hasFloor || appended.length > 0) {
     // etcd saves only the entries. With the hard state, a crash right after this leaves a single member.
-    await stable.save({ hardState, entries: appended, snapshot: null, mustSync: true, isLone: false });
+    const batch = { hardState: memory.initialState().hardState, entries: hasFloor ? [] : appended };
+    await stable.save({ ...batch, snapshot: null, mustSync: true, isLone: false });
     // The member keeps its stored peer URLs. If they are stale, adding a second member loses quorum.
     const peerUrls = (fold.members.get(id)?.peerUrls ?? urls).join(",");
     const hint = "if peerUrls is stale, run kvctl member update before you add members";
     const fields = { code: "forced-new-cluster", member: id, peerUrls, hint };
     logger.notice("forced a single-member cluster: remove --force-new-cluster before the next start", fields);
   }
-  const memory = new MemoryStorage();
-  if (snapshot !== null) memory.applySnapshot(snapshot);
-  memory.setHardState(hardState);
-  memory.append(entries);
   return { memory, previousPeers: previousPeers(id, members, config) };
 }
 
 /**
+ * Applies the single-member raft log to `store`, raises its index, and saves it as a snapshot after the end of the
+ * WAL. The file appears atomically, so a crash leaves both the removals and the floor, or neither.
+ */
+async function saveRaisedSnapshot(
+  { stable, metadata: { nodeId }, log, memory }: OpenedStorage,
+  { hardState, entries }: RaftLog,
+  store: Store,
+  { now, logger, yieldLoop = setImmediate }: StartContext,
+): Promise<Snapshot> {
+  const state = new StoredState(now, { from: { store, meta: memory.snapshot().meta } });
+  for (const entry of entries) {
+    state.apply(entry);
+    if (entry.index % SLICE_ENTRIES === 0) await yieldLoop();
+  }
+  if (state.isRemoved(nodeId)) {
+    const message = "cannot force a new cluster from a member that was removed";
+    throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
+  }
+  store.skipTo(recoveredIndex(store.index, Number(now() / 1_000_000n), logger));
+  const meta = {
+    index: Math.max(hardState.commit, log.entries.at(-1)?.index ?? 0) + 1,
+    term: hardState.term,
+    confState: { voters: [nodeId], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
+  };
+  let sizeBytes = 0;
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of store.freeze().encode({ pause: yieldLoop, reuseBuffer: true })) {
+      sizeBytes += chunk.length;
+      yield chunk;
+    }
+  }
+  await stable.snapshotFiles.save(meta, chunks());
+  logger.info("raised the store index after a recovery", { index: store.index });
+  return { meta, data: null, source: stable.snapshotFiles.source(meta, sizeBytes) };
+}
+
+/**
  * Computes the single-member raft log. `appended` is the part that is not in the WAL yet, and is empty if the
- * member is already alone and `floor` is null. A backup has a new ID that no entry names, so it is added at
- * `peerUrls`.
+ * member is already alone. A backup has a new ID that no entry names, so it is added at `peerUrls`.
  */
 export function buildSingleMemberLog(
   own: NodeId,
   { hardState, entries }: RaftLog,
   confState: ConfState | null,
   peerUrls: readonly string[] = RESTORED_PEER_URLS,
-  floor: number | null = null,
 ): RaftLog & { readonly appended: readonly Entry[] } {
-  const kept = keptEntries({ hardState, entries });
+  const end = entries.findIndex(({ type, index }) => index > hardState.commit && type !== EntryType.Normal);
+  const kept = end === -1 ? entries : entries.slice(0, end);
   const lastIndex = Math.max(hardState.commit, kept.at(-1)?.index ?? 0);
   // Every entry needs a term, and a log that never had a leader has none.
   const term = Math.max(1, hardState.term, kept.at(-1)?.term ?? 0);
   // The fold includes rejected additions, which is harmless: removing a non-member has no effect.
   const changes = confChanges(own, new ConfChangeFold(confState).applyEntries(kept), peerUrls);
-  const appended = [
-    ...(floor === null ? [] : [{ type: EntryType.Normal, data: encodeIndexFloor({ atIndex: 0, floor }) }]),
-    ...changes.map((data) => ({ type: EntryType.ConfChange, data })),
-  ].map(({ type, data }, i) => ({ type, term, index: lastIndex + 1 + i, data }));
+  const appended = changes.map((data, i) => ({
+    type: EntryType.ConfChange,
+    term,
+    index: lastIndex + 1 + i,
+    data,
+  }));
   const commit = lastIndex + appended.length;
   return { hardState: { ...hardState, term, commit }, entries: [...kept, ...appended], appended };
-}
-
-function keptEntries({ hardState, entries }: RaftLog): readonly Entry[] {
-  const end = entries.findIndex(({ type, index }) => index > hardState.commit && type !== EntryType.Normal);
-  return end === -1 ? entries : entries.slice(0, end);
 }
 
 function confChanges(

@@ -4,7 +4,6 @@ import { ConfChangeType, EntryType, RaftError, type Entry } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import { VERSION_PATH } from "../cluster/cluster.ts";
 import { decodeMemberContext } from "../cluster/member.ts";
-import { decodeIndexFloor } from "../replica/index-floor.ts";
 import { decodeRequest } from "../requests/request-codec.ts";
 import type { Request } from "../requests/request.ts";
 import { decodeTxnRequest } from "../txn/txn-codec.ts";
@@ -59,17 +58,14 @@ export function summarize({ type, data }: Entry): EntrySummary {
 export interface TxnSummary {
   /** The number of conditions. */
   readonly checkCount: number;
-  /** The writes and lease operations. `target` is a store path, a lease ID or an index. */
+  /** The writes and lease operations. `target` is a store path or a lease ID. */
   readonly operations: readonly { readonly op: string; readonly target: string }[];
 }
 
-/** Describes a transaction, lease operations or an index floor. Returns null for any other or a corrupt entry. */
+/** Describes a transaction or a batch of lease operations. Returns null for any other or a corrupt entry. */
 export function summarizeTxn({ type, data }: Entry): TxnSummary | null {
-  if (type !== EntryType.Normal || data === null) return null;
-  const raise = decodeIndexFloor(data);
-  if (raise !== null) return { checkCount: 0, operations: [{ op: "raise-index", target: `${raise.floor}` }] };
   try {
-    const txn = decodeTxnRequest(data);
+    const txn = type === EntryType.Normal && data !== null ? decodeTxnRequest(data) : null;
     if (txn === null) return null;
     const operations = [
       ...txn.leaseOps.map(({ op, lease }) => ({ op, target: lease })),

@@ -1,6 +1,6 @@
 // Rebuilds a member's state from its files, offline, with the same applier that a running member uses.
 
-import { EntryType, NONE, type Entry, type NodeId, type Snapshot } from "@kv/raft";
+import { EntryType, NONE, type Entry, type NodeId, type Snapshot, type SnapshotMeta } from "@kv/raft";
 import { compareNodeIds, decodeConfChange } from "@kv/raft/codec";
 import { Store, type UnixNanos } from "@kv/store";
 import { Cluster, ETCD_35, NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
@@ -22,10 +22,20 @@ export class StoredState {
 
   /**
    * `now` is used for remaining TTLs. `isEtcd35` applies all entries as etcd 3.5 does, including those from
-   * before the upgrade to it: see {@link StoredState.revisedAt}.
+   * before the upgrade to it: see {@link StoredState.revisedAt}. `from` continues in a store that already holds
+   * the snapshot with the given metadata.
    */
-  constructor(now: () => UnixNanos, { isEtcd35 = false }: { readonly isEtcd35?: boolean } = {}) {
-    this.store = new Store({ namespaces: NAMESPACES, now });
+  constructor(
+    now: () => UnixNanos,
+    {
+      isEtcd35 = false,
+      from,
+    }: {
+      readonly isEtcd35?: boolean;
+      readonly from?: { readonly store: Store; readonly meta: SnapshotMeta };
+    } = {},
+  ) {
+    this.store = from?.store ?? new Store({ namespaces: NAMESPACES, now });
     this.#cluster = new Cluster(NONE, this.store, {
       onVersion: ignore,
       ownVersion: RELEASE.version,
@@ -47,6 +57,7 @@ export class StoredState {
       },
       { index: 0, term: 0 },
     );
+    if (from !== undefined) this.#continueFrom(from.meta);
   }
 
   /** The index of the last applied entry. */
@@ -96,6 +107,10 @@ export class StoredState {
   /** @throws {StoreDataError} if the data is malformed; an `Error` if it requires a newer kvd. */
   restore({ meta, data }: Snapshot): void {
     this.store.recover(data ?? new Uint8Array());
+    this.#continueFrom(meta);
+  }
+
+  #continueFrom(meta: SnapshotMeta): void {
     this.#cluster.recover();
     this.#applier.restored(meta);
     this.#hasEarlyUpdate = false;
