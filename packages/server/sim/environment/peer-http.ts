@@ -128,7 +128,8 @@ class Call {
     this.#socket = socket;
     socket.onClosed = (code) => this.fail(systemError(code, origin));
     this.#receiver.onConnect?.();
-    this.#send(socket, server, to.listener.handler);
+    const { listener } = to;
+    this.#send(socket, server, (request) => listener.handler(request));
   }
 
   #send(socket: Socket, server: Socket, handler: HttpHandler): void {
@@ -182,7 +183,7 @@ class SimRequest implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly rawPath: string;
-  readonly query = "";
+  readonly query: string;
   readonly remote: { readonly address: string };
   readonly #socket: Socket;
   readonly #headers: Headers;
@@ -191,7 +192,9 @@ class SimRequest implements HttpRequest {
 
   constructor(socket: Socket, { method, path, headers = {} }: PeerRequest, body: Uint8Array) {
     this.method = method;
-    this.path = this.rawPath = path;
+    const [rawPath = "", query = ""] = path.split("?");
+    this.path = this.rawPath = rawPath;
+    this.query = query;
     this.remote = { address: socket.other.host.address };
     this.#socket = socket;
     this.#headers = headers;
