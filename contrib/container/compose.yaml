@@ -14,6 +14,7 @@ x-member: &member
 x-settings: &settings
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_INITIAL_CLUSTER: a=http://kvd-a:2380,b=http://kvd-b:2380,c=http://kvd-c:2380
+  ETCD_INITIAL_CLUSTER_STATE: auto
   ETCD_INITIAL_CLUSTER_TOKEN: compose-1
   ETCD_FEATURE_LEVEL: "1"
 

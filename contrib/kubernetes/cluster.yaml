@@ -5,8 +5,9 @@ kind: ConfigMap
 metadata:
   name: kvd
 data:
+  # These members bootstrap the cluster. Further replicas join through them and need not be listed.
   ETCD_INITIAL_CLUSTER: kvd-0=http://kvd-0.kvd-members:2380,kvd-1=http://kvd-1.kvd-members:2380,kvd-2=http://kvd-2.kvd-members:2380
-  ETCD_INITIAL_CLUSTER_STATE: new
+  ETCD_INITIAL_CLUSTER_STATE: auto
   ETCD_FEATURE_LEVEL: "1"
 ---
 # Gives each member a DNS name that follows its pod's IP address.
@@ -39,9 +40,9 @@ metadata:
   name: kvd
 spec:
   serviceName: kvd-members
-  # Changing this number does not change the cluster's membership.
+  # New replicas join automatically. Before you lower this number, remove their members.
   replicas: 3
-  # The first member is not ready until a second one runs.
+  # No member is ready until all listed members have started once.
   podManagementPolicy: Parallel
   # Lets the peers see a restarted member's new address before a rollout stops the next member.
   minReadySeconds: 30
@@ -90,9 +91,9 @@ spec:
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
-          # Allows ten minutes for loading a large snapshot.
+          # Checks liveness only, because an empty member may wait for its peers indefinitely.
           startupProbe:
-            httpGet: { path: /readyz/serializable_read, port: client }
+            httpGet: { path: /livez, port: client }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
@@ -129,11 +130,12 @@ kind: PodDisruptionBudget
 metadata:
   name: kvd
 spec:
+  # A member that is waiting or catching up is not ready, so it counts as unavailable.
   maxUnavailable: 1
   selector:
     matchLabels: { app.kubernetes.io/name: kvd }
 ---
-# Without peer TLS, any pod that reaches the peer port can read and change all keys.
+# Without peer TLS, any pod that reaches the peer port can join, and read and change all keys.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,9 +1,9 @@
-# Restores the newest backup into the volume of one stopped member, and keeps its previous data in
-# /var/lib/kvd/replaced.*. See docs/deploy/kubernetes.md, which replaces MEMBER and IMAGE.
+# Restores the newest backup into the volume of the stopped member kvd-0, and keeps its previous data in
+# /var/lib/kvd/replaced.*. The other members must start empty. See docs/deploy/kubernetes.md, which replaces IMAGE.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: restore-MEMBER
+  name: kvd-restore
 spec:
   backoffLimit: 0
   template:
@@ -22,14 +22,12 @@ spec:
         - name: restore
           image: IMAGE
           workingDir: /var/lib/kvd
-          envFrom:
-            - configMapRef: { name: kvd }
           command:
             - sh
             - -ec
             - |
               rm -rf restored
-              kvctl restore /backups/kvd --data-dir restored --name MEMBER --initial-cluster "$ETCD_INITIAL_CLUSTER"
+              kvctl restore /backups/kvd --data-dir restored
               [ ! -e default ] || mv default "replaced.$(date +%s)"
               mv restored default
           securityContext:
@@ -41,6 +39,6 @@ spec:
             - { name: backups, mountPath: /backups, readOnly: true }
       volumes:
         - name: data
-          persistentVolumeClaim: { claimName: data-MEMBER }
+          persistentVolumeClaim: { claimName: data-kvd-0 }
         - name: backups
           persistentVolumeClaim: { claimName: kvd-backups }

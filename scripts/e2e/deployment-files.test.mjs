@@ -2,7 +2,7 @@
 // manifests. It needs no container engine.
 
 import { execFile } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
@@ -12,7 +12,6 @@ import { parse, parseAllDocuments } from "yaml";
 import { ServerProcess } from "../../apps/kvd/test/harness/server-process.ts";
 import { ROOT } from "../checks/documents.mjs";
 import { freePort } from "../support/free-port.mjs";
-import { memberFlags } from "../support/member-flags.mjs";
 
 const read = (path) => readFileSync(join(ROOT, "contrib", path), "utf8");
 const resources = ["cluster", "backup", "restore"]
@@ -65,6 +64,7 @@ test.each([
   expect(stdout).toBe("configuration is valid\n");
   expect(stderr).not.toMatch(/ W \| |\$\(/);
   expect(env.ETCD_INITIAL_ADVERTISE_PEER_URLS).toBe(`http://${host}:2380`);
+  expect(env.ETCD_INITIAL_CLUSTER_STATE).toBe("auto");
 });
 
 test("each Compose service has its own named volume", () => {
@@ -76,34 +76,93 @@ test("each Compose service has its own named volume", () => {
   expect(names).toStrictEqual(Object.keys(compose.volumes));
 });
 
-test("the probes pass, and the restore Job restores the CronJob's backup", { timeout: 120_000 }, async () => {
-  const clientUrl = `http://127.0.0.1:${await freePort()}`;
-  const peerUrl = `http://127.0.0.1:${await freePort()}`;
-  const server = new ServerProcess(
-    memberFlags({ name: "a", dataDir: join(directory, "a"), clientUrl, peerUrl }),
+/** Returns stand-ins for the StatefulSet's first pods, with loopback ports instead of DNS names. */
+async function localPods(count) {
+  const urls = new Map();
+  const localize = (text) =>
+    text.replaceAll(/http:\/\/(kvd-\d)\.[\w.-]+(:\d+)/g, (_, name, port) => urls.get(name + port));
+  const names = Array.from({ length: count }, (_, i) => `kvd-${i}`);
+  for (const name of names)
+    for (const port of [2379, 2380]) urls.set(`${name}:${port}`, `http://127.0.0.1:${await freePort()}`);
+  return names.map((name) => {
+    const clientUrl = urls.get(`${name}:2379`);
+    const volume = join(directory, `data-${name}`);
+    const env = {
+      ...Object.fromEntries(
+        Object.entries(podEnvironment(name)).map(([key, value]) => [key, localize(value)]),
+      ),
+      ETCD_DATA_DIR: join(volume, "default"),
+      ETCD_LISTEN_CLIENT_URLS: clientUrl,
+      ETCD_LISTEN_PEER_URLS: urls.get(`${name}:2380`),
+    };
+    let server;
+    onTestFinished(() => server?.kill("SIGKILL"));
+    return {
+      clientUrl,
+      volume,
+      start: () => (server = new ServerProcess([], { env })),
+      stop: () => server.kill("SIGKILL"),
+      probe: async (kind) => (await fetch(clientUrl + memberContainer[`${kind}Probe`].httpGet.path)).status,
+    };
+  });
+}
+
+async function untilReady(members) {
+  for (const pod of members) await expect.poll(() => pod.probe("readiness"), { timeout: 60_000 }).toBe(200);
+}
+
+/** Returns a Job's command for this machine. */
+function jobCommand({ spec }, clientUrl) {
+  return spec.template.spec.containers[0].command.map((word) =>
+    word.replace("http://kvd:2379", clientUrl).replace("/backups", join(directory, "backups")),
   );
-  onTestFinished(() => server.kill("SIGKILL"));
-  await server.logged(/published/);
-  for (const probe of ["startupProbe", "livenessProbe", "readinessProbe"]) {
-    const statusOf = async () => (await fetch(clientUrl + memberContainer[probe].httpGet.path)).status;
-    await expect.poll(statusOf, { timeout: 30_000 }).toBe(200);
-  }
-  const localize = ({ containers: [{ command }] }) =>
-    command.map((word) =>
-      word
-        .replace("http://kvd:2379", clientUrl)
-        .replace("/backups", join(directory, "backups"))
-        .replace("MEMBER", pods[0]),
-    );
-  const volume = join(directory, "volume");
-  mkdirSync(join(volume, "default"), { recursive: true });
-  const restore = () => run(localize(resource("Job").spec.template.spec), resource("ConfigMap").data, volume);
+}
 
-  await expect(restore()).rejects.toThrow("backups");
-  expect(readdirSync(volume)).toStrictEqual(["default"]);
-  await run(localize(resource("CronJob").spec.jobTemplate.spec.template.spec), {});
-  await restore();
+test(
+  "the pods bootstrap, recover from quorum loss with the Jobs, and scale up",
+  { timeout: 240_000 },
+  async () => {
+    const all = await localPods(5);
+    const [first, second, third] = all;
+    const job = resource("Job");
+    const { claimName } = job.spec.template.spec.volumes[0].persistentVolumeClaim;
+    const restore = () => run(jobCommand(job), {}, join(directory, claimName));
+    const backup = jobCommand(resource("CronJob").spec.jobTemplate, second.clientUrl);
+    const kvctl = async (...args) =>
+      (
+        await run(
+          [
+            "kvctl",
+            "--endpoints",
+            second.clientUrl,
+            "--no-sync",
+            "--timeout=30s",
+            "--total-timeout=0",
+            ...args,
+          ],
+          {},
+        )
+      ).stdout;
 
-  expect(readdirSync(volume)).toStrictEqual(["default", expect.stringMatching(/^replaced\.\d+$/)]);
-  expect(readdirSync(join(volume, "default"))).toStrictEqual(["member"]);
-});
+    await first.start().logged(/code=waiting-for-cluster/);
+    expect(await Promise.all(["startup", "liveness", "readiness"].map(first.probe))).toEqual([200, 200, 503]);
+    for (const pod of [second, third]) pod.start();
+    await untilReady([first, second, third]);
+    await expect(restore()).rejects.toThrow("backups");
+    expect(readdirSync(first.volume)).toStrictEqual(["default"]);
+    await run(backup, {});
+    await kvctl("set", "/color", "green");
+
+    await Promise.all([first.stop(), third.stop()]);
+    await run([...backup, "--stale"], {});
+    await second.stop();
+    await restore();
+    expect(readdirSync(first.volume)).toStrictEqual(["default", expect.stringMatching(/^replaced\.\d+$/)]);
+    for (const { volume } of [second, third]) rmSync(volume, { recursive: true });
+    for (const pod of all) pod.start();
+    await untilReady(all);
+
+    expect(await kvctl("get", "--quorum", "/color")).toBe("green\n");
+    expect((await kvctl("member", "list")).match(/name=kvd-\d/g)).toHaveLength(5);
+  },
+);

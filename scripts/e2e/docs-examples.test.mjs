@@ -35,6 +35,10 @@ abc$ kvd
 $ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":1'; do sleep 0.2; done; done`;
 const NEEDS_CLUSTER = /^docs\/operate\/(membership|rolling-upgrade|backup-restore|disaster-recovery)\.md$/;
 
+/** Pages whose cluster runs with `auto`. */
+const NEEDS_AUTO = /^docs\/operate\/(membership|disaster-recovery)\.md$/;
+const AUTO = "abc$ export ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1";
+
 const pages = documentPaths()
   .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);
@@ -81,6 +85,7 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 
 async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal();
+  if (NEEDS_AUTO.test(page)) await terminal.run(AUTO);
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
     await terminal.run(NEEDS_LEVEL_1.test(page) ? `${SERVER} --feature-level=1` : SERVER);
