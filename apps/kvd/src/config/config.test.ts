@@ -229,3 +229,8 @@ test("accepts --enable-v2=true and rejects --enable-v2=false", () => {
   expect(config("--enable-v2=true")).toStrictEqual(config());
   expect(() => config("--enable-v2=false")).toThrow("--enable-v2=false is not supported");
 });
+
+test("only an explicit --strict-reconfig-check=false turns the removal check off", () => {
+  expect(config("--strict-reconfig-check").server.strictRemovalCheck).toBe(true);
+  expect(config("--strict-reconfig-check=false").server.strictRemovalCheck).toBe(false);
+});
