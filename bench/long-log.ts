@@ -1,8 +1,8 @@
 // Builds a data directory whose keys are all in the WAL. It uses the library directly, because a server would
 // take snapshots.
 
-import { encodeRequest } from "../packages/server/src/requests/request-codec.ts";
-import { newRequest } from "../packages/server/src/requests/request.ts";
+import { encodeRequest } from "../packages/server/src/entries/v2/request-codec.ts";
+import { newRequest } from "../packages/server/src/entries/v2/request.ts";
 import { pathsOf, reopenStorage } from "../packages/wal/src/index.ts";
 
 /** The number of entries per save. */

@@ -19,7 +19,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "5a3cecb3",
     name: "a lost write is retried although its client has disconnected",
-    edits: [["requests/proposals.ts", "if (caller !== null && isCancelled(caller)) {", "if (false) {"]],
+    edits: [["propose/proposals.ts", "if (caller !== null && isCancelled(caller)) {", "if (false) {"]],
     seed: 1,
   },
   {
@@ -31,7 +31,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "31f4479b",
     name: "a proposal that is lost with a connection is never retried",
-    edits: [["requests/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""]],
+    edits: [["propose/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""]],
     seed: 6,
   },
   {
@@ -69,7 +69,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "3ebca947",
     name: "a write that arrived during a pause is proposed although its client has disconnected",
-    edits: [["requests/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
+    edits: [["propose/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
     seed: 218,
   },
 ];

@@ -2,7 +2,7 @@
 
 import type { AdminHooks } from "./http/process-view.ts";
 import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
-import { validateRequest } from "./requests/validate-request.ts";
+import { validateRequest } from "./entries/v2/validate-request.ts";
 import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./server-api.ts";
 import type { PeerLinkStats } from "./stats/metrics.ts";
 import { waitUntilReady } from "./wait-ready.ts";

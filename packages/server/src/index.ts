@@ -5,7 +5,7 @@ export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./logger.ts";
 export type { LogFields, Logger } from "./logger.ts";
 export { systemClock, type Clock } from "./clock.ts";
-export { validateRequest } from "./requests/validate-request.ts";
+export { validateRequest } from "./entries/v2/validate-request.ts";
 export { waitUntilReady } from "./wait-ready.ts";
 export { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 export type { MemoryAreas } from "./memory/allocation.ts";
@@ -32,8 +32,8 @@ export type {
   SelfStats,
   Server,
 } from "./server-api.ts";
-export type { LeaseService, TxnService } from "./txn/txn-api.ts";
-export type { TxnCounts } from "./txn/txn-applier.ts";
+export type { LeaseService, TxnService } from "./propose/txn-api.ts";
+export type { TxnCounts } from "./apply/txn-applier.ts";
 export type { LocalState, Outage } from "./streams/local-state.ts";
 export type { StreamMetrics } from "./streams/metrics.ts";
 export type { Maintenance } from "./maintenance/maintenance.ts";
@@ -47,7 +47,7 @@ export {
   type Request,
   type RequestMethod,
   type Uint64,
-} from "./requests/request.ts";
+} from "./entries/v2/request.ts";
 
 // HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";

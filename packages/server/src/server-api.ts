@@ -4,8 +4,8 @@ import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats, type Watcher } from "@kv/store";
 import type { MemberStatus } from "./cluster/member-status.ts";
 import type { Maintenance } from "./maintenance/maintenance.ts";
-import type { Request } from "./requests/request.ts";
-import type { LeaseService, TxnService } from "./txn/txn-api.ts";
+import type { Request } from "./entries/v2/request.ts";
+import type { LeaseService, TxnService } from "./propose/txn-api.ts";
 import type { LocalState } from "./streams/local-state.ts";
 
 /** A member as clients see it. The URL lists are sorted. `name` is empty until the member has started. */

@@ -6,7 +6,7 @@ import { parseNodeId } from "@kv/raft";
 import { EtcdError, Store } from "@kv/store";
 import { nodeFileSystem } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
-import { newRequest, type Request } from "./requests/request.ts";
+import { newRequest, type Request } from "./entries/v2/request.ts";
 import type { Result } from "./server-api.ts";
 import { clientHandler } from "./http/client-handler.ts";
 import { bodyOf, fakeRequest } from "./http/testing/fake-request.ts";

@@ -41,8 +41,8 @@ import { Admissions } from "./cluster/admissions.ts";
 import { Reconfigurer } from "./cluster/reconfigurer.ts";
 import { tryReadIndex } from "./replica/read-index.ts";
 import { Replica } from "./replica/replica.ts";
-import { validateRequest } from "./requests/validate-request.ts";
-import { newRequest, type Request } from "./requests/request.ts";
+import { validateRequest } from "./entries/v2/validate-request.ts";
+import { newRequest, type Request } from "./entries/v2/request.ts";
 import {
   type RequestContext,
   resultOf,
@@ -58,8 +58,8 @@ import {
 import { Stats } from "./stats/stats.ts";
 import { MAX_FEATURE_LEVEL } from "./cluster/feature-level.ts";
 import { clusterVersionOf } from "./cluster/versions.ts";
-import type { LeaseService, TxnService } from "./txn/txn-api.ts";
-import { TxnProposer } from "./txn/txn-proposer.ts";
+import type { LeaseService, TxnService } from "./propose/txn-api.ts";
+import { TxnProposer } from "./propose/txn-proposer.ts";
 import type { LocalState } from "./streams/local-state.ts";
 import { withResolvers } from "./with-resolvers.ts";
 

@@ -6,7 +6,7 @@ import { SimCluster } from "../sim/cluster.ts";
 import { World } from "../sim/environment/world.ts";
 import type { Machine } from "../sim/machine.ts";
 import type { ServerOptions } from "../src/config.ts";
-import { newRequest } from "../src/requests/request.ts";
+import { newRequest } from "../src/entries/v2/request.ts";
 import type { EtcdServer } from "../src/server.ts";
 
 async function withCluster(

@@ -1,7 +1,7 @@
 // What all workloads share.
 
 import type { NodeExtern, StoreEvent } from "@kv/store";
-import { newRequest, type Request } from "../../src/requests/request.ts";
+import { newRequest, type Request } from "../../src/entries/v2/request.ts";
 import type { Result } from "../../src/server-api.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { World } from "../environment/world.ts";

@@ -3,7 +3,7 @@
 
 import { checkLinearizable, type RegisterOperation } from "@kv/raft/sim";
 import { ErrorCode, type StoreEvent } from "@kv/store";
-import type { Request } from "../../src/requests/request.ts";
+import type { Request } from "../../src/entries/v2/request.ts";
 import type { Incarnation, Machine } from "../machine.ts";
 import type { Outcome } from "./clients.ts";
 import { eventOf, requestOf, type WorkloadContext } from "./context.ts";

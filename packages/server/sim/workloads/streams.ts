@@ -4,7 +4,7 @@
 import { HISTORY_CAPACITY } from "@kv/store";
 import { ListingSlots } from "../../src/streams/listing-slots.ts";
 import { StreamMetrics } from "../../src/streams/metrics.ts";
-import { WatchHub } from "../../src/streams/watch-hub.ts";
+import { WatchHub } from "../../src/streams/stream-hub.ts";
 import { SseParser, type SseEvent } from "../../src/testing/sse.ts";
 import type { Incarnation } from "../machine.ts";
 import type { RandomStream } from "../shared.ts";

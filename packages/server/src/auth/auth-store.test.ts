@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { EtcdError } from "@kv/store";
 import { MemoryServer } from "../http/testing/memory-server.ts";
-import type { Request } from "../requests/request.ts";
+import type { Request } from "../entries/v2/request.ts";
 import type { Result } from "../server-api.ts";
 import { AuthStore } from "./auth-store.ts";
 import { Passwords } from "./passwords.ts";

@@ -5,7 +5,7 @@
 // change could restore what was just revoked.
 
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
-import { newRequest, type Request } from "../requests/request.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../server-api.ts";
 import { AuthError } from "./auth-error.ts";
 import { RecordDecoder } from "./record-decoder.ts";

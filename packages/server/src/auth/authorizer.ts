@@ -1,7 +1,7 @@
 // Authenticates and authorizes requests. Hot path: with auth disabled it checks one flag, and with auth
 // enabled it is synchronous for cached passwords.
 
-import { cancelledError, isCancelled } from "../requests/cancellation.ts";
+import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../server-api.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { parseCredentials } from "./credentials.ts";

@@ -12,7 +12,7 @@ import type { Member } from "../server-api.ts";
 import type { StartContext } from "../start/bootstrap.ts";
 import { pollPeers, probePeers, type ProbeContext } from "../start/probe-peers.ts";
 import { lookUpNames } from "../start/wait-for-dns.ts";
-import { mentionsPath } from "../stored/entry-summary.ts";
+import { mentionsPath } from "../entries/summary.ts";
 import { decideStart, enforce, hasStarted, livePeers, type LocalState } from "./decide-start.ts";
 
 /**

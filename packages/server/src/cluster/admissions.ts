@@ -8,7 +8,7 @@ import { requestTimeoutMs, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
 import type { Logger } from "../logger.ts";
 import type { Replica } from "../replica/replica.ts";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import type { Server } from "../server-api.ts";
 import { hashToken } from "../start/auto.ts";
 import type { Admission, EmptyReport, MemberReport } from "../start/peer-reports.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import {
   advanceUntil,
   memberConfig,

@@ -3,7 +3,7 @@
 
 import type { MemoryStorage } from "@kv/raft";
 import type { Member } from "../server-api.ts";
-import { mentionsPath, summarize } from "../stored/entry-summary.ts";
+import { mentionsPath, summarize } from "../entries/summary.ts";
 import { attributesPath, MEMBERS } from "./cluster.ts";
 import { ConfChangeFold } from "./conf-change-fold.ts";
 import { parseAttributes } from "./member.ts";

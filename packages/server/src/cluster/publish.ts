@@ -1,12 +1,12 @@
 // Publishes the member's name and client URLs to the cluster after each start.
 
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { attributesPath } from "./cluster.ts";
 import { attributesJson } from "./member.ts";
 import type { NodeId } from "@kv/raft";
 import type { Member } from "../server-api.ts";
 import type { Logger } from "../logger.ts";
-import type { Proposals } from "../requests/proposals.ts";
+import type { Proposals } from "../propose/proposals.ts";
 import { reasonOf } from "../errors.ts";
 
 export interface PublishDeps {

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { bytesToText } from "@kv/store";
-import { SLICE_UNITS } from "./keys/time-slicing.ts";
+import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 
 const PERCENT = 0x25;
 const PLUS = 0x2b;

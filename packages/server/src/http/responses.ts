@@ -5,7 +5,7 @@ import { quoteJson, statusOf, type EtcdError } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { KEYS_NAMESPACE } from "./keys/parse-key-request.ts";
 import { quotedText } from "./keys/quoted-text.ts";
-import { SLICE_UNITS } from "./keys/time-slicing.ts";
+import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 
 /** The JSON Content-Type header. */
 export const JSON_TYPE: readonly [string, string] = ["Content-Type", "application/json"];

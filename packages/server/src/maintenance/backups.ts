@@ -8,7 +8,7 @@ import type { Clock } from "../clock.ts";
 import { reasonOf } from "../errors.ts";
 import { KvError, KvErrorCode } from "../kv-error.ts";
 import type { Logger } from "../logger.ts";
-import { newRequest, type Request } from "../requests/request.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
 import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
 
 /** Holds the time of the last successful backup, in ISO 8601. */

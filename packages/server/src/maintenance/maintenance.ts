@@ -11,7 +11,7 @@ import { reasonOf } from "../errors.ts";
 import type { Logger } from "../logger.ts";
 import { transferOnRequest } from "../replica/leader-transfer.ts";
 import type { Replica } from "../replica/replica.ts";
-import type { Request } from "../requests/request.ts";
+import type { Request } from "../entries/v2/request.ts";
 import type { Member } from "../server-api.ts";
 import { Backups, type BackupStream } from "./backups.ts";
 import { LearnerPromoter } from "./learner-promoter.ts";

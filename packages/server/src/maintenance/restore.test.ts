@@ -4,7 +4,7 @@ import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
 import { clusterVersionAt } from "../cluster/feature-level.ts";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 import { encodeBackup } from "./backup-format.ts";
 import { restoreBackup, type RestoreOptions } from "./restore.ts";

@@ -14,7 +14,7 @@ import type { Clock } from "../clock.ts";
 import { parseJsonObject } from "../cluster/member.ts";
 import { reasonOf } from "../errors.ts";
 import type { Logger } from "../logger.ts";
-import { HASH_PATH, newRequest, type Request } from "../requests/request.ts";
+import { HASH_PATH, newRequest, type Request } from "../entries/v2/request.ts";
 import type { Member } from "../server-api.ts";
 import { withResolvers } from "../with-resolvers.ts";
 

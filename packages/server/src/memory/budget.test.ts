@@ -1,8 +1,8 @@
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import type { LogFields, Logger } from "../logger.ts";
-import { newRequest, type Request } from "../requests/request.ts";
-import { newTxnRequest } from "../txn/txn-request.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
+import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import { MemoryBudget } from "./budget.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 

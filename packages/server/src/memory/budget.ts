@@ -8,11 +8,11 @@
 
 import type { Store } from "@kv/store";
 import type { Logger } from "../logger.ts";
-import type { Proposal } from "../requests/proposals.ts";
-import type { Request } from "../requests/request.ts";
+import type { Proposal } from "../propose/proposals.ts";
+import type { Request } from "../entries/v2/request.ts";
 import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
-import { txnBytes, valueBytes, writeBytes } from "./write-cost.ts";
+import { txnBytes, valueBytes, writeBytes } from "../entries/write-cost.ts";
 
 /** Smaller writes are not tracked while they are in flight. The connection limit bounds their total. */
 const TRACKED_BYTES = 4_096;

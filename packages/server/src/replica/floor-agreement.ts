@@ -14,8 +14,8 @@ import type { RaftNode } from "@kv/raft/node";
 import type { Store } from "@kv/store";
 import type { Clock } from "../clock.ts";
 import type { Logger } from "../logger.ts";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest } from "../requests/request.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { recoveredIndex } from "./index-floor.ts";
 
 /**

@@ -1,7 +1,7 @@
 import { EntryType } from "@kv/raft";
 import { expect, test } from "vitest";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest } from "../requests/request.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { FormatGuard } from "./format-guard.ts";
 
 const put = (path: string, val: string): Uint8Array =>

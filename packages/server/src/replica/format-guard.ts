@@ -9,8 +9,8 @@ import type { SaveBatch, StableStorage } from "@kv/raft/node";
 import { VERSION_PATH } from "../cluster/cluster.ts";
 import { featureLevelOf } from "../cluster/feature-level.ts";
 import type { MemberStorage } from "../start/storage.ts";
-import { clusterVersionIn } from "../stored/entry-summary.ts";
-import { isTxnEntry } from "../txn/txn-codec.ts";
+import { clusterVersionIn } from "../entries/summary.ts";
+import { isTxnEntry } from "../entries/txn/txn-codec.ts";
 
 /** The encoded method and path that follow the request ID in an entry that sets the cluster version. */
 const VERSION_START = Buffer.from(`\x12\x03PUT\x1a\x0a${VERSION_PATH}`, "latin1");

@@ -8,7 +8,7 @@ import { systemClock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
 import { restoreBackup, restoreWith } from "../maintenance/restore.ts";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";

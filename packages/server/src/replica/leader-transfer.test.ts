@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { NONE, parseNodeId, type NodeId, type ProgressStatus } from "@kv/raft";
 import { ManualClock } from "../server.test.support.ts";
-import { Wait } from "../requests/wait.ts";
+import { Wait } from "../propose/wait.ts";
 import { prepareShutdown, type LeaderTransferDeps } from "./leader-transfer.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(parseNodeId) as [NodeId, NodeId, NodeId];

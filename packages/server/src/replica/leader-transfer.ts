@@ -9,7 +9,7 @@ import type { HttpTransport } from "@kv/rafthttp";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { Clock } from "../clock.ts";
 import { KvError, KvErrorCode } from "../kv-error.ts";
-import type { Proposals } from "../requests/proposals.ts";
+import type { Proposals } from "../propose/proposals.ts";
 import type { Leadership } from "./leadership.ts";
 
 const POLL_INTERVAL_MS = 5;

@@ -3,7 +3,7 @@
 import type { NodeId } from "@kv/raft";
 import type { Logger } from "../logger.ts";
 import type { Member } from "../server-api.ts";
-import type { MembershipObserver } from "./applier.ts";
+import type { MembershipObserver } from "../apply/applier.ts";
 import type { Peers } from "./peers.ts";
 
 export interface MembershipObserverDeps {

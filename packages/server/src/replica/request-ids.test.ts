@@ -4,8 +4,8 @@
 import { EntryType } from "@kv/raft";
 import { expect, test } from "vitest";
 import { nodeFileSystem, pathsOf, readLog } from "@kv/wal";
-import { decodeRequest } from "../requests/request-codec.ts";
-import { newRequest } from "../requests/request.ts";
+import { decodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, ManualClock, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 test("does not reuse request IDs after a restart with the same clock time", async () => {

@@ -9,7 +9,7 @@ import { compareNodeIds } from "@kv/raft";
 import { nodeIdToBigInt } from "@kv/raft/codec";
 import type { ServerConfig } from "../config.ts";
 import { StartError } from "../errors.ts";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { clusterId, memberId } from "../cluster/member.ts";
 import { createServer } from "../server.ts";
 import {

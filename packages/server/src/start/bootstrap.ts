@@ -34,7 +34,7 @@ import { walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import type { Member } from "../server-api.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster } from "./force-new-cluster.ts";

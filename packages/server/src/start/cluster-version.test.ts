@@ -6,8 +6,8 @@ import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
 import { buffer } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
 import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest } from "../requests/request.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 const ID = parseNodeId("a");

@@ -7,7 +7,7 @@ import { EMPTY_CONF_STATE } from "@kv/raft";
 import type { UnixNanos } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { ETCD_35 } from "../cluster/cluster.ts";
-import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
 import type { BootstrapDeps } from "./bootstrap.ts";
 

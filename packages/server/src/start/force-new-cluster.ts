@@ -26,7 +26,7 @@ import { encodeMemberContext, encodePromotionContext } from "../cluster/member.t
 import { featureLevelOf } from "../cluster/feature-level.ts";
 import { StartError } from "../errors.ts";
 import { recoveredIndex } from "../replica/index-floor.ts";
-import { clusterVersionIn } from "../stored/entry-summary.ts";
+import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
 import type { Bootstrapped, StartContext } from "./bootstrap.ts";
 

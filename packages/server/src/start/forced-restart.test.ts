@@ -4,7 +4,7 @@ import { cp, readdir, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { backUp, nodeFileSystem, pathsOf, type FileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { createServer } from "../server.ts";
 import {
   memberConfig,

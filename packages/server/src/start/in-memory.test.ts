@@ -1,7 +1,7 @@
 // An in-memory member behaves like one with a data directory.
 
 import { expect, test } from "vitest";
-import { newRequest } from "../requests/request.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { createMemoryServer, type EtcdServer } from "../server.ts";
 import { ManualClock, rememberingLogger } from "../server.test.support.ts";
 

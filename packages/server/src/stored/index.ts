@@ -6,8 +6,8 @@
 
 export { StoredState } from "./stored-state.ts";
 export { isNewerKvdRequired } from "../cluster/versions.ts";
-export { summarize, summarizeTxn } from "./entry-summary.ts";
-export type { EntrySummary, TxnSummary } from "./entry-summary.ts";
+export { summarize, summarizeTxn } from "../entries/summary.ts";
+export type { EntrySummary, TxnSummary } from "../entries/summary.ts";
 export { BackupDecoder, BackupError, backupFileName } from "../maintenance/backup-format.ts";
 export type { BackupHeader } from "../maintenance/backup-format.ts";
 export { restoreBackup } from "../maintenance/restore.ts";

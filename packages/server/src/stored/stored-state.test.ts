@@ -2,9 +2,9 @@ import { EntryType, ConfChangeType, parseNodeId, type Entry, type NodeId } from 
 import { encodeConfChange } from "@kv/raft/codec";
 import { expect, test } from "vitest";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest, type Request } from "../requests/request.ts";
-import { summarize } from "./entry-summary.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
+import { summarize } from "../entries/summary.ts";
 import { StoredState } from "./stored-state.ts";
 
 const [A, B] = [parseNodeId("a"), parseNodeId("b")];

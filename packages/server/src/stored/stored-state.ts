@@ -6,10 +6,10 @@ import { Store, type UnixNanos } from "@kv/store";
 import { Cluster, ETCD_35, NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { RELEASE } from "../config.ts";
-import { IdGenerator } from "../requests/id-generator.ts";
-import { Wait } from "../requests/wait.ts";
+import { IdGenerator } from "../propose/id-generator.ts";
+import { Wait } from "../propose/wait.ts";
 import type { Member } from "../server-api.ts";
-import { Applier } from "../replica/applier.ts";
+import { Applier } from "../apply/applier.ts";
 
 /** A member's state at one raft index. Restore the snapshot, if any, and then apply every entry after it. */
 export class StoredState {

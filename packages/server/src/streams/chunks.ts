@@ -2,7 +2,7 @@
 // loop or is held in memory twice.
 
 import { textToBytes, type NodeExtern } from "@kv/store";
-import { sliceEnd, SLICE_UNITS } from "../http/keys/time-slicing.ts";
+import { sliceEnd, SLICE_UNITS } from "../scheduling/time-slicing.ts";
 import { nodeJson } from "../http/kv/coding.ts";
 
 /** A chunk is sent once it has this many UTF-16 units. */

@@ -1,7 +1,7 @@
 // The body of a listing: JSON lines at one index, produced at the reader's pace.
 
 import { compareText, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
-import { nextIteration } from "../http/keys/time-slicing.ts";
+import { nextIteration } from "../scheduling/time-slicing.ts";
 import { chunksOf, nodeParts } from "./chunks.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
 import type { LocalState } from "./local-state.ts";

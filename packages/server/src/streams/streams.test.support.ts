@@ -6,7 +6,7 @@ import { SseParser, type SseEvent } from "../testing/sse.ts";
 import { ListingSlots } from "./listing-slots.ts";
 import type { LocalState, Outage } from "./local-state.ts";
 import { StreamMetrics } from "./metrics.ts";
-import { WatchHub } from "./watch-hub.ts";
+import { WatchHub } from "./stream-hub.ts";
 import type { StreamOptions } from "./watch-stream.ts";
 
 /** The read side of a member. Its methods take keys without the namespace. */

@@ -12,7 +12,7 @@ import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import type { Listener } from "./engine.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
-import { scheduler, UNTIMED_MS, WORK_SLICE_MS } from "./scheduler.ts";
+import { scheduler, UNTIMED_MS, WORK_SLICE_MS } from "../../scheduling/scheduler.ts";
 
 const TLS = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 const CLIENT_TLS = {

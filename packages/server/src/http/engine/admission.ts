@@ -3,7 +3,7 @@
 
 import type { Server, Socket } from "node:net";
 import { Server as TlsServer } from "node:tls";
-import { scheduler, TaskQueue, type Task } from "./scheduler.ts";
+import { scheduler, TaskQueue, type Task } from "../../scheduling/scheduler.ts";
 
 /** How long a busy listener waits for a ClientHello before it leaves the connection to Node's handshake timeout. */
 const CLIENT_HELLO_WAIT_MS = 10_000;

@@ -23,7 +23,7 @@ import {
   LINGER_MS,
   PIPELINE_MAX_BYTES,
 } from "./limits.ts";
-import { scheduler } from "./scheduler.ts";
+import { scheduler } from "../../scheduling/scheduler.ts";
 
 const GET = "GET /a HTTP/1.1\r\nHost: h\r\n\r\n";
 const SECOND_MS = 1_000;

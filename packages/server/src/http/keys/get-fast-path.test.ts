@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
-import { newRequest } from "../../requests/request.ts";
+import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
 import { withCors } from "../cors.ts";

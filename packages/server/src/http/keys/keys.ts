@@ -29,7 +29,7 @@ import {
   type KeyRequest,
   type RawKeyRequest,
 } from "./parse-key-request.ts";
-import { runSliced } from "./time-slicing.ts";
+import { runSliced } from "../../scheduling/time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
 import { WatchBody } from "./watch.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";

@@ -7,7 +7,7 @@ import { sizeOf } from "../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { quotedSlices, quotedText } from "./quoted-text.ts";
-import { SLICE_UNITS } from "./time-slicing.ts";
+import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import { keyEventJson, keyEventChunks } from "./write-key-event.ts";
 
 /**

@@ -3,7 +3,7 @@
 // until the next write, unless it exceeds 16 MiB or contains a TTL.
 
 import type { Listing } from "@kv/store";
-import { scheduler } from "../engine/scheduler.ts";
+import { scheduler } from "../../scheduling/scheduler.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
 import { withResolvers } from "../../with-resolvers.ts";

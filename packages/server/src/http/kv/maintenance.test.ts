@@ -1,7 +1,7 @@
 import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import { BackupDecoder } from "../../maintenance/backup-format.ts";
-import { newRequest } from "../../requests/request.ts";
+import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";

@@ -4,7 +4,7 @@ import type { HttpHandler } from "@kv/rafthttp/http";
 import { AuthStore } from "../../auth/auth-store.ts";
 import { Guard } from "../../auth/authorizer.ts";
 import { Passwords } from "../../auth/passwords.ts";
-import { newRequest } from "../../requests/request.ts";
+import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";

@@ -1,7 +1,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { compareText } from "@kv/store";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { newRequest } from "../../requests/request.ts";
+import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../streams/streams.test.support.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { clientHandler } from "../client-handler.ts";

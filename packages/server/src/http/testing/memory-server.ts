@@ -4,7 +4,7 @@
 import { parseNodeId } from "@kv/raft/codec";
 import { ProgressState, Role, type NodeId } from "@kv/raft";
 import { Store, StoreImage, type Listing, type StoreEvent, type StoreStats } from "@kv/store";
-import type { Request } from "../../requests/request.ts";
+import type { Request } from "../../entries/v2/request.ts";
 import {
   MemberError,
   resultOf,

@@ -6,7 +6,7 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import type { Guard } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
-import { newRequest } from "../../requests/request.ts";
+import { newRequest } from "../../entries/v2/request.ts";
 import { parseKeyRequest } from "../keys/parse-key-request.ts";
 import {
   clusterIdHeader,

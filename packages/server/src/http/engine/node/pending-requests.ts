@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import type { Admission } from "../admission.ts";
-import { TaskQueue, type Task } from "../scheduler.ts";
+import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
 
 /** The requests of one connection, served in the order in which they arrived. */
 export class PendingRequests {

@@ -1,8 +1,8 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { ConfChangeType, EntryType, NONE, parseNodeId, type ConfChange } from "@kv/raft";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest, type Request } from "../requests/request.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
 import { A, B, Replica } from "./applier.test.support.ts";
 
 const FILE = { dir: false, value: "v", expiration: null, refresh: false };

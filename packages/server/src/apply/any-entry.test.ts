@@ -4,8 +4,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ConfChangeType, EntryType, parseNodeId } from "@kv/raft";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest, REQUEST_METHODS, type Request } from "../requests/request.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest, REQUEST_METHODS, type Request } from "../entries/v2/request.ts";
 import { A, B, Replica } from "./applier.test.support.ts";
 
 const BIGGEST = 2n ** 64n - 1n;

@@ -4,7 +4,7 @@
 // Hot path: one call per write.
 
 import { bytesToText, ErrorCode, EtcdError, textToBytes } from "@kv/store";
-import { expandedPathBytes } from "../memory/write-cost.ts";
+import { expandedPathBytes } from "../write-cost.ts";
 import type { Request, Uint64 } from "./request.ts";
 
 /**

@@ -4,9 +4,9 @@ import { ConfChangeType, EntryType, RaftError, type Entry } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import { VERSION_PATH } from "../cluster/cluster.ts";
 import { decodeMemberContext } from "../cluster/member.ts";
-import { decodeRequest } from "../requests/request-codec.ts";
-import type { Request } from "../requests/request.ts";
-import { decodeTxnRequest } from "../txn/txn-codec.ts";
+import { decodeRequest } from "./v2/request-codec.ts";
+import type { Request } from "./v2/request.ts";
+import { decodeTxnRequest } from "./txn/txn-codec.ts";
 
 /**
  * - `empty`: a new leader's no-op

@@ -4,11 +4,11 @@ import { ListenerClosingError } from "@kv/rafthttp/http";
 import { StoreEvent } from "@kv/store";
 import { IdGenerator } from "./id-generator.ts";
 import { Proposals, type ProposalsDeps } from "./proposals.ts";
-import { decodeRequest } from "./request-codec.ts";
-import { newRequest } from "./request.ts";
+import { decodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest } from "../entries/v2/request.ts";
 import { resultOf } from "../server-api.ts";
-import { decodeTxnRequest } from "../txn/txn-codec.ts";
-import { newTxnRequest } from "../txn/txn-request.ts";
+import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
+import { newTxnRequest } from "../entries/txn/txn-request.ts";
 
 type Outcome = ReturnType<ProposalsDeps["submit"]>;
 

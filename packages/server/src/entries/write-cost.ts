@@ -9,8 +9,8 @@ import {
   quoteJson,
   stringBytes,
 } from "@kv/store";
-import type { Request } from "../requests/request.ts";
-import type { TxnRequest } from "../txn/txn-request.ts";
+import type { Request } from "./v2/request.ts";
+import type { TxnRequest } from "./txn/txn-request.ts";
 
 /** The missing parent directories of a path this short cost a few KiB at most, and are not counted in advance. */
 const SHORT_PATH_UNITS = 64;

@@ -4,8 +4,8 @@
 
 import { ConfChangeType, type ConfChange, type NodeId } from "@kv/raft";
 import type { SubmitOutcome } from "@kv/raft/node";
-import type { ConfChangeOutcome } from "../replica/applier.ts";
-import { type IdGenerator, idToHex } from "../requests/id-generator.ts";
+import type { ConfChangeOutcome } from "../apply/applier.ts";
+import { type IdGenerator, idToHex } from "./id-generator.ts";
 import { MemberError } from "../server-api.ts";
 
 /** The `sentIn` of a change that is not in any log yet. Terms start at 1. */

@@ -18,15 +18,15 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
-import { validateRequest } from "./validate-request.ts";
+import { validateRequest } from "../entries/v2/validate-request.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-import { encodeRequest, peekRequestId } from "./request-codec.ts";
-import { newRequest, type Request } from "./request.ts";
+import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { RequestContext, Result } from "../server-api.ts";
-import { encodeTxnRequest } from "../txn/txn-codec.ts";
-import type { TxnOutcome, TxnRequest } from "../txn/txn-request.ts";
+import { encodeTxnRequest } from "../entries/txn/txn-codec.ts";
+import type { TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";
 import { Wait, type Sent, type Waiters } from "./wait.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */

@@ -5,10 +5,10 @@ import { Store } from "@kv/store";
 import { Cluster } from "../cluster/cluster.ts";
 import { encodeMemberContext } from "../cluster/member.ts";
 import { RELEASE } from "../config.ts";
-import { IdGenerator } from "../requests/id-generator.ts";
-import { encodeRequest } from "../requests/request-codec.ts";
-import { newRequest, type Request } from "../requests/request.ts";
-import { Wait } from "../requests/wait.ts";
+import { IdGenerator } from "../propose/id-generator.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest, type Request } from "../entries/v2/request.ts";
+import { Wait } from "../propose/wait.ts";
 import type { Member, Result } from "../server-api.ts";
 import { Applier } from "./applier.ts";
 

@@ -13,14 +13,14 @@ import {
 } from "@kv/store";
 import type { Clock } from "../clock.ts";
 import { requireFeatureLevel } from "../cluster/feature-level.ts";
-import type { Proposals } from "../requests/proposals.ts";
+import type { Proposals } from "./proposals.ts";
 import type { RequestContext, Server } from "../server-api.ts";
 import { waitUntilReady } from "../wait-ready.ts";
 import { withResolvers } from "../with-resolvers.ts";
 import { leaseError } from "./lease-errors.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
-import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "./txn-limits.ts";
-import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "./txn-request.ts";
+import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "../entries/txn/txn-limits.ts";
+import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "../entries/txn/txn-request.ts";
 
 /** The least time between two batches of renewals, and so the longest that a renewal waits for its batch. */
 const RENEWAL_INTERVAL_MS = 10;

@@ -2,7 +2,7 @@ import { ConfChangeType, type ConfChange } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import type { SubmitOutcome } from "@kv/raft/node";
 import { beforeEach, expect, test } from "vitest";
-import { IdGenerator } from "../requests/id-generator.ts";
+import { IdGenerator } from "./id-generator.ts";
 import { ManualClock } from "../testing/manual-clock.ts";
 import { ConfChangeProposer } from "./conf-change-proposer.ts";
 

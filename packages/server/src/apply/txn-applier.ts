@@ -1,7 +1,7 @@
 // Applies TXN entries and lease ticks to the store, and counts their results. Hot path.
 
 import type { Lease, LeaseFailure, Store } from "@kv/store";
-import type { LeaseOp, TxnOutcome, TxnRequest } from "./txn-request.ts";
+import type { LeaseOp, TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";
 
 /** Counts of what a member has applied since it started, including the entries that it replayed. */
 export interface TxnCounts {

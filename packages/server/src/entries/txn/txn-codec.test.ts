@@ -1,8 +1,8 @@
 import { bytesToText } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { decodeRequest, encodeRequest, encodeSync } from "../requests/request-codec.ts";
-import { newRequest } from "../requests/request.ts";
+import { decodeRequest, encodeRequest, encodeSync } from "../v2/request-codec.ts";
+import { newRequest } from "../v2/request.ts";
 import { decodeTxnRequest, encodeTxnRequest } from "./txn-codec.ts";
 import { KEY_TTL_MAX, newTxnRequest } from "./txn-request.ts";
 

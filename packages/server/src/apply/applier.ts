@@ -15,17 +15,17 @@ import {
 import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
 import { assert } from "../assert.ts";
 import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
-import type { ConfChangeProposer } from "../cluster/conf-change-proposer.ts";
+import type { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import { ClusterDataError } from "../errors.ts";
-import type { IdGenerator } from "../requests/id-generator.ts";
+import type { IdGenerator } from "../propose/id-generator.ts";
 import { decodeMemberContext, isPromotion, learnerIn } from "../cluster/member.ts";
-import { decodeRequest, peekRequestId } from "../requests/request-codec.ts";
+import { decodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { MemberError, resultOf, type Member } from "../server-api.ts";
-import type { Applied, Proposal } from "../requests/proposals.ts";
-import { TxnApplier } from "../txn/txn-applier.ts";
-import { decodeTxnRequest } from "../txn/txn-codec.ts";
-import { HASH_PATH, type Request } from "../requests/request.ts";
-import type { Wait, Waiter } from "../requests/wait.ts";
+import type { Applied, Proposal } from "../propose/proposals.ts";
+import { TxnApplier } from "./txn-applier.ts";
+import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
+import { HASH_PATH, type Request } from "../entries/v2/request.ts";
+import type { Wait, Waiter } from "../propose/wait.ts";
 
 /** Receives applied membership changes, in order to update the transport or stop a removed member. */
 export interface MembershipObserver {

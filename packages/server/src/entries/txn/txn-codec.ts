@@ -5,7 +5,7 @@ import { Buffer } from "node:buffer";
 import { RaftError } from "@kv/raft";
 import { Reader, Writer } from "@kv/raft/codec";
 import type { TxnCheck, TxnWrite } from "@kv/store";
-import { readText } from "../requests/request-codec.ts";
+import { readText } from "../v2/request-codec.ts";
 import { KEY_TTL_MAX, newTxnRequest, type LeaseOp, type TxnRequest } from "./txn-request.ts";
 
 const TIME_FIELD = 15;
