@@ -4,7 +4,7 @@
 import { HISTORY_CAPACITY } from "@kv/store";
 import { ListingSlots } from "../../src/streams/listing-slots.ts";
 import { StreamMetrics } from "../../src/streams/metrics.ts";
-import { WatchHub } from "../../src/streams/stream-hub.ts";
+import { StreamHub } from "../../src/streams/stream-hub.ts";
 import { SseParser, type SseEvent } from "../../src/testing/sse.ts";
 import type { Incarnation } from "../machine.ts";
 import type { RandomStream } from "../shared.ts";
@@ -44,7 +44,7 @@ interface Client {
 export class Streams {
   readonly #context: WorkloadContext;
   readonly #random: RandomStream;
-  readonly #hubs = new WeakMap<Incarnation, WatchHub>();
+  readonly #hubs = new WeakMap<Incarnation, StreamHub>();
   readonly #clients: readonly Client[] = [
     { paths: ["/1"], initial: false },
     { paths: ["/1/a", "/1/r", "/1/t"], initial: false },
@@ -159,13 +159,13 @@ export class Streams {
     for (const { node } of events) run.received.push(`${node.modifiedIndex}/${index}`);
   }
 
-  #hubOf(member: Incarnation): WatchHub {
+  #hubOf(member: Incarnation): StreamHub {
     const known = this.#hubs.get(member);
     if (known !== undefined) return known;
     const { localState: local, clusterId } = member.server;
     if (this.#random.chance(0.5)) local.store.changes.limit(0);
     const metrics = new StreamMetrics();
-    const hub = new WatchHub({ local, clusterId, slots: new ListingSlots(local.clock, metrics), metrics });
+    const hub = new StreamHub({ local, clusterId, slots: new ListingSlots(local.clock, metrics), metrics });
     this.#hubs.set(member, hub);
     return hub;
   }

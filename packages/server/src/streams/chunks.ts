@@ -3,7 +3,7 @@
 
 import { textToBytes, type NodeExtern } from "@kv/store";
 import { sliceEnd, SLICE_UNITS } from "../scheduling/time-slicing.ts";
-import { nodeJson } from "../http/kv/coding.ts";
+import { nodeJson } from "./node-json.ts";
 
 /** A chunk is sent once it has this many UTF-16 units. */
 export const CHUNK_UNITS = 65_536;

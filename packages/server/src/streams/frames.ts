@@ -2,7 +2,7 @@
 // so no key or value can end a frame.
 
 import type { NodeExtern, StoreEvent } from "@kv/store";
-import { nodeJson } from "../http/kv/coding.ts";
+import { nodeJson } from "./node-json.ts";
 import { CHUNK_UNITS, nodeParts } from "./chunks.ts";
 import type { Outage } from "./local-state.ts";
 

@@ -18,8 +18,8 @@ const WRITE_WORK = 512;
 
 const OUTAGE_CHECK_MS = 250;
 
-/** Dependencies of a `WatchHub`. */
-export interface WatchHubDeps {
+/** Dependencies of a `StreamHub`. */
+export interface StreamHubDeps {
   readonly local: LocalState;
   readonly clusterId: string;
   readonly slots: ListingSlots;
@@ -27,7 +27,7 @@ export interface WatchHubDeps {
 }
 
 /** The watch streams of one server. It does not depend on HTTP, so that the simulator can use it. */
-export class WatchHub {
+export class StreamHub {
   readonly #context: StreamContext;
   readonly #feeds = new Map<string, Feed>();
   readonly #streams = new Set<WatchStream>();
@@ -39,7 +39,7 @@ export class WatchHub {
   #isStopped = false;
   #cancelOutageCheck: (() => void) | null = null;
 
-  constructor({ local, clusterId, slots, metrics }: WatchHubDeps) {
+  constructor({ local, clusterId, slots, metrics }: StreamHubDeps) {
     const frames = new Frames(clusterId);
     const batches = new BatchReader(local.store.changes, frames);
     const schedule = (stream: WatchStream): void => {

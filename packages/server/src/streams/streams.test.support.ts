@@ -6,7 +6,7 @@ import { SseParser, type SseEvent } from "../testing/sse.ts";
 import { ListingSlots } from "./listing-slots.ts";
 import type { LocalState, Outage } from "./local-state.ts";
 import { StreamMetrics } from "./metrics.ts";
-import { WatchHub } from "./stream-hub.ts";
+import { StreamHub } from "./stream-hub.ts";
 import type { StreamOptions } from "./watch-stream.ts";
 
 /** The read side of a member. Its methods take keys without the namespace. */
@@ -15,7 +15,7 @@ export class TestMember implements LocalState {
   readonly clock: ManualClock = new ManualClock();
   readonly metrics: StreamMetrics = new StreamMetrics();
   readonly slots: ListingSlots = new ListingSlots(this.clock, this.metrics);
-  readonly hub: WatchHub = new WatchHub({
+  readonly hub: StreamHub = new StreamHub({
     local: this,
     clusterId: "c1",
     slots: this.slots,

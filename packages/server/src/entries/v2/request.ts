@@ -76,3 +76,6 @@ export function newRequest(method: RequestMethod, path: string): Request {
     refresh: null,
   };
 }
+
+/** The namespace of client keys in the store. */
+export const KEYS_NAMESPACE = "/1";

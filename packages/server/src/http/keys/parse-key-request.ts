@@ -2,13 +2,18 @@
 // API, because the first failure is reported. Hot path.
 
 import { ErrorCode, EtcdError, MAX_PATH_DEPTH } from "@kv/store";
-import { newRequest, type Request, type RequestMethod, type Uint64 } from "../../entries/v2/request.ts";
+import {
+  KEYS_NAMESPACE,
+  newRequest,
+  type Request,
+  type RequestMethod,
+  type Uint64,
+} from "../../entries/v2/request.ts";
 import { flatConcat } from "./flat-string.ts";
 import { KeyForm } from "./key-form.ts";
 import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 
-/** The namespace of client keys in the store. */
-export const KEYS_NAMESPACE = "/1";
+export { KEYS_NAMESPACE };
 
 /** HTTP methods of the keys API. */
 export type KeyMethod = Exclude<RequestMethod, "QGET" | "SYNC">;

@@ -1,10 +1,13 @@
 // Converts keys, values and nodes between the store and the JSON of the /kv/ API. Keys and values are byte
 // strings, so one that is not valid UTF-8 travels in `keyBase64` or `valueBase64` instead.
 
-import { bytesToText, cleanPath, formatTimestamp, textToBytes, type NodeExtern } from "@kv/store";
+import { bytesToText, cleanPath } from "@kv/store";
 import { z } from "zod";
 import { KEYS_NAMESPACE } from "../keys/parse-key-request.ts";
 import { invalidField } from "./params.ts";
+import { clientKey, toBase64 } from "../../streams/node-json.ts";
+
+export { clientKey, toBase64 };
 
 type OptionalText = z.ZodOptional<z.ZodType<string, string>>;
 
@@ -71,32 +74,7 @@ export function storePath(key: string): string {
   return key === "/" ? KEYS_NAMESPACE : KEYS_NAMESPACE + key;
 }
 
-/** Returns the key of a store path in the keys namespace. */
-export function clientKey(path: string): string {
-  return path.slice(KEYS_NAMESPACE.length) || "/";
-}
-
 /** Returns `{ [name]: value }`, or the base64 field if the value is not valid UTF-8. */
 export function textField(name: "key" | "value", value: string): Readonly<Record<string, string>> {
   return value.isWellFormed() ? { [name]: value } : { [`${name}Base64`]: toBase64(value) };
-}
-
-/** Serializes a node on one line, without its children. The fields are those of v2, in the same order. */
-export function nodeJson(node: NodeExtern): string {
-  let json = `{${textJson("key", clientKey(node.key))}`;
-  if (node.value !== null) json += `,${textJson("value", node.value)}`;
-  if (node.dir) json += `,"dir":true`;
-  if (node.expiration !== null) json += `,"expiration":"${formatTimestamp(node.expiration)}"`;
-  if (node.ttl !== 0) json += `,"ttl":${node.ttl}`;
-  if (node.lease !== undefined) json += `,"lease":"${node.lease}"`;
-  return `${json},"modifiedIndex":${node.modifiedIndex},"createdIndex":${node.createdIndex}}`;
-}
-
-function textJson(name: "key" | "value", value: string): string {
-  return value.isWellFormed() ? `"${name}":${JSON.stringify(value)}` : `"${name}Base64":"${toBase64(value)}"`;
-}
-
-/** Encodes a byte string as base64. */
-export function toBase64(value: string): string {
-  return Buffer.from(textToBytes(value)).toString("base64");
 }

@@ -10,7 +10,7 @@ import { ListingSlots } from "../../streams/listing-slots.ts";
 import type { LocalState } from "../../streams/local-state.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { findChange } from "../../streams/unchanged.ts";
-import { WatchHub } from "../../streams/stream-hub.ts";
+import { StreamHub } from "../../streams/stream-hub.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { clusterIdHeader } from "../responses.ts";
 import type { KvCall } from "./call.ts";
@@ -52,7 +52,7 @@ export function streamRoutes({
 }: KvDeps): Route[] {
   const { localState: local, clusterId } = server;
   const deps = local && { local, clusterId, metrics, slots: new ListingSlots(local.clock, metrics) };
-  const hub = deps && new WatchHub(deps);
+  const hub = deps && new StreamHub(deps);
   shutdown?.addEventListener("abort", () => hub?.stop(), { once: true });
   return [
     {
@@ -65,7 +65,7 @@ export function streamRoutes({
   ];
 }
 
-async function watch(call: KvCall, hub: WatchHub, { local, clusterId }: StreamDeps): Promise<HttpResponse> {
+async function watch(call: KvCall, hub: StreamHub, { local, clusterId }: StreamDeps): Promise<HttpResponse> {
   const { key, keyBase64, recursive, initial, from } = call.query(watchQuery);
   const count = key.length + keyBase64.length;
   if (count === 0) throw invalidField("expected at least one key");

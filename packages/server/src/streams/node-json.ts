@@ -1,0 +1,29 @@
+// Serializes store nodes as the JSON of the /kv/ API. Hot path: runs for each streamed node.
+
+import { formatTimestamp, textToBytes, type NodeExtern } from "@kv/store";
+import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
+
+/** Serializes a node on one line, without its children. The fields are those of v2, in the same order. */
+export function nodeJson(node: NodeExtern): string {
+  let json = `{${textJson("key", clientKey(node.key))}`;
+  if (node.value !== null) json += `,${textJson("value", node.value)}`;
+  if (node.dir) json += `,"dir":true`;
+  if (node.expiration !== null) json += `,"expiration":"${formatTimestamp(node.expiration)}"`;
+  if (node.ttl !== 0) json += `,"ttl":${node.ttl}`;
+  if (node.lease !== undefined) json += `,"lease":"${node.lease}"`;
+  return `${json},"modifiedIndex":${node.modifiedIndex},"createdIndex":${node.createdIndex}}`;
+}
+
+function textJson(name: "key" | "value", value: string): string {
+  return value.isWellFormed() ? `"${name}":${JSON.stringify(value)}` : `"${name}Base64":"${toBase64(value)}"`;
+}
+
+/** Encodes a byte string as base64. */
+export function toBase64(value: string): string {
+  return Buffer.from(textToBytes(value)).toString("base64");
+}
+
+/** Returns the key of a store path in the keys namespace. */
+export function clientKey(path: string): string {
+  return path.slice(KEYS_NAMESPACE.length) || "/";
+}
