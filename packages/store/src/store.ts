@@ -1,22 +1,20 @@
 // The v2 store: the entry point of this package.
 //
-//   request ─► Store ─► Tree          nodes, their TTL order and their leases
-//                 ├───► EventHistory  the last 1,000 events
-//                 └───► WatcherHub    registered watchers
+//   write ─► Store ─► TreeWriter ─► Tree     nodes, their TTL order and their leases
+//                          └──────► Journal  the event history and the watchers
 //
 // It behaves like etcd 2.3.8, except where a comment notes a deliberate difference. Hot path.
 
 import { assert } from "./assert.ts";
-import { EtcdError, ErrorCode } from "./errors.ts";
-import { StoreEvent, type Action, type EventGroup } from "./event.ts";
+import { StoreEvent } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
 import { FrozenStore } from "./snapshot-writer.ts";
-import { ChangeLog } from "./history/change-log.ts";
+import type { ChangeLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
 import { isHiddenName, pathOf, type NodeView, type StoreNode } from "./node.ts";
-import { expandedExternOf, externOf, removedExternOf, type NodeExtern, type Now } from "./node-extern.ts";
+import { expandedExternOf, type Now } from "./node-extern.ts";
 import type {
   CompareAndSwapOptions,
   Condition,
@@ -29,28 +27,18 @@ import type {
   UpdateOptions,
   WatchOptions,
 } from "./options.ts";
-import { canonicalPath, inOrderName } from "./path.ts";
+import { canonicalPath } from "./path.ts";
 import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
-import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
-import { pathsBelow, type Tree } from "./tree.ts";
-import { Leases, type LeasedFile } from "./txn/leases.ts";
-import { planTransaction, type Step } from "./txn/planner.ts";
+import type { UnixNanos } from "./timestamp.ts";
+import { Leases } from "./txn/leases.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import { walk, type WalkedNode } from "./walk.ts";
-import { QueuedWatcher, type Watcher } from "./watcher.ts";
-import { WatcherHub } from "./watcher-hub.ts";
-
-/** `set` and `create` treat expirations before this time (2000-01-01T00:00:00Z) as no TTL. */
-const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
-
-/**
- * The most descendant paths that the history records for a removed directory. Above this, every path is
- * assumed to have existed.
- */
-const REMEMBERED_PATHS_MAX = 10_000;
+import type { Watcher } from "./watcher.ts";
+import { Journal } from "./journal.ts";
+import { TreeWriter } from "./tree-writer.ts";
 
 const PLAIN = { refresh: false };
 
@@ -62,7 +50,7 @@ const PLAIN = { refresh: false };
  * every member. `index` increases by one for each successful write and each expired node. Paths include the
  * namespace (`/1/foo`) and are cleaned.
  *
- * A failed operation throws {@link EtcdError} and changes only a failure counter. The README lists the error
+ * A failed operation throws `EtcdError` and changes only a failure counter. The README lists the error
  * codes.
  */
 export class Store {
@@ -78,23 +66,22 @@ export class Store {
   /** The v2 history, extended by older events if it is given a limit. */
   readonly changes: ChangeLog;
   readonly #now: Now;
-  readonly #hub = new WatcherHub();
-  /** The group that is being applied. */
-  #group: EventGroup | null = null;
-  #history = new EventHistory();
-  #historyLimitBytes = Number.POSITIVE_INFINITY;
+  readonly #journal: Journal;
+  readonly #writer: TreeWriter;
   /** The snapshot format version, stored as `CurrentVersion`. */
   #version = 2;
 
   constructor(options: StoreOptions) {
     this.#now = options.now;
-    this.changes = new ChangeLog(this.#history);
     const namespaces = namespacePaths(options.namespaces);
     this.rules = new Rules(new Set(["/", ...namespaces]));
     addNamespaces(this.rules.tree, namespaces);
+    this.#journal = new Journal(this.rules);
+    this.#writer = new TreeWriter(this.rules, this.#journal, options.now);
+    this.changes = this.#journal.changes;
     this.leases = new Leases(
       () => this.rules.tree,
-      (action, files) => this.#removeLeased(action, files),
+      (action, files) => this.#writer.removeLeased(action, files),
     );
   }
 
@@ -130,9 +117,7 @@ export class Store {
    * Stores with the same limit keep the same events. The limit affects neither the tree nor the index.
    */
   limitHistory(limitBytes: number): void {
-    this.#historyLimitBytes = limitBytes;
-    this.#history.limit(limitBytes);
-    this.changes.trim();
+    this.#journal.limitHistory(limitBytes);
   }
 
   /** Releases some nodes of removed directories, in less than a millisecond. `deleteExpired` does the same. */
@@ -155,7 +140,7 @@ export class Store {
     const node = this.#findToRead(path);
     const options = { path, recursive, sorted, page };
     return isLarge(node, recursive)
-      ? new Listing(this.rules.tree, node, this.#reachedIndex(), options, this.#now)
+      ? new Listing(this.rules.tree, node, this.#journal.reachedIndex(), options, this.#now)
       : this.#eventOf(node, path, options);
   }
 
@@ -220,67 +205,32 @@ export class Store {
 
   /** Writes a file or creates a directory. Either replaces an existing file. */
   set(rawPath: string, options: SetOptions): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const { dir, refresh } = options;
-    const place = this.rules.placeToSet(path, options);
-    const old = place.node;
-
-    const index = this.rules.index + 1;
-    const prevNode = old === null ? null : externOf(old, path, this.#now);
-    const value = refresh && old !== null ? old.value : options.value;
-    const expiration = permanentIfAncient(options.expiration);
-    this.rules.stats.setsSuccess++;
-    if (old !== null && !dir) {
-      this.rules.tree.replaceFile(old, value, expiration, index);
-      return this.#record("set", externOf(old, path, this.#now), prevNode, refresh);
-    }
-    if (old !== null) this.rules.tree.remove(old);
-    const node = this.rules.tree.add(place, path, { dir, value, expiration }, index);
-    return this.#record("set", externOf(node, path, this.#now), prevNode, refresh);
+    return this.#writer.set(rawPath, options);
   }
 
   /** Creates a file or directory. Fails if it already exists. */
   create(rawPath: string, options: CreateOptions): StoreEvent {
-    const index = this.rules.index + 1;
-    const path = canonicalPath(options.unique ? `${rawPath}/${inOrderName(index)}` : rawPath);
-    const place = this.rules.placeToCreate(path);
-    const { dir, value } = options;
-    const expiration = permanentIfAncient(options.expiration);
-    const node = this.rules.tree.add(place, path, { dir, value, expiration }, index);
-    this.rules.stats.createSuccess++;
-    return this.#record("create", externOf(node, path, this.#now), null, false);
+    return this.#writer.create(rawPath, options);
   }
 
   /** Updates an existing file, or the TTL of an existing directory. */
   update(rawPath: string, options: UpdateOptions): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const node = this.rules.nodeToUpdate(path, options);
-    this.rules.stats.updateSuccess++;
-    return this.#overwrite("update", node, path, options);
+    return this.#writer.update(rawPath, options);
   }
 
   /** Writes an existing file if the condition holds. */
   compareAndSwap(rawPath: string, options: CompareAndSwapOptions): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const node = this.rules.nodeToSwap(path, options);
-    this.rules.stats.compareAndSwapSuccess++;
-    return this.#overwrite("compareAndSwap", node, path, options);
+    return this.#writer.compareAndSwap(rawPath, options);
   }
 
   /** Removes a file, or a directory if the options allow it. */
   delete(rawPath: string, options: DeleteOptions): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const node = this.rules.nodeToDelete(path, options);
-    this.rules.stats.deleteSuccess++;
-    return this.#remove("delete", node, path);
+    return this.#writer.delete(rawPath, options);
   }
 
   /** Removes a file if the condition holds. */
   compareAndDelete(rawPath: string, options: Condition): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const node = this.rules.matching(path, options, "compareAndDeleteFail");
-    this.rules.stats.compareAndDeleteSuccess++;
-    return this.#remove("compareAndDelete", node, path);
+    return this.#writer.compareAndDelete(rawPath, options);
   }
 
   /**
@@ -288,16 +238,7 @@ export class Store {
    * writes take consecutive indexes and form one event group. A failure is returned, not thrown.
    */
   transact(txn: Transaction): TxnResult {
-    const reads = txn.reads.map(canonicalPath).map((path) => {
-      const node = this.rules.tree.look(path);
-      return node === null ? null : externOf(node, path, this.#now);
-    });
-    const plan = planTransaction(this.rules, txn);
-    if (!Array.isArray(plan)) return { index: this.index, reads, writes: [], failure: plan };
-    const steps = plan.filter(({ modifiedIndex }) => modifiedIndex !== null);
-    this.#applyGroup(steps, (step) => this.#applyStep(step, txn.time));
-    const writes = plan.map(({ path, modifiedIndex }) => ({ path, modifiedIndex }));
-    return { index: this.index, reads, writes, failure: null };
+    return this.#writer.transact(txn);
   }
 
   /**
@@ -306,13 +247,7 @@ export class Store {
    * Keys never expire on their own. `cutoff` should be the leader's time, replicated through the raft log.
    */
   deleteExpired(cutoff: UnixNanos): void {
-    this.rules.tree.size.settle();
-    for (;;) {
-      const node = this.rules.tree.expiring.top();
-      if (node === null || node.expiration === null || node.expiration > cutoff) return;
-      this.rules.stats.expireCount++;
-      this.#remove("expire", node, pathOf(node));
-    }
+    this.#writer.deleteExpired(cutoff);
   }
 
   /**
@@ -322,20 +257,7 @@ export class Store {
    * @throws {EtcdError} 401 if `since` is older than the history.
    */
   watch(rawPath: string, options: WatchOptions): Watcher {
-    const path = canonicalPath(rawPath);
-    const { recursive, stream } = options;
-    const since = Number(options.since) === 0 ? this.rules.index + 1 : Number(options.since);
-    const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
-    const backlog = this.#history.scan(path, { recursive, since, limit }, this.rules.index);
-    const watcher = new QueuedWatcher(
-      path,
-      { recursive, stream, since },
-      this.rules.index,
-      backlog,
-      this.#hub,
-    );
-    if (!watcher.ended) this.#hub.add(watcher);
-    return watcher;
+    return this.#journal.watch(rawPath, options);
   }
 
   /**
@@ -346,10 +268,10 @@ export class Store {
    */
   freeze(skipTo?: number): FrozenStore {
     return new FrozenStore(this.rules.tree, {
-      index: skipTo ?? this.#reachedIndex(),
+      index: skipTo ?? this.#journal.reachedIndex(),
       version: this.#version,
       featureLevel: this.featureLevel,
-      history: (skipTo === undefined ? this.#history : EventHistory.after(skipTo)).state(),
+      history: (skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo)).state(),
       stats: { ...this.rules.stats },
     });
   }
@@ -382,7 +304,7 @@ export class Store {
     this.rules.stats = state.stats;
     this.#version = state.version;
     this.featureLevel = state.featureLevel;
-    this.#replace(state.tree, new EventHistory(state.history), state.index);
+    this.#journal.replace(state.tree, new EventHistory(state.history), state.index);
   }
 
   /**
@@ -390,7 +312,7 @@ export class Store {
    * kept.
    */
   adopt({ tree, history, index }: StoreImage): void {
-    this.#replace(tree, history, index);
+    this.#journal.replace(tree, history, index);
   }
 
   /**
@@ -399,7 +321,7 @@ export class Store {
    */
   skipTo(index: number): void {
     assert(index >= this.rules.index, "the index never decreases");
-    this.#replace(this.rules.tree, EventHistory.after(index), index);
+    this.#journal.replace(this.rules.tree, EventHistory.after(index), index);
   }
 
   /**
@@ -413,10 +335,7 @@ export class Store {
 
   /** Expires the node at `path`, to mirror an expiration in another store. */
   expire(rawPath: string): StoreEvent {
-    const path = canonicalPath(rawPath);
-    const node = this.rules.tree.find(path, this.rules.index);
-    this.rules.stats.expireCount++;
-    return this.#remove("expire", node, path);
+    return this.#writer.expire(rawPath);
   }
 
   /** Removes an empty directory without an event, to mirror a store in which it no longer exists. */
@@ -426,116 +345,16 @@ export class Store {
     this.rules.tree.remove(node);
   }
 
-  #replace(tree: Tree, history: EventHistory, index: number): void {
-    const [before, seen] = [this.rules.tree, this.rules.index];
-    this.rules.tree = tree;
-    this.#history = history;
-    this.rules.index = index;
-    this.changes.replace(history, seen > 0 && index >= seen && history.startIndex <= seen + 1);
-    if (this.#hub.count > 0) this.#hub.catchUp((watcher) => this.#missedBy(watcher, before, seen));
-    this.limitHistory(this.#historyLimitBytes);
-  }
-
   /** Returns the counters and the current number of watchers. */
   stats(): StoreStats {
     // As in etcd, the watcher count in snapshots is updated only here.
-    this.rules.stats.watchers = this.#hub.count;
+    this.rules.stats.watchers = this.#journal.watcherCount;
     return { ...this.rules.stats };
   }
 
   /** Throws if a tree invariant is violated. For tests. */
   checkInvariants(): void {
     this.rules.tree.checkInvariants();
-  }
-
-  /**
-   * Returns the events that a watcher missed after `seen`, the index of the old tree, or an error if they are
-   * unknown.
-   */
-  #missedBy(watcher: QueuedWatcher, before: Tree, seen: number): readonly StoreEvent[] | EtcdError {
-    if (this.rules.index < seen) return new EtcdError(ErrorCode.WatcherCleared, "", this.rules.index);
-    const { path, recursive, stream } = watcher;
-    const since = Math.max(seen + 1, watcher.since);
-    const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
-    try {
-      return this.#history.scan(path, { recursive, since, limit }, this.rules.index);
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      return isSameFile(before.at(path), this.rules.tree.at(path)) ? [] : error;
-    }
-  }
-
-  /** Applies changes that take one index each as one event group. */
-  #applyGroup<Change>(changes: readonly Change[], apply: (change: Change) => void): void {
-    this.#group = { from: this.index + 1, through: this.index + changes.length };
-    for (const change of changes) apply(change);
-    this.#group = null;
-    this.#hub.endGroup();
-  }
-
-  #applyStep({ path, node: old, write }: Step, time: UnixNanos): void {
-    const { op, value, ttl, lease } = write;
-    const { tree, stats } = this.rules;
-    if (op === "delete") {
-      assert(old !== null, "a delete that takes an index has a node");
-      stats.deleteSuccess++;
-      this.#remove("delete", old, path);
-      return;
-    }
-    const index = this.index + 1;
-    const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
-    const prevNode = old === null ? null : externOf(old, path, this.#now);
-    if (old !== null) tree.replaceFile(old, value, expiration, index);
-    const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
-    if (lease !== null) tree.leases.attach(node, lease);
-    stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
-    this.#record(op === "set" ? "set" : "create", externOf(node, path, this.#now), prevNode, false);
-  }
-
-  #removeLeased(action: "delete" | "expire", files: readonly LeasedFile[]): void {
-    this.rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
-    this.#applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
-  }
-
-  #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
-    const prevNode = externOf(node, path, this.#now);
-    const index = this.rules.index + 1;
-    this.rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
-    const shown = externOf(node, path, this.#now);
-    // For a directory, the event has the new index but the node keeps its old one.
-    const shownNode = node.isDirectory ? { ...shown, modifiedIndex: index } : shown;
-    return this.#record(action, shownNode, prevNode, options.refresh);
-  }
-
-  #remove(action: Action, node: StoreNode, path: string): StoreEvent {
-    const prevNode = externOf(node, path, this.#now);
-    this.rules.tree.remove(node);
-    const index = ++this.rules.index;
-    const shown = removedExternOf(node, path, { index, isExpiry: action === "expire" });
-    const event = new StoreEvent(action, shown, prevNode, index, { refresh: false, group: this.#group });
-    const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
-    this.#history.add(event, remembered);
-    this.changes.trim();
-    if (this.#hub.count === 0) return event;
-    // For a very large directory, check only the watched paths.
-    const removed = node.isDirectory ? (remembered ?? this.#hub.pathsBelow(path, node)) : null;
-    this.#hub.notify(event, removed);
-    return event;
-  }
-
-  /** Advances the index, records the event and notifies watchers. */
-  #record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
-    this.rules.index++;
-    const event = new StoreEvent(action, node, prevNode, this.rules.index, { refresh, group: this.#group });
-    this.#history.add(event, null);
-    this.changes.trim();
-    if (!refresh) this.#hub.notify(event, null);
-    return event;
-  }
-
-  /** Returns the highest index reached. `follow` may have set `rules.index` one lower. */
-  #reachedIndex(): number {
-    return Math.max(this.rules.index, this.#history.lastIndex);
   }
 
   #findToRead(path: string): StoreNode {
@@ -553,17 +372,4 @@ export class Store {
       PLAIN,
     );
   }
-}
-
-/**
- * Reports whether a file is unchanged. Every write and creation has its own index, so comparing indexes
- * suffices.
- */
-function isSameFile(a: StoreNode | null, b: StoreNode | null): boolean {
-  if (a === null || b === null || a.isDirectory || b.isDirectory) return false;
-  return a.createdIndex === b.createdIndex && a.modifiedIndex === b.modifiedIndex;
-}
-
-function permanentIfAncient(expiration: UnixNanos | null): UnixNanos | null {
-  return expiration !== null && expiration < EARLIEST_EXPIRATION ? null : expiration;
 }

@@ -1,0 +1,146 @@
+// Turns each change of the tree into an event: assigns its index, adds it to the history and notifies watchers.
+// Hot path.
+
+import { EtcdError, ErrorCode } from "./errors.ts";
+import { StoreEvent, type Action, type EventGroup } from "./event.ts";
+import { EventHistory } from "./event-history.ts";
+import { ChangeLog } from "./history/change-log.ts";
+import type { StoreNode } from "./node.ts";
+import { removedExternOf, type NodeExtern } from "./node-extern.ts";
+import type { WatchOptions } from "./options.ts";
+import { canonicalPath } from "./path.ts";
+import type { Rules } from "./preconditions.ts";
+import { pathsBelow, type Tree } from "./tree.ts";
+import { QueuedWatcher, type Watcher } from "./watcher.ts";
+import { WatcherHub } from "./watcher-hub.ts";
+
+/**
+ * The most descendant paths that the history records for a removed directory. Above this, every path is
+ * assumed to have existed.
+ */
+const REMEMBERED_PATHS_MAX = 10_000;
+
+/** The event history and the watchers of one store. */
+export class Journal {
+  readonly changes: ChangeLog;
+  readonly #rules: Rules;
+  readonly #hub = new WatcherHub();
+  /** The group that is being applied. */
+  #group: EventGroup | null = null;
+  #history = new EventHistory();
+  #historyLimitBytes = Number.POSITIVE_INFINITY;
+
+  constructor(rules: Rules) {
+    this.#rules = rules;
+    this.changes = new ChangeLog(this.#history);
+  }
+
+  /** The v2 history, which snapshots include. */
+  get history(): EventHistory {
+    return this.#history;
+  }
+
+  get watcherCount(): number {
+    return this.#hub.count;
+  }
+
+  /** Advances the index, records the event and notifies watchers. */
+  record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
+    this.#rules.index++;
+    const event = new StoreEvent(action, node, prevNode, this.#rules.index, { refresh, group: this.#group });
+    this.#history.add(event, null);
+    this.changes.trim();
+    if (!refresh) this.#hub.notify(event, null);
+    return event;
+  }
+
+  /** Like `record`, for a node that has been removed from the tree. */
+  recordRemoval(action: Action, node: StoreNode, path: string, prevNode: NodeExtern): StoreEvent {
+    const index = ++this.#rules.index;
+    const shown = removedExternOf(node, path, { index, isExpiry: action === "expire" });
+    const event = new StoreEvent(action, shown, prevNode, index, { refresh: false, group: this.#group });
+    const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
+    this.#history.add(event, remembered);
+    this.changes.trim();
+    if (this.#hub.count === 0) return event;
+    // For a very large directory, check only the watched paths.
+    const removed = node.isDirectory ? (remembered ?? this.#hub.pathsBelow(path, node)) : null;
+    this.#hub.notify(event, removed);
+    return event;
+  }
+
+  /** Implements `Store.watch`. */
+  watch(rawPath: string, options: WatchOptions): Watcher {
+    const path = canonicalPath(rawPath);
+    const { recursive, stream } = options;
+    const since = Number(options.since) === 0 ? this.#rules.index + 1 : Number(options.since);
+    const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
+    const backlog = this.#history.scan(path, { recursive, since, limit }, this.#rules.index);
+    const watcher = new QueuedWatcher(
+      path,
+      { recursive, stream, since },
+      this.#rules.index,
+      backlog,
+      this.#hub,
+    );
+    if (!watcher.ended) this.#hub.add(watcher);
+    return watcher;
+  }
+
+  /** Applies changes that take one index each as one event group. */
+  applyGroup<Change>(changes: readonly Change[], apply: (change: Change) => void): void {
+    this.#group = { from: this.#rules.index + 1, through: this.#rules.index + changes.length };
+    for (const change of changes) apply(change);
+    this.#group = null;
+    this.#hub.endGroup();
+  }
+
+  /** Implements `Store.limitHistory`. */
+  limitHistory(limitBytes: number): void {
+    this.#historyLimitBytes = limitBytes;
+    this.#history.limit(limitBytes);
+    this.changes.trim();
+  }
+
+  /** Switches to another tree and its history, and delivers the events that watchers missed. */
+  replace(tree: Tree, history: EventHistory, index: number): void {
+    const [before, seen] = [this.#rules.tree, this.#rules.index];
+    this.#rules.tree = tree;
+    this.#history = history;
+    this.#rules.index = index;
+    this.changes.replace(history, seen > 0 && index >= seen && history.startIndex <= seen + 1);
+    if (this.#hub.count > 0) this.#hub.catchUp((watcher) => this.#missedBy(watcher, before, seen));
+    this.limitHistory(this.#historyLimitBytes);
+  }
+
+  /** Returns the highest index reached. `follow` may have set `rules.index` one lower. */
+  reachedIndex(): number {
+    return Math.max(this.#rules.index, this.#history.lastIndex);
+  }
+
+  /**
+   * Returns the events that a watcher missed after `seen`, the index of the old tree, or an error if they are
+   * unknown.
+   */
+  #missedBy(watcher: QueuedWatcher, before: Tree, seen: number): readonly StoreEvent[] | EtcdError {
+    if (this.#rules.index < seen) return new EtcdError(ErrorCode.WatcherCleared, "", this.#rules.index);
+    const { path, recursive, stream } = watcher;
+    const since = Math.max(seen + 1, watcher.since);
+    const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
+    try {
+      return this.#history.scan(path, { recursive, since, limit }, this.#rules.index);
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      return isSameFile(before.at(path), this.#rules.tree.at(path)) ? [] : error;
+    }
+  }
+}
+
+/**
+ * Reports whether a file is unchanged. Every write and creation has its own index, so comparing indexes
+ * suffices.
+ */
+function isSameFile(a: StoreNode | null, b: StoreNode | null): boolean {
+  if (a === null || b === null || a.isDirectory || b.isDirectory) return false;
+  return a.createdIndex === b.createdIndex && a.modifiedIndex === b.modifiedIndex;
+}

@@ -1,0 +1,172 @@
+// Executes writes: checks the preconditions, changes the tree, counts the operation and records its event.
+// Hot path.
+
+import { assert } from "./assert.ts";
+import type { Action, StoreEvent } from "./event.ts";
+import { pathOf, type StoreNode } from "./node.ts";
+import { externOf, type Now } from "./node-extern.ts";
+import type {
+  CompareAndSwapOptions,
+  Condition,
+  CreateOptions,
+  DeleteOptions,
+  SetOptions,
+  UpdateOptions,
+} from "./options.ts";
+import { canonicalPath, inOrderName } from "./path.ts";
+import type { Rules } from "./preconditions.ts";
+import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
+import type { LeasedFile } from "./txn/leases.ts";
+import { planTransaction, type Step } from "./txn/planner.ts";
+import type { Transaction, TxnResult } from "./txn/transaction.ts";
+import type { Journal } from "./journal.ts";
+
+/** `set` and `create` treat expirations before this time (2000-01-01T00:00:00Z) as no TTL. */
+const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
+
+/** Implements the write methods of `Store`, which documents them. */
+export class TreeWriter {
+  readonly #rules: Rules;
+  readonly #journal: Journal;
+  readonly #now: Now;
+
+  constructor(rules: Rules, journal: Journal, now: Now) {
+    this.#rules = rules;
+    this.#journal = journal;
+    this.#now = now;
+  }
+
+  set(rawPath: string, options: SetOptions): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const { dir, refresh } = options;
+    const place = this.#rules.placeToSet(path, options);
+    const old = place.node;
+
+    const index = this.#rules.index + 1;
+    const prevNode = old === null ? null : externOf(old, path, this.#now);
+    const value = refresh && old !== null ? old.value : options.value;
+    const expiration = permanentIfAncient(options.expiration);
+    this.#rules.stats.setsSuccess++;
+    if (old !== null && !dir) {
+      this.#rules.tree.replaceFile(old, value, expiration, index);
+      return this.#journal.record("set", externOf(old, path, this.#now), prevNode, refresh);
+    }
+    if (old !== null) this.#rules.tree.remove(old);
+    const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
+    return this.#journal.record("set", externOf(node, path, this.#now), prevNode, refresh);
+  }
+
+  create(rawPath: string, options: CreateOptions): StoreEvent {
+    const index = this.#rules.index + 1;
+    const path = canonicalPath(options.unique ? `${rawPath}/${inOrderName(index)}` : rawPath);
+    const place = this.#rules.placeToCreate(path);
+    const { dir, value } = options;
+    const expiration = permanentIfAncient(options.expiration);
+    const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
+    this.#rules.stats.createSuccess++;
+    return this.#journal.record("create", externOf(node, path, this.#now), null, false);
+  }
+
+  update(rawPath: string, options: UpdateOptions): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const node = this.#rules.nodeToUpdate(path, options);
+    this.#rules.stats.updateSuccess++;
+    return this.#overwrite("update", node, path, options);
+  }
+
+  compareAndSwap(rawPath: string, options: CompareAndSwapOptions): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const node = this.#rules.nodeToSwap(path, options);
+    this.#rules.stats.compareAndSwapSuccess++;
+    return this.#overwrite("compareAndSwap", node, path, options);
+  }
+
+  delete(rawPath: string, options: DeleteOptions): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const node = this.#rules.nodeToDelete(path, options);
+    this.#rules.stats.deleteSuccess++;
+    return this.#remove("delete", node, path);
+  }
+
+  compareAndDelete(rawPath: string, options: Condition): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const node = this.#rules.matching(path, options, "compareAndDeleteFail");
+    this.#rules.stats.compareAndDeleteSuccess++;
+    return this.#remove("compareAndDelete", node, path);
+  }
+
+  transact(txn: Transaction): TxnResult {
+    const reads = txn.reads.map(canonicalPath).map((path) => {
+      const node = this.#rules.tree.look(path);
+      return node === null ? null : externOf(node, path, this.#now);
+    });
+    const plan = planTransaction(this.#rules, txn);
+    if (!Array.isArray(plan)) return { index: this.#rules.index, reads, writes: [], failure: plan };
+    const steps = plan.filter(({ modifiedIndex }) => modifiedIndex !== null);
+    this.#journal.applyGroup(steps, (step) => this.#applyStep(step, txn.time));
+    const writes = plan.map(({ path, modifiedIndex }) => ({ path, modifiedIndex }));
+    return { index: this.#rules.index, reads, writes, failure: null };
+  }
+
+  deleteExpired(cutoff: UnixNanos): void {
+    this.#rules.tree.size.settle();
+    for (;;) {
+      const node = this.#rules.tree.expiring.top();
+      if (node === null || node.expiration === null || node.expiration > cutoff) return;
+      this.#rules.stats.expireCount++;
+      this.#remove("expire", node, pathOf(node));
+    }
+  }
+
+  expire(rawPath: string): StoreEvent {
+    const path = canonicalPath(rawPath);
+    const node = this.#rules.tree.find(path, this.#rules.index);
+    this.#rules.stats.expireCount++;
+    return this.#remove("expire", node, path);
+  }
+
+  /** Removes the files of a revoked or expired lease as one event group. */
+  removeLeased(action: "delete" | "expire", files: readonly LeasedFile[]): void {
+    this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
+    this.#journal.applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
+  }
+
+  #applyStep({ path, node: old, write }: Step, time: UnixNanos): void {
+    const { op, value, ttl, lease } = write;
+    const { tree, stats } = this.#rules;
+    if (op === "delete") {
+      assert(old !== null, "a delete that takes an index has a node");
+      stats.deleteSuccess++;
+      this.#remove("delete", old, path);
+      return;
+    }
+    const index = this.#rules.index + 1;
+    const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
+    const prevNode = old === null ? null : externOf(old, path, this.#now);
+    if (old !== null) tree.replaceFile(old, value, expiration, index);
+    const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
+    if (lease !== null) tree.leases.attach(node, lease);
+    stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
+    this.#journal.record(op === "set" ? "set" : "create", externOf(node, path, this.#now), prevNode, false);
+  }
+
+  #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
+    const prevNode = externOf(node, path, this.#now);
+    const index = this.#rules.index + 1;
+    this.#rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
+    const shown = externOf(node, path, this.#now);
+    // For a directory, the event has the new index but the node keeps its old one.
+    const shownNode = node.isDirectory ? { ...shown, modifiedIndex: index } : shown;
+    return this.#journal.record(action, shownNode, prevNode, options.refresh);
+  }
+
+  #remove(action: Action, node: StoreNode, path: string): StoreEvent {
+    const prevNode = externOf(node, path, this.#now);
+    this.#rules.tree.remove(node);
+    return this.#journal.recordRemoval(action, node, path, prevNode);
+  }
+}
+
+function permanentIfAncient(expiration: UnixNanos | null): UnixNanos | null {
+  return expiration !== null && expiration < EARLIEST_EXPIRATION ? null : expiration;
+}
