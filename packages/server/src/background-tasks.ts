@@ -20,6 +20,7 @@ import { publishedUrls } from "./cluster/placeholder-urls.ts";
 import { publish } from "./cluster/publish.ts";
 import type { Replica } from "./replica/replica.ts";
 import { encodeSync } from "./entries/v2/request-codec.ts";
+import { ANNOUNCE_INTERVAL_MS, announceCluster } from "./start/auto.ts";
 import { LeaseTicker } from "./propose/lease-ticker.ts";
 import type { Member } from "./server-api.ts";
 import { VersionMonitor } from "./cluster/version-monitor.ts";
@@ -87,6 +88,9 @@ export class BackgroundTasks {
       every(clock, VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()),
       every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
       every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
+      every(clock, ANNOUNCE_INTERVAL_MS, () => {
+        if (config.initialClusterState === "auto") void announceCluster(config, replica.cluster.members());
+      }),
       every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
     ];
     health.run("start");

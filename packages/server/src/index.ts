@@ -1,6 +1,7 @@
 // Server
 export { createMemoryServer, createServer, EtcdServer, type ServerDeps, type StopReason } from "./server.ts";
-export { RELEASE, type Release, type ServerConfig, type ServerOptions } from "./config.ts";
+export { RELEASE, type Release } from "./config.ts";
+export type { ServerConfig, ServerOptions } from "./public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./logger.ts";
 export type { LogFields, Logger } from "./logger.ts";

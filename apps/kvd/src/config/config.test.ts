@@ -10,6 +10,15 @@ function config(...args: string[]) {
 
 const NO_TLS = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile: "", caFile: "" };
 
+test.each([
+  ["--feature-level=0", "requires --feature-level=1"],
+  ["--proxy=on", "cannot be combined with --proxy"],
+  ["--discovery=http://127.0.0.1:1/a", "cannot be combined with --discovery"],
+  ["--discovery-srv=example.com", "cannot be combined with --discovery-srv"],
+])("rejects the state auto with %s", (flag, message) => {
+  expect(() => config("--initial-cluster-state=auto", "--feature-level=1", flag)).toThrow(message);
+});
+
 test("uses etcd's defaults without flags", () => {
   expect(config()).toStrictEqual({
     server: {

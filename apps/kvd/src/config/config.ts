@@ -45,7 +45,7 @@ export interface GatewayConfig {
 
 /** The validated, frozen configuration of the process. */
 export interface KvdConfig {
-  readonly server: ServerConfig;
+  readonly server: ServerConfig<"auto">;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
   /** The file that holds a new root password, or "" for none. */
@@ -135,7 +135,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
-  const server: ServerConfig = Object.freeze({
+  const server: ServerConfig<"auto"> = Object.freeze({
     name,
     dataDir: flags.get("data-dir") || `${name}.etcd`,
     walDir: flags.get("wal-dir") || null,

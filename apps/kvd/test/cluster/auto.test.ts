@@ -1,9 +1,11 @@
-// Members with --initial-cluster-state auto, whose flags never change. No test calls the members API to change them.
+// Members with --initial-cluster-state auto, whose flags never change.
 
 import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { TestCluster } from "../harness/cluster.ts";
-import { initialCluster, newMember, type Member } from "../harness/member.ts";
+import { kvctl } from "../harness/kvctl.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../harness/member.ts";
 import { memberIds } from "../harness/members.ts";
 import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
 import { until } from "../harness/until.ts";
@@ -64,6 +66,28 @@ test(
     }
   },
 );
+
+test("empty members join a restored one, but a second restored one exits", { timeout: 120_000 }, async () => {
+  await using source = await startSingle(["--feature-level=1"]);
+  const file = join(source.dir, "backup");
+  await kvctl([source], "set", "/a", "kept");
+  await kvctl([source], "user", "add", "root:secret");
+  await kvctl([source], "auth", "enable");
+  await kvctl([source], "--username", "root:secret", "backup", "--to", file);
+  await using a = await newMember("a");
+  await using b = await newMember("b");
+  await using c = await newMember("c");
+  const flags = [...initialCluster([a, b, c]), ...AUTO];
+  for (const { dataDir } of [a, c]) await kvctl([source], "restore", file, "--data-dir", dataDir);
+
+  await Promise.all([a, b].map((member) => startVoter(member, flags)));
+  await c.spawn(flags).exit();
+  expect(c.process.log).toContain("code=restored-as-single-member");
+  await rm(c.dataDir, { recursive: true });
+  await startVoter(c, flags);
+
+  expect(await kvctl([c], "--username", "root:secret", "get", "/a")).toBe("kept\n");
+});
 
 test("a waiting member is live, rejects clients and stops on SIGTERM", async () => {
   await using member = await newMember("a");

@@ -105,6 +105,18 @@ async function fetchText(
 }
 
 describe.runIf(hasOpenssl)("client and peer TLS", () => {
+  test("a member with the state auto joins over mTLS", async () => {
+    const pair = [await secureMember("listed"), await secureMember("joiner")] as const;
+    await using listed = pair[0].member;
+    await using joiner = pair[1].member;
+    const flags = [...initialCluster([listed]), "--initial-cluster-state=auto", "--feature-level=1"];
+
+    for (const { member, files } of pair)
+      await member.start([...flags, ...peerFlags(files), ...clientFlags(files)]);
+
+    expect(await fetchText("GET", `${joiner.clientUrl}/v2/members`)).toContain(listed.peerUrl);
+  });
+
   test("kvd, kvctl and the client accept certificates concatenated without a newline", async () => {
     const { member, files } = await secureMember("joined");
     await using server = member;

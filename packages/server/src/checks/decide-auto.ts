@@ -43,8 +43,7 @@ export function decideAuto(self: EmptyReport, probes: readonly PeerProbe[]): Aut
     // The ID can have run only if the disk was rolled back to a time when the member was waiting.
     if (own !== undefined) return hasStarted(own) ? { action: "renew-id" } : enter(report);
   }
-  if (leader === undefined)
-    return wait(`the cluster of ${running[0].url} has no reachable leader that runs with auto`);
+  if (leader === undefined) return wait(`the cluster of ${running[0].url} has no reachable leader with auto`);
   return { action: "request", leaderUrl: leader.url, clusterId: leader.clusterId };
 }
 

@@ -5,7 +5,7 @@
 
 import { createHash } from "node:crypto";
 import type { NodeId } from "@kv/raft";
-import { fetchPeerRoute, type HttpRequest } from "@kv/rafthttp";
+import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
 import { z } from "zod";
 import { decideAuto } from "../checks/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
@@ -13,9 +13,17 @@ import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
 import { dialOptions, requestTimeoutMs, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
+import { messageResponse, methodNotAllowed } from "../http/responses.ts";
+import type { Member } from "../server-api.ts";
 import type { StartContext, StartPlan } from "./bootstrap.ts";
 import { bootstrapPlan, readInitialCluster, validateInitialCluster } from "./new-cluster.ts";
-import { JOIN_PATH, parseAdmission, type Admission, type EmptyReport } from "./peer-reports.ts";
+import {
+  ANNOUNCE_PATH,
+  JOIN_PATH,
+  parseAdmission,
+  type Admission,
+  type EmptyReport,
+} from "./peer-reports.ts";
 import { probeUrls, slowLinkOptions, type PeerProbe } from "./probe-peers.ts";
 import { StateFile } from "./state-file.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
@@ -25,6 +33,8 @@ import { pause, waitingHandler, waitLogger } from "./waiting.ts";
  * unlisted members dial this member's URL within this time.
  */
 const LISTEN_MS = 3_000;
+/** How often a running member calls {@link announceCluster}. */
+export const ANNOUNCE_INTERVAL_MS: number = LISTEN_MS / 3;
 /** Caps the URLs that peers can make this member poll. It is ample for a large cluster. */
 const CONTACTS_MAX = 64;
 const NONCE_RANGE = 2 ** 32;
@@ -56,6 +66,25 @@ export async function planAuto(context: StartContext): Promise<StartPlan> {
   return new AutoStart(context, stored ?? { nonce: newNonce(context), contacts: [] }).run();
 }
 
+/**
+ * Announces a running cluster to the listed peers that are not its members, as after a removal or a recovery on
+ * an unlisted member. No member dials them otherwise, so they could bootstrap a second cluster. Never rejects.
+ */
+export async function announceCluster(config: ServerConfig, members: readonly Member[]): Promise<void> {
+  const absent = otherInitialUrls(config).filter(
+    (url) => !members.some(({ peerUrls }) => peerUrls.includes(url)),
+  );
+  const query = new URLSearchParams({
+    tokenHash: hashToken(config),
+    peerUrls: config.initialAdvertisePeerUrls.join(),
+  });
+  const options = { ...dialOptions(config), timeoutMs: LISTEN_MS, method: "POST" } as const;
+  // Failures are expected, because these peers are usually down.
+  await Promise.allSettled(
+    absent.map((url) => fetchPeerRoute(url, `${ANNOUNCE_PATH}?${query.toString()}`, options)),
+  );
+}
+
 class AutoStart {
   readonly #context: StartContext;
   readonly #settings: Omit<EmptyReport, "id" | "proposal">;
@@ -83,8 +112,8 @@ class AutoStart {
     await this.#save({});
     const handler = waitingHandler(() => this.#report());
     onWaiting?.((request) => {
-      this.#noteDialler(request);
-      return handler(request);
+      this.#noteDialler(request.header("x-peerurls") ?? "");
+      return request.path === ANNOUNCE_PATH ? this.#serveAnnouncement(request) : handler(request);
     });
     const log = waitLogger(this.#context);
     for (const startMs = clock.now(); ; await pause(this.#context)) {
@@ -141,8 +170,17 @@ class AutoStart {
     return probes;
   }
 
-  #noteDialler(request: HttpRequest): void {
-    for (const url of this.#otherUrls(request.header("x-peerurls")?.split(",") ?? []))
+  #serveAnnouncement(request: HttpRequest): HttpResponse {
+    if (request.method !== "POST") return methodNotAllowed("POST");
+    const query = new URLSearchParams(request.query);
+    if (request.header("origin") !== undefined || query.get("tokenHash") !== this.#settings.tokenHash)
+      return messageResponse(403, "the sender is not a member of this cluster");
+    this.#noteDialler(query.get("peerUrls") ?? "");
+    return messageResponse(200, "ok");
+  }
+
+  #noteDialler(peerUrls: string): void {
+    for (const url of this.#otherUrls(peerUrls.split(",")))
       if (this.#diallers.size < CONTACTS_MAX) this.#diallers.add(url);
   }
 

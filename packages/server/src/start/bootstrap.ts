@@ -58,8 +58,6 @@ export interface Bootstrapped extends StartPlan {
   readonly storage: MemberStorage;
   readonly store: Store;
   readonly memory: MemoryStorage;
-  /** The position of the snapshot that the store was loaded from; 0 if there is none. */
-  readonly applied: { readonly index: number; readonly term: number };
   readonly isRestart: boolean;
   /** The data format of the WAL, if it is above 1. */
   readonly format?: number | undefined;
@@ -133,7 +131,7 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
 /** The state of a member that has no WAL yet. */
 export function emptyState(now: () => bigint): Omit<Bootstrapped, keyof StartPlan | "storage"> {
   const store = new Store({ namespaces: NAMESPACES, now });
-  return { store, memory: new MemoryStorage(), applied: { index: 0, term: 0 }, isRestart: false };
+  return { store, memory: new MemoryStorage(), isRestart: false };
 }
 
 async function restart(
@@ -169,7 +167,6 @@ async function restart(
       ...(forced ?? { memory }),
       storage: diskStorage(stable, fsyncDurations, await watchWalDir(context)),
       store,
-      applied: { index: snapshot?.meta.index ?? 0, term: snapshot?.meta.term ?? 0 },
       isRestart: plan === null,
       firstStart: await continueFirstStart(context),
       format: opened.log.format,

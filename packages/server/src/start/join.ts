@@ -18,7 +18,7 @@ export async function joinCluster({ config, logger }: StartContext): Promise<Sta
   const options = { ...config, timeoutMs: TIMEOUT_MS };
   const urls = otherInitialUrls(config);
   const probes: PeerProbe[] = [];
-  let mismatch: StartError | null = null;
+  let rejection: StartError | null = null;
   for (const url of urls) {
     const probe = await probePeer({ peerUrls: [url] }, "cluster", options);
     if (probe.cluster === undefined) {
@@ -30,10 +30,16 @@ export async function joinCluster({ config, logger }: StartContext): Promise<Sta
     const self = await findSelf(listed, probe.cluster, config.name);
     if (self instanceof StartError) {
       // This peer may have missed the addition, and cannot catch up if an election needs this member's vote.
-      mismatch ??= self;
+      rejection ??= self;
       continue;
     }
     const { id } = self;
+    const used = decideStart("contact", { id, clusterId, members }, probes);
+    if (used !== null) {
+      // This peer may have missed the replacement of the previous member at this URL.
+      rejection = new StartError("E_BOOTSTRAPPED", used.message, { fields: used.fields });
+      continue;
+    }
     const others = members.filter((member) => member.id !== id);
     const versions = await probePeers(others, "versions", options);
     for (const { peer, error: reason } of versions) {
@@ -45,7 +51,7 @@ export async function joinCluster({ config, logger }: StartContext): Promise<Sta
     enforce(decideStart("join", local, [...probes, ...versions]), logger);
     return { id, clusterId, peers: null, known: members };
   }
-  if (mismatch !== null) throw mismatch;
+  if (rejection !== null) throw rejection;
   throw new StartError(
     "E_JOIN",
     "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given urls",

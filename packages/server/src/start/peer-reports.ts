@@ -12,6 +12,8 @@ import type { Member } from "../server-api.ts";
 export const LOGGED_MEMBERS_PATH = "/kv/members";
 /** GET returns a {@link JoinReport}. POST asks the leader for an {@link Admission}. */
 export const JOIN_PATH = "/kv/join";
+/** POST tells a waiting member where its cluster runs. */
+export const ANNOUNCE_PATH = "/kv/announce";
 
 /** The report of a member that runs with `auto` and has no data. */
 export interface EmptyReport {
