@@ -243,7 +243,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       },
     };
     this.#digest = () => digestLog(started.memory);
-    this.peerHandler = peerHandler(this, this.#replica.transport.handler, {
+    this.peerHandler = peerHandler(this, this.#replica.raftHandler, {
       // The initial members of a new cluster query each other before there is a leader, and all have the same
       // member list, so they need not wait for readiness.
       readiness: started.peers === null ? this.#readiness : null,

@@ -10,6 +10,7 @@
 // any publication that a peer knows came from a previous one.
 
 import type { Message, NodeId } from "@kv/raft";
+import type { HttpRequest } from "@kv/rafthttp";
 import { z } from "zod";
 import type { Clock } from "../clock.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
@@ -26,6 +27,8 @@ import { decideStart } from "./decide-start.ts";
 
 /** The messages that are held per sender. Raft treats the older ones as lost. */
 const HELD_MESSAGES_MAX = 64;
+/** Caps the senders, and the URLs of each, that request headers can register. */
+const REPORTED_MAX = 64;
 const POLL_INTERVAL_MS = 1_000;
 
 /** How a member that has not published yet was first started. */
@@ -67,8 +70,8 @@ export class FirstContact {
   readonly #held = new Map<NodeId, Message[]>();
   /** A check covers one term, because the peer's raft log may have grown by the next election. */
   readonly #checkedTerms = new Map<NodeId, number>();
-  /** Peer URLs as other members report them. A sender may have been added or moved since the bootstrap. */
-  readonly #reportedUrls = new Map<NodeId, readonly string[]>();
+  /** The peer URLs in each sender's requests. A sender may have been added or moved since the bootstrap. */
+  readonly #reportedUrls = new Map<string, readonly string[]>();
   #state: "checking" | "passed" | "stopped";
   #waitUntilMs = Number.NEGATIVE_INFINITY;
   #finished: Promise<void> | null = null;
@@ -84,6 +87,14 @@ export class FirstContact {
   /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
   get isWaiting(): boolean {
     return this.#state !== "passed" && this.#deps.clock.now() < this.#waitUntilMs;
+  }
+
+  /** Records where the sender of a transport request can be queried. */
+  observe(request: HttpRequest): void {
+    if (this.#state !== "checking" || request.header("x-etcd-cluster-id") !== this.#deps.clusterId) return;
+    const [from, urls] = [request.header("x-server-from"), request.header("x-peerurls")];
+    if (from !== undefined && urls !== undefined && this.#reportedUrls.size < REPORTED_MAX)
+      this.#reportedUrls.set(from, urls.split(",", REPORTED_MAX));
   }
 
   /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
@@ -160,8 +171,6 @@ export class FirstContact {
     const timeoutMs = requestTimeoutMs(config);
     const probe = await probePeer({ peerUrls }, "logged", { ...config, timeoutMs });
     if (this.#state !== "checking") return probe;
-    if (probe.cluster?.clusterId === clusterId)
-      for (const member of probe.cluster.members) this.#reportedUrls.set(member.id, member.peerUrls);
     const decision = decideStart(mode === "new" ? mode : "contact", { id, clusterId, members: members() }, [
       probe,
     ]);

@@ -19,7 +19,13 @@ import {
   type Snapshot,
 } from "@kv/raft";
 import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
-import { fetchStatus, forwardedProposals, type HttpTransport, type RaftReceiver } from "@kv/rafthttp";
+import {
+  fetchStatus,
+  forwardedProposals,
+  type HttpHandler,
+  type HttpTransport,
+  type RaftReceiver,
+} from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import { Applier } from "../apply/applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
@@ -311,6 +317,12 @@ export class Replica {
   loggedMembers(): readonly Member[] | null {
     return loggedMembers(this.cluster.members(), this.applier.index, this.#started.memory);
   }
+
+  /** Serves the transport's routes on the peer port. */
+  readonly raftHandler: HttpHandler = (request) => {
+    this.firstContact?.observe(request);
+    return this.transport.handler(request);
+  };
 
   /** Adds members that were learned from a peer, and connects to all known members. */
   meet(known: readonly Member[]): void {
