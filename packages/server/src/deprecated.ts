@@ -1,6 +1,6 @@
 // Released names that have been renamed. Each stays as an alias so that existing programs keep working.
 
-import type { AdminHooks } from "./http/process-view.ts";
+import type { AdminHooks } from "./http/admin-hooks.ts";
 import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 import { validateRequest } from "./entries/v2/validate-request.ts";
 import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./server-api.ts";

@@ -54,9 +54,9 @@ export {
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
 export { probeResponse, type ProbeChecks } from "./http/health.ts";
 export { requestListener, type RequestListener } from "./http/request-listener.ts";
-export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/keys/key-metrics.ts";
+export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/v2/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
-export type { AdminHooks } from "./http/process-view.ts";
+export type { AdminHooks } from "./http/admin-hooks.ts";
 export { withBrowserChecks, type BrowserChecks } from "./http/origin-checks.ts";
 export { withCors } from "./http/cors.ts";
 export type { Bcrypt } from "./auth/passwords.ts";

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import { clientHandler } from "./client-handler.ts";
-import { KeyMetrics } from "./keys/key-metrics.ts";
+import { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";
 import { silentLogger } from "./testing/silent-logger.ts";

@@ -5,7 +5,7 @@ import { ProgressState, Role } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { RaftStatus, Server } from "../server-api.ts";
 import { methodNotAllowed } from "./responses.ts";
-import type { AdminHooks } from "./process-view.ts";
+import type { AdminHooks } from "./admin-hooks.ts";
 
 const JSON_UTF8_TYPE = ["Content-Type", "application/json; charset=utf-8"] as const;
 

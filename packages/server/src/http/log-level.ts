@@ -6,7 +6,7 @@ import { z } from "zod";
 import type { Guard } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "./responses.ts";
-import type { AdminHooks } from "./process-view.ts";
+import type { AdminHooks } from "./admin-hooks.ts";
 
 const BODY_SIZE_MAX_BYTES = 65_536;
 

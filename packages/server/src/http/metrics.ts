@@ -2,7 +2,7 @@
 // monitors use HEAD.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { AdminHooks } from "./process-view.ts";
+import type { AdminHooks } from "./admin-hooks.ts";
 
 const PROMETHEUS_TYPE = ["Content-Type", "text/plain; version=0.0.4"] as const;
 

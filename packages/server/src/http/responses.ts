@@ -3,8 +3,8 @@
 
 import { quoteJson, statusOf, type EtcdError } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import { KEYS_NAMESPACE } from "./keys/parse-key-request.ts";
-import { quotedText } from "./keys/quoted-text.ts";
+import { KEYS_NAMESPACE } from "./v2/keys/parse-key-request.ts";
+import { quotedText } from "./v2/keys/quoted-text.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 
 /** The JSON Content-Type header. */

@@ -3,7 +3,7 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { ReadinessLevel, Readiness } from "../server-api.ts";
-import { requestsQuorum } from "./keys/parse-key-request.ts";
+import { requestsQuorum } from "./v2/keys/parse-key-request.ts";
 
 /** Wraps `handler` to wait for readiness. The third argument builds the response if the wait fails. */
 export function whenReady(

@@ -4,7 +4,7 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } 
 import { statusOf, type EtcdError } from "@kv/store";
 import type { z } from "zod";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
-import { KEYS_NAMESPACE } from "../keys/parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../v2/keys/parse-key-request.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Upload } from "../upload.ts";
 import { Caller } from "./caller.ts";

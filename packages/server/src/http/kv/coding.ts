@@ -3,7 +3,7 @@
 
 import { bytesToText, cleanPath } from "@kv/store";
 import { z } from "zod";
-import { KEYS_NAMESPACE } from "../keys/parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../v2/keys/parse-key-request.ts";
 import { invalidField } from "./params.ts";
 import { clientKey, toBase64 } from "../../streams/node-json.ts";
 

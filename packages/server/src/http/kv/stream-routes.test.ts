@@ -9,7 +9,7 @@ import { withCors } from "../cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
 import { isStream } from "../engine/response-body.ts";
-import { KeyMetrics } from "../keys/key-metrics.ts";
+import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";

@@ -7,7 +7,7 @@ import type { Guard } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
-import { parseKeyRequest } from "../keys/parse-key-request.ts";
+import { parseKeyRequest } from "../v2/keys/parse-key-request.ts";
 import {
   clusterIdHeader,
   internalError,

@@ -3,16 +3,16 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
-import { newRequest } from "../../entries/v2/request.ts";
-import type { EtcdServer } from "../../server.ts";
-import { clientHandler } from "../client-handler.ts";
-import { withCors } from "../cors.ts";
-import type { Listener } from "../engine/engine.ts";
-import { listenKv } from "../engine/kv/kv.ts";
-import { randomFrom } from "../testing/http-stream.ts";
-import { RawConnection } from "../testing/raw-connection.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { newRequest } from "../../../entries/v2/request.ts";
+import type { EtcdServer } from "../../../server.ts";
+import { clientHandler } from "../../client-handler.ts";
+import { withCors } from "../../cors.ts";
+import type { Listener } from "../../engine/engine.ts";
+import { listenKv } from "../../engine/kv/kv.ts";
+import { randomFrom } from "../../testing/http-stream.ts";
+import { RawConnection } from "../../testing/raw-connection.ts";
+import { silentLogger } from "../../testing/silent-logger.ts";
+import { startedServer } from "../../testing/started-server.ts";
 import { KeyMetrics } from "./key-metrics.ts";
 
 const REQUEST_COUNT = 1_500;

@@ -1,8 +1,8 @@
 // Metrics of the keys API: requests by method, failures by status, and latency. Watches are not counted. Hot
 // path.
 
-import { fastHistogram, type DurationHistogram } from "../../stats/metrics.ts";
-import { StreamMetrics } from "../../streams/metrics.ts";
+import { fastHistogram, type DurationHistogram } from "../../../stats/metrics.ts";
+import { StreamMetrics } from "../../../streams/metrics.ts";
 
 /** Method labels. Quorum reads are counted separately as QGET. */
 export type CountedMethod = "GET" | "QGET" | "HEAD" | "PUT" | "POST" | "DELETE";

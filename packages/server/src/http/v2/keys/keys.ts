@@ -3,18 +3,18 @@
 
 import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../auth/authorizer.ts";
-import type { Result, Server } from "../../server-api.ts";
-import type { ClientHandlerDeps } from "../client-handler.ts";
+import type { Guard } from "../../../auth/authorizer.ts";
+import type { Result, Server } from "../../../server-api.ts";
+import type { ClientHandlerDeps } from "../../client-handler.ts";
 import {
   clusterIdHeader,
   internalError,
   JSON_TYPE,
   keyErrorResponse,
   methodNotAllowed,
-} from "../responses.ts";
-import { hasBody, drainBody } from "../drain-body.ts";
-import { mayBeLarge, Upload } from "../upload.ts";
+} from "../../responses.ts";
+import { hasBody, drainBody } from "../../drain-body.ts";
+import { mayBeLarge, Upload } from "../../upload.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
 import { Listings } from "./listings.ts";
@@ -29,7 +29,7 @@ import {
   type KeyRequest,
   type RawKeyRequest,
 } from "./parse-key-request.ts";
-import { runSliced } from "../../scheduling/time-slicing.ts";
+import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
 import { WatchBody } from "./watch.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";

@@ -4,10 +4,10 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } 
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
-import type { Guard } from "../auth/authorizer.ts";
-import { QuorumLossError } from "../cluster/reconfig-check.ts";
-import type { Logger } from "../logger.ts";
-import { MemberError, type Member, type MemberErrorCode, type Server } from "../server-api.ts";
+import type { Guard } from "../../auth/authorizer.ts";
+import { QuorumLossError } from "../../cluster/reconfig-check.ts";
+import type { Logger } from "../../logger.ts";
+import { MemberError, type Member, type MemberErrorCode, type Server } from "../../server-api.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -16,10 +16,10 @@ import {
   methodNotAllowed,
   methodNotAllowedHere,
   noRootResponse,
-} from "./responses.ts";
-import { logChange } from "./audit-log.ts";
-import { MemberRequestError, readPeerUrls } from "./member-request.ts";
-import { drainBody } from "./drain-body.ts";
+} from "../responses.ts";
+import { logChange } from "../audit-log.ts";
+import { MemberRequestError, readPeerUrls } from "../member-request.ts";
+import { drainBody } from "../drain-body.ts";
 
 /** The errors whose message is returned to the client. */
 const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {

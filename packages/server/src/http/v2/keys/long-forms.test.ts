@@ -2,9 +2,9 @@ import process from "node:process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { encodeRequest } from "../../entries/v2/request-codec.ts";
+import { encodeRequest } from "../../../entries/v2/request-codec.ts";
 import { isLongKeyRequest, parseInSlices, parseKeyRequest, type RawKeyRequest } from "./parse-key-request.ts";
-import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
 /** Returns input longer than two slices. `shift` moves the slice boundaries within `unit`. */
 function long(unit: string, shift: number): string {

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { EtcdError, MAX_PATH_DEPTH } from "@kv/store";
-import { newRequest, type Request } from "../../entries/v2/request.ts";
+import { newRequest, type Request } from "../../../entries/v2/request.ts";
 import { parseKeyRequest, type KeyMethod, type RawKeyRequest } from "./parse-key-request.ts";
 
 const NOW = 1_795_000_000_123_456_789n;

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, ListenerClosingError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
-import { clientHandler } from "./client-handler.ts";
-import { fakeProcess } from "./testing/fake-process.ts";
-import { bodyOf, fakeRequest, headerOf } from "./testing/fake-request.ts";
-import { MemoryServer } from "./testing/memory-server.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
+import { clientHandler } from "../client-handler.ts";
+import { fakeProcess } from "../testing/fake-process.ts";
+import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { MemoryServer } from "../testing/memory-server.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
 
 const DENIED = '{"message":"Insufficient credentials"}';
 const KEY_DENIED =

@@ -3,10 +3,10 @@
 // until the next write, unless it exceeds 16 MiB or contains a TTL.
 
 import type { Listing } from "@kv/store";
-import { scheduler } from "../../scheduling/scheduler.ts";
+import { scheduler } from "../../../scheduling/scheduler.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
-import { withResolvers } from "../../with-resolvers.ts";
+import { withResolvers } from "../../../with-resolvers.ts";
 
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;

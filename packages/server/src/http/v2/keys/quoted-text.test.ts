@@ -1,7 +1,7 @@
 import { quoteJson } from "@kv/store";
 import { expect, test } from "vitest";
 import { quotedText } from "./quoted-text.ts";
-import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
 test.each(["", "a", `a${"😀".repeat(600_000)}`, "\udcff<".repeat(600_000)])(
   "matches unsliced quoting: %.10j",

@@ -2,8 +2,8 @@
 
 import { MAX_PATH_DEPTH } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../auth/authorizer.ts";
-import type { Server } from "../../server-api.ts";
+import type { Guard } from "../../../auth/authorizer.ts";
+import type { Server } from "../../../server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
 import { KEYS_NAMESPACE } from "./parse-key-request.ts";
 import { readFileJson } from "./write-key-event.ts";

@@ -4,17 +4,17 @@
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText, EtcdError, quoteJson } from "@kv/store";
 import type { z } from "zod";
-import { AuthError, type AuthErrorCode } from "../auth/auth-error.ts";
-import { roleNotFound, userNotFound, type AuthStore } from "../auth/auth-store.ts";
-import { decodeJson } from "../auth/go-json.ts";
-import type { Guard } from "../auth/authorizer.ts";
-import { isEmpty } from "../auth/permissions.ts";
-import { roleJson, roleSchema } from "../auth/role.ts";
-import { userChangeSchema, userJson, type User } from "../auth/user.ts";
-import type { Logger } from "../logger.ts";
-import type { Server } from "../server-api.ts";
-import { isLowerRelease } from "../cluster/versions.ts";
-import { logChange } from "./audit-log.ts";
+import { AuthError, type AuthErrorCode } from "../../auth/auth-error.ts";
+import { roleNotFound, userNotFound, type AuthStore } from "../../auth/auth-store.ts";
+import { decodeJson } from "../../auth/go-json.ts";
+import type { Guard } from "../../auth/authorizer.ts";
+import { isEmpty } from "../../auth/permissions.ts";
+import { roleJson, roleSchema } from "../../auth/role.ts";
+import { userChangeSchema, userJson, type User } from "../../auth/user.ts";
+import type { Logger } from "../../logger.ts";
+import type { Server } from "../../server-api.ts";
+import { isLowerRelease } from "../../cluster/versions.ts";
+import { logChange } from "../audit-log.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -23,9 +23,9 @@ import {
   methodNotAllowed,
   noRootResponse,
   notFound,
-} from "./responses.ts";
+} from "../responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
-import { drainBody } from "./drain-body.ts";
+import { drainBody } from "../drain-body.ts";
 
 /** The first cluster version in which all members support auth. */
 const FIRST_VERSION = "2.1.0";

@@ -1,11 +1,11 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { HttpBodyError, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
-import { MemberError, type MemberErrorCode } from "../server-api.ts";
+import { MemberError, type MemberErrorCode } from "../../server-api.ts";
 import { MembersHandler } from "./members.ts";
-import { bodyOf, fakeRequest, headerOf } from "./testing/fake-request.ts";
-import { MemoryServer } from "./testing/memory-server.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
+import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { MemoryServer } from "../testing/memory-server.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
 
 const SELF_JSON =
   '{"id":"8e9e05c52164694d","name":"memory","peerURLs":["http://localhost:2380"],"clientURLs":["http://localhost:2379"]}';

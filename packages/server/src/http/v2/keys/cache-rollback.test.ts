@@ -1,10 +1,10 @@
 // After a rollback the server reuses indexes for different values, so cached responses must be discarded.
 
 import { expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { clientHandler } from "../../client-handler.ts";
+import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
+import { MemoryServer } from "../../testing/memory-server.ts";
+import { silentLogger } from "../../testing/silent-logger.ts";
 
 /** Long enough for both the value and its directory listing to be cached. */
 const LENGTH = 270_000;

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { clientHandler } from "../../client-handler.ts";
 import { KeyMetrics } from "./key-metrics.ts";
-import { fakeRequest } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { fakeRequest } from "../../testing/fake-request.ts";
+import { MemoryServer } from "../../testing/memory-server.ts";
+import { silentLogger } from "../../testing/silent-logger.ts";
 
 async function countsOf(requests: readonly (readonly [method: string, url: string])[]) {
   const metrics = new KeyMetrics();

@@ -3,11 +3,11 @@
 // keep them on first use, because allocation costs more than quoting. Hot path.
 
 import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
-import { sizeOf } from "../engine/response-body.ts";
+import { sizeOf } from "../../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { quotedSlices, quotedText } from "./quoted-text.ts";
-import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 import { keyEventJson, keyEventChunks } from "./write-key-event.ts";
 
 /**

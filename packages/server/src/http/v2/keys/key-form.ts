@@ -8,9 +8,9 @@ import {
   describeBadEscape,
   findBadEscape,
   findBadEscapeInSlices,
-} from "../percent.ts";
+} from "../../percent.ts";
 import { flatCopy } from "./flat-string.ts";
-import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
 const PARAMETERS_MAX = 10_000;

@@ -1,9 +1,9 @@
 // GET /v2/machines: lists the client URLs of all members, for clients that predate /v2/members.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { Server } from "../server-api.ts";
-import { compareBytewise } from "../cluster/urls.ts";
-import { methodNotAllowed, TEXT_TYPE } from "./responses.ts";
+import type { Server } from "../../server-api.ts";
+import { compareBytewise } from "../../cluster/urls.ts";
+import { methodNotAllowed, TEXT_TYPE } from "../responses.ts";
 
 /** Serves `/v2/machines`. */
 export function machinesHandler(server: Server): HttpHandler {

@@ -8,7 +8,7 @@
 
 import type { StoreEvent, Watcher } from "@kv/store";
 import type { FanOut, Sleeper } from "./fan-out.ts";
-import { keyErrorJson } from "../responses.ts";
+import { keyErrorJson } from "../../responses.ts";
 import { isVeryLong, type LongValues } from "./large-values.ts";
 
 type Line = IteratorResult<string | Uint8Array, undefined>;

@@ -2,7 +2,7 @@
 // one step could exhaust the heap and block the event loop for much of a second.
 
 import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "@kv/store";
-import { nextIteration, SLICE_UNITS, sliceEnd } from "../../scheduling/time-slicing.ts";
+import { nextIteration, SLICE_UNITS, sliceEnd } from "../../../scheduling/time-slicing.ts";
 
 /**
  * Returns the bytes of `quoteJson(text)`. Synchronous for one slice; otherwise yields to the event loop

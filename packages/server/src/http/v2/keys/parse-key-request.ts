@@ -8,10 +8,10 @@ import {
   type Request,
   type RequestMethod,
   type Uint64,
-} from "../../entries/v2/request.ts";
+} from "../../../entries/v2/request.ts";
 import { flatConcat } from "./flat-string.ts";
 import { KeyForm } from "./key-form.ts";
-import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
 export { KEYS_NAMESPACE };
 
