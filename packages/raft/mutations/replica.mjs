@@ -29,7 +29,7 @@ export const REPLICA = [
   {
     row: 505,
     name: "a snapshot loses the request IDs",
-    edits: [["replica/format.ts", "sessions.remember(record[1], record[2]);", "continue;"]],
+    edits: [["replica/format.ts", "sessions.remember(record[1], record[2]);", "return;"]],
     tests: ["replica/replica"],
   },
   {
@@ -48,6 +48,30 @@ export const REPLICA = [
     row: 507,
     name: "commands wait for their timer after a leader change",
     edits: [["replica/replica.ts", "this.#outbox.markAllDue();", ""]],
+    tests: ["replica/replica"],
+  },
+  {
+    row: 508,
+    name: "a request ID is evicted within the retry window",
+    edits: [["replica/sessions.ts", "if (retention.evicted >= retention.released) return;", ""]],
+    tests: ["replica/retry-window"],
+  },
+  {
+    row: 509,
+    name: "the format is upgraded while an older member runs",
+    edits: [["replica/format-upgrade.ts", " || this.#hasOlderMember()", ""]],
+    tests: ["replica/retry-window"],
+  },
+  {
+    row: 510,
+    name: "an asynchronous restore is not awaited",
+    edits: [["replica/replicated-state.ts", "return isPromise(restoring)", "return false"]],
+    tests: ["testing/check-machine"],
+  },
+  {
+    row: 511,
+    name: "a stopping leader picks a transferee that is down",
+    edits: [["replica/replica.ts", "await node.propose(new Uint8Array(), options);", ""]],
     tests: ["replica/replica"],
   },
 ];

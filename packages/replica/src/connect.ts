@@ -1,9 +1,9 @@
-// Connects a replica to the HTTP transport, and keeps the transport's peers in step with the membership.
+// Connects a replica to the HTTP transport.
 
 import { randomInt } from "node:crypto";
-import type { NodeId } from "@kv/raft";
+import { NONE, type Message } from "@kv/raft";
 import { systemClock } from "@kv/raft/node";
-import { runReplica, type ReplicaDriver, type ReplicaMember, type ReplicatedMachine } from "@kv/raft/replica";
+import { runReplica, type AnyMachine, type ReplicaDriver, type StoredMembership } from "@kv/raft/replica";
 import {
   forwardedProposals,
   HttpTransport,
@@ -13,9 +13,11 @@ import {
   type RaftReceiver,
 } from "@kv/rafthttp";
 import type { OpenedStorage } from "@kv/wal";
+import { BootstrapGuard } from "./bootstrap-guard.ts";
 import type { Identity } from "./identity.ts";
 import type { Settings } from "./options.ts";
 import { peerHandler } from "./peer-api.ts";
+import { PeerDirectory } from "./peer-directory.ts";
 
 /** The version of etcd's peer protocol that the transport announces. */
 const PROTOCOL = { version: "2.3.8", minClusterVersion: "2.2.0" };
@@ -30,46 +32,72 @@ export interface ConnectOptions<Command, Result> {
   readonly settings: Settings;
   readonly identity: Identity;
   readonly storage: OpenedStorage;
-  readonly machine: ReplicatedMachine<Command, Result>;
+  readonly stored: StoredMembership;
+  readonly machine: AnyMachine<Command, Result>;
   /** Called once after the replica and its transport have stopped. */
   readonly onStop: () => Promise<void>;
 }
 
-/** Starts the replica and its transport. Returns the handler to serve on the peer port. */
+/** Starts the replica and its transport, and restores the snapshot. Returns the peer port's handler. */
 export async function connect<Command, Result>(
   options: ConnectOptions<Command, Result>,
 ): Promise<{ readonly replica: ReplicaDriver<Command, Result>; readonly handler: HttpHandler }> {
-  const { settings, identity, storage, machine, onStop } = options;
-  const { address, tls, logger, heartbeatMs, snapshotEntries } = settings;
+  const { settings, identity, storage, stored, machine, onStop } = options;
+  const { address, tls, logger, dir } = settings;
   const { id, nodeId, clusterId, bootstrap } = identity;
   let replica: ReplicaDriver<Command, Result>;
   // The transport calls its receiver only after I/O, by which time `replica` is set.
-  const transport = new HttpTransport(
+  const transport: HttpTransport = new HttpTransport(
     { id: nodeId, clusterId, peerUrls: [address], tls, ...PROTOCOL },
-    { receiver: receiverFor(() => replica), stats: NO_STATS, clock: transportClock, logger },
+    {
+      receiver: receiverFor(
+        () => replica,
+        (message) => (guard ?? replica.node).step(message),
+      ),
+      stats: NO_STATS,
+      clock: transportClock,
+      logger,
+    },
   );
+  const peers = new PeerDirectory(transport, settings, identity, stored);
+  const step = (message: Message): void => replica.node.step(message);
+  const guard = identity.isUnconfirmed === true ? new BootstrapGuard({ dir, identity, peers, step }) : null;
+  let isRestored = storage.snapshot === null;
+  let onRestored: (() => void) | undefined;
   try {
     replica = runReplica({
       self: { id, nodeId, address },
       ...(storage.isNew && bootstrap !== null ? { bootstrap } : {}),
+      ...(guard === null ? {} : { confirmed: guard.confirmed }),
+      ...settings.driver,
       machine,
       memory: storage.memory,
       stable: storage.stable,
       snapshotFiles: storage.stable.snapshotFiles,
-      transport,
+      // The peers are unknown until the snapshot is restored.
+      transport: { send: (messages) => transport.send(isRestored ? messages : []) },
       reportsSnapshots: true,
       clock: systemClock,
       random: (n) => randomInt(n),
-      heartbeatMs,
-      snapshotEntries,
+      isReachable: async (member) => (await peers.query(member.nodeId)) !== null,
+      onApplyError: (error) =>
+        logger.error("the state machine failed to apply a command", {
+          code: "machine-apply-failed",
+          reason: String(error),
+        }),
       onSnapshotError: (error) =>
         logger.error("the state machine failed to take a snapshot", {
           code: "machine-snapshot-failed",
           reason: String(error),
         }),
-      onMembers: peerUpdater(transport, settings),
+      onMembers(members) {
+        peers.setMembers(members);
+        isRestored = true;
+        onRestored?.();
+      },
       async onStop() {
         try {
+          await guard?.close();
           await transport.close();
         } finally {
           await onStop();
@@ -80,12 +108,33 @@ export async function connect<Command, Result>(
     await transport.close();
     throw error;
   }
-  return { replica, handler: peerHandler(identity, replica, transport.handler) };
+  replica.node.on("leader", ({ lead }) => {
+    if (lead !== NONE) guard?.onLeader();
+  });
+  if (!isRestored) {
+    // Listen for the error instead of `stopped`, whose later rejection must stay unhandled.
+    const hasFailed = await new Promise<boolean>((resolve) => {
+      onRestored = () => resolve(false);
+      replica.node.on("error", () => resolve(true));
+    });
+    if (hasFailed) await replica.stopped;
+  }
+  const handler = peerHandler({
+    identity,
+    replica,
+    memory: storage.memory,
+    raftHandler: transport.handler,
+    announce: (from, url) => peers.announce(from, url),
+  });
+  return { replica, handler };
 }
 
-function receiverFor<Command, Result>(replica: () => ReplicaDriver<Command, Result>): RaftReceiver {
+function receiverFor<Command, Result>(
+  replica: () => ReplicaDriver<Command, Result>,
+  process: RaftReceiver["process"],
+): RaftReceiver {
   return {
-    process: (message) => replica().node.step(message),
+    process,
     reportUnreachable: (id) => replica().node.reportUnreachable(id),
     reportSnapshot: (id, delivered) => replica().node.reportSnapshot(id, delivered),
     processEnded: (id) => replica().node.reportPeerDown(id),
@@ -100,23 +149,5 @@ function receiverFor<Command, Result>(replica: () => ReplicaDriver<Command, Resu
       leader: () => replica().node.leader,
       defer: (callback) => systemClock.defer(callback),
     }),
-  };
-}
-
-// The configured URL comes first, so that members find each other even if all of them have moved.
-function peerUpdater(
-  transport: HttpTransport,
-  settings: Settings,
-): (members: readonly ReplicaMember[]) => void {
-  let known: readonly NodeId[] = [];
-  return (members) => {
-    const current = members.map(({ nodeId }) => nodeId);
-    for (const nodeId of known) if (!current.includes(nodeId)) transport.removePeer(nodeId);
-    known = current;
-    for (const { id, nodeId, address } of members) {
-      const urls = [...new Set([settings.members.get(id) ?? address, address])];
-      transport.addPeer(nodeId, urls);
-      transport.updatePeer(nodeId, urls);
-    }
   };
 }

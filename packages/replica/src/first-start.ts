@@ -5,13 +5,13 @@ import { NONE, type NodeId } from "@kv/raft";
 import { StartError } from "./errors.ts";
 import type { Identity } from "./identity.ts";
 import type { Settings } from "./options.ts";
-import { fetchStatus, requestJoin, type PeerStatus } from "./peer-api.ts";
+import { fetchStatus, requestJoin, STATUS_TIMEOUT_MS, type PeerStatus } from "./peer-api.ts";
 
-/** A peer that takes longer counts as unreachable. Only a first start waits for this. */
-const STATUS_TIMEOUT_MS = 2_000;
 /** Longer than the peer's own timeout of 5 s, so that its reason for a failure arrives. */
 const JOIN_REQUEST_TIMEOUT_MS = 7_000;
 const JOIN_RETRY_MS = 250;
+/** See "Upgrade to format 2" in guide/data-directory.md. */
+const SUPPORTED_FORMAT = 2;
 
 /**
  * Checks that no reachable member contradicts this member's bootstrap. In particular, a member that lost its disk
@@ -28,15 +28,8 @@ export async function checkBootstrap(settings: Settings, identity: Identity): Pr
     if (result.status === "rejected") continue; // the other members of a new cluster may start later
     const status = result.value;
     checkName(settings, urls[i]!, status);
-    if (status.started.includes(id)) {
-      throw new StartError(
-        "E_CLUSTER",
-        `${id} has run before, but has no WAL: call removeMember("${id}") on another member, ` +
-          "then start with an empty directory and join: true",
-      );
-    }
-    if (status.isRemoved)
-      throw new StartError("E_CLUSTER", `${id} was removed: start with an empty directory and join: true`);
+    const error = earlierRunError(id, status);
+    if (error !== null) throw error;
     if (status.clusterId !== identity.clusterId) {
       throw new StartError(
         "E_CLUSTER",
@@ -45,6 +38,18 @@ export async function checkBootstrap(settings: Settings, identity: Identity): Pr
       );
     }
   }
+}
+
+/** Returns an error if a peer's status shows that the member `id` has run before. */
+export function earlierRunError(id: string, { started, isRemoved }: PeerStatus): StartError | null {
+  const hint = "start with an empty directory and join: true";
+  if (started.includes(id)) {
+    return new StartError(
+      "E_CLUSTER",
+      `${id} has run before, but has no WAL: call removeMember("${id}") on another member, then ${hint}`,
+    );
+  }
+  return isRemoved ? new StartError("E_CLUSTER", `${id} was removed: ${hint}`) : null;
 }
 
 /** Returns the ID of the running cluster. @throws {StartError} E_CONFIG, E_CLUSTER or E_UNAVAILABLE. */
@@ -58,11 +63,17 @@ export function discoverClusterId(settings: Settings): Promise<NodeId> {
 
 /** Has this member added as a learner. Idempotent. @throws {StartError} E_CONFIG, E_CLUSTER or E_UNAVAILABLE. */
 export function joinCluster(settings: Settings, { clusterId, id, nodeId }: Identity): Promise<void> {
-  const request = { clusterId, member: { id, nodeId, address: settings.address } };
+  const request = { clusterId, member: { id, nodeId, address: settings.address }, format: SUPPORTED_FORMAT };
   return tryPeers(settings, JOIN_REQUEST_TIMEOUT_MS, async (url, timeoutMs) => {
-    const { outcome, reason } = await requestJoin(url, request, { tls: settings.tls, timeoutMs });
+    const options = { tls: settings.tls, timeoutMs };
+    const { outcome, reason } = await requestJoin(url, request, options);
     if (outcome === "rejected") throw new StartError("E_CLUSTER", `cannot join through ${url}: ${reason}`);
     if (outcome === "retry") throw new Error(reason);
+    const { members } = await fetchStatus(url, NONE, options);
+    if (members.some((member) => member.nodeId === nodeId && member.address === settings.address)) return;
+    // An earlier attempt stored a wrong URL. Announce the new one to every running member, since any may lead.
+    const peers = members.filter((member) => member.nodeId !== nodeId);
+    await Promise.allSettled(peers.map(({ address }) => requestJoin(address, request, options)));
   });
 }
 

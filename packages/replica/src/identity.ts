@@ -2,26 +2,30 @@
 // guide/data-directory.md.
 
 import { createHash, randomBytes } from "node:crypto";
-import { open, readdir, readFile, rename } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseNodeId, type NodeId } from "@kv/raft";
 import type { MemberRecord } from "@kv/raft/replica";
-import { nodeFileSystem } from "@kv/wal";
 import { z } from "zod";
+import { writeAtomically } from "./atomic-file.ts";
 import { StartError } from "./errors.ts";
 import { NAME, PEER_URL, type Settings } from "./options.ts";
 
 const FILE = "replica.json";
 const FORMAT = 1;
 
-/** The owner of a data directory. It never changes. */
+/** The owner of a data directory. */
 export interface Identity {
   readonly cluster: string;
   readonly clusterId: NodeId;
   readonly id: string;
   readonly nodeId: NodeId;
-  /** The members that the cluster was created with, or null if this member joined later. */
+  /** The members that the cluster was created with, or null if this member joined or was restored. */
   readonly bootstrap: readonly MemberRecord[] | null;
+  /** Set from an initial member's bootstrap until it first knows a leader. See bootstrap-guard.ts. */
+  readonly isUnconfirmed?: boolean | undefined;
+  /** The cluster ID in the WAL, if a forced new cluster has changed `clusterId`. */
+  readonly walClusterId?: NodeId | undefined;
 }
 
 /** A raft or cluster ID. */
@@ -39,6 +43,8 @@ const IDENTITY = z.object({
   id: NAME,
   nodeId: NODE_ID,
   bootstrap: z.array(MEMBER).nullable(),
+  isUnconfirmed: z.boolean().optional(),
+  walClusterId: NODE_ID.optional(),
 });
 
 /**
@@ -84,16 +90,8 @@ export async function readIdentity({ dir, cluster, id }: Settings): Promise<Iden
 
 /** Stores the identity atomically and durably. The caller must hold the directory's lock. */
 export async function writeIdentity(dir: string, identity: Identity): Promise<void> {
-  const temporary = join(dir, `${FILE}.tmp`);
-  const file = await open(temporary, "w", 0o600);
-  try {
-    await file.writeFile(`${JSON.stringify({ format: FORMAT, ...identity }, null, 2)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(temporary, join(dir, FILE));
-  await nodeFileSystem.syncDirectory(dir);
+  const text = `${JSON.stringify({ format: FORMAT, ...identity }, null, 2)}\n`;
+  await writeAtomically(join(dir, FILE), join(dir, `${FILE}.tmp`), text);
 }
 
 function parseIdentity(text: string, path: string): Identity {
@@ -108,7 +106,8 @@ function parseIdentity(text: string, path: string): Identity {
   throw new StartError("E_DIRECTORY", `${path} has format ${format}, which needs a newer @kv/replica`);
 }
 
-function randomId(): NodeId {
+/** Returns an unused raft or cluster ID. */
+export function randomId(): NodeId {
   return hashedId(randomBytes(16).toString("hex"));
 }
 

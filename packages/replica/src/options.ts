@@ -15,7 +15,7 @@ export interface ReplicaTls {
 }
 
 /** Options for `startReplica`. */
-export interface StartOptions<Command, Result> {
+export interface StartOptions<Command, Result, Machine = ReplicatedMachine<Command, Result>> {
   /** The cluster's name. Members of clusters with different names never exchange messages. */
   readonly cluster: string;
   /** This member's name, which must be a key of `members`. */
@@ -28,7 +28,14 @@ export interface StartOptions<Command, Result> {
    */
   readonly members: Readonly<Record<string, string>>;
   /** The state machine, which must be empty. */
-  readonly machine: ReplicatedMachine<Command, Result>;
+  readonly machine: Machine;
+  /**
+   * If true, only a `CommandError` from `apply` rejects a command, and any other exception stops this member.
+   * Default false: such an exception is logged and rejects the command, so a local failure makes this member diverge.
+   */
+  readonly strict?: boolean;
+  /** How long the cluster remembers a `requestId` at least. The leader's value counts. Default 30,000 ms. */
+  readonly retryWindowMs?: number;
   /**
    * If `dir` is empty, joins the running cluster through one of the other `members` instead of creating a cluster.
    * Ignored on later starts. Default false.
@@ -42,7 +49,7 @@ export interface StartOptions<Command, Result> {
   readonly tls?: ReplicaTls;
   /** The heartbeat interval. The election timeout is ten times as long. Default 100 ms. */
   readonly heartbeatMs?: number;
-  /** The number of commands between snapshots. 64 MiB of commands also trigger one. Default 10,000. */
+  /** Fixes the snapshot interval at this many commands or 64 MiB. Default: 10,000, and more for a large state. */
   readonly snapshotEntries?: number;
   /** Default: prints warnings and errors to stderr. */
   readonly logger?: Logger;
@@ -73,7 +80,22 @@ const OPTIONS = z.strictObject({
   id: NAME,
   dir: z.string().min(1),
   members: z.record(NAME, PEER_URL),
-  machine: z.object({ apply: method, snapshot: method, restore: method }),
+  machine: z
+    .object({
+      apply: method.refine(
+        (apply) => Reflect.get(Object(apply), Symbol.toStringTag) !== "AsyncFunction",
+        "must be synchronous",
+      ),
+      snapshot: method,
+      restore: method.optional(),
+      restoreStream: method.optional(),
+    })
+    .refine(
+      ({ restore, restoreStream }) => (restore ?? restoreStream) !== undefined,
+      "needs restore or restoreStream",
+    ),
+  strict: z.boolean().default(false),
+  retryWindowMs: z.number().positive().optional(),
   join: z.boolean().default(false),
   joinTimeoutMs: z.number().positive().default(30_000),
   listen: z
@@ -81,7 +103,7 @@ const OPTIONS = z.strictObject({
     .optional(),
   tls: z.strictObject({ ca: pem, cert: pem, key: pem }).optional(),
   heartbeatMs: z.number().min(1).default(100),
-  snapshotEntries: z.int().positive().default(10_000),
+  snapshotEntries: z.int().positive().optional(),
   logger: z.object({ debug: method, info: method, warn: method, error: method }).optional(),
 });
 
@@ -97,19 +119,18 @@ export interface Settings {
   readonly joinTimeoutMs: number;
   readonly listen: { readonly host: string; readonly port: number };
   readonly tls: ReplicaTls | null;
-  readonly heartbeatMs: number;
-  readonly snapshotEntries: number;
+  /** The options that are passed on to `runReplica`. */
+  readonly driver: Pick<
+    StartOptions<never, never>,
+    "strict" | "heartbeatMs" | "snapshotEntries" | "retryWindowMs"
+  >;
   readonly logger: Logger;
 }
 
 /** @throws {StartError} E_CONFIG naming the first invalid option. */
-export function resolveOptions<Command, Result>(options: StartOptions<Command, Result>): Settings {
-  const { data, error } = OPTIONS.safeParse(options);
-  if (error !== undefined) {
-    const [issue] = error.issues;
-    throw invalid(issue?.path.join(".") ?? "", issue?.message ?? "");
-  }
-  const { cluster, id, dir, join, joinTimeoutMs, heartbeatMs, snapshotEntries } = data;
+export function resolveOptions(options: StartOptions<never, never, unknown>): Settings {
+  const data = parseOptions(OPTIONS, options);
+  const { cluster, id, dir, join, joinTimeoutMs, strict, heartbeatMs, snapshotEntries, retryWindowMs } = data;
   const { tls = null, logger = warningsOnly } = options;
   const members = new Map(Object.entries(data.members));
   const address = members.get(id);
@@ -138,10 +159,22 @@ export function resolveOptions<Command, Result>(options: StartOptions<Command, R
     joinTimeoutMs,
     listen,
     tls,
-    heartbeatMs,
-    snapshotEntries,
+    driver: {
+      strict,
+      heartbeatMs,
+      ...(snapshotEntries === undefined ? {} : { snapshotEntries }),
+      ...(retryWindowMs === undefined ? {} : { retryWindowMs }),
+    },
     logger,
   };
+}
+
+/** Validates options against a schema. @throws {StartError} E_CONFIG naming the first invalid option. */
+export function parseOptions<T>(schema: z.ZodType<T>, options: unknown): T {
+  const result = schema.safeParse(options);
+  if (result.success) return result.data;
+  const [issue] = result.error.issues;
+  throw invalid(issue?.path.join(".") ?? "", issue?.message ?? "");
 }
 
 function invalid(option: string, reason: string): StartError {

@@ -6,8 +6,8 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { json } from "node:stream/consumers";
-import { RaftError, type NodeId } from "@kv/raft";
-import type { MemberRecord, ReplicaDriver } from "@kv/raft/replica";
+import { RaftError, type MemoryStorage, type NodeId } from "@kv/raft";
+import { readMembership, type MemberRecord, type ReplicaDriver } from "@kv/raft/replica";
 import {
   checkServerIdentity,
   HttpBodyError,
@@ -17,11 +17,14 @@ import {
 } from "@kv/rafthttp";
 import { z } from "zod";
 import { MEMBER, NODE_ID, type Identity } from "./identity.ts";
-import type { ReplicaTls } from "./options.ts";
+import { PEER_URL, type ReplicaTls } from "./options.ts";
 
 const STATUS_PATH = "/replica/status";
 const JOIN_PATH = "/replica/join";
 const MAX_BODY_BYTES = 4_096;
+
+/** A peer that takes longer to return its status counts as unreachable. */
+export const STATUS_TIMEOUT_MS = 2_000;
 
 /** A running member's view of its cluster. */
 export interface PeerStatus {
@@ -33,12 +36,16 @@ export interface PeerStatus {
   readonly started: readonly string[];
   /** Whether the raft ID in the query has been removed. */
   readonly isRemoved: boolean;
+  /** Empty if the peer runs an older version. */
+  readonly members: readonly MemberRecord[];
 }
 
 /** A request to join. */
 export interface JoinRequest {
   readonly clusterId: NodeId;
   readonly member: MemberRecord;
+  /** The newest format of entries and snapshots that the caller supports. */
+  readonly format: number;
 }
 
 /** The response to a `JoinRequest`. `retry` means that the peer could not reach a quorum. */
@@ -53,34 +60,60 @@ const STATUS = z.object({
   id: z.string(),
   started: z.array(z.string()),
   isRemoved: z.boolean(),
+  members: z.array(MEMBER).default([]),
 });
-const JOIN_REQUEST = z.object({ clusterId: NODE_ID, member: MEMBER });
+const JOIN_REQUEST = z.object({ clusterId: NODE_ID, member: MEMBER, format: z.int().default(1) });
 const JOIN_RESPONSE = z.object({ outcome: z.enum(["added", "rejected", "retry"]), reason: z.string() });
 
+export interface PeerHandlerDeps {
+  readonly identity: Identity;
+  readonly replica: ReplicaDriver<never, unknown>;
+  readonly memory: MemoryStorage;
+  readonly raftHandler: HttpHandler;
+  /** Called with the URL of each member that joins or opens a stream. */
+  readonly announce: (nodeId: NodeId, url: string) => void;
+}
+
 /** Returns a handler for the two routes that passes other requests to `raftHandler`. */
-export function peerHandler<Command, Result>(
-  { cluster, clusterId, id }: Identity,
-  replica: ReplicaDriver<Command, Result>,
-  raftHandler: HttpHandler,
-): HttpHandler {
-  const status = (request: HttpRequest): PeerStatus => {
-    const started = replica.members
-      .filter(({ nodeId }) => replica.hasStarted(nodeId))
-      .map((member) => member.id);
+export function peerHandler({
+  identity,
+  replica,
+  memory,
+  raftHandler,
+  announce,
+}: PeerHandlerDeps): HttpHandler {
+  const { cluster, clusterId, id } = identity;
+  const status = async (request: HttpRequest): Promise<PeerStatus> => {
     const caller = NODE_ID.safeParse(new URLSearchParams(request.query).get("nodeId")).data;
-    return { cluster, clusterId, id, started, isRemoved: caller !== undefined && replica.isRemoved(caller) };
+    // The only record of the caller's earlier run may be an entry that has not been applied yet.
+    const stored = caller === undefined ? null : await readMembership(memory);
+    const { members } = stored ?? replica;
+    const started = members
+      .filter(({ nodeId }) => stored?.started.has(nodeId) ?? replica.hasStarted(nodeId))
+      .map((member) => member.id);
+    const isRemoved =
+      caller !== undefined && (replica.isRemoved(caller) || stored?.removed.has(caller) === true);
+    return { cluster, clusterId, id, started, isRemoved, members };
   };
   const join = async (request: HttpRequest): Promise<JoinResponse> => {
     const body = await readJoinRequest(request);
     if (body === null) return { outcome: "rejected", reason: "the request is malformed" };
     if (body.clusterId !== clusterId) return { outcome: "rejected", reason: "it belongs to another cluster" };
     try {
+      await replica.read();
+      const { format } = await readMembership(memory);
+      if (body.format < format)
+        return {
+          outcome: "rejected",
+          reason: `the cluster uses format ${format}, which needs a newer @kv/replica`,
+        };
       await replica.addMember(body.member);
       if (replica.hasStarted(body.member.nodeId))
         return {
           outcome: "rejected",
           reason: "this member has lost its WAL: remove it and empty its directory",
         };
+      announce(body.member.nodeId, body.member.address);
       return { outcome: "added", reason: "" };
     } catch (error) {
       if (!(error instanceof RaftError)) throw error;
@@ -89,8 +122,13 @@ export function peerHandler<Command, Result>(
   };
   return (request) => {
     const { method, path } = request;
-    if (path === STATUS_PATH && method === "GET") return jsonResponse(status(request));
+    if (path === STATUS_PATH && method === "GET") return status(request).then(jsonResponse);
     if (path === JOIN_PATH && method === "POST") return join(request).then(jsonResponse);
+    if (path.startsWith("/raft/stream/") && request.header("x-etcd-cluster-id") === clusterId) {
+      const from = NODE_ID.safeParse(request.header("x-server-from")).data;
+      const url = PEER_URL.safeParse(request.header("x-peerurls")).data;
+      if (from !== undefined && url !== undefined) announce(from, url);
+    }
     return raftHandler(request);
   };
 }

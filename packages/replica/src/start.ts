@@ -1,13 +1,23 @@
 // Starts a replica: locks the data directory, listens, establishes the member's identity, opens the WAL and
 // connects the parts.
 
-import type { Replica } from "@kv/raft/replica";
+import type { WaitOptions } from "@kv/raft/node";
+import { readMembership, type AnyMachine, type Replica } from "@kv/raft/replica";
 import type { HttpHandler } from "@kv/rafthttp";
 import { kvEngine } from "@kv/server";
 import { lockDirectory, nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
+import { writeBackup } from "./backup.ts";
 import { connect } from "./connect.ts";
+import { checkNotRunning, isNewlyForced } from "./directory-copy.ts";
 import { checkBootstrap, discoverClusterId, joinCluster } from "./first-start.ts";
-import { initialIdentity, joiningIdentity, readIdentity, writeIdentity, type Identity } from "./identity.ts";
+import {
+  initialIdentity,
+  joiningIdentity,
+  randomId,
+  readIdentity,
+  writeIdentity,
+  type Identity,
+} from "./identity.ts";
 import { resolveOptions, type Settings, type StartOptions } from "./options.ts";
 
 /** Peers retry, so a stopping member need not wait long for their requests. */
@@ -15,16 +25,26 @@ const CLOSE_GRACE_MS = 100;
 
 const STARTING: HttpHandler = () => ({ status: 503, headers: [], body: "the member is starting\n" });
 
+/** A replica with a data directory. */
+export interface DurableReplica<Command, Result> extends Replica<Command, Result> {
+  /**
+   * Atomically writes a file for `restoreBackup` that includes every command acknowledged before this call. The
+   * member keeps serving. `timeoutMs` limits only the wait for a quorum. Rejects like `read`, with the error of
+   * `machine.snapshot`, or with a system error.
+   */
+  backup(file: string, options?: WaitOptions): Promise<void>;
+}
+
 /**
  * Starts one member of a replicated state machine. The same call creates the cluster and restarts the member,
  * also after a crash. It resolves without waiting for a quorum, so call `read` before using the state machine.
  *
  * Rejects with a `StartError`, a `WalError` from `@kv/wal` if the directory is locked or corrupt, a `RaftError`
- * if `machine.restore` throws, or the system error if the port or directory cannot be used.
+ * if `machine.restore` fails, or the system error if the port or directory cannot be used.
  */
 export async function startReplica<Command, Result>(
-  options: StartOptions<Command, Result>,
-): Promise<Replica<Command, Result>> {
+  options: StartOptions<Command, Result, AnyMachine<Command, Result>>,
+): Promise<DurableReplica<Command, Result>> {
   const settings = resolveOptions(options);
   const { dir, listen, tls, logger } = settings;
   const cleanups: (() => Promise<void>)[] = [];
@@ -35,7 +55,7 @@ export async function startReplica<Command, Result>(
     await nodeFileSystem.makeDirectory(dir);
     const lock = await lockDirectory(dir, nodeFileSystem, { logger });
     cleanups.push(() => lock.release());
-    const stored = await readIdentity(settings);
+    const found = await readIdentity(settings);
 
     // Listen before storing or announcing an address, in case it is wrong.
     let serve = STARTING;
@@ -43,25 +63,34 @@ export async function startReplica<Command, Result>(
     const listener = await kvEngine((request) => serve(request), { ...listen, tls: serverTls, logger });
     cleanups.push(() => listener.close(CLOSE_GRACE_MS));
 
-    const identity = stored ?? (await createIdentity(settings));
+    const owner = found ?? (await createIdentity(settings));
     const storage = await openStorage(dir, {
-      nodeId: identity.nodeId,
-      clusterId: identity.clusterId,
+      nodeId: owner.nodeId,
+      clusterId: owner.walClusterId ?? owner.clusterId,
+      lazySnapshot: "restoreStream" in options.machine,
       logger,
     });
-    cleanups.push(() => storage.stable.close());
-    await prepareEmptyWal(settings, identity, storage, stored !== null);
+    // Closures must not capture `storage`, which retains the snapshot and entries that were loaded.
+    const { stable, memory } = storage;
+    cleanups.push(() => stable.close());
+    const identity = await prepareIdentity(settings, owner, storage, found !== null);
+    if (identity !== owner) await writeIdentity(dir, identity);
+    const stored = await readMembership(memory);
+    await checkNotRunning(settings, identity, stored);
 
     const { replica, handler } = await connect({
       settings,
       identity,
       storage,
+      stored,
       machine: options.machine,
       onStop: release,
     });
     cleanups.pop(); // the replica now owns the storage
     serve = handler;
-    return replica;
+    return Object.assign(replica, {
+      backup: (file: string, wait: WaitOptions = {}) => writeBackup(replica, memory, file, wait),
+    });
   } catch (error) {
     await release();
     throw error;
@@ -78,14 +107,21 @@ async function createIdentity(settings: Settings): Promise<Identity> {
   return identity;
 }
 
-// With a stored identity, an empty WAL means that the first start was interrupted or that the WAL was deleted.
-async function prepareEmptyWal(
+// Joins or checks the cluster if this member is not established, and returns the identity to run under. With a
+// stored identity, an empty WAL means that the first start was interrupted or that the WAL was deleted.
+async function prepareIdentity(
   settings: Settings,
   identity: Identity,
-  { isNew }: OpenedStorage,
+  storage: OpenedStorage,
   wasStored: boolean,
-): Promise<void> {
-  if (!isNew) return;
-  if (identity.bootstrap === null) await joinCluster(settings, identity);
-  else if (wasStored) await checkBootstrap(settings, identity);
+): Promise<Identity> {
+  if (isNewlyForced(storage))
+    return { ...identity, clusterId: randomId(), walClusterId: storage.metadata.clusterId };
+  if (!storage.isNew && identity.isUnconfirmed !== true) return identity;
+  if (identity.bootstrap === null) {
+    await joinCluster(settings, identity);
+    return identity;
+  }
+  if (wasStored) await checkBootstrap(settings, identity);
+  return identity.bootstrap.length > 1 ? { ...identity, isUnconfirmed: true } : identity;
 }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { warningsOnly } from "@kv/server";
 import { onTestFinished } from "vitest";
 import { freePort } from "../../../scripts/support/free-port.mjs";
-import { startReplica, type Replica, type StartOptions } from "../src/index.ts";
+import { startReplica, type AnyMachine, type DurableReplica, type StartOptions } from "../src/index.ts";
 
 /** Leaves time for elections on a loaded machine. */
 export const PATIENT = { timeoutMs: 60_000 };
@@ -28,7 +28,7 @@ export class Ledger {
 }
 
 export interface Member {
-  readonly replica: Replica<string, number>;
+  readonly replica: DurableReplica<string, number>;
   readonly machine: Ledger;
 }
 
@@ -55,7 +55,7 @@ export class Site {
   async start(
     id: string,
     members: Record<string, string>,
-    options: Partial<StartOptions<string, number>> = {},
+    options: Partial<StartOptions<string, number, AnyMachine<string, number>>> = {},
   ): Promise<Member> {
     const machine = new Ledger();
     const record = (_: string, fields?: Readonly<Record<string, unknown>>): void =>
@@ -79,7 +79,7 @@ export class Site {
   /** Starts all listed members, and waits until each has had a command applied. */
   async startAll<Id extends string>(
     members: Record<Id, string>,
-    options: Partial<StartOptions<string, number>> = {},
+    options: Partial<StartOptions<string, number, AnyMachine<string, number>>> = {},
   ): Promise<Record<Id, Member>> {
     const all = await Promise.all(Object.keys(members).map((id) => this.start(id, members, options)));
     await Promise.all(all.map(({ replica }) => replica.propose(replica.id, PATIENT)));

@@ -102,3 +102,70 @@ test("recovers from quorum loss", async () => {
   site.wipe("a");
   expect(await linesOf(await site.start("a", members, JOIN))).toHaveLength(4);
 });
+
+test("while a member is down, another can move, and a removal that loses quorum is rejected", async () => {
+  const site = new Site();
+  const { a, b, c } = await site.startAll(await site.addresses(["a", "b", "c"]));
+  await c.replica.stop();
+  await b.replica.stop();
+  await expect.poll(() => a.replica.leader, POLL).toBeNull();
+
+  const { replica } = await site.start("b", await site.addresses(["b"]));
+
+  expect(await replica.propose("moved", PATIENT)).toBe(4);
+  await expect(replica.removeMember("a", PATIENT)).rejects.toThrow("would lose quorum: no response from c");
+});
+
+test.for(["kept", "emptied"])(
+  "a member corrects the URL that it joined with, with its directory %s",
+  async (dir) => {
+    const site = new Site();
+    const { c, wrong, ...members } = await site.addresses(["a", "b", "c", "wrong"]);
+    const { a } = await site.startAll(members);
+    const follower = a.replica.leader === "a" ? { b: members.b } : { a: members.a };
+    const listen = { port: Number(new URL(c).port) };
+    await (await site.start("c", { ...follower, c: wrong }, { ...JOIN, listen })).replica.stop();
+    if (dir === "emptied") site.wipe("c");
+
+    await site.start("c", { ...follower, c }, JOIN);
+
+    await expect
+      .poll(() => a.replica.members.slice(2), POLL)
+      .toMatchObject([{ address: c, isLearner: false }]);
+  },
+);
+
+test("a member that lost its disk does not vote, even if it starts and restarts before its peers", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b", "c"]);
+  const { a, c } = await site.startAll(members);
+  await linesOf(c);
+  await c.replica.stop();
+  await a.replica.propose("only on a and b", PATIENT);
+  await site.stopAll();
+  site.wipe("b");
+  await (await site.start("b", members)).replica.stop();
+  const { replica } = await site.start("b", members);
+
+  const [stale] = await Promise.all([
+    site.start("c", members),
+    expect(replica.stopped).rejects.toThrow("b has run before"),
+  ]);
+
+  await site.start("a", members);
+  expect(await linesOf(stale)).toContain("only on a and b");
+});
+
+test("rejects an older version's request to join once the cluster uses format 2", async () => {
+  const site = new Site();
+  const { b, ...members } = await site.addresses(["a", "b"]);
+  const { a } = await site.startAll(members);
+  await a.replica.propose("upgrades", { ...PATIENT, requestId: "r" });
+  const { clusterId } = (await (await fetch(`${members.a}/replica/status`)).json()) as { clusterId: string };
+  const body = JSON.stringify({ clusterId, member: { id: "b", nodeId: "b", address: b } });
+
+  const response = await fetch(`${members.a}/replica/join`, { method: "POST", body });
+
+  expect(await response.json()).toEqual({ outcome: "rejected", reason: expect.stringContaining("format 2") });
+  expect(a.replica.members).toHaveLength(1);
+});

@@ -20,9 +20,10 @@ test("the example has at most 30 lines besides its state machine", () => {
 
 test("the example applies each retried write once while members are killed", async () => {
   const cwd = mkdtempSync(join(tmpdir(), "kv-replica-readme-"));
-  let server = SERVER.replace("@kv/replica", new URL("../src/index.ts", import.meta.url).href);
+  const source = new URL("../src/index.ts", import.meta.url).href;
+  let server = SERVER.replace("@kv/replica", source);
   for (const port of ["7001", "7002", "7003"]) server = server.replace(`:${port}"`, `:${await freePort()}"`);
-  writeFileSync(join(cwd, "counter.mjs"), MACHINE);
+  writeFileSync(join(cwd, "counter.mjs"), MACHINE.replace("@kv/replica", source));
   writeFileSync(join(cwd, "server.mjs"), server);
   const ports = { a: await freePort(), b: await freePort(), c: await freePort() };
   const children = new Map<string, ChildProcess>();

@@ -64,11 +64,17 @@ export interface SnapshotPolicy {
   readonly keepBytes?: number;
 }
 
+/** A policy with a hook that only the replica uses. */
+export interface InternalSnapshotPolicy extends SnapshotPolicy {
+  /** Lengthens the default interval, for a state that costs more to encode than its size suggests. */
+  readonly minEntries?: () => number;
+}
+
 /** Not passed to `onError`: another snapshot is in progress or newer, or the node has stopped or failed. */
 const IGNORED_CODES: ReadonlySet<string> = new Set(["E_BUSY", "E_SNAP_OUT_OF_DATE", "E_STOPPED", "E_FATAL"]);
 
 export interface AutoSnapshotsOptions {
-  readonly policy: SnapshotPolicy;
+  readonly policy: InternalSnapshotPolicy;
   readonly memory: MemoryStorage;
   readonly applied: () => { readonly index: number; readonly confState: ConfState };
   readonly status: () => Status;
@@ -124,10 +130,12 @@ export class AutoSnapshots {
     const isDue =
       this.#hasIntervalEnded(index) ||
       (entries.at(-1)?.type !== EntryType.Normal && this.#hasOutgrownSingleVoter(confState));
-    if (!isDue || this.#isTaking) return;
-    this.#isTaking = true;
-    this.#last = { index, bytes: this.#appliedBytes };
-    void this.#take(this.#last, confState);
+    if (isDue && !this.#isTaking) void this.take((error) => this.#options.policy.onError(error));
+  }
+
+  /** Whether a snapshot is in progress. */
+  get isTaking(): boolean {
+    return this.#isTaking;
   }
 
   /** Resets the counters after a snapshot from the leader has replaced the log. */
@@ -149,7 +157,7 @@ export class AutoSnapshots {
       entryCount,
       logBytes,
       stateBytes,
-      minEntries: DEFAULT_ENTRIES,
+      minEntries: Math.max(DEFAULT_ENTRIES, policy.minEntries?.() ?? 0),
       maxMemoryBytes: MAX_INTERVAL_BYTES,
     });
   }
@@ -161,9 +169,12 @@ export class AutoSnapshots {
     return voters.length === 1 && !voters.some((id) => isOnlyVoter(confState, id));
   }
 
-  async #take(mark: Mark, confState: ConfState): Promise<void> {
-    const { policy, create, hold } = this.#options;
-    const { index } = mark;
+  /** Takes a snapshot at the applied index. No state machine call or other snapshot may be in progress. */
+  async take(onError: (error: unknown) => void): Promise<void> {
+    const { policy, create, hold, applied } = this.#options;
+    const { index, confState } = applied();
+    const mark = (this.#last = { index, bytes: this.#appliedBytes });
+    this.#isTaking = true;
     let prefetched: PrefetchedChunks | null = null;
     try {
       const taken = policy.take();
@@ -175,7 +186,7 @@ export class AutoSnapshots {
       await create({ index, confState, data: prefetched ?? state, keepEntries: index });
       this.#compact(mark);
     } catch (error) {
-      if (!(error instanceof RaftError && IGNORED_CODES.has(error.code))) policy.onError(error);
+      if (!(error instanceof RaftError && IGNORED_CODES.has(error.code))) onError(error);
     } finally {
       prefetched?.end().catch((error: unknown) => policy.onError(error));
       this.#isTaking = false;

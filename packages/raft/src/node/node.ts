@@ -273,6 +273,26 @@ export class RaftNode implements AsyncDisposable {
     await this.#parts.createSnapshot(request);
   }
 
+  /**
+   * Takes a snapshot with `NodeOptions.snapshots` ahead of schedule. Resolves once a durable snapshot includes
+   * everything applied before this call. Rejects with the error of `take`, E_CONFIG, E_STOPPED or E_FATAL.
+   */
+  async takeSnapshot(): Promise<void> {
+    const { snapshots, apply, memory, loop, clock, tickMs } = this.#parts;
+    if (snapshots === null) throw new RaftError("E_CONFIG", "takeSnapshot needs the snapshots option");
+    const index = apply.applied;
+    for (let delayMs = 0; memory.snapshot().meta.index < index; delayMs = tickMs) {
+      await new Promise<void>((resolve) => void clock.after(delayMs, resolve));
+      if (loop.endError() === null) await apply.settled();
+      const error = loop.endError();
+      if (error !== null) throw error;
+      if (apply.isBusy || snapshots.isTaking || memory.snapshot().meta.index >= index) continue;
+      await snapshots.take((cause) => {
+        throw cause;
+      });
+    }
+  }
+
   /** Returns a copy of the node's status and metrics. */
   status(): NodeStatus & { readonly metrics: NodeMetrics } {
     const metrics = { ...this.#parts.reporter.metrics };

@@ -30,6 +30,7 @@ const APPLY_TICK_SHARE = 0.25;
 export interface Parts extends LoopOptions {
   readonly pending: Pending;
   readonly loop: Loop;
+  readonly snapshots: AutoSnapshots | null;
   /** Stores a snapshot without checking its index. @throws {RaftError} see `RaftNode.createSnapshot`. */
   readonly createSnapshot: (request: SnapshotRequest) => Promise<void>;
 }
@@ -130,5 +131,5 @@ export function connectParts(
     onFailed,
   };
   const loop: Loop = new Loop(loopOptions);
-  return { ...loopOptions, pending, loop, createSnapshot: create };
+  return { ...loopOptions, pending, loop, snapshots, createSnapshot: create };
 }

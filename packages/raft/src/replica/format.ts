@@ -3,20 +3,34 @@
 
 import { PrefetchedChunks } from "../node/snapshot-chunks.ts";
 import type { NodeId } from "../types.ts";
-import type { ReplicaMember } from "./interfaces.ts";
+import { ChunkReader, concat, NEWLINE } from "./chunk-reader.ts";
+import type { MemberRecord, ReplicaMember } from "./interfaces.ts";
 import { parseJson, utf8 } from "./json.ts";
 import { Membership } from "./membership.ts";
 import type { Outcome } from "./outcome.ts";
-import { Sessions, type CommandId } from "./sessions.ts";
+import { Sessions, type CommandId, type Retention } from "./sessions.ts";
 
-const VERSION = 1;
-const NEWLINE = 0x0a;
+/** The newest format. A cluster uses format 1 until it upgrades (see format-upgrade.ts). */
+export const FORMAT = 2;
+/** The first byte of a binary command's entry. All other entries start with "[". */
+const BINARY = 0;
+/** The third byte of a JSON command's entry, "c". */
+const COMMAND_INITIAL = 0x63;
 /** The size of a snapshot chunk, which takes about a millisecond to encode. */
 const CHUNK_LENGTH = 128 * 1024;
 
 /** The content of a normal entry. */
 export type ReplicaEntry<Command> =
-  | readonly [kind: "session", nodeId: NodeId, epoch: number, nonce: number, address: string]
+  | readonly [
+      kind: "session",
+      nodeId: NodeId,
+      epoch: number,
+      nonce: number,
+      address: string,
+      format?: number,
+      requestsUpgrade?: boolean,
+    ]
+  | readonly [kind: "release", count: number]
   | readonly [
       kind: "command",
       nodeId: NodeId,
@@ -31,7 +45,14 @@ interface SnapshotHeader {
   readonly version: number;
   readonly members: readonly ReplicaMember[];
   readonly removed: readonly NodeId[];
-  readonly sessions: readonly (readonly [nodeId: NodeId, epoch: number, nonce: number, floor: number])[];
+  readonly sessions: readonly (readonly [
+    nodeId: NodeId,
+    epoch: number,
+    nonce: number,
+    floor: number,
+    format?: number,
+  ])[];
+  readonly retention?: Retention;
 }
 
 type SnapshotRecord =
@@ -44,17 +65,42 @@ export interface Tables {
   readonly sessions: Sessions;
 }
 
-/** Encodes the entry that opens a session. */
-export function encodeSession(nodeId: NodeId, epoch: number, nonce: number, address: string): Uint8Array {
-  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address]));
+/** Encodes the entry that opens a session and announces the supported format. */
+export function encodeSession(
+  { nodeId, address }: MemberRecord,
+  epoch: number,
+  nonce: number,
+  requestsUpgrade = false,
+): Uint8Array {
+  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address, FORMAT, requestsUpgrade]));
 }
 
-/** Encodes a command that is already JSON text. Hot path. */
+/** Recognizes a command's entry without parsing it. */
+export function isCommandEntry(data: Uint8Array): boolean {
+  return data[0] === BINARY || data[2] === COMMAND_INITIAL;
+}
+
+/** Encodes the entry for `Sessions.release`. */
+export function encodeRelease(count: number): Uint8Array {
+  return utf8(`["release",${count}]`);
+}
+
+/** Encodes a command that is JSON text or bytes. Hot path. */
 export function encodeCommand(
   { nodeId, epoch, sequence, floor, requestId }: CommandId,
-  json: string,
+  payload: string | Uint8Array,
 ): Uint8Array {
-  return utf8(`["command","${nodeId}",${epoch},${sequence},${floor},${JSON.stringify(requestId)},${json}]`);
+  const head = `["command","${nodeId}",${epoch},${sequence},${floor},${JSON.stringify(requestId)}`;
+  return typeof payload === "string" ? utf8(`${head},${payload}]`) : concat([utf8(`\0${head}]\n`), payload]);
+}
+
+/** Decodes an entry. It copies a binary command, so that the state machine may keep or modify it. Hot path. */
+export function decodeEntry<Command>(data: Uint8Array): ReplicaEntry<Command> {
+  if (data[0] !== BINARY) return parseJson(data);
+  const end = data.indexOf(NEWLINE);
+  const entry = parseJson<ReplicaEntry<Command> & unknown[]>(data.subarray(1, end));
+  entry.push(new Uint8Array(data.subarray(end + 1)));
+  return entry;
 }
 
 /** Encodes a snapshot in chunks. It captures the tables and `state` before it yields the first chunk. */
@@ -64,10 +110,12 @@ export async function* encodeSnapshot(
 ): AsyncGenerator<Uint8Array> {
   const open = [...sessions.byMember];
   const header: SnapshotHeader = {
-    version: VERSION,
+    ...(sessions.retention === null ? { version: 1 } : { version: FORMAT, retention: sessions.retention }),
     members: membership.members,
     removed: [...membership.removed],
-    sessions: open.map(([nodeId, { epoch, nonce, floor }]) => [nodeId, epoch, nonce, floor]),
+    sessions: open.map(([nodeId, { epoch, nonce, floor, format }]) =>
+      format === 1 ? [nodeId, epoch, nonce, floor] : [nodeId, epoch, nonce, floor, format],
+    ),
   };
   const outcomes = open.flatMap(([nodeId, session]) =>
     Array.from(session.outcomes, ([sequence, outcome]): SnapshotRecord => [
@@ -103,20 +151,61 @@ export function decodeSnapshot(data: Uint8Array): Tables & { readonly state: Uin
     if (position === 0) throw new Error("the snapshot was not written by a replica");
     return data.subarray(start, position - 1);
   };
-  const header = parseJson<SnapshotHeader>(nextLine());
-  if (header.version !== VERSION) throw new Error(`snapshot format ${header.version} needs a newer @kv/raft`);
+  const tables = decodeHeader(nextLine());
+  for (let line = nextLine(); line.length > 0; line = nextLine()) addRecord(tables, line);
+  return { ...tables, state: data.subarray(position) };
+}
+
+/** Like `decodeSnapshot`, for a stream. It leaves `reader` at the application's state. */
+export async function readTables(reader: ChunkReader): Promise<Tables> {
+  const tables = decodeHeader(await reader.line());
+  for (let line = await reader.line(); line.length > 0; line = await reader.line()) addRecord(tables, line);
+  return tables;
+}
+
+/** Decodes a snapshot's first line into tables without outcomes. */
+export function decodeHeader(line: Uint8Array): Tables {
+  const header = parseHeader(line);
   const sessions = new Sessions();
-  for (const [nodeId, epoch, nonce, floor] of header.sessions) {
-    sessions.byMember.set(nodeId, { epoch, nonce, floor, outcomes: new Map() });
+  sessions.retention = header.retention ?? null;
+  for (const [nodeId, epoch, nonce, floor, format = 1] of header.sessions) {
+    sessions.byMember.set(nodeId, { epoch, nonce, floor, outcomes: new Map(), format });
   }
-  for (let line = nextLine(); line.length > 0; line = nextLine()) {
-    const record = parseJson<SnapshotRecord>(line);
-    if (record[0] === "request") sessions.remember(record[1], record[2]);
-    else sessions.byMember.get(record[1])?.outcomes.set(record[2], record[3]);
+  return { membership: new Membership(header.members, header.removed), sessions };
+}
+
+/**
+ * Converts the data of a replica's snapshot for a new cluster whose only member is `founder`, which needs an unused
+ * node ID. The state and the request IDs are kept. The producer must not reuse its chunks.
+ */
+export async function* snapshotForNewCluster(
+  data: AsyncIterable<Uint8Array>,
+  founder: MemberRecord,
+): AsyncIterable<Uint8Array> {
+  const reader = new ChunkReader(data);
+  try {
+    const members = [{ ...founder, isLearner: false }];
+    const header: SnapshotHeader = {
+      ...parseHeader(await reader.line()),
+      members,
+      removed: [],
+      sessions: [],
+    };
+    yield utf8(`${JSON.stringify(header)}\n`);
+    yield* reader;
+  } finally {
+    await reader.close();
   }
-  return {
-    membership: new Membership(header.members, header.removed),
-    sessions,
-    state: data.subarray(position),
-  };
+}
+
+function parseHeader(line: Uint8Array): SnapshotHeader {
+  const header = parseJson<SnapshotHeader>(line);
+  if (header.version === 1 || header.version === FORMAT) return header;
+  throw new Error(`snapshot format ${header.version} needs a newer @kv/raft`);
+}
+
+function addRecord({ sessions }: Tables, line: Uint8Array): void {
+  const record = parseJson<SnapshotRecord>(line);
+  if (record[0] === "request") sessions.remember(record[1], record[2]);
+  else sessions.byMember.get(record[1])?.outcomes.set(record[2], record[3]);
 }

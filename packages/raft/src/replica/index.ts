@@ -7,7 +7,10 @@
 
 export { runReplica } from "./replica.ts";
 export { CommandError } from "./outcome.ts";
+export { snapshotForNewCluster } from "./format.ts";
+export { readMembership, type StoredMembership } from "./stored-membership.ts";
 export type {
+  AnyMachine,
   MemberRecord,
   ProposeOptions,
   Replica,
@@ -15,4 +18,5 @@ export type {
   ReplicaMember,
   ReplicaOptions,
   ReplicatedMachine,
+  StreamingMachine,
 } from "./interfaces.ts";

@@ -5,13 +5,13 @@ import type { Clock, RaftNode, SnapshotFiles, StableStorage, Transport, WaitOpti
 import type { NodeId } from "../types.ts";
 
 /**
- * Your state machine. It keeps its state in memory and starts empty: the replica rebuilds it at each start from
- * the latest snapshot and the commands after it. Commands and results are JSON values.
+ * Your state machine. It starts empty: the replica rebuilds it at each start from the latest snapshot and the
+ * commands after it. A command is a JSON value or a Uint8Array, and a result is a JSON value.
  */
 export interface ReplicatedMachine<Command, Result> {
   /**
-   * Executes a committed command. It must be synchronous and deterministic, without clocks, randomness or I/O.
-   * Throw to reject a command, before changing any state: `propose` then rejects with a `CommandError`.
+   * Executes a committed command. It must be synchronous and deterministic, without clocks or randomness.
+   * To reject a command, throw a `CommandError` before changing any state. See `strict` for other exceptions.
    */
   apply(command: Command): Result;
   /**
@@ -19,9 +19,34 @@ export interface ReplicatedMachine<Command, Result> {
    * freeze the state before its first `await` or `yield`.
    */
   snapshot(): Uint8Array | AsyncIterable<Uint8Array>;
-  /** Replaces the whole state with the output of `snapshot`. Do not modify `data`. An exception is fatal. */
+  /**
+   * Replaces the whole state with the output of `snapshot`. Do not modify `data`. If it returns a promise,
+   * commands and reads wait for it. An exception or rejection is fatal.
+   */
   restore(data: Uint8Array): void;
 }
+
+/** A state machine that restores its state from a stream, such as a database. */
+export interface StreamingMachine<Command, Result> extends Pick<ReplicatedMachine<Command, Result>, "apply"> {
+  /** See `ReplicatedMachine.snapshot`. If it returns a promise, no command is applied until that settles. */
+  snapshot(): Uint8Array | AsyncIterable<Uint8Array> | Promise<Uint8Array | AsyncIterable<Uint8Array>>;
+  /**
+   * Takes the place of `restore`. It must read all chunks, whose boundaries differ from those of `snapshot`, and
+   * must not modify them. The chunks of an earlier `snapshot` call may still be being read.
+   */
+  restoreStream(chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** Not called if the machine has `restoreStream`. */
+  restore?(data: Uint8Array): unknown;
+}
+
+/** Any state machine that a replica accepts: it has `restore` or `restoreStream`, and `snapshot` may be async. */
+export type AnyMachine<Command, Result> =
+  | StreamingMachine<Command, Result>
+  | {
+      apply(command: Command): Result;
+      snapshot(): ReturnType<StreamingMachine<Command, Result>["snapshot"]>;
+      restore(data: Uint8Array): unknown;
+    };
 
 /** A member of the cluster. */
 export interface ReplicaMember {
@@ -42,8 +67,8 @@ export type MemberRecord = Omit<ReplicaMember, "isLearner">;
 export interface ProposeOptions extends WaitOptions {
   /**
    * An idempotency key of 1 to 256 characters, such as a UUID. A later command with the same key, on any member,
-   * is not applied and gets the first command's result. The cluster remembers the latest 65,536 keys, or fewer if
-   * the keys and results exceed 8 Mi characters of JSON.
+   * is not applied and gets the first command's result. The cluster remembers a key for at least `retryWindowMs`.
+   * If that window holds 1,048,576 keys, or 64 Mi characters of keys and results, new keys fail with E_BUSY.
    */
   readonly requestId?: string;
 }
@@ -60,7 +85,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   readonly node: RaftNode;
   /**
    * Resolves when the replica has released its resources, after `stop` or its removal from the cluster. Rejects
-   * with E_FATAL if the disk failed. If nothing handles that rejection, Node.js exits.
+   * with E_FATAL if the disk or the state machine failed. If that rejection is unhandled, Node.js exits.
    */
   readonly stopped: Promise<"stopped" | "removed">;
   /**
@@ -68,7 +93,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
    * after leader changes and lost connections, and applied at most once. Concurrent commands may be reordered.
    *
    * Rejects with a `CommandError` if `apply` threw, with `signal.reason`, or with a RaftError:
-   * - E_CONFIG (not JSON, or over 4 MiB), E_BUSY, E_PROPOSAL_DROPPED, E_STOPPED, E_FATAL: not applied.
+   * - E_CONFIG (invalid, or over 4 MiB), E_BUSY, E_PROPOSAL_DROPPED, E_STOPPED, E_FATAL: not applied.
    * - E_UNKNOWN: may have been applied, as after an abort. Retry with the same `requestId`.
    */
   propose(command: Command, options?: ProposeOptions): Promise<Result>;
@@ -78,8 +103,9 @@ export interface Replica<Command, Result> extends AsyncDisposable {
    */
   read(options?: WaitOptions): Promise<void>;
   /**
-   * Removes a member, which then stops. Rejects with E_CONF_CHANGE if there is no such member or it is the last
-   * voter, or like `read`. After E_UNKNOWN the removal may still take effect.
+   * Removes a member, which then stops. Rejects with E_CONF_CHANGE if there is no such member, it is the last
+   * voter or the reachable voters that remain are no quorum, or like `read`.
+   * After E_UNKNOWN the removal may still take effect.
    */
   removeMember(id: string, options?: WaitOptions): Promise<void>;
   /** Transfers leadership if this member leads, rejects pending calls and releases all resources. Idempotent. */
@@ -90,7 +116,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
 export interface ReplicaDriver<Command, Result> extends Replica<Command, Result> {
   /**
    * Adds a learner, which the leader promotes once it has caught up. Idempotent. Rejects like `removeMember`,
-   * with E_CONF_CHANGE if the name or node ID is taken.
+   * with E_CONF_CHANGE if the name or node ID is taken. It replaces a learner of that name that has never started.
    */
   addMember(member: MemberRecord, options?: WaitOptions): Promise<void>;
   /** Whether a member has ever run. If so, it must not start with empty storage. */
@@ -106,12 +132,31 @@ export interface ReplicaDriver<Command, Result> extends Replica<Command, Result>
 }
 
 /** Options for `runReplica`. */
-export interface ReplicaOptions<Command, Result> {
+export interface ReplicaOptions<Command, Result, Machine = ReplicatedMachine<Command, Result>> {
   /** This member. If its address has changed, the replica announces the new one. */
   readonly self: MemberRecord;
   /** The members of a new cluster, identical on each of them. Omit it when restarting or joining. */
   readonly bootstrap?: readonly MemberRecord[];
-  readonly machine: ReplicatedMachine<Command, Result>;
+  readonly machine: Machine;
+  /**
+   * If true, only a `CommandError` from `apply` rejects a command, and any other exception stops this member.
+   * Default false: every exception rejects the command, so a local failure makes this member diverge.
+   */
+  readonly strict?: boolean;
+  /**
+   * Called if `apply` throws anything but a `CommandError` or returns an invalid result, at most once per election
+   * timeout for each error name and code. Default: `console.error`.
+   */
+  readonly onApplyError?: (error: unknown) => void;
+  /** How long the cluster remembers a `requestId` at least. The leader's value counts. Default 30,000 ms. */
+  readonly retryWindowMs?: number;
+  /** Resolves with whether a member responds. Without it, `removeMember` cannot check that a quorum remains. */
+  readonly isReachable?: (member: ReplicaMember) => Promise<boolean>;
+  /**
+   * Until this resolves, the member does not record that it has started (see `hasStarted`), and its commands wait.
+   * A rejection is fatal.
+   */
+  readonly confirmed?: Promise<void>;
   /** The contents of `stable` at startup. */
   readonly memory: MemoryStorage;
   readonly stable: StableStorage;
@@ -126,7 +171,7 @@ export interface ReplicaOptions<Command, Result> {
   readonly random: (n: number) => number;
   /** The heartbeat interval. The election timeout is ten times as long. Default 100 ms. */
   readonly heartbeatMs?: number;
-  /** The number of commands between snapshots. 64 MiB of commands also trigger one. Default 10,000. */
+  /** Fixes the snapshot interval at this many commands or 64 MiB. Default: 10,000, and more for a large state. */
   readonly snapshotEntries?: number;
   /** Called if `machine.snapshot` throws. The raft log grows until a snapshot succeeds. */
   readonly onSnapshotError: (error: unknown) => void;

@@ -8,6 +8,11 @@ export function utf8(text: string): Uint8Array {
   return ENCODER.encode(text);
 }
 
+/** Whether a value is a Uint8Array or Buffer, of any realm. */
+export function isBytes(value: unknown): value is Uint8Array {
+  return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === "Uint8Array";
+}
+
 /** Parses JSON that a replica wrote. The caller states its type. */
 // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- members are trusted, so this is a cast
 export function parseJson<T>(data: Uint8Array | string): T {

@@ -6,13 +6,15 @@ import type { Clock, RaftNode, WaitOptions } from "../node/index.ts";
 import { unknownOutcome } from "../node/proposal.ts";
 import { DEFAULT_TIMEOUT_MS, Waiter } from "../node/waiter.ts";
 import { ConfChangeType, Role, type ConfChange, type NodeId } from "../types.ts";
-import type { MemberRecord } from "./interfaces.ts";
+import type { MemberRecord, ReplicaMember } from "./interfaces.ts";
 import { memberContext, type Membership } from "./membership.ts";
 
 export interface MemberChangesOptions {
   readonly node: RaftNode;
   readonly clock: Clock;
   readonly membership: () => Membership;
+  readonly hasStarted: (nodeId: NodeId) => boolean;
+  readonly isReachable: (member: ReplicaMember) => Promise<boolean>;
   readonly resendMs: number;
 }
 
@@ -28,6 +30,7 @@ interface PendingChange {
 export class MemberChanges {
   readonly #options: MemberChangesOptions;
   readonly #pending = new Set<PendingChange>();
+  readonly #removing = new Set<NodeId>();
   readonly #promoting = new Set<NodeId>();
 
   constructor(options: MemberChangesOptions) {
@@ -38,8 +41,16 @@ export class MemberChanges {
   async add(member: MemberRecord, options: WaitOptions): Promise<void> {
     const { id, nodeId } = member;
     const remaining = await this.#catchUp(options);
+    const previous = this.#options.membership().named(id);
+    // A learner that has never started is left from a failed join, for example with a wrong address.
+    if (
+      previous?.isLearner === true &&
+      previous.nodeId !== nodeId &&
+      !this.#options.hasStarted(previous.nodeId)
+    )
+      await this.#remove(previous, remaining());
     const change = { id: nodeId, type: ConfChangeType.AddLearner, nodeId, context: memberContext(member) };
-    await this.#run(change, remaining, (membership) => {
+    await this.#run(change, remaining(), (membership) => {
       const named = membership.named(id);
       if (named !== undefined) return named.nodeId === nodeId || `${id} is already a member: remove it first`;
       const isUsed = membership.removed.has(nodeId) || membership.get(nodeId) !== undefined;
@@ -50,12 +61,15 @@ export class MemberChanges {
   /** See `Replica.removeMember`. */
   async remove(id: string, options: WaitOptions): Promise<void> {
     const remaining = await this.#catchUp(options);
-    const nodeId = this.#options.membership().named(id)?.nodeId;
-    if (nodeId === undefined) throw new RaftError("E_CONF_CHANGE", `${id} is not a member`);
-    const change = { id: nodeId, type: ConfChangeType.RemoveNode, nodeId, context: null };
-    await this.#run(change, remaining, (membership) => {
-      return membership.removed.has(nodeId) || (membership.isLastVoter(nodeId) && `${id} is the last voter`);
-    });
+    const member = this.#options.membership().named(id);
+    if (member === undefined) throw new RaftError("E_CONF_CHANGE", `${id} is not a member`);
+    this.#removing.add(member.nodeId);
+    try {
+      if (!member.isLearner) await this.#checkQuorumRemains(id, remaining());
+      await this.#remove(member, remaining());
+    } finally {
+      this.#removing.delete(member.nodeId);
+    }
   }
 
   /** Settles finished changes, sends due ones and promotes learners. Must not run inside the raft loop. */
@@ -83,12 +97,44 @@ export class MemberChanges {
     }
   }
 
-  // Waits until the local membership is current, and returns the options with the time that is left.
-  async #catchUp(options: WaitOptions): Promise<WaitOptions> {
+  // Waits until the local membership is current. The returned function gives the options with the time that is left.
+  async #catchUp(options: WaitOptions): Promise<() => WaitOptions> {
     const { node, clock } = this.#options;
     const deadlineMs = clock.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
     await node.read(options);
-    return { ...options, timeoutMs: Math.max(0, deadlineMs - clock.now()) };
+    return () => ({ ...options, timeoutMs: Math.max(0, deadlineMs - clock.now()) });
+  }
+
+  // Resolves as soon as a quorum of the voters that are not being removed has responded.
+  async #checkQuorumRemains(id: string, options: WaitOptions): Promise<void> {
+    const { node, clock, membership, isReachable } = this.#options;
+    const voters = membership().members.filter(
+      ({ nodeId, isLearner }) => !isLearner && !this.#removing.has(nodeId),
+    );
+    if (voters.length === 0) return; // `Membership` protects the last voter
+    const silent = new Set(voters.map((voter) => voter.id));
+    const quorumLoss = (): RaftError =>
+      new RaftError(
+        "E_CONF_CHANGE",
+        `removing ${id} would lose quorum: no response from ${[...silent].join(", ")}`,
+      );
+    const waiter = new Waiter<void>(clock, options, quorumLoss);
+    const probes = voters.map(async (voter) => {
+      if (voter.nodeId === node.id || (await isReachable(voter))) silent.delete(voter.id);
+      if (silent.size < voters.length / 2) waiter.resolve();
+    });
+    Promise.all(probes).then(
+      () => waiter.reject(quorumLoss()),
+      (error: unknown) => waiter.reject(error),
+    );
+    await waiter.promise;
+  }
+
+  #remove({ id, nodeId }: MemberRecord, options: WaitOptions): Promise<void> {
+    const change = { id: nodeId, type: ConfChangeType.RemoveNode, nodeId, context: null };
+    return this.#run(change, options, (membership) => {
+      return membership.removed.has(nodeId) || (membership.isLastVoter(nodeId) && `${id} is the last voter`);
+    });
   }
 
   async #run(change: ConfChange, options: WaitOptions, check: PendingChange["check"]): Promise<void> {

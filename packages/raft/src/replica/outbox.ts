@@ -8,13 +8,13 @@ import { Waiter } from "../node/waiter.ts";
 import type { NodeId } from "../types.ts";
 import { encodeCommand } from "./format.ts";
 import type { ProposeOptions } from "./interfaces.ts";
-import { toJson, utf8 } from "./json.ts";
+import { isBytes, toJson, utf8 } from "./json.ts";
 import { messageOf, settle, type Outcome } from "./outcome.ts";
 import type { CommandId, Session } from "./sessions.ts";
 
 /** Limits the commands from the oldest pending one on, and with them the outcomes that a session stores. */
 const MAX_WINDOW = 16_384;
-/** Limits the memory of pending commands, in UTF-16 code units. */
+/** Limits the memory of pending commands, in UTF-16 code units or bytes. */
 const MAX_PENDING_LENGTH = 64 * 1024 * 1024;
 /** A larger entry would delay heartbeats. */
 const MAX_COMMAND_BYTES = 4 * 1024 * 1024;
@@ -26,13 +26,18 @@ export interface OutboxOptions {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly submit: (data: Uint8Array) => SubmitOutcome;
+  /** See `FormatUpgrade.admit`. */
+  readonly admit: (isBinary: boolean) => boolean;
   /** The delay before the first resend. */
   readonly resendMs: number;
 }
 
 interface PendingCommand<Result> {
   readonly waiter: Waiter<Result>;
-  readonly json: string;
+  /** JSON text, or the bytes of a binary command. */
+  readonly payload: string | Uint8Array;
+  /** Whether the command waits for the upgrade to format 2. */
+  isHeld: boolean;
   readonly requestId: string | null;
   /** The entry that was last submitted, or null if none was. */
   data: Uint8Array | null;
@@ -63,29 +68,37 @@ export class Outbox<Result> {
   /** Sends a command and waits for its outcome. See `Replica.propose`. */
   async propose(command: unknown, options: ProposeOptions): Promise<Result> {
     options.signal?.throwIfAborted();
-    const json = commandJson(command);
+    const payload = isBytes(command) ? copyBytes(command) : commandJson(command);
     const requestId = checkRequestId(options.requestId);
     if (
       this.#nextSequence - this.#floor >= MAX_WINDOW ||
-      this.#pendingLength + json.length > MAX_PENDING_LENGTH
+      this.#pendingLength + payload.length > MAX_PENDING_LENGTH
     ) {
       throw new RaftError("E_BUSY", "too many commands are waiting");
     }
     const waiter = new Waiter<Result>(this.#options.clock, options, () =>
       pending.data === null
-        ? new RaftError("E_PROPOSAL_DROPPED", "timed out waiting for a quorum; the command was not proposed")
+        ? notProposed(pending.isHeld ? "all members to support format 2" : "a quorum")
         : unknownOutcome("timed out"),
     );
-    const pending: PendingCommand<Result> = { waiter, json, requestId, data: null, sendCount: 0, dueMs: 0 };
+    const pending: PendingCommand<Result> = {
+      waiter,
+      payload,
+      isHeld: false,
+      requestId,
+      data: null,
+      sendCount: 0,
+      dueMs: 0,
+    };
     const sequence = this.#nextSequence++;
     this.#pending.set(sequence, pending);
-    this.#pendingLength += json.length;
+    this.#pendingLength += payload.length;
     try {
       this.#send(sequence, pending);
       return await waiter.promise;
     } finally {
       this.#pending.delete(sequence);
-      this.#pendingLength -= json.length;
+      this.#pendingLength -= payload.length;
       while (this.#floor < this.#nextSequence && !this.#pending.has(this.#floor)) this.#floor++;
     }
   }
@@ -132,17 +145,33 @@ export class Outbox<Result> {
     if (pending !== undefined) settle(pending.waiter, outcome);
   }
 
+  // Returns false if no other command can be sent either.
   #send(sequence: number, pending: PendingCommand<Result>): boolean {
     if (!this.isOpen) return false;
-    const { nodeId, clock, submit, resendMs } = this.#options;
+    const { nodeId, clock, submit, admit, resendMs } = this.#options;
+    const isBinary = typeof pending.payload !== "string";
+    pending.isHeld = pending.data === null && (isBinary || pending.requestId !== null) && !admit(isBinary);
+    if (pending.isHeld) return true;
     const id = { nodeId, epoch: this.#epoch, sequence, floor: this.#floor, requestId: pending.requestId };
-    const data = pending.data ?? encodeCommand(id, pending.json);
+    const data = pending.data ?? encodeCommand(id, pending.payload);
     if (submit(data) !== "ok") return false;
     pending.data = data;
     // Back off, because resending adds to the load of a cluster that is merely slow.
     pending.dueMs = clock.now() + resendMs * 2 ** Math.min(pending.sendCount++, MAX_DOUBLINGS);
     return true;
   }
+}
+
+function notProposed(awaited: string): RaftError {
+  return new RaftError(
+    "E_PROPOSAL_DROPPED",
+    `timed out waiting for ${awaited}; the command was not proposed`,
+  );
+}
+
+function copyBytes(command: Uint8Array): Uint8Array {
+  if (command.length <= MAX_COMMAND_BYTES) return new Uint8Array(command);
+  throw new RaftError("E_CONFIG", "invalid command: it exceeds 4 MiB");
 }
 
 function commandJson(command: unknown): string {

@@ -121,7 +121,8 @@ describe("propose", () => {
   test.for<[unknown, unknown, string]>([
     [{ at: new Date(0) }, undefined, 'Date in "at" is not a JSON value'],
     [[Number.NaN], undefined, "NaN"],
-    [new Uint8Array(1), undefined, "Uint8Array"],
+    [[new Uint8Array(1)], undefined, "Uint8Array"],
+    [new Uint8Array(4 * 1024 * 1024 + 1), undefined, "exceeds 4 MiB"],
     [1n, undefined, "BigInt"],
     ["é".repeat(2 * 1024 * 1024), undefined, "exceeds 4 MiB"],
     ["a", "", "requestId"],
@@ -179,6 +180,28 @@ describe("membership", () => {
     const removal = cluster.wait(cluster.replica("1").removeMember(id!));
 
     await expect(removal).rejects.toMatchObject({ code: "E_CONF_CHANGE", message });
+  });
+
+  test("rejects a removal that would lose quorum, and allows removing the member that is down", async () => {
+    const { cluster, leader, follower } = await started();
+    const down = cluster.ids.find((id) => id !== leader && id !== follower)!;
+    const remove = (id: string): Promise<void> => cluster.wait(cluster.replica(follower).removeMember(id));
+    cluster.crash(down);
+
+    await expect(remove(leader)).rejects.toThrow(`would lose quorum: no response from ${down}`);
+    await remove(down);
+
+    expect(await cluster.propose(follower, "a")).toBe(1);
+  });
+
+  test.for([0, 1])("a leader that stops skips follower %i if that is down", async (position) => {
+    const { cluster, leader } = await started();
+    const followers = cluster.ids.filter((id) => id !== leader);
+    cluster.crash(followers[position]!);
+
+    await cluster.wait(cluster.replica(leader).stop());
+
+    expect(cluster.leader).toBe(followers[1 - position]);
   });
 
   test("a leader that stops transfers its leadership", async () => {

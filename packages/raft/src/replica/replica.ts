@@ -4,13 +4,17 @@
 //                ▲ resends until applied                            │ skips duplicates
 //                └────────────────────── outcome ───────────────────┘
 
+import { fatal } from "../assert.ts";
 import { RaftError } from "../errors.ts";
-import { RaftNode, type WaitOptions } from "../node/index.ts";
+import type { InternalSnapshotPolicy } from "../node/auto-snapshots.ts";
+import { RaftNode, type SubmitOutcome, type WaitOptions } from "../node/index.ts";
 import { withResolvers } from "../node/with-resolvers.ts";
 import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
-import { encodeSession } from "./format.ts";
+import { FormatUpgrade } from "./format-upgrade.ts";
+import { encodeRelease, encodeSession } from "./format.ts";
 import type {
+  AnyMachine,
   MemberRecord,
   ProposeOptions,
   ReplicaDriver,
@@ -20,10 +24,14 @@ import type {
 import { MemberChanges } from "./member-changes.ts";
 import { memberContext } from "./membership.ts";
 import { Outbox } from "./outbox.ts";
-import type { Outcome } from "./outcome.ts";
+import { messageOf, type Outcome } from "./outcome.ts";
 import { ReplicatedState } from "./replicated-state.ts";
+import { RetryWindow } from "./retry-window.ts";
 
 const DEFAULT_HEARTBEAT_MS = 100;
+const DEFAULT_RETRY_WINDOW_MS = 30_000;
+/** Limits the cost of encoding the request IDs: a snapshot follows at least one entry per this many IDs. */
+const REQUESTS_PER_ENTRY = 2;
 /** A nonce combines two random numbers below this limit. */
 const NONCE_HALF = 2 ** 26;
 
@@ -33,7 +41,7 @@ const NONCE_HALF = 2 ** 26;
  * @throws {RaftError} E_CONFIG for invalid options, or E_FATAL if the snapshot cannot be restored.
  */
 export function runReplica<Command, Result>(
-  options: ReplicaOptions<Command, Result>,
+  options: ReplicaOptions<Command, Result, AnyMachine<Command, Result>>,
 ): ReplicaDriver<Command, Result> {
   return new ReplicaNode(options);
 }
@@ -43,10 +51,14 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   readonly id: string;
   readonly node: RaftNode;
   readonly stopped: Promise<"stopped" | "removed">;
-  readonly #options: ReplicaOptions<Command, Result>;
+  readonly #options: ReplicaOptions<Command, Result, AnyMachine<Command, Result>>;
   readonly #state: ReplicatedState<Command, Result>;
   readonly #outbox: Outbox<Result>;
   readonly #changes: MemberChanges;
+  readonly #upgrade: FormatUpgrade;
+  readonly #retryWindow: RetryWindow;
+  /** The kinds of `apply` errors that have been reported, and until when they are suppressed. */
+  #reported = { kinds: new Set<string>(), untilMs: Number.NEGATIVE_INFINITY };
   readonly #heartbeatMs: number;
   readonly #electionMs: number;
   readonly #nonce: number;
@@ -54,6 +66,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   /** The latest request to open a session. */
   #opening = { epoch: 0, dueMs: 0 };
   #cancelTimer: () => void = () => {};
+  #isConfirmed = true;
   #isScheduled = false;
   /** When this member stops because it was removed, or Infinity. */
   #exitMs = Number.POSITIVE_INFINITY;
@@ -62,40 +75,52 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
 
   /** @param onOutcome observes the outcome of each command, for `TestCluster`. */
   constructor(
-    options: ReplicaOptions<Command, Result>,
+    options: ReplicaOptions<Command, Result, AnyMachine<Command, Result>>,
     onOutcome?: (index: number, outcome: Outcome) => void,
   ) {
     const { self, clock, random, machine, heartbeatMs = DEFAULT_HEARTBEAT_MS } = options;
+    const { strict = false, retryWindowMs = DEFAULT_RETRY_WINDOW_MS } = options;
+    if (!(retryWindowMs > 0 && Number.isFinite(retryWindowMs)))
+      throw new RaftError("E_CONFIG", "retryWindowMs must be a positive number");
+    this.#retryWindow = new RetryWindow(retryWindowMs);
     this.id = self.id;
     this.stopped = this.#ended.promise;
     this.#options = options;
     this.#heartbeatMs = heartbeatMs;
     const resendMs = (this.#electionMs = heartbeatMs * DEFAULT_ELECTION_TICKS);
     this.#nonce = random(NONCE_HALF) * NONCE_HALF + random(NONCE_HALF);
+    const submit = (data: Uint8Array): SubmitOutcome => this.node.submit(data);
     this.#outbox = new Outbox({
       nodeId: self.nodeId,
       clock,
       resendMs,
-      submit: (data) => this.node.submit(data),
+      submit,
+      admit: (isBinary) => this.#upgrade.admit(isBinary),
     });
     this.#state = new ReplicatedState(machine, {
+      isStrict: strict,
+      onError: (error) => this.#reportApplyError(error),
       onOutcome: (id, outcome, index) => {
         onOutcome?.(index, outcome);
         this.#outbox.applied(id, outcome);
       },
       onChange: () => this.#onChange(),
     });
+    this.#upgrade = new FormatUpgrade({ self, state: this.#state, clock, submit, resendMs });
     this.node = this.#startNode();
     this.#changes = new MemberChanges({
       node: this.node,
       clock,
       resendMs,
       membership: () => this.#state.membership,
+      hasStarted: (nodeId) => this.hasStarted(nodeId),
+      isReachable: options.isReachable ?? (() => Promise.resolve(true)),
     });
     this.node.on("dropped", (data) => this.returned(data));
     this.node.on("leader", ({ lead }) => {
       if (lead !== NONE) this.onLeaderReconnected();
     });
+    if (options.confirmed !== undefined) void this.#awaitConfirmation(options.confirmed);
     this.#tick();
   }
 
@@ -114,7 +139,9 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   }
 
   async read(options: WaitOptions = {}): Promise<void> {
-    await this.node.read(options);
+    // A read from before a snapshot can resolve while that is being restored. The next read waits for it.
+    do await this.node.read(options);
+    while (this.#state.isRestoring);
   }
 
   addMember(member: MemberRecord, options: WaitOptions = {}): Promise<void> {
@@ -174,6 +201,12 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     const { self, bootstrap, memory, stable, snapshotFiles, transport, clock, random } = this.#options;
     const { reportsSnapshots = false, snapshotEntries, onSnapshotError } = this.#options;
     const peers = bootstrap?.map((member) => ({ id: member.nodeId, context: memberContext(member) }));
+    const snapshots: InternalSnapshotPolicy = {
+      take: () => this.#state.snapshot(),
+      onError: onSnapshotError,
+      minEntries: () => this.#state.sessions.requests.size / REQUESTS_PER_ENTRY,
+      ...(snapshotEntries === undefined ? {} : { everyEntries: snapshotEntries }),
+    };
     return new RaftNode({
       raft: { id: self.nodeId, random, ...(reportsSnapshots ? { retrySnapshotOnUnreachable: false } : {}) },
       ...(reportsSnapshots ? { snapshotTimeoutMs: Number.POSITIVE_INFINITY } : {}),
@@ -185,16 +218,23 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       clock,
       machine: this.#state,
       tickMs: this.#heartbeatMs,
-      snapshots: {
-        take: () => this.#state.snapshot(),
-        onError: onSnapshotError,
-        ...(snapshotEntries === undefined ? {} : { everyEntries: snapshotEntries }),
-      },
+      snapshots,
       onFatal: (error) => {
         this.#failure = error;
         this.#schedule();
       },
     });
+  }
+
+  async #awaitConfirmation(confirmed: Promise<void>): Promise<void> {
+    this.#isConfirmed = false;
+    try {
+      await confirmed;
+      this.#isConfirmed = true;
+    } catch (cause) {
+      this.#failure ??= fatal(messageOf(cause), { cause });
+    }
+    this.#schedule();
   }
 
   // Runs inside the raft loop, and before `node` is set if there is a snapshot to restore.
@@ -209,10 +249,24 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     this.#schedule();
   }
 
+  // Limits the rate for each kind of error, so that frequent rejections cannot hide a rare failure.
+  #reportApplyError(error: unknown): void {
+    // oxlint-disable-next-line no-console -- without a handler, the failure would go unnoticed
+    const { clock, onApplyError = console.error } = this.#options;
+    if (clock.now() >= this.#reported.untilMs)
+      this.#reported = { kinds: new Set(), untilMs: clock.now() + this.#electionMs };
+    const kind = ["name", "code"].map((key) => String(Reflect.get(Object(error), key))).join();
+    if (this.#reported.kinds.has(kind)) return;
+    this.#reported.kinds.add(kind);
+    onApplyError(error);
+  }
+
   #tick(): void {
     this.#cancelTimer = this.#options.clock.after(this.#heartbeatMs, () => {
       this.#tick();
       this.#advance();
+      const count = this.#retryWindow.tick(this.#state.sessions, this.#options.clock.now());
+      if (count !== null && this.node.role === Role.Leader) this.node.submit(encodeRelease(count));
     });
   }
 
@@ -233,8 +287,10 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       void this.stop(); // `stopped` reports the result
       return;
     }
-    if (this.#outbox.isOpen) this.#outbox.sendDue();
-    else this.#maybeOpenSession();
+    if (this.#outbox.isOpen) {
+      this.#upgrade.advance();
+      this.#outbox.sendDue();
+    } else this.#maybeOpenSession();
     this.#changes.advance();
   }
 
@@ -242,10 +298,10 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   // request fails, and applying that session triggers another request.
   #maybeOpenSession(): void {
     const { self, clock } = this.#options;
-    if (this.#state.membership.get(self.nodeId) === undefined) return;
+    if (!this.#isConfirmed || this.#state.membership.get(self.nodeId) === undefined) return;
     const epoch = (this.#state.sessions.byMember.get(self.nodeId)?.epoch ?? 0) + 1;
     if (epoch === this.#opening.epoch && clock.now() < this.#opening.dueMs) return;
-    if (this.node.submit(encodeSession(self.nodeId, epoch, this.#nonce, self.address)) !== "ok") return;
+    if (this.node.submit(encodeSession(self, epoch, this.#nonce)) !== "ok") return;
     this.#opening = { epoch, dueMs: clock.now() + this.#electionMs };
   }
 
@@ -263,16 +319,19 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
 
   // Spares the cluster an election timeout without a leader.
   async #maybeTransferLeadership(): Promise<void> {
-    if (this.node.role !== Role.Leader) return;
-    const { progress } = this.node.status();
-    const matchOf = ({ nodeId }: ReplicaMember): number => progress?.[nodeId]?.match ?? 0;
-    const followers = this.members.filter(({ nodeId, isLearner }) => nodeId !== this.node.id && !isLearner);
-    const [transferee] = followers.toSorted((a, b) => matchOf(b) - matchOf(a));
-    if (transferee === undefined) return;
+    const { node } = this;
+    const followers = this.members.filter(({ nodeId, isLearner }) => nodeId !== node.id && !isLearner);
+    if (node.role !== Role.Leader || followers.length === 0) return;
+    const options = { timeoutMs: this.#electionMs };
     try {
-      await this.node.transferLeader(transferee.nodeId, { timeoutMs: this.#electionMs });
+      // Commit an empty entry first. In an idle cluster, a member that is down is as up to date as the others.
+      await node.propose(new Uint8Array(), options);
+      const { progress } = node.status();
+      const matchOf = ({ nodeId }: ReplicaMember): number => progress?.[nodeId]?.match ?? 0;
+      const [transferee] = followers.toSorted((a, b) => matchOf(b) - matchOf(a));
+      if (progress !== null) await node.transferLeader(transferee!.nodeId, options);
     } catch (error) {
-      // The transferee is down. The remaining members hold an election instead.
+      // There is no quorum, or the transferee has just failed. The remaining members hold an election instead.
       if (!(error instanceof RaftError)) throw error;
     }
   }

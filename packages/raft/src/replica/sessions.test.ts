@@ -88,7 +88,7 @@ describe("snapshot format 1", () => {
     expect(decoded.state).toEqual(utf8("a\n\nb"));
   });
 
-  test("is the only one that is accepted", () => {
-    expect(() => decodeSnapshot(utf8(STORED.replace(":1,", ":2,")))).toThrow("format 2 needs a newer");
+  test("is distinguished from an unknown format", () => {
+    expect(() => decodeSnapshot(utf8(STORED.replace(":1,", ":3,")))).toThrow("format 3 needs a newer");
   });
 });

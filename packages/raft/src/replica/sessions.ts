@@ -2,17 +2,27 @@
 //
 // Each process run of a member opens a session and numbers its commands. Every command also carries the lowest
 // number that the process still waits for, so the session keeps only the outcomes of commands in flight.
-// Retries by the application outlive a session, and use a separate table of recent request IDs.
+// Retries by the application outlive a session, and use a separate table of recent request IDs. Format 1 evicts
+// the oldest IDs by count and size. Format 2 evicts only IDs that the leader has released (see retry-window.ts).
 //
 // This state is replicated. Changing a limit or a rule changes which commands are applied, and therefore needs a
 // new format version. Hot path.
 
 import type { NodeId } from "../types.ts";
-import { lengthOf, type Outcome } from "./outcome.ts";
+import { BUSY, lengthOf, type Outcome } from "./outcome.ts";
 
 const MAX_REQUEST_COUNT = 65_536;
 /** The limit for request IDs and their outcomes, in UTF-16 code units. */
 const MAX_REQUEST_LENGTH = 8 * 1024 * 1024;
+/** At these limits, a table of unreleased IDs rejects new ones. */
+const FULL_REQUEST_COUNT = 1_048_576;
+const FULL_REQUEST_LENGTH = 64 * 1024 * 1024;
+
+/** Counts request IDs in the order of their arrival, from the oldest one at the upgrade to format 2. */
+export interface Retention {
+  evicted: number;
+  released: number;
+}
 
 /** The session of a member's latest process run. */
 export interface Session {
@@ -23,6 +33,8 @@ export interface Session {
   /** Commands below this sequence number are ignored. */
   floor: number;
   readonly outcomes: Map<number, Outcome>;
+  /** The format that the process supports. Members may disagree, because older versions do not record it. */
+  format: number;
 }
 
 /** Identifies a command. */
@@ -42,11 +54,18 @@ export class Sessions {
   // One iterator serves all evictions, because a new one would have to skip the deleted entries.
   readonly #oldest = this.requests.entries();
   #requestLength = 0;
+  /** Null in format 1. */
+  retention: Retention | null = null;
+
+  /** The size of the request table, as a fraction of the size at which it evicts. */
+  get load(): number {
+    return Math.max(this.requests.size / MAX_REQUEST_COUNT, this.#requestLength / MAX_REQUEST_LENGTH);
+  }
 
   /** Opens a session if `epoch` is the member's next one. A delayed or duplicated request therefore fails. */
   open(nodeId: NodeId, epoch: number, nonce: number): boolean {
     if (epoch !== (this.byMember.get(nodeId)?.epoch ?? 0) + 1) return false;
-    this.byMember.set(nodeId, { epoch, nonce, floor: 0, outcomes: new Map() });
+    this.byMember.set(nodeId, { epoch, nonce, floor: 0, outcomes: new Map(), format: 1 });
     return true;
   }
 
@@ -56,6 +75,7 @@ export class Sessions {
     if (session?.epoch !== epoch || sequence < session.floor || session.outcomes.has(sequence)) return null;
     for (; session.floor < floor; session.floor++) session.outcomes.delete(session.floor);
     let outcome = requestId === null ? undefined : this.requests.get(requestId);
+    if (outcome === undefined && requestId !== null && this.#isFull()) outcome = BUSY;
     if (outcome === undefined) {
       outcome = run();
       if (requestId !== null) this.remember(requestId, outcome);
@@ -66,13 +86,31 @@ export class Sessions {
 
   /** Records a request's outcome, and evicts the oldest requests beyond the limits. The newest always stays. */
   remember(requestId: string, outcome: Outcome): void {
-    const { requests } = this;
-    requests.set(requestId, outcome);
+    this.requests.set(requestId, outcome);
     this.#requestLength += requestId.length + lengthOf(outcome);
-    while (
-      requests.size > MAX_REQUEST_COUNT ||
-      (this.#requestLength > MAX_REQUEST_LENGTH && requests.size > 1)
-    ) {
+    this.#evict();
+  }
+
+  /** Allows the eviction of the first `count` request IDs. The first call upgrades to format 2. */
+  release(count: number): void {
+    this.retention ??= { evicted: 0, released: 0 };
+    this.retention.released = Math.max(this.retention.released, count);
+    this.#evict();
+  }
+
+  #isFull(): boolean {
+    const { requests, retention } = this;
+    if (retention === null || retention.evicted < retention.released) return false;
+    return requests.size >= FULL_REQUEST_COUNT || this.#requestLength >= FULL_REQUEST_LENGTH;
+  }
+
+  #evict(): void {
+    const { requests, retention } = this;
+    while (this.load > 1 && requests.size > 1) {
+      if (retention !== null) {
+        if (retention.evicted >= retention.released) return;
+        retention.evicted++;
+      }
       const [id, evicted] = this.#oldest.next().value!;
       requests.delete(id);
       this.#requestLength -= id.length + lengthOf(evicted);

@@ -1,7 +1,7 @@
 // Runs `checkMachine` on correct state machines, and on broken ones that it must reject.
 
 import { expect, test } from "vitest";
-import { utf8 } from "../replica/json.ts";
+import { parseJson, utf8 } from "../replica/json.ts";
 import { Ledger } from "../replica/ledger.test.support.ts";
 import { checkMachine, TestCluster } from "./index.ts";
 
@@ -51,8 +51,60 @@ test.for<[string, Partial<Ledger>, RegExp]>([
     { snapshot: () => "text" as never },
     /snapshot\(\) failed.*Uint8Array/,
   ],
+  [
+    "a snapshot that reads the state late",
+    {
+      async *snapshot(this: Ledger) {
+        yield utf8(" ");
+        yield utf8(JSON.stringify(this.lines));
+      },
+    },
+    /lose part of the state/,
+  ],
+  [
+    "a restore that merges",
+    {
+      restore(this: Ledger, data: Uint8Array) {
+        this.lines.push(...parseJson<string[]>(data));
+      },
+    },
+    /part of the (?:previous )?state/,
+  ],
+  ["a snapshot that never changes", { apply: () => 0 }, /snapshot omits the state/],
+  ["an asynchronous apply", { apply: () => Promise.resolve(1) as never }, /must be synchronous/],
+  ["an apply that always rejects", { apply: () => JSON.parse("") }, /rejected every command/],
+  [
+    "an apply that sometimes crashes",
+    {
+      apply(this: Ledger, line: string) {
+        return line === "line 7" ? this.lines[-1]!.length : this.lines.push(line);
+      },
+    },
+    /apply failed: Cannot read/,
+  ],
 ])("detects %s", async ([, defect, message]) => {
   await expect(check(() => Object.assign(new Ledger(), defect))).rejects.toThrow(message);
+});
+
+test("accepts snapshots that differ in bytes and need real time, given the state option", async () => {
+  let snapshotCount = 0;
+  const machine = () => ({
+    sum: 0,
+    apply(amount: number) {
+      return (this.sum += amount);
+    },
+    async snapshot() {
+      await new Promise((resolve) => void setTimeout(resolve));
+      return utf8(JSON.stringify([this.sum, snapshotCount++]));
+    },
+    async restore(data: Uint8Array) {
+      await new Promise((resolve) => void setTimeout(resolve));
+      [this.sum] = parseJson<[number]>(data);
+    },
+  });
+
+  await expect(checkMachine({ machine, command: () => 1 })).rejects.toThrow("set the state option");
+  expect((await checkMachine({ machine, command: () => 1, state: ({ sum }) => sum })).sum).toBe(100);
 });
 
 test("a TestCluster rejects an unknown member, a crashed member and a promise that never settles", async () => {

@@ -1,8 +1,9 @@
 // A randomized test of a state machine: concurrent commands on a `TestCluster` under random faults.
 
 import { RaftError } from "../errors.ts";
-import { CommandError, type ReplicatedMachine } from "../replica/index.ts";
+import { CommandError, type AnyMachine } from "../replica/index.ts";
 import { RandomStream } from "../sim/random-stream.ts";
+import { checkContract } from "./check-contract.ts";
 import { TestCluster, type TestClusterOptions } from "./test-cluster.ts";
 
 const ROUND_MAX_MS = 1_500;
@@ -22,9 +23,10 @@ export interface CheckMachineOptions<Command, Machine> extends TestClusterOption
  * machines, so that you can check your own invariants.
  *
  * Rejects if members disagree on a result or on the final state, which means that `apply` is not deterministic
- * or that `snapshot` and `restore` lose state. The same seed reproduces the run.
+ * or that `snapshot` and `restore` lose state. Also rejects if a snapshot includes later commands or never
+ * changes, or if `apply` is asynchronous, crashes or rejects every command. The same seed reproduces the run.
  */
-export async function checkMachine<Command, Machine extends ReplicatedMachine<Command, unknown>>(
+export async function checkMachine<Command, Machine extends AnyMachine<Command, unknown>>(
   options: CheckMachineOptions<Command, Machine>,
 ): Promise<Machine> {
   const { seed = 1, rounds = 20 } = options;
@@ -34,6 +36,7 @@ export async function checkMachine<Command, Machine extends ReplicatedMachine<Co
   const anyMember = (): string => cluster.ids[random(cluster.ids.length)]!;
   const down = new Set<string>();
   const unsettled = new Map<string, Command>();
+  const commands: Command[] = [];
   const errors: unknown[] = [];
   const attempts: Promise<void>[] = [];
 
@@ -52,6 +55,7 @@ export async function checkMachine<Command, Machine extends ReplicatedMachine<Co
     injectFault(cluster, random, down);
     for (let i = 0; i < COMMANDS_PER_ROUND; i++) {
       const [id, requestId, command] = [anyMember(), `${round}/${i}`, options.command(random)];
+      commands.push(command);
       unsettled.set(requestId, command);
       if (!down.has(id)) attempts.push(attempt(id, requestId, command));
     }
@@ -66,11 +70,12 @@ export async function checkMachine<Command, Machine extends ReplicatedMachine<Co
   }
   if (errors.length > 0) throw errors[0];
   await cluster.converge();
+  await checkContract(options, commands);
   return cluster.machine("1");
 }
 
 function injectFault<Command>(
-  cluster: TestCluster<Command, unknown>,
+  cluster: TestCluster<Command, unknown, AnyMachine<Command, unknown>>,
   random: (n: number) => number,
   down: Set<string>,
 ): void {

@@ -2,18 +2,22 @@
 
 import { nodeIdFromHalves } from "../codec/index.ts";
 import { RaftError } from "../errors.ts";
-import type { ProposeOptions, Replica, ReplicatedMachine } from "../replica/index.ts";
+import { systemClock } from "../node/index.ts";
+import type { AnyMachine, ProposeOptions, Replica, ReplicatedMachine } from "../replica/index.ts";
 import { isFailure, type Outcome } from "../replica/outcome.ts";
 import type { NetworkConditions } from "../sim/index.ts";
 import { HEALTHY, SimNetwork } from "../sim/sim-network.ts";
 import { World } from "../sim/world.ts";
 import { Role } from "../types.ts";
+import { BYTES_HINT, fingerprint } from "./machine-state.ts";
 import { TestMember } from "./test-member.ts";
 
 const STEP_MS = 100;
 /** The virtual time after which `wait` fails. Only a promise that depends on real time or I/O takes this long. */
 const WAIT_LIMIT_MS = 600_000;
 const CONVERGENCE_LIMIT_MS = 60_000;
+/** The real time after which virtual time continues although a snapshot or restore is still in progress. */
+const PAUSE_LIMIT_MS = 3_000;
 
 /** Options for a `TestCluster`. */
 export interface TestClusterOptions<Machine> {
@@ -25,6 +29,13 @@ export interface TestClusterOptions<Machine> {
   readonly seed?: number;
   /** The number of entries between snapshots. Default 10, so that short tests exercise `restore`. */
   readonly snapshotEntries?: number;
+  /** If true, any exception from `apply` but a `CommandError` fails the test. Default false. */
+  readonly strict?: boolean;
+  /**
+   * Returns a machine's logical state for comparisons, as JSON or bytes, or a promise of it. Set it if equal states
+   * can have different snapshots, as a database's do. Default: the snapshot.
+   */
+  state?(this: void, machine: Machine): unknown;
 }
 
 /**
@@ -34,7 +45,7 @@ export interface TestClusterOptions<Machine> {
 export class TestCluster<
   Command,
   Result,
-  Machine extends ReplicatedMachine<Command, Result> = ReplicatedMachine<Command, Result>,
+  Machine extends AnyMachine<Command, Result> = ReplicatedMachine<Command, Result>,
 > {
   /** The names of the members. */
   readonly ids: readonly string[];
@@ -45,14 +56,19 @@ export class TestCluster<
   /** The first outcome of each command, by raft index. */
   readonly #outcomes = new Map<number, { readonly id: string; readonly outcome: Outcome }>();
   readonly #waiters = new Set<{ readonly deadlineMs: number; readonly reject: (error: Error) => void }>();
+  readonly #options: Pick<TestClusterOptions<Machine>, "state">;
+  /** The state machines' asynchronous calls. Virtual time pauses for them, because they may need real I/O. */
+  readonly #work: Promise<unknown>[] = [];
+  #partitioned: readonly string[] = [];
   #isRunning = false;
 
   /** Starts all members. @throws {RaftError} E_CONFIG for an invalid option. */
-  constructor(options: TestClusterOptions<Machine & ReplicatedMachine<Command, Result>>) {
+  constructor(options: TestClusterOptions<Machine & Pick<ReplicatedMachine<Command, Result>, "apply">>) {
     const { machine: createMachine, size = 3, seed = 1, snapshotEntries = 10 } = options;
     if (!Number.isInteger(size) || size < 1)
       throw new RaftError("E_CONFIG", "size must be a positive integer");
     this.#seed = seed;
+    this.#options = options;
     this.ids = Array.from({ length: size }, (_, i) => String(i + 1));
     this.#network = new SimNetwork(this.#world, seed, { isEncoded: false, isOrdered: true });
     const bootstrap = this.ids.map((id, i) => ({ id, nodeId: nodeIdFromHalves(0, i + 1), address: id }));
@@ -65,6 +81,11 @@ export class TestCluster<
       createMachine,
       snapshotEntries,
       onOutcome,
+      strict: options.strict ?? false,
+      onWork: (work: Promise<unknown>) => void this.#work.push(work),
+      isReachable: (from: string, to: string) =>
+        this.#member(to).running !== null &&
+        this.#partitioned.includes(from) === this.#partitioned.includes(to),
     };
     this.#members = bootstrap.map((self) => new TestMember(self, deps));
     for (const member of this.#members) member.start();
@@ -123,6 +144,7 @@ export class TestCluster<
   /** Separates the given members from all others, replacing any earlier partition. */
   partition(ids: readonly string[]): void {
     const inside = new Set(ids.map((id) => this.#member(id)));
+    this.#partitioned = [...ids];
     for (const from of this.#members) {
       for (const to of this.#members) {
         this.#network.setCut(from.self.nodeId, to.self.nodeId, inside.has(from) !== inside.has(to));
@@ -138,10 +160,11 @@ export class TestCluster<
   /** Repairs the network and starts the crashed members. */
   heal(): void {
     this.#network.heal();
+    this.#partitioned = [];
     for (const member of this.#members) member.start();
   }
 
-  /** Heals the cluster and waits until all members have caught up. Rejects if their snapshots differ. */
+  /** Heals the cluster and waits until all members have caught up. Rejects if their states differ. */
   async converge(): Promise<void> {
     this.heal();
     const replicas = this.ids.map((id) => this.replica(id));
@@ -149,10 +172,14 @@ export class TestCluster<
       Promise.all(replicas.map((replica) => replica.read({ timeoutMs: CONVERGENCE_LIMIT_MS }))),
     );
     while (new Set(replicas.map(({ node }) => node.appliedIndex)).size > 1) await this.run(STEP_MS);
-    const states = await Promise.all(this.ids.map((id) => textOf(this.machine(id).snapshot())));
+    await this.#finishWork();
+    const states = await Promise.all(
+      this.ids.map((id) => fingerprint(this.machine(id), this.#options.state)),
+    );
     const other = states.findIndex((state) => state !== states[0]);
+    const hint = this.#options.state === undefined ? BYTES_HINT : "";
     if (other >= 0)
-      throw this.#error(`members 1 and ${other + 1} have different states after the same commands`);
+      throw this.#error(`members 1 and ${other + 1} have different states after the same commands${hint}`);
   }
 
   #member(id: string): TestMember<Command, Result, Machine> {
@@ -177,7 +204,8 @@ export class TestCluster<
     this.#isRunning = true;
     await Promise.resolve(); // let the caller start concurrent calls at the same virtual time
     while (this.#waiters.size > 0) {
-      await world.run(world.nowMs + STEP_MS, () => this.#waiters.size === 0);
+      await world.run(world.nowMs + STEP_MS, () => this.#waiters.size === 0 || this.#work.length > 0);
+      if (this.#work.length > 0) await this.#finishWork();
       for (const waiter of this.#waiters) {
         if (world.violation === null && world.nowMs <= waiter.deadlineMs) continue;
         this.#waiters.delete(waiter);
@@ -187,6 +215,14 @@ export class TestCluster<
       }
     }
     this.#isRunning = false;
+  }
+
+  // The replica handles a call's rejection.
+  #finishWork(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = systemClock.after(PAUSE_LIMIT_MS, resolve);
+      void Promise.allSettled(this.#work.splice(0)).then(cancel).then(resolve);
+    });
   }
 
   #checkOutcome(id: string, index: number, outcome: Outcome): void {
@@ -204,12 +240,4 @@ export class TestCluster<
   #error(text: string): Error {
     return new Error(`${text} (seed ${this.#seed})`);
   }
-}
-
-/** Returns a comparable form of a snapshot that does not depend on its chunk boundaries. */
-async function textOf(state: Uint8Array | AsyncIterable<Uint8Array>): Promise<string> {
-  const decoder = new TextDecoder("latin1");
-  let text = "";
-  for await (const chunk of Symbol.asyncIterator in state ? state : [state]) text += decoder.decode(chunk);
-  return text;
 }

@@ -2,7 +2,7 @@
 
 import type { Message } from "../message.ts";
 import { unknownOutcome } from "../node/proposal.ts";
-import type { MemberRecord, ProposeOptions, ReplicatedMachine } from "../replica/index.ts";
+import type { MemberRecord, ProposeOptions, AnyMachine } from "../replica/index.ts";
 import { messageOf, type Outcome } from "../replica/outcome.ts";
 import { ReplicaNode } from "../replica/replica.ts";
 import { RandomStream } from "../sim/random-stream.ts";
@@ -12,6 +12,7 @@ import { SimDisk } from "../sim/sim-disk.ts";
 import type { Receiver, SimNetwork } from "../sim/sim-network.ts";
 import type { World } from "../sim/world.ts";
 import type { NodeId } from "../types.ts";
+import { observed } from "./machine-state.ts";
 
 /** What the members of a cluster share. */
 export interface TestMemberDeps<Machine> {
@@ -21,6 +22,10 @@ export interface TestMemberDeps<Machine> {
   readonly bootstrap: readonly MemberRecord[];
   readonly createMachine: () => Machine;
   readonly snapshotEntries: number;
+  readonly strict: boolean;
+  readonly isReachable: (from: string, to: string) => boolean;
+  /** Called with each asynchronous call of the state machine. */
+  readonly onWork: (work: Promise<unknown>) => void;
   readonly onOutcome: (id: string, index: number, outcome: Outcome) => void;
 }
 
@@ -34,11 +39,7 @@ interface Running<Command, Result, Machine> {
 }
 
 /** A simulated machine that runs one replica. */
-export class TestMember<
-  Command,
-  Result,
-  Machine extends ReplicatedMachine<Command, Result>,
-> implements Receiver {
+export class TestMember<Command, Result, Machine extends AnyMachine<Command, Result>> implements Receiver {
   readonly self: MemberRecord;
   running: Running<Command, Result, Machine> | null = null;
   readonly #deps: TestMemberDeps<Machine>;
@@ -62,14 +63,19 @@ export class TestMember<
   start(): void {
     if (this.running !== null) return;
     const { world, network, bootstrap, createMachine, snapshotEntries, onOutcome } = this.#deps;
+    const { strict, isReachable, onWork } = this.#deps;
     const { self } = this;
     const clock = new SimClock(world, this.#random, 1);
     const machine = createMachine();
+    if ("then" in machine) throw new TypeError("the machine option must not return a promise");
     const replica = new ReplicaNode<Command, Result>(
       {
         self,
         ...(this.#disk.image.isEmpty ? { bootstrap } : {}),
-        machine,
+        machine: observed<Command, Result>(machine, onWork),
+        strict,
+        onApplyError() {}, // the caller gets the error, and the cluster compares the members' outcomes
+        isReachable: ({ id }) => Promise.resolve(isReachable(self.id, id)),
         memory: this.#disk.image.load(),
         stable: this.#disk.open(clock),
         transport: { send: (messages) => network.send(self.nodeId, clock.isAlive ? messages : []) },
