@@ -24,6 +24,11 @@ export const COVERED = [
   "removeMember",
   "updateMember",
   "raiseLevel",
+  "loseDisk",
+  "startUnadded",
+  "backup",
+  "restore",
+  "forceNewCluster",
   // Their effects
   "crashAtDiskOperation",
   "unsyncedLost",
@@ -39,6 +44,20 @@ export const COVERED = [
   "levelRaised",
   "levelNotRaised",
   "servedWithoutLostMachine",
+  "diskLostWithNew",
+  "diskLostWithExisting",
+  "diskLostWithAuto",
+  "strayRejected",
+  "replacedByOperator",
+  "replacedUnattended",
+  "grownUnattended",
+  "restoredOne",
+  "restoredAll",
+  "restoredTwice",
+  "restoredOlder",
+  "restoreInterrupted",
+  "forced",
+  "forcedLagging",
   // Paths in the server
   "snapshotSaved",
   "snapshotLoaded",
@@ -68,6 +87,7 @@ export const COVERED = [
   "streamClosed",
   "streamGap",
   "statesCompared",
+  "tokenAfterRecovery",
 ] as const;
 
 export type Covered = (typeof COVERED)[number];

@@ -1,21 +1,33 @@
 // Injects the faults of a plan into a cluster, and heals them.
 
+import { hasStarted } from "../src/checks/decide-start.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Exit, Fault } from "./plan.ts";
+import type { Recoveries } from "./recoveries.ts";
 import type { RandomStream } from "./shared.ts";
+
+const DISK_LOST = {
+  new: "diskLostWithNew",
+  existing: "diskLostWithExisting",
+  auto: "diskLostWithAuto",
+} as const;
 
 /** Applies faults. Each fault ends by itself, except the loss of a machine and changes of a clock. */
 export class Faults {
   /** The machine that `loseMachine` has powered off. There is at most one, so that a quorum remains. */
   lost: Machine | null = null;
-  readonly #cluster: SimCluster;
+  readonly #recoveries: Recoveries;
   readonly #random: RandomStream;
   #isHealed = false;
 
-  constructor(cluster: SimCluster) {
-    this.#cluster = cluster;
-    this.#random = cluster.world.random("faults");
+  constructor(recoveries: Recoveries) {
+    this.#recoveries = recoveries;
+    this.#random = recoveries.cluster.random("faults");
+  }
+
+  get #cluster(): SimCluster {
+    return this.#recoveries.cluster;
   }
 
   inject(fault: Fault): void {
@@ -73,15 +85,25 @@ export class Faults {
         machine.beforeStart = () => cluster.setClock(machine, -world.nowMs);
         return machine.crash(true, this.#random.between(10, 1_000));
       case "addMember":
-        return cluster.add((added) => {
+        return cluster.operator.add((added) => {
           if (fault.crashAt > 0 && !this.#isHealed) this.#crashAt(added, fault.crashAt);
         });
       case "raiseLevel":
-        return cluster.raiseFeatureLevel(machine);
+        return cluster.operator.raiseFeatureLevel(machine);
       case "removeMember":
-        return cluster.remove(fault.target);
+        return cluster.operator.remove(fault.target);
       case "updateMember":
-        return cluster.update(fault.target);
+        return cluster.operator.update(fault.target);
+      case "loseDisk":
+        return this.#loseDisk(machine, fault);
+      case "startUnadded":
+        return cluster.operator.startUnadded(fault.durationMs);
+      case "backup":
+        return this.#recoveries.backUp(machine);
+      case "restore":
+        return this.#recoveries.restore(machine, fault);
+      case "forceNewCluster":
+        return this.#recoveries.force(machine, fault.crashAt);
     }
   }
 
@@ -101,6 +123,24 @@ export class Faults {
     else machine.crash(exit === "power", downMs);
   }
 
+  /** Erases a disk, unless the members with data would no longer be a majority. */
+  #loseDisk(machine: Machine, { downMs, replaceAfterMs, crashAt }: Fault & { kind: "loseDisk" }): void {
+    const { world, shape, members, founders, operator, isAuto } = this.#cluster;
+    if (operator.isResizing || !(isAuto || machine.hasData)) return;
+    // Without `auto`, a peer that never saw the member run cannot tell its return from its first start.
+    if (!isAuto && members.some((peer) => !peer.isStray && !hasSeenRun(peer, machine))) return;
+    // A machine that joins with `auto` does not count towards the quorum before it has caught up.
+    const voters = members.filter(
+      (one) => !isAuto || one === machine || one.id !== null || founders.includes(one),
+    );
+    if (voters.filter((one) => one.hasData && one !== machine).length <= voters.length / 2) return;
+    world.count(DISK_LOST[shape.state]);
+    world.record(`${machine.name} loses its disk`);
+    machine.loseDisk(downMs);
+    if (crashAt > 0) this.#crashAt(machine, crashAt);
+    if (!isAuto) operator.replace(machine, replaceAfterMs);
+  }
+
   #crashAt(machine: Machine, nth: number): void {
     machine.disk.crashAt(nth, () => machine.crash(this.#random.chance(0.7), this.#random.between(10, 1_000)));
   }
@@ -113,4 +153,10 @@ export class Faults {
       }
     }
   }
+}
+
+function hasSeenRun({ hasData, lastReady }: Machine, { id }: Machine): boolean {
+  return (
+    hasData && lastReady?.server.members().some((member) => member.id === id && hasStarted(member)) === true
+  );
 }

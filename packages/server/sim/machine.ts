@@ -19,6 +19,8 @@ import type { RandomStream } from "./shared.ts";
 /** The supervisor's delay before it restarts a process that has exited by itself. */
 const RESTART_MS = 500;
 
+export const DATA_DIR = "/data";
+
 /** One process run of a member. */
 export interface Incarnation {
   readonly machine: Machine;
@@ -30,6 +32,7 @@ export interface Incarnation {
 
 export interface MachineDeps {
   readonly network: SimNetwork;
+  readonly random: (purpose: string) => RandomStream;
   readonly options: (machine: Machine) => Omit<ServerOptions, "name" | "dataDir">;
   readonly onStarted: (incarnation: Incarnation) => void;
 }
@@ -47,6 +50,20 @@ export class Machine implements Host {
   id: NodeId | null = null;
   /** Whether the operator has requested the member's removal. */
   isRemoved = false;
+  /** Whether the member has been a ready voter on its current disk. */
+  hasData = false;
+  /** The latest process that was seen to be ready. Its store stays readable after it has exited. */
+  lastReady: Incarnation | null = null;
+  /** The IDs whose data this machine has lost. */
+  readonly lostIds = new Set<NodeId>();
+  /** Whether the machine has neither data nor a member to start as, until the operator adds it. */
+  isStray = false;
+  /** Whether the supervisor is turned off. */
+  isDisabled = false;
+  /** Whether the member starts with --force-new-cluster. After that start, it is restarted without the flag. */
+  isForced = false;
+  /** Whether the last start had that flag, in which case the next start would ignore it. */
+  wasForced = false;
   /** How far the wall clock is ahead of true time. */
   clockOffsetMs = 0;
   clockSetAtMs = 0;
@@ -66,9 +83,8 @@ export class Machine implements Host {
     this.address = `10.0.0.${number + 1}`;
     this.#deps = deps;
     this.#world = deps.network.world;
-    this.#random = this.#world.random(this.name);
-    this.disk = new SimDisk(this.#world, this.#world.random(`disk ${this.name}`));
-    deps.network.hosts.set(this.address, this);
+    this.#random = deps.random(this.name);
+    this.disk = new SimDisk(this.#world, deps.random(`disk ${this.name}`));
   }
 
   get peerUrl(): string {
@@ -91,6 +107,15 @@ export class Machine implements Host {
     this.#exit(isPowerLoss ? "lost power" : "was killed", downMs);
   }
 
+  /** Powers the machine off, and starts it with an empty disk and the same flags. */
+  loseDisk(downMs: number): void {
+    this.crash(true, downMs);
+    if (this.hasData && this.id !== null) this.lostIds.add(this.id);
+    this.hasData = false;
+    this.disk.erase();
+    this.startAfter(downMs);
+  }
+
   /** Shuts the member down gracefully, as SIGTERM does. */
   stop(downMs: number): void {
     const { running } = this;
@@ -104,6 +129,7 @@ export class Machine implements Host {
   }
 
   #maybeStart(): void {
+    if (this.isDisabled) return;
     if (this.listener === null && this.#world.nowMs >= this.#downUntilMs) void this.#run();
   }
 
@@ -117,17 +143,22 @@ export class Machine implements Host {
       process,
       handler: (async (request) => (await started.promise)(request)) as HttpHandler,
     };
+    const serve = (handler: HttpHandler): void => started.resolve((listener.handler = handler));
     this.listener = listener;
     this.#world.record(`${this.name} starts`);
     try {
-      const server = await this.#createServer(process);
+      const server = await this.#createServer(process, serve);
       if (!process.isAlive) return;
       this.id = server.id;
+      this.wasForced = this.isForced;
+      if (this.isForced) this.#world.after(this.#random.below(1_000), () => process.run(() => this.stop(10)));
+      this.isForced = false;
       this.running = { machine: this, process, server, isStopping: false };
-      started.resolve((listener.handler = server.peerHandler));
+      serve(server.peerHandler);
       this.#deps.onStarted(this.running);
       if ((await server.stopped) === "closed" || !process.isAlive) return;
-      if (!this.isRemoved) this.#world.violate("healthy-member-stopped", `${this.name} stopped as removed`);
+      if (!this.isRemoved && !this.isStray)
+        this.#world.violate("healthy-member-stopped", `${this.name} stopped as removed`);
       this.#world.count("removedMemberStopped");
       this.#exit("was removed", Number.POSITIVE_INFINITY);
     } catch (error) {
@@ -135,7 +166,7 @@ export class Machine implements Host {
     }
   }
 
-  #createServer(process: SimProcess): Promise<EtcdServer> {
+  #createServer(process: SimProcess, onWaiting: (handler: HttpHandler) => void): Promise<EtcdServer> {
     const onPost = (body: Uint8Array): void => {
       if (decodeMessage(body).type !== MessageType.Prop) return;
       this.#world.count("proposalPosted");
@@ -144,13 +175,15 @@ export class Machine implements Host {
     return createServer(
       {
         name: this.name,
-        dataDir: "/data",
+        dataDir: DATA_DIR,
+        forceNewCluster: this.isForced,
         initialAdvertisePeerUrls: [this.peerUrl],
         advertiseClientUrls: [`http://${this.address}:2379`],
         peerNetwork: peerNetwork({ network: this.#deps.network, host: this, process, onPost }),
         ...this.#deps.options(this),
       },
       {
+        onWaiting,
         clock: process,
         fileSystem: this.disk.mount(process),
         random: (n) => this.#random.below(n),
@@ -162,8 +195,12 @@ export class Machine implements Host {
   #failed(error: unknown): void {
     // A join fails if no peer is ready, or if the peer that responds has an older member list.
     const isJoin = error instanceof StartError && (error.code === "E_JOIN" || error.code === "E_VERSION");
+    // An older list may also have the member that the operator has replaced at this peer URL.
+    const isReplacedId =
+      error instanceof StartError && [...this.lostIds].some((id) => id === error.fields["member"]);
     if (this.disk.hasFailed) this.#world.count("stoppedByFullDisk");
-    else if (isJoin) this.#world.count("joinRetried");
+    else if (this.isStray && error instanceof StartError) this.#world.count("strayRejected");
+    else if (isJoin || isReplacedId) this.#world.count("joinRetried");
     else if (!this.isRemoved)
       this.#world.violate("healthy-member-stopped", `${this.name}: ${describe(error)}`);
     this.#exit(`failed: ${reasonOf(error)}`, this.isRemoved ? Number.POSITIVE_INFINITY : RESTART_MS);

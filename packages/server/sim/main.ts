@@ -5,6 +5,7 @@
 //   --seeds N      number of seeds (default 1000)
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
+//   --lifecycle    skip the seeds without lost disks, growth or recoveries
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
 
@@ -13,6 +14,7 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { z } from "zod";
 import { COVERED, type Covered } from "./coverage.ts";
+import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationResult } from "./simulation.ts";
 
 /** A run of this many seeds must reach every counter. */
@@ -29,14 +31,16 @@ const argumentsSchema = z.object({
     .pipe(z.array(count))
     .optional(),
   failures: count.default(5),
+  lifecycle: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
 const text = { type: "string" } as const;
+const flag = { type: "boolean" } as const;
 const { values } = parseArgs({
-  options: { from: text, seeds: text, seed: text, keep: text, failures: text, shrink: { type: "boolean" } },
+  options: { from: text, seeds: text, seed: text, keep: text, failures: text, lifecycle: flag, shrink: flag },
   allowNegative: true,
 });
 const parsed = argumentsSchema.safeParse(values);
@@ -65,6 +69,7 @@ async function runMany(): Promise<boolean> {
   const recoveryTimesMs: number[] = [];
   let [passed, failed, stepCount, simulatedMs] = [0, 0, 0, 0];
   for (let seed = options.from; seed < options.from + options.seeds && failed < options.failures; seed++) {
+    if (options.lifecycle && !isLifecycleSeed(seed)) continue;
     const result = await simulate({ seed });
     hash.update(result.digest);
     for (const [kind, times] of result.coverage) coverage.set(kind, (coverage.get(kind) ?? 0) + times);
@@ -86,7 +91,8 @@ async function runMany(): Promise<boolean> {
   print(`digest ${hash.digest("hex")}`);
   // A join is retried only if no peer has a current member list, which is too rare to require of every run.
   const required = COVERED.filter((kind) => kind !== "joinRetried");
-  const missing = passed >= COVERAGE_SEEDS ? required.filter((kind) => !coverage.has(kind)) : [];
+  const missing =
+    passed >= COVERAGE_SEEDS && !options.lifecycle ? required.filter((kind) => !coverage.has(kind)) : [];
   for (const kind of missing) print(`FAILED: ${kind} never happened`);
   print(`${passed} passed, ${failed + missing.length} failed`);
   return passed > 0 && failed + missing.length === 0;

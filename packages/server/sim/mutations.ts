@@ -72,4 +72,30 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [["propose/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
     seed: 218,
   },
+  {
+    commit: "b37eb0e8",
+    name: "a member that has lost its disk votes for a peer that starts after it",
+    edits: [["checks/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"]],
+    seed: 71,
+  },
+  {
+    commit: "b37eb0e8",
+    name: "an empty member serves although a listed peer belongs to another running cluster",
+    edits: [
+      ["checks/decide-start.ts", "isRunning(probe) && probe.cluster?.clusterId !== clusterId", "false"],
+    ],
+    seed: 31,
+  },
+  {
+    commit: "6f2b3dd9",
+    name: "a recovery at level 1 ignores the wall clock and reuses indexes",
+    edits: [["replica/index-floor.ts", "const INDEXES_PER_MS = 1_000;", "const INDEXES_PER_MS = 0;"]],
+    seed: 39,
+  },
+  {
+    commit: "6f2b3dd9",
+    name: "--force-new-cluster at level 1 continues at the survivor's index",
+    edits: [["start/force-new-cluster.ts", "store.skipTo(recoveredIndex(", "void (recoveredIndex("]],
+    seed: 144,
+  },
 ];

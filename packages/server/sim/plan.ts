@@ -4,8 +4,7 @@
 import type { ServerOptions } from "../src/config.ts";
 import { drawSwarm, type RandomStream } from "./shared.ts";
 
-/** No action starts after this time. */
-export const PLAN_END_MS = 10_000;
+const PLAN_END_MS = 10_000;
 
 const OPERATION_COUNT = 90;
 const FAULT_MAX_COUNT = 10;
@@ -14,6 +13,12 @@ const FAULT_MAX_COUNT = 10;
 export interface Shape {
   readonly memberCount: number;
   readonly latencyMs: number;
+  /** No action starts after this time. */
+  readonly planEndMs: number;
+  /** Machines that start together do so within this time. */
+  readonly startSpreadMs: number;
+  /** The founders' --initial-cluster-state. With `existing`, each has `new` until it has run. */
+  readonly state: "new" | "existing" | "auto";
   readonly options: Partial<ServerOptions> & { readonly electionMs: number };
 }
 
@@ -51,7 +56,27 @@ export type Fault =
   | { readonly kind: "clockResetAtBoot"; readonly target: Target }
   /** The new member crashes in disk operation `crashAt`, unless that is 0. */
   | { readonly kind: "addMember"; readonly crashAt: number }
-  | { readonly kind: "raiseLevel"; readonly target: Target }
+  /** The member restarts empty. Without `auto`, the operator replaces it after `replaceAfterMs`. */
+  | {
+      readonly kind: "loseDisk";
+      readonly target: Target;
+      readonly downMs: number;
+      readonly replaceAfterMs: number;
+      readonly crashAt: number;
+    }
+  /** A machine that was never added runs with the state `new` and a list of all machines. */
+  | { readonly kind: "startUnadded"; readonly durationMs: number }
+  /** All disks are lost. Backup number `backup`, modulo their count, is restored on the target or on all founders. */
+  | {
+      readonly kind: "restore";
+      readonly target: Target;
+      readonly backup: number;
+      readonly isOnAll: boolean;
+      readonly crashAt: number;
+    }
+  /** All disks are lost except that of the target. */
+  | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }
+  | { readonly kind: "raiseLevel" | "backup"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
 
 const OPERATION_KINDS = [
@@ -106,6 +131,9 @@ export function drawShape(random: RandomStream, seed: number): Shape {
   return {
     memberCount: random.pick([3, 3, 3, 3, 4, 5]),
     latencyMs: random.pick([1, 1, 10, 40]),
+    planEndMs: PLAN_END_MS,
+    startSpreadMs: 100,
+    state: "new",
     options: {
       electionMs: random.pick([500, 1_000]),
       snapshotCount: random.pick([20, 50, 50, 10_000]),
@@ -120,11 +148,11 @@ export function drawShape(random: RandomStream, seed: number): Shape {
   };
 }
 
-export function drawPlan(random: RandomStream, { options }: Shape): Action[] {
+export function drawPlan(random: RandomStream, { options, planEndMs }: Shape): Action[] {
   const kinds: readonly [Operation["kind"], ...Operation["kind"][]] =
     options.featureLevel === 1 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
   const steps: (Step & { atMs: number })[] = [];
-  const at = (): number => random.below(PLAN_END_MS);
+  const at = (): number => random.below(planEndMs);
   const operate = (atMs: number, kind: Operation["kind"] = random.pick(kinds)): void => {
     const timeoutMs = random.pick([300, 1_000, 10_000]);
     const operation = { kind, target: random.below(60), variant: random.below(1_000), timeoutMs };
@@ -135,7 +163,7 @@ export function drawPlan(random: RandomStream, { options }: Shape): Action[] {
     // Most bugs need a request in flight when the fault begins or ends.
     const durationMs = "durationMs" in fault ? fault.durationMs : "downMs" in fault ? fault.downMs : 0;
     for (let i = 0; i < 2; i++) operate(atMs - random.below(random.pick([3, 30])));
-    for (let i = 0; i < 2; i++) operate(Math.min(PLAN_END_MS, atMs + durationMs + random.below(30)));
+    for (let i = 0; i < 2; i++) operate(Math.min(planEndMs, atMs + durationMs + random.below(30)));
   };
   for (let i = 0; i < OPERATION_COUNT; i++) operate(at());
   for (const kind of ["watch", "poll"] as const) operate(random.below(2_000), kind);
@@ -188,14 +216,14 @@ function drawReplacement(random: RandomStream, inject: (atMs: number, fault: Fau
   if (random.chance(0.5)) inject(random.between(4_000, 6_000), { kind: "loseMachine", target: "leader" });
 }
 
-function drawTarget(random: RandomStream): Target {
+export function drawTarget(random: RandomStream): Target {
   return random.chance(0.35) ? "leader" : random.below(60);
 }
 
 const duration = (random: RandomStream): number => random.between(20, random.pick([1_000, 3_000, 7_000]));
 const exit = (random: RandomStream): Exit => random.pick(["kill", "power", "stop"]);
 
-const FAULTS: readonly ((random: RandomStream, target: Target) => Fault)[] = [
+export const FAULTS: readonly ((random: RandomStream, target: Target) => Fault)[] = [
   (random, target) => ({ kind: "restart", target, exit: "kill", downMs: duration(random) }),
   (random, target) => ({ kind: "restart", target, exit: "power", downMs: duration(random) }),
   (random, target) => ({ kind: "restart", target, exit: "stop", downMs: duration(random) }),

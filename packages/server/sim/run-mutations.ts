@@ -43,7 +43,8 @@ async function main(): Promise<void> {
     if (isCaught) passed++;
     if (isKnownMiss) missed++;
   }
-  const failed = Math.max(chosen.length, positionals.length) - passed - missed;
+  const unknown = positionals.filter((wanted) => !chosen.some(({ commit }) => commit === wanted));
+  const failed = chosen.length + unknown.length - passed - missed;
   process.stdout.write(`${passed} passed, ${failed} failed\n`);
   if (failed > 0) process.exitCode = 1;
 }

@@ -3,14 +3,17 @@
 //   faults and operations ─► heal ─► a quorum serves writes ─► all members converge ─► final checks
 
 import type { Violation } from "@kv/raft/sim";
-import { SimCluster } from "./cluster.ts";
+import type { SimCluster } from "./cluster.ts";
 import type { Covered } from "./coverage.ts";
 import { World } from "./environment/world.ts";
 import { Faults } from "./faults.ts";
+import { drawLifecycle, isLifecycleSeed } from "./lifecycle-plan.ts";
 import type { Machine } from "./machine.ts";
-import { drawPlan, drawShape, PLAN_END_MS, withLevelActions, type Action } from "./plan.ts";
+import { drawPlan, drawShape, withLevelActions, type Action } from "./plan.ts";
+import { Recoveries } from "./recoveries.ts";
 import { minimize } from "./shared.ts";
-import { Workload } from "./workloads/workload.ts";
+import { Generations } from "./workloads/generations.ts";
+import type { Workload } from "./workloads/workload.ts";
 
 /** After the faults end, the cluster must accept a write within this time. A pause may last 7 s of it. */
 const WRITABLE_WITHIN_MS = 30_000;
@@ -43,31 +46,35 @@ export interface SimulationResult {
 /** Runs a simulation until it completes or violates an invariant. */
 export async function simulate({ seed, keep, print }: SimulationOptions): Promise<SimulationResult> {
   const world = new World(seed, print ?? null);
-  const shape = drawShape(world.random("shape"), seed);
-  const plan = drawPlan(world.random("plan"), shape);
+  const usual = drawShape(world.random("shape"), seed);
+  const { shape, plan } = isLifecycleSeed(seed)
+    ? drawLifecycle(world.random("lifecycle"), usual)
+    : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
   const isRaising = [0, 2, 5].includes(seed % 7);
   const actions = (isRaising ? withLevelActions(plan, world.random("level")) : plan).filter(
     ({ number }) => keep?.includes(number) ?? true,
   );
-  const cluster = new SimCluster(world, shape);
-  const faults = new Faults(cluster);
-  const workload = new Workload(cluster);
+  const recoveries = new Recoveries(world, shape);
+  const faults = new Faults(recoveries);
+  const generations = new Generations(recoveries, isLifecycleSeed(seed));
   world.record(JSON.stringify(shape));
   for (const action of actions)
     world.at(action.atMs, () =>
-      "fault" in action ? faults.inject(action.fault) : void workload.run(action.operation),
+      "fault" in action ? faults.inject(action.fault) : void generations.workload?.run(action.operation),
     );
 
   let recoveryMs: number | null = null;
   await world.run(async () => {
-    await world.sleep(PLAN_END_MS + 1);
+    await world.sleep(shape.planEndMs + 1);
     faults.heal();
-    await awaitWritable(cluster, workload, faults.lost);
-    recoveryMs = world.nowMs - PLAN_END_MS;
+    const { cluster } = recoveries;
+    const workload = await awaitWritable(cluster, generations, faults.lost);
+    recoveryMs = world.nowMs - shape.planEndMs;
     if (faults.lost?.isRemoved === false) faults.lost.startAfter(0);
     await awaitConvergence(cluster, workload);
     workload.check();
-    cluster.checkFeatureLevel();
+    generations.check();
+    cluster.operator.checkFeatureLevel();
   });
   const { violation, coverage, stepCount, nowMs: simulatedMs } = world;
   return { violation, digest: world.digest(), coverage, actions, stepCount, simulatedMs, recoveryMs };
@@ -81,28 +88,40 @@ export function shrink(seed: number, { actions, violation }: SimulationResult): 
   return minimize(numbers, stillFails, SHRINK_RUN_LIMIT);
 }
 
-/** Checks that some member accepts a write, even while the lost machine is still down. */
-async function awaitWritable(cluster: SimCluster, workload: Workload, lost: Machine | null): Promise<void> {
+/** Checks that some member accepts a write, even while the lost machine is still down. Returns the clients. */
+async function awaitWritable(
+  cluster: SimCluster,
+  generations: Generations,
+  lost: Machine | null,
+): Promise<Workload> {
   const { world } = cluster;
   const deadlineMs = world.nowMs + WRITABLE_WITHIN_MS;
-  while (!(await workload.probe(cluster.machine("leader"), PROBE_TIMEOUT_MS))) {
+  while (
+    generations.workload === null ||
+    !(await generations.workload.probe(cluster.machine("leader"), PROBE_TIMEOUT_MS))
+  ) {
     if (world.nowMs > deadlineMs) world.violate("liveness", `no member accepts writes: ${describe(cluster)}`);
     await world.sleep(POLL_MS);
   }
   if (lost !== null) world.count("servedWithoutLostMachine");
+  return generations.workload;
 }
 
 /** Checks that membership changes and requests complete, and that every member accepts a write and catches up. */
 async function awaitConvergence(cluster: SimCluster, workload: Workload): Promise<void> {
   const { world } = cluster;
   const deadlineMs = world.nowMs + CONVERGED_WITHIN_MS;
-  const until = async (isDone: () => boolean | Promise<boolean>): Promise<void> => {
+  const until = async (
+    isDone: () => boolean | Promise<boolean>,
+    invariant = "convergence",
+  ): Promise<void> => {
     while (!(await isDone())) {
-      if (world.nowMs > deadlineMs) world.violate("convergence", describe(cluster));
+      if (world.nowMs > deadlineMs) world.violate(invariant, describe(cluster));
       await world.sleep(POLL_MS);
     }
   };
-  await until(() => !cluster.isChanging && workload.isIdle);
+  await until(() => !cluster.operator.isChanging && workload.isIdle);
+  if (cluster.isAuto) await until(() => isHealed(cluster), "self-healing");
   for (const machine of cluster.members) await until(() => workload.probe(machine, PROBE_TIMEOUT_MS));
   await until(() => {
     const index = cluster.mostAdvanced()?.server.etcdIndex;
@@ -110,6 +129,16 @@ async function awaitConvergence(cluster: SimCluster, workload: Workload): Promis
       ({ running }) => running?.server.readiness.isReady === true && running.server.etcdIndex === index,
     );
   });
+}
+
+/** Whether every machine runs a voter, and the cluster has no other member. */
+function isHealed({ members }: SimCluster): boolean {
+  return members.every(
+    ({ hasData, running }) =>
+      hasData &&
+      running?.server.members().length === members.length &&
+      running.server.learners().length === 0,
+  );
 }
 
 function describe({ members }: SimCluster): string {

@@ -47,6 +47,16 @@ export class SimDisk {
     this.#trap = null;
   }
 
+  erase(): void {
+    this.#content = new SimulatedDisk();
+  }
+
+  /** Takes over the files of a disk that is no longer used. */
+  moveFrom(other: SimDisk): void {
+    this.#content = other.#content;
+    other.erase();
+  }
+
   /** Loses or tears the writes that were not fsynced. */
   losePower(): void {
     const random = this.#random;

@@ -7,6 +7,7 @@ import { requestTimeoutMs } from "../../src/config.ts";
 import { KvError } from "../../src/kv-error.ts";
 import type { RequestContext } from "../../src/server-api.ts";
 import type { EtcdServer } from "../../src/server.ts";
+import type { SimCluster } from "../cluster.ts";
 import type { World } from "../environment/world.ts";
 import type { Incarnation, Machine } from "../machine.ts";
 
@@ -32,14 +33,16 @@ export interface CallOptions {
 
 /** The connection between all clients and all members. */
 export class Clients {
+  readonly #cluster: SimCluster;
   readonly #world: World;
   readonly #serverTimeoutMs: number;
   /** The start and end times of each member's successful writes. */
   readonly #writes = new Map<Incarnation, { readonly callMs: number; readonly returnMs: number }[]>();
 
-  constructor(world: World, electionMs: number) {
-    this.#world = world;
-    this.#serverTimeoutMs = requestTimeoutMs({ electionMs });
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+    this.#world = cluster.world;
+    this.#serverTimeoutMs = requestTimeoutMs(cluster.shape.options);
   }
 
   /** Calls `request` in the machine's process. The context's signal aborts after the timeout. */
@@ -48,7 +51,9 @@ export class Clients {
     { timeoutMs, isWrite = false }: CallOptions,
     request: (server: EtcdServer, context: RequestContext) => T | Promise<T>,
   ): Promise<Outcome<T>> {
-    if (to === null || to.isStopping) return Promise.resolve({ kind: "dropped" });
+    // A foreign member has no part in the history. generations.ts checks what it serves.
+    if (to === null || to.isStopping || this.#cluster.isForeign(to))
+      return Promise.resolve({ kind: "dropped" });
     const world = this.#world;
     const { process, server } = to;
     const callMs = world.nowMs;

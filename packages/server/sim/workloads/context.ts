@@ -5,6 +5,7 @@ import { newRequest, type Request } from "../../src/entries/v2/request.ts";
 import type { Result } from "../../src/server-api.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { World } from "../environment/world.ts";
+import type { Incarnation } from "../machine.ts";
 import type { Clients } from "./clients.ts";
 import type { EventLog } from "./event-log.ts";
 
@@ -22,6 +23,13 @@ export function requestOf(method: Request["method"], path: string, fields: Parti
 export function eventOf({ event }: Result): StoreEvent {
   if (event === null) throw new Error("the result is not an event");
   return event;
+}
+
+/** Reads a directory from the store of a member that is ready. */
+export function read({ server }: Incarnation, path: string): NodeExtern {
+  const result = server.do(requestOf("GET", path, { recursive: true, sorted: true }));
+  if (result instanceof Promise) throw new Error("a member that is ready delayed a local read");
+  return eventOf(result).node;
 }
 
 /** Returns the files at and below a node. */

@@ -4,6 +4,14 @@
 import type { StoreEvent } from "@kv/store";
 import type { World } from "../environment/world.ts";
 
+/** The state from which a history starts. It is empty except after a recovery. */
+export interface Baseline {
+  readonly index: number;
+  readonly files: ReadonlyMap<string, string>;
+  /** The number of values that earlier histories have used. */
+  readonly valueCount: number;
+}
+
 /** The events by index. Refreshes are missing unless a client saw the response, because watches skip them. */
 export class EventLog {
   /** False if some events may have left every member's history before a watch saw them. */
@@ -11,15 +19,21 @@ export class EventLog {
   /** The highest index that a client has seen in a response. */
   acknowledgedIndex = 0;
   lastIndex = 0;
+  /** The index of the first event after the baseline. */
+  readonly firstIndex: number;
+  readonly #baseline: Baseline;
   readonly #world: World;
   readonly #events: (StoreEvent | undefined)[] = [];
   readonly #indexByValue = new Map<string, number>();
   readonly #dropped = new Set<string>();
   readonly #required: string[] = [];
   readonly #listeners: ((event: StoreEvent) => void)[] = [];
-  #valueCount = 0;
+  #valueCount: number;
 
-  constructor(world: World) {
+  constructor(world: World, baseline: Baseline) {
+    this.firstIndex = baseline.index + 1;
+    this.#baseline = baseline;
+    this.#valueCount = baseline.valueCount;
     this.#world = world;
   }
 
@@ -35,7 +49,12 @@ export class EventLog {
 
   add(event: StoreEvent, source: string): void {
     const { key, value, modifiedIndex } = event.node;
-    const known = this.#events[modifiedIndex];
+    if (modifiedIndex < this.firstIndex)
+      return this.#world.violate(
+        "same-state",
+        `${source} has ${describe(event)} before index ${this.firstIndex}`,
+      );
+    const known = this.#events[modifiedIndex - this.firstIndex];
     if (known !== undefined) {
       if (isSame(known, event)) return;
       return this.#world.violate(
@@ -43,7 +62,7 @@ export class EventLog {
         `${source} has ${describe(event)} instead of ${describe(known)}`,
       );
     }
-    this.#events[modifiedIndex] = event;
+    this.#events[modifiedIndex - this.firstIndex] = event;
     this.lastIndex = Math.max(this.lastIndex, modifiedIndex);
     this.#world.record(describe(event));
     if (value !== null && key.startsWith("/1/") && !event.refresh) {
@@ -79,14 +98,14 @@ export class EventLog {
   /** Returns the events that a recursive watch on `directory` receives between two indexes. */
   between(directory: string, from: number, through: number): StoreEvent[] {
     return this.#events
-      .slice(from, through + 1)
+      .slice(Math.max(0, from - this.firstIndex), Math.max(0, through + 1 - this.firstIndex))
       .filter((event) => event !== undefined)
       .filter(({ refresh, node }) => !refresh && node.key.startsWith(directory));
   }
 
   /** Returns the values of the files below `directory` as of an index. */
   filesAt(directory: string, index: number): Map<string, string> {
-    const files = new Map<string, string>();
+    const files = new Map([...this.#baseline.files].filter(([key]) => key.startsWith(directory)));
     for (const { node } of this.between(directory, 1, index)) {
       if (node.value === null) files.delete(node.key);
       else files.set(node.key, node.value);

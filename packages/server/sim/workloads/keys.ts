@@ -32,6 +32,18 @@ export class Keys {
 
   constructor(context: WorkloadContext) {
     this.#context = context;
+    for (const [path, value] of context.log.filesAt("/1/r/", 0)) {
+      const [key, call] = [Number(path.slice("/1/r/".length)), context.world.nextMoment()];
+      this.#history.push({
+        client: call,
+        key,
+        f: "write",
+        call,
+        arg: Number(value),
+        return: context.world.nextMoment(),
+        out: true,
+      });
+    }
     context.cluster.onStarted(({ machine }) =>
       this.#indexAtStart.set(machine, context.log.acknowledgedIndex),
     );

@@ -3,7 +3,7 @@
 
 import type { NodeExtern } from "@kv/store";
 import type { Incarnation } from "../machine.ts";
-import { eventOf, filesOf, requestOf, type WorkloadContext } from "./context.ts";
+import { filesOf, read, type WorkloadContext } from "./context.ts";
 
 const SAMPLE_INTERVAL_MS = 250;
 
@@ -110,13 +110,6 @@ export class Replicas {
 function leaderTermOf({ server }: Incarnation): number {
   const { term, lead } = server.raftStatus();
   return lead === server.id ? term : 0;
-}
-
-/** Reads a directory from the store of a member that is ready. */
-function read({ server }: Incarnation, path: string): NodeExtern {
-  const result = server.do(requestOf("GET", path, { recursive: true, sorted: true }));
-  if (result instanceof Promise) throw new Error("a member that is ready delayed a local read");
-  return eventOf(result).node;
 }
 
 function stateOf({ key, value, expiration, lease, modifiedIndex, createdIndex, nodes }: NodeExtern): string {

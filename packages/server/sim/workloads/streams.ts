@@ -45,17 +45,23 @@ export class Streams {
   readonly #context: WorkloadContext;
   readonly #random: RandomStream;
   readonly #hubs = new WeakMap<Incarnation, StreamHub>();
-  readonly #clients: readonly Client[] = [
-    { paths: ["/1"], initial: false },
-    { paths: ["/1/a", "/1/r", "/1/t"], initial: false },
-    { paths: ["/1/a", "/1/q", "/1/r"], initial: true },
-  ].map((client) => ({ ...client, runs: [runFrom(1, null)], lastEventId: "", pending: null }));
+  readonly #clients: readonly Client[];
 
   constructor(context: WorkloadContext) {
     this.#context = context;
-    this.#random = context.world.random("streams");
+    this.#clients = [
+      { paths: ["/1"], initial: false },
+      { paths: ["/1/a", "/1/r", "/1/t"], initial: false },
+      { paths: ["/1/a", "/1/q", "/1/r"], initial: true },
+    ].map((client) => ({
+      ...client,
+      runs: [runFrom(context.log.firstIndex, null)],
+      lastEventId: "",
+      pending: null,
+    }));
+    this.#random = context.cluster.random("streams");
     for (const client of this.#clients)
-      context.world.at(this.#random.below(5_000), () => void this.#follow(client));
+      context.world.after(this.#random.below(5_000), () => void this.#follow(client));
   }
 
   check(): void {
@@ -82,23 +88,29 @@ export class Streams {
   }
 
   async #follow(client: Client): Promise<void> {
-    const { world, cluster } = this.#context;
+    const { world, cluster, log } = this.#context;
     for (;;) {
       const member = cluster.machine(this.#random.below(60)).running;
-      if (member?.server.readiness.isReady === true) await this.#connect(client, member);
+      if (member?.server.readiness.isReady === true && member.server.etcdIndex >= log.firstIndex - 1)
+        await this.#connect(client, member);
       await world.sleep(RECONNECT_MS);
       if (!this.#random.chance(0.3)) continue;
       // The client restarts and reads everything again.
       client.lastEventId = "";
-      client.runs.push(runFrom(1, null));
+      client.runs.push(runFrom(log.firstIndex, null));
     }
   }
 
   /** Reads one stream until it closes, the member exits, or the client disconnects after a random time. */
   async #connect(client: Client, member: Incarnation): Promise<void> {
-    const { world } = this.#context;
+    const { world, log } = this.#context;
     const { paths, initial, lastEventId } = client;
-    const options = { from: initial ? 0 : 1, lastEventId, initial, authorize: () => Promise.resolve(null) };
+    const options = {
+      from: initial ? 0 : log.firstIndex,
+      lastEventId,
+      initial,
+      authorize: () => Promise.resolve(null),
+    };
     const stream = this.#hubOf(member).open({ paths, recursive: true }, options);
     const parser = new SseParser(lastEventId);
     const readDelayMs = this.#random.pick([0, 0, 3_000]);

@@ -91,7 +91,7 @@ export class Transfers {
     for (const values of this.#sent)
       if (new Set(values.map((value) => log.has(value))).size > 1)
         world.violate("atomicity", `only some of the values ${values.join(", ")} were written`);
-    const values = new Map<string, StoreEvent["node"]["value"]>();
+    const values = new Map<string, StoreEvent["node"]["value"]>(log.filesAt("/1/a/", 0));
     for (const { node, groupThrough } of log.between("/1/a/", 1, log.lastIndex)) {
       values.set(node.key, node.value);
       if (node.modifiedIndex === groupThrough) this.#checkSum([...values.values()], `index ${groupThrough}`);

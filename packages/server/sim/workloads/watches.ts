@@ -24,17 +24,18 @@ export class Watches {
   readonly #context: WorkloadContext;
   readonly #runs: Run[] = [];
   /** The event log has every event up to this index, unless it is incomplete. */
-  #observedThrough = 0;
+  #observedThrough: number;
 
   constructor(context: WorkloadContext) {
     this.#context = context;
+    this.#observedThrough = context.log.firstIndex - 1;
     context.cluster.onStarted((member) => void this.#observe(member));
   }
 
   /** Follows a directory with streams or long polls, and moves to the next member after each timeout. */
   async follow({ kind, target, variant, timeoutMs }: Operation): Promise<void> {
-    const { world, cluster } = this.#context;
-    let run = this.#newRun(DIRECTORIES[variant % DIRECTORIES.length]!, 1);
+    const { world, cluster, log } = this.#context;
+    let run = this.#newRun(DIRECTORIES[variant % DIRECTORIES.length]!, log.firstIndex);
     for (let next = target; ; next++) {
       run = await this.#watch(cluster.machine(next), run, kind === "watch", 3 * timeoutMs);
       world.count("watchResumed");
@@ -57,7 +58,7 @@ export class Watches {
   /** Watches everything on one process, as far back as its history reaches. */
   async #observe({ machine, process }: Incarnation): Promise<void> {
     const { world, log } = this.#context;
-    let run = this.#newRun("/", 1);
+    let run = this.#newRun("/", log.firstIndex);
     while (process.isAlive) {
       run = await this.#watch(machine, run, true, 1_000_000);
       if (run.from > this.#observedThrough + 1) log.isComplete = false;

@@ -5,7 +5,7 @@ import type { Machine } from "../machine.ts";
 import type { Operation } from "../plan.ts";
 import { Clients, type Outcome } from "./clients.ts";
 import { requestOf, type WorkloadContext } from "./context.ts";
-import { EventLog } from "./event-log.ts";
+import { EventLog, type Baseline } from "./event-log.ts";
 import { Keys, type Attempt } from "./keys.ts";
 import { Leases } from "./leases.ts";
 import { Replicas } from "./replicas.ts";
@@ -14,7 +14,7 @@ import { Transfers } from "./transfers.ts";
 import { Ttls } from "./ttls.ts";
 import { Watches } from "./watches.ts";
 
-/** All clients of a simulation. */
+/** All clients of one cluster. */
 export class Workload {
   readonly #context: WorkloadContext;
   readonly #replicas: Replicas;
@@ -26,13 +26,13 @@ export class Workload {
   readonly #streams: Streams;
   #pendingCount = 0;
 
-  constructor(cluster: SimCluster) {
-    const { world, shape } = cluster;
+  constructor(cluster: SimCluster, baseline: Baseline) {
+    const { world } = cluster;
     const context = {
       world,
       cluster,
-      clients: new Clients(world, shape.options.electionMs),
-      log: new EventLog(world),
+      clients: new Clients(cluster),
+      log: new EventLog(world, baseline),
     };
     this.#context = context;
     this.#replicas = new Replicas(context);
@@ -71,12 +71,17 @@ export class Workload {
     return (await this.#keys.send({ machine, timeoutMs }, request)).kind === "ok";
   }
 
+  /** Checks the invariants that need only what clients saw, which is all that remains of a destroyed cluster. */
+  checkResponses(): void {
+    this.#keys.check();
+    this.#leases.check();
+  }
+
   /** Checks the invariants that need the whole history. All members must have converged. */
   check(): void {
-    this.#keys.check();
+    this.checkResponses();
     this.#context.log.check();
     this.#transfers.check();
-    this.#leases.check();
     this.#watches.check();
     this.#streams.check();
     this.#replicas.check();
