@@ -3,7 +3,7 @@ import { MemoryServer } from "../http/testing/memory-server.ts";
 import { rememberingLogger } from "../server.test.support.ts";
 import { AuthStore } from "./auth-store.ts";
 import { AuthFailureLog } from "./failure-log.ts";
-import { Guard } from "./authorizer.ts";
+import { Authorizer } from "./authorizer.ts";
 import { Passwords } from "./passwords.ts";
 import { roleSchema } from "./role.ts";
 import { userChangeSchema } from "./user.ts";
@@ -21,32 +21,32 @@ async function setUp() {
   const addRole = (name: string, kv: object) =>
     store.createRole(roleSchema.parse({ role: name, permissions: { kv } }));
   await addUser("root", []);
-  return { server, store, verify, addUser, addRole, guard: new Guard(store, passwords) };
+  return { server, store, verify, addUser, addRole, authorizer: new Authorizer(store, passwords) };
 }
 
 const as = (name: string, password = "pw"): string => `Basic ${btoa(`${name}:${password}`)}`;
 
 test("allows everything while auth is disabled", async () => {
-  const { guard, verify } = await setUp();
+  const { authorizer, verify } = await setUp();
 
-  expect(guard.isEnabled).toBe(false);
-  expect(guard.mayAccess("rubbish", READ_P)).toBe(true);
-  expect(guard.isRoot(undefined)).toBe(true);
+  expect(authorizer.isEnabled).toBe(false);
+  expect(authorizer.mayAccess("rubbish", READ_P)).toBe(true);
+  expect(authorizer.isRoot(undefined)).toBe(true);
   expect(verify).not.toHaveBeenCalled();
 });
 
 test("decides synchronously for guests and cached credentials", async () => {
-  const { guard, store, verify } = await setUp();
+  const { authorizer, store, verify } = await setUp();
   await store.enable();
 
-  expect(guard.mayAccess(undefined, READ_P)).toBe(true);
-  expect(guard.mayAccess("", READ_P)).toBe(true);
-  expect(guard.mayAccess(as("nobody"), READ_P)).toBe(false);
-  expect(guard.mayAccess("Basic !!!", READ_P)).toBe(false);
-  expect(guard.isRoot(undefined)).toBe(false);
-  expect(await guard.isRoot(as("root"))).toBe(true);
-  expect(guard.isRoot(as("root"))).toBe(true);
-  expect(guard.mayAccess(as("root"), READ_P)).toBe(true);
+  expect(authorizer.mayAccess(undefined, READ_P)).toBe(true);
+  expect(authorizer.mayAccess("", READ_P)).toBe(true);
+  expect(authorizer.mayAccess(as("nobody"), READ_P)).toBe(false);
+  expect(authorizer.mayAccess("Basic !!!", READ_P)).toBe(false);
+  expect(authorizer.isRoot(undefined)).toBe(false);
+  expect(await authorizer.isRoot(as("root"))).toBe(true);
+  expect(authorizer.isRoot(as("root"))).toBe(true);
+  expect(authorizer.mayAccess(as("root"), READ_P)).toBe(true);
   expect(verify).toHaveBeenCalledTimes(1);
 });
 
@@ -61,7 +61,7 @@ test.each([
   ["bob", "/p*", { ...READ_P, key: "/q" }, false],
   ["bob", "", { ...READ_P, key: "" }, false],
 ])("%s with read %j requests %j: %s", async (who, pattern, access, isAllowed) => {
-  const { guard, server, store, addUser, addRole } = await setUp();
+  const { authorizer, server, store, addUser, addRole } = await setUp();
   await addRole("r", { read: ["/unused"] });
   await addRole("guest", {});
   await addUser("bob", ["missing", "r"]);
@@ -72,30 +72,30 @@ test.each([
     refresh: false,
   });
 
-  expect(await guard.mayAccess(who === "guest" ? undefined : as(who), access)).toBe(isAllowed);
+  expect(await authorizer.mayAccess(who === "guest" ? undefined : as(who), access)).toBe(isAllowed);
 });
 
 test("users do not inherit guest permissions, and guests have none without their role", async () => {
-  const { guard, store, addUser } = await setUp();
+  const { authorizer, store, addUser } = await setUp();
   await addUser("bob", []);
   await store.enable();
 
-  expect(await guard.mayAccess(as("bob"), READ_P)).toBe(false);
+  expect(await authorizer.mayAccess(as("bob"), READ_P)).toBe(false);
   await store.deleteRole("guest");
-  expect(guard.mayAccess(undefined, READ_P)).toBe(false);
+  expect(authorizer.mayAccess(undefined, READ_P)).toBe(false);
 });
 
 test.each([
   ["has another password now", { user: "bob", password: "new" }],
   ["is no longer root", { user: "bob", revoke: ["root"] }],
 ])("denies a user who %s during the password check", async (_, change) => {
-  const { guard, store, addUser, verify } = await setUp();
+  const { authorizer, store, addUser, verify } = await setUp();
   await addUser("bob", ["root"]);
   await store.enable();
   const finish = Promise.withResolvers<boolean>();
   verify.mockReturnValueOnce(finish.promise);
 
-  const response = guard.isRoot(as("bob"));
+  const response = authorizer.isRoot(as("bob"));
   await store.updateUser(userChangeSchema.parse(change));
   finish.resolve(true);
 
@@ -106,13 +106,13 @@ test.each([
   ["sets the same password anew", "pw"],
   ["gets the password that he has sent", "new"],
 ])("admits a user who %s during the password check", async (_, password) => {
-  const { guard, store, addUser, verify } = await setUp();
+  const { authorizer, store, addUser, verify } = await setUp();
   await addUser("bob", ["root"]);
   await store.enable();
   const finish = Promise.withResolvers<boolean>();
   verify.mockReturnValueOnce(finish.promise);
 
-  const response = guard.isRoot(as("bob", password));
+  const response = authorizer.isRoot(as("bob", password));
   await store.updateUser(userChangeSchema.parse({ user: "bob", password }));
   finish.resolve(password === "pw");
 
@@ -132,31 +132,31 @@ test.each([
   "b%6fb",
   "bob\0",
 ])("treats the user name %j as unknown", async (name) => {
-  const { guard, server, store, addUser } = await setUp();
+  const { authorizer, server, store, addUser } = await setUp();
   await addUser("bob", ["root"]);
   const own = '{"user":"root","password":"hash(pw)","roles":["root"]}';
   server.store.set("/1/own", { dir: false, value: own, expiration: null, refresh: false });
   await store.enable();
 
-  expect(await guard.isRoot(as("bob"))).toBe(true);
-  expect(await guard.isRoot(as(name))).toBe(false);
-  expect(await guard.mayAccess(as(name), READ_P)).toBe(false);
+  expect(await authorizer.isRoot(as("bob"))).toBe(true);
+  expect(await authorizer.isRoot(as(name))).toBe(false);
+  expect(await authorizer.mayAccess(as(name), READ_P)).toBe(false);
 });
 
 test.each(["r/x", "r/", "../roles/r", "", "..", "\u0001", "x".repeat(1_000_000)])(
   "an invalid role %.20j grants nothing and does not affect other roles",
   async (role) => {
-    const { guard, store, addUser, addRole } = await setUp();
+    const { authorizer, store, addUser, addRole } = await setUp();
     await addRole("r", { read: ["/p"] });
     await addUser("bob", [role]);
     await addUser("carol", [role, "r"]);
     await store.updateUser(userChangeSchema.parse({ user: "root", grant: [role] }));
     await store.enable();
 
-    expect(await guard.mayAccess(as("bob"), READ_P)).toBe(false);
-    expect(await guard.mayAccess(as("carol"), READ_P)).toBe(true);
-    expect(await guard.isRoot(as("root"))).toBe(true);
-    expect(await guard.mayAccess(as("root"), { ...READ_P, isWrite: true })).toBe(true);
+    expect(await authorizer.mayAccess(as("bob"), READ_P)).toBe(false);
+    expect(await authorizer.mayAccess(as("carol"), READ_P)).toBe(true);
+    expect(await authorizer.isRoot(as("root"))).toBe(true);
+    expect(await authorizer.mayAccess(as("root"), { ...READ_P, isWrite: true })).toBe(true);
   },
 );
 
@@ -168,13 +168,15 @@ test("logs missing permissions and wrong passwords differently", async () => {
   await store.enable();
   const lines: string[] = [];
   const passwords = new Passwords({ hash: async () => "", verify });
-  const guard = new Guard(store, passwords, new AuthFailureLog(rememberingLogger(lines), () => 0));
+  const authorizer = new Authorizer(store, passwords, new AuthFailureLog(rememberingLogger(lines), () => 0));
 
-  expect(await guard.mayAccess(as("bob"), { key: "/web/a", isWrite: false, recursive: true })).toBe(true);
+  expect(await authorizer.mayAccess(as("bob"), { key: "/web/a", isWrite: false, recursive: true })).toBe(
+    true,
+  );
   expect(lines).toStrictEqual([]);
-  expect(await guard.mayAccess(as("bob"), { key: "/web", isWrite: false, recursive: true })).toBe(false);
-  expect(await guard.mayAccess(as("bob", "old"), READ_P)).toBe(false);
-  expect(guard.mayAccess(undefined, READ_P)).toBe(false);
+  expect(await authorizer.mayAccess(as("bob"), { key: "/web", isWrite: false, recursive: true })).toBe(false);
+  expect(await authorizer.mayAccess(as("bob", "old"), READ_P)).toBe(false);
+  expect(authorizer.mayAccess(undefined, READ_P)).toBe(false);
   expect(lines).toStrictEqual([
     expect.stringContaining("code=permission-denied"),
     expect.stringContaining("code=login-failed"),

@@ -8,7 +8,7 @@ import { parseCredentials } from "./credentials.ts";
 import type { AuthFailureLog, Origin } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
 import { covers } from "./permissions.ts";
-import { allows, GUEST_ROLE_NAME, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
+import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
 import type { User } from "./user.ts";
 
 /** The caller of a request and its permissions. */
@@ -30,14 +30,21 @@ interface Sender extends Origin, RequestContext {
 /** The time of ten password checks. After a restart the cache is empty, so waits can reach seconds. */
 const USUAL_WAIT_MS = 500;
 
-const EVERYTHING_OPEN = { kind: "open", name: null, isRoot: true } as const;
+/** The identity of every caller while auth is disabled. */
+export const OPEN: Identity = {
+  kind: "open",
+  name: null,
+  isRoot: true,
+  read: ROOT_ROLE.permissions.read ?? [],
+  write: ROOT_ROLE.permissions.write ?? [],
+};
 const DENIED: Identity = { kind: "refused", name: null, isRoot: false, read: [], write: [] };
 
 /**
  * Authorizes requests. Its promises reject with `EtcdError` 300 if the password queue is full, or if the
  * client of a delayed write has disconnected.
  */
-export class Guard {
+export class Authorizer {
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
@@ -89,7 +96,7 @@ export class Guard {
    * permissions.
    */
   async identify(authorization: string | undefined, from: Sender | null = null): Promise<Identity> {
-    if (!this.isEnabled) return { ...EVERYTHING_OPEN, ...this.#patternsOf([ROOT_ROLE_NAME]) };
+    if (!this.isEnabled) return OPEN;
     if (authorization === undefined || authorization === "") {
       return { kind: "guest", name: null, isRoot: false, ...this.#patternsOf([GUEST_ROLE_NAME]) };
     }
@@ -162,7 +169,7 @@ export class Guard {
   }
 }
 
-/** Like `Guard.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
+/** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
 export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   if (identity.isRoot) return true;
   for (const pattern of access.isWrite ? identity.write : identity.read)

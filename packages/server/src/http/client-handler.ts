@@ -4,7 +4,7 @@ import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
-import { Guard } from "../auth/authorizer.ts";
+import { Authorizer } from "../auth/authorizer.ts";
 import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
 import { Passwords } from "../auth/passwords.ts";
 import { systemClock } from "../clock.ts";
@@ -18,7 +18,7 @@ import { healthHandler, isProbePath, probeResponse, serverChecks } from "./healt
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { KeysHandler } from "./v2/keys/keys.ts";
 import { kvRouter } from "./kv/router.ts";
-import { ROUTES } from "./kv/routes.ts";
+import { routeTable } from "./kv/routes.ts";
 import { logLevelHandler } from "./log-level.ts";
 import { machinesHandler } from "./v2/machines.ts";
 import { metricsHandler } from "./metrics.ts";
@@ -79,22 +79,23 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   );
   const passwords = new Passwords(bcrypt);
   const authStore = new AuthStore(server, passwords);
-  const guard = new Guard(authStore, passwords, new AuthFailureLog(logger, () => systemClock.now()));
-  const keys = new KeysHandler(server, deps, guard);
-  const members = new MembersHandler(server, { logger, guard });
-  const auth = new AuthHandler(server, { store: authStore, guard, logger });
+  const authorizer = new Authorizer(
+    authStore,
+    passwords,
+    new AuthFailureLog(logger, () => systemClock.now()),
+  );
+  const keys = new KeysHandler(server, deps, authorizer);
+  const members = new MembersHandler(server, { logger, authorizer });
+  const auth = new AuthHandler(server, { store: authStore, authorizer, logger });
   const kvDeps = {
     server,
-    guard,
+    authorizer,
     logger,
     now: deps.now,
     shutdown: deps.shutdown,
     streamMetrics: deps.metrics?.streams,
   };
-  const kv = kvRouter(
-    ROUTES.flatMap((routesOf) => routesOf(kvDeps)),
-    kvDeps,
-  );
+  const kv = kvRouter(routeTable(kvDeps), kvDeps);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],
@@ -108,11 +109,13 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   if (deps.process !== undefined) {
     exact.set("/metrics", metricsHandler(deps.process));
     exact.set("/debug/vars", debugVarsHandler(server, deps.process));
-    exact.set("/config/local/log", logLevelHandler(deps.process, { logger, guard }));
+    exact.set("/config/local/log", logLevelHandler(deps.process, { logger, authorizer }));
   }
 
   const ui =
-    deps.console === undefined ? notFound : uiHandler(server, deps.console, { guard, logger, now: deps.now });
+    deps.console === undefined
+      ? notFound
+      : uiHandler(server, deps.console, { authorizer, logger, now: deps.now });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(

@@ -3,7 +3,7 @@
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { z } from "zod";
-import type { Guard } from "../auth/authorizer.ts";
+import type { Authorizer } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "./responses.ts";
 import type { AdminHooks } from "./admin-hooks.ts";
@@ -23,13 +23,13 @@ const schema = z
 /** Serves `/config/local/log`. Unlike etcd 2.3.8, it requires root if auth is enabled. */
 export function logLevelHandler(
   view: Pick<AdminHooks, "setLogLevel">,
-  deps: { readonly logger: Logger; readonly guard: Pick<Guard, "isRoot"> },
+  deps: { readonly logger: Logger; readonly authorizer: Pick<Authorizer, "isRoot"> },
 ): HttpHandler {
   return async (request) => {
     if (request.method !== "PUT") return methodNotAllowed("PUT");
     let isRoot: boolean;
     try {
-      isRoot = await deps.guard.isRoot(request.header("authorization"), request);
+      isRoot = await deps.authorizer.isRoot(request.header("authorization"), request);
     } catch (error) {
       if (error instanceof EtcdError) return internalError(); // the password check queue is full
       throw error;

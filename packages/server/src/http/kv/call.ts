@@ -1,67 +1,51 @@
 // One request to the /kv/ API, with the operations that all routes share.
 
-import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
+import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { statusOf, type EtcdError } from "@kv/store";
-import type { z } from "zod";
+import { assert } from "../../assert.ts";
+import { OPEN } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { KEYS_NAMESPACE } from "../v2/keys/parse-key-request.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
-import { Upload } from "../upload.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "./coding.ts";
-import { parseBody, parseQuery } from "./params.ts";
 import type { KvDeps } from "./route.ts";
-
-/** Enough for any body that carries no values. */
-const SMALL_BODY_BYTES = 65_536;
 
 /** The argument of a route's handler. */
 export class KvCall {
   readonly request: HttpRequest;
   /** The decoded path parameter, or "" if there is none. For `/*` it starts with a slash. */
   readonly param: string;
+  /** A handler clears this if the request is routine and needs no audit line. */
+  isAudited = true;
   readonly #deps: KvDeps;
-  #upload: Upload | null = null;
+  #caller: Caller | null;
 
   constructor(request: HttpRequest, param: string, deps: KvDeps) {
     this.request = request;
     this.param = param;
     this.#deps = deps;
+    this.#caller = deps.authorizer.isEnabled ? null : new Caller(OPEN, deps.authorizer, request);
+  }
+
+  /** The caller, with its permissions as of the last authentication. */
+  get caller(): Caller {
+    assert(this.#caller !== null, "a public route has no caller");
+    return this.#caller;
   }
 
   /**
-   * Returns the query parameters. Use a strict schema, so that unknown parameters are rejected.
-   *
-   * @throws {EtcdError} 209.
-   */
-  query<T>(schema: z.ZodType<T>): T {
-    return parseQuery(this.request.query, schema);
-  }
-
-  /**
-   * Reads the JSON body. A large body counts against the upload budget until the handler returns.
-   *
-   * @throws {EtcdError | KvError} 209, or 602 if the body is longer than `limitBytes`.
-   */
-  async body<T>(schema: z.ZodType<T>, limitBytes: number = SMALL_BODY_BYTES): Promise<T> {
-    this.#upload = new Upload(this.request, limitBytes);
-    try {
-      return parseBody(Buffer.from(await this.#upload.latin1(), "latin1"), schema);
-    } catch (error) {
-      if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
-      throw new KvError(KvErrorCode.LimitExceeded, `the body is longer than ${limitBytes} bytes`);
-    }
-  }
-
-  /**
-   * Authenticates the request against the current users and roles.
+   * Authenticates the request against the current users and roles. The router has done so just before it
+   * calls the handler, which needs this only after it has waited.
    *
    * @throws {EtcdError} 110 if the credentials are invalid.
    */
-  async caller(): Promise<Caller> {
-    const { guard } = this.#deps;
+  async authenticate(): Promise<Caller> {
+    const { authorizer } = this.#deps;
     const { request } = this;
-    return new Caller(await guard.identify(request.header("authorization"), request), guard, request);
+    const identity = await authorizer.identify(request.header("authorization"), request);
+    this.#caller = new Caller(identity, authorizer, request);
+    return this.#caller;
   }
 
   /**
@@ -83,13 +67,12 @@ export class KvCall {
    * @param authorize Throws if the caller lacks a permission.
    */
   async prepareRead(stale: boolean, authorize: (caller: Caller) => void): Promise<Caller> {
+    authorize(this.caller);
     if (!stale) {
-      authorize(await this.caller());
       await this.readBarrier();
+      authorize(await this.authenticate());
     }
-    const caller = await this.caller();
-    authorize(caller);
-    return caller;
+    return this.caller;
   }
 
   /** Returns a JSON response. */
@@ -112,11 +95,6 @@ export class KvCall {
       headers: this.#headers(index),
       body: `${JSON.stringify({ errorCode, message, cause, index, ...extra })}\n`,
     };
-  }
-
-  /** Releases the body's share of the upload budget. The router calls this. */
-  release(): void {
-    this.#upload?.release();
   }
 
   #headers(etcdIndex: number): HttpHeaders {

@@ -2,26 +2,31 @@
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { Guard, Identity } from "../../auth/authorizer.ts";
+import type { Authorizer, Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 
 /** An authenticated user or a guest, with the permissions that it had at authentication. */
 export class Caller {
   readonly identity: Identity;
-  readonly #guard: Guard;
+  readonly #authorizer: Authorizer;
   readonly #request: HttpRequest;
 
   /** @throws {EtcdError} 110 if the credentials are invalid. */
-  constructor(identity: Identity, guard: Guard, request: HttpRequest) {
+  constructor(identity: Identity, authorizer: Authorizer, request: HttpRequest) {
     if (identity.kind === "refused") throw unauthorized();
     this.identity = identity;
-    this.#guard = guard;
+    this.#authorizer = authorizer;
     this.#request = request;
   }
 
   /** @throws {EtcdError} 110 unless the caller may access the clean key. */
   require(access: KeyAccess): void {
-    if (!this.#guard.permits(this.identity, access, this.#request)) throw unauthorized();
+    if (!this.#authorizer.permits(this.identity, access, this.#request)) throw unauthorized();
+  }
+
+  /** @throws {EtcdError} 110 unless the caller has one of these permissions for some key. */
+  requireAny(...kinds: readonly ("read" | "write")[]): void {
+    if (kinds.every((kind) => this.identity[kind].length === 0)) this.requireRoot();
   }
 
   /** @throws {EtcdError} 110 unless the caller has the role `root` or auth is disabled. */

@@ -17,7 +17,8 @@ const text = z.string().refine((value) => value.isWellFormed(), "expected valid 
 /** Standard base64 with padding, decoded to a byte string. */
 export const base64: z.ZodType<string, string> = z
   .base64("expected base64")
-  .transform((encoded) => bytesToText(Buffer.from(encoded, "base64")));
+  .transform((encoded) => bytesToText(Buffer.from(encoded, "base64")))
+  .pipe(z.string());
 
 /** The schema fields that `keyOf` reads. */
 export const keyFields: { readonly key: OptionalText; readonly keyBase64: OptionalText } = {

@@ -1,4 +1,4 @@
-// Serves /kv/leases. Hot path: `renew`, which skips validation and authentication if there is nothing to check.
+// Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { z } from "zod";
@@ -6,37 +6,87 @@ import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { requireFeatureLevel } from "../../cluster/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService } from "../../propose/txn-api.ts";
-import { logChange } from "../audit-log.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
 import { clientKey, toBase64 } from "./coding.ts";
-import { flag, NO_PARAMETERS } from "./params.ts";
-import type { KvDeps, Route } from "./route.ts";
-
-type Handler = (call: KvCall, leases: LeaseService, deps: KvDeps) => Promise<HttpResponse>;
+import { jsonBody, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
 
 /** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
 const SLICE_LEASES = 2_048;
 
-const grantBody = z.strictObject({ ttl: z.int().positive() });
-const readQuery = z.strictObject({ stale: flag });
+const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds, at most 24 hours.") });
+const readQuery = z.strictObject({ stale: staleFlag });
 
 /** Returns the routes of leases. */
 export function leaseRoutes(deps: KvDeps): Route[] {
   const { leases } = deps.server;
-  const route = (method: Route["method"], path: string, handler: Handler): Route => ({
-    method,
-    path,
-    feature: "lease",
-    handle: leases === undefined ? null : (call) => handler(call, leases, deps),
-  });
   return [
-    route("POST", "/kv/leases/:id/renew", renew),
-    route("GET", "/kv/leases/:id", show),
-    route("DELETE", "/kv/leases/:id", revoke),
-    route("GET", "/kv/leases", list),
-    route("POST", "/kv/leases", grant),
+    route({
+      method: "POST",
+      path: "/kv/leases/:id/renew",
+      id: "renewLease",
+      summary: "Renew a lease",
+      feature: "lease",
+      access: "caller",
+      audit: null,
+      responses: () => ({ 200: leaseSchema() }),
+      handle: leases ? (call) => renew(call, leases) : null,
+    }),
+    route({
+      method: "GET",
+      path: "/kv/leases/:id",
+      id: "getLease",
+      summary: "Get a lease and its keys",
+      feature: "lease",
+      access: "caller",
+      audit: null,
+      query: readQuery,
+      responses: () => ({
+        200: statusSchema().extend({ keys: z.array(z.string()), keysBase64: z.array(z.string()).optional() }),
+      }),
+      handle: leases ? (call, { query }) => show(call, leases, deps, query.stale) : null,
+    }),
+    route({
+      method: "DELETE",
+      path: "/kv/leases/:id",
+      id: "revokeLease",
+      summary: "Revoke a lease and delete its keys",
+      feature: "lease",
+      access: "caller",
+      audit: "deleted",
+      responses: () => ({ 200: z.object({ id: z.string(), index: z.int() }) }),
+      handle: leases ? (call) => revoke(call, leases) : null,
+    }),
+    route({
+      method: "GET",
+      path: "/kv/leases",
+      id: "listLeases",
+      summary: "List all leases; requires root",
+      feature: "lease",
+      access: "root",
+      audit: null,
+      query: readQuery,
+      responses: () => ({
+        200: z.object({
+          leases: z.array(statusSchema().extend({ keyCount: z.int(), owner: z.string().optional() })),
+        }),
+      }),
+      handle: leases ? (call, { query }) => list(call, leases, deps, query.stale) : null,
+    }),
+    route({
+      method: "POST",
+      path: "/kv/leases",
+      id: "grantLease",
+      summary: "Grant a lease; requires feature level 1",
+      feature: "lease",
+      access: "caller",
+      audit: null,
+      body: jsonBody(grantBody),
+      responses: () => ({ 201: leaseSchema() }),
+      handle: leases ? (call, { body }) => grant(call, leases, body.ttl) : null,
+    }),
   ];
 }
 
@@ -45,28 +95,23 @@ export function leaseUserOf({ isRoot, name }: Identity): string | null {
   return isRoot ? null : (name ?? "");
 }
 
-async function grant(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
-  call.query(NO_PARAMETERS);
-  const body = await call.body(grantBody);
-  const caller = await call.caller();
-  if (caller.identity.write.length === 0) caller.requireRoot();
-  const { id, ttl } = await leases.grant(body.ttl, caller.identity.name, call.request);
+async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
+  call.caller.requireAny("write");
+  const { id } = await leases.grant(ttl, call.caller.identity.name, call.request);
   return call.json({ id, ttl }, 201);
 }
 
-async function renew(call: KvCall, leases: LeaseService, { guard }: KvDeps): Promise<HttpResponse> {
-  if (hasInput(call)) await requireNoInput(call);
-  const user = guard.isEnabled ? leaseUserOf((await call.caller()).identity) : null;
+async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
+  const user = leaseUserOf(call.caller.identity);
   const { id, ttl } = await leases.renew(call.param, user);
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
 
-async function revoke(call: KvCall, leases: LeaseService, { logger }: KvDeps): Promise<HttpResponse> {
-  await requireNoInput(call);
-  const caller = await call.caller();
+async function revoke(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
+  const { caller } = call;
   if (!caller.identity.isRoot) await authorizeOwnerless(call, leases, caller);
   const { lease, index } = await leases.revoke(call.param, leaseUserOf(caller.identity), call.request);
-  if (lease.owner !== null && lease.owner !== caller.identity.name) logChange(call.request, logger);
+  call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
 }
 
@@ -81,8 +126,13 @@ async function authorizeOwnerless(call: KvCall, { local }: LeaseService, caller:
     caller.require({ key: clientKey(path), isWrite: true, recursive: false });
 }
 
-async function show(call: KvCall, { local }: LeaseService, deps: KvDeps): Promise<HttpResponse> {
-  const { identity } = await call.prepareRead(call.query(readQuery).stale, () => undefined);
+async function show(
+  call: KvCall,
+  { local }: LeaseService,
+  deps: KvDeps,
+  stale: boolean,
+): Promise<HttpResponse> {
+  const { identity } = await call.prepareRead(stale, () => undefined);
   requireFeatureLevel(deps.server, 1);
   const lease = local.get(call.param, leaseUserOf(identity));
   if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), deps.server.etcdIndex);
@@ -100,8 +150,13 @@ async function show(call: KvCall, { local }: LeaseService, deps: KvDeps): Promis
   });
 }
 
-async function list(call: KvCall, { local }: LeaseService, deps: KvDeps): Promise<HttpResponse> {
-  await call.prepareRead(call.query(readQuery).stale, (caller) => caller.requireRoot());
+async function list(
+  call: KvCall,
+  { local }: LeaseService,
+  deps: KvDeps,
+  stale: boolean,
+): Promise<HttpResponse> {
+  await call.prepareRead(stale, (caller) => caller.requireRoot());
   requireFeatureLevel(deps.server, 1);
   // Collect in one step, so that the list is a consistent state. Serializing is the slow part.
   const leases = local.all().map((lease) => ({
@@ -119,13 +174,10 @@ async function list(call: KvCall, { local }: LeaseService, deps: KvDeps): Promis
   return call.jsonText(`{"leases":[${slices.join(",")}]}`);
 }
 
-function hasInput({ request }: KvCall): boolean {
-  const hasBody =
-    (request.header("content-length") ?? "0") !== "0" || request.header("transfer-encoding") !== undefined;
-  return hasBody || request.query !== "";
+function leaseSchema(): z.ZodObject {
+  return z.object({ id: z.string(), ttl: z.int() });
 }
 
-async function requireNoInput(call: KvCall): Promise<void> {
-  call.query(NO_PARAMETERS);
-  await call.body(NO_PARAMETERS);
+function statusSchema(): z.ZodObject {
+  return leaseSchema().extend({ remaining: z.int().describe("The seconds until the lease expires.") });
 }

@@ -11,14 +11,15 @@ import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import type { Maintenance } from "../../maintenance/maintenance.ts";
 import { MemberError, type Member } from "../../server-api.ts";
-import { logChange } from "../audit-log.ts";
 import { clusterIdHeader } from "../responses.ts";
 import type { KvCall } from "./call.ts";
-import { flag, invalidField, NO_PARAMETERS } from "./params.ts";
-import type { KvDeps, Route } from "./route.ts";
+import { enabledFlag, invalidField, jsonBody, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
 
-const NO_FIELDS = z.strictObject({});
-const backupQuery = z.strictObject({ stale: flag, record: z.enum(["true", "false"]).default("true") });
+const backupQuery = z.strictObject({
+  stale: staleFlag,
+  record: enabledFlag.describe("Record the time of a complete download. Default: true."),
+});
 const memberId = z
   .string()
   .regex(/^[0-9a-f]{1,16}$/, "expected a member ID")
@@ -30,39 +31,116 @@ const learnerBody = z.strictObject({
   autoPromote: z.boolean().default(true),
 });
 
-type Handler = (call: KvCall, maintenance: Maintenance, deps: KvDeps) => Promise<HttpResponse>;
-
 /** Creates the maintenance routes. */
 export function maintenanceRoutes(deps: KvDeps): Route[] {
   const { maintenance } = deps.server;
   const promote = maintenance?.promoteLearner?.bind(maintenance);
-  const route = (method: Route["method"], path: string, feature: string, handle: Handler): Route => ({
-    method,
-    path,
-    feature,
-    handle: maintenance === undefined ? null : (call) => handle(call, maintenance, deps),
-  });
   return [
-    route("GET", "/kv/backup", "backup", sendBackup),
-    route("POST", "/kv/backup/record", "backup", recordBackup),
-    route("POST", "/kv/verify", "verify", verify),
-    route("POST", "/kv/leader", "leader", transferLeadership),
-    route("GET", "/kv/members", "members", listMembers),
-    route("POST", "/kv/members", "members", addLearner),
-    {
+    route({
+      method: "GET",
+      path: "/kv/backup",
+      id: "getBackup",
+      summary: "Download a backup; requires root",
+      feature: "backup",
+      access: "root",
+      audit: "exported",
+      query: backupQuery,
+      responses: () => ({
+        200: ["application/x-ndjson", "Three lines: a header, the snapshot and their SHA-256."],
+      }),
+      handle: maintenance ? (call, { query }) => sendBackup(call, query, maintenance, deps) : null,
+    }),
+    route({
+      method: "POST",
+      path: "/kv/backup/record",
+      id: "recordBackup",
+      summary: "Record the current time as that of the last backup; requires root",
+      feature: "backup",
+      access: "root",
+      audit: "changed",
+      responses: () => ({ 200: z.object({}) }),
+      handle: maintenance ? (call) => maintenance.recordBackup().then(() => call.json({})) : null,
+    }),
+    route({
+      method: "POST",
+      path: "/kv/verify",
+      id: "verifyState",
+      summary: "Compare the members' state hashes; requires root",
+      feature: "verify",
+      access: "root",
+      audit: null,
+      responses: () => ({
+        200: z.object({
+          raftIndex: z.int(),
+          equal: z.boolean(),
+          members: z
+            .record(z.string(), z.string().nullable())
+            .describe("Hashes by member ID; null if unknown."),
+        }),
+      }),
+      handle: maintenance ? async (call) => call.json(await maintenance.verifyState()) : null,
+    }),
+    route({
+      method: "POST",
+      path: "/kv/leader",
+      id: "transferLeadership",
+      summary: "Transfer leadership; send it to the leader as root",
+      feature: "leader",
+      access: "root",
+      audit: "changed",
+      body: jsonBody(leaderBody),
+      responses: () => ({ 200: z.object({ leader: z.string(), term: z.int() }) }),
+      handle: maintenance
+        ? (call, { body }) => transferLeadership(call, body.id ?? null, maintenance, deps)
+        : null,
+    }),
+    route({
+      method: "GET",
+      path: "/kv/members",
+      id: "listMembers",
+      summary: "List the members",
+      feature: "members",
+      access: "public",
+      audit: null,
+      responses: (schemas) => ({ 200: z.object({ members: z.array(schemas.Member) }) }),
+      handle: maintenance ? (call) => listMembers(call, maintenance, deps) : null,
+    }),
+    route({
+      method: "POST",
+      path: "/kv/members",
+      id: "addLearner",
+      summary: "Add a learner; requires root and feature level 1",
+      feature: "members",
+      access: "root",
+      audit: "changed",
+      body: jsonBody(learnerBody),
+      responses: (schemas) => ({ 201: schemas.Member }),
+      handle: maintenance ? (call, { body }) => addLearner(call, body, maintenance, deps) : null,
+    }),
+    route({
       method: "POST",
       path: "/kv/members/promote",
+      id: "promoteLearner",
+      summary: "Make a learner that has caught up a voter; requires root and feature level 1",
       feature: "members",
-      handle: promote === undefined ? null : (call) => promoteLearner(call, promote, deps),
-    },
+      access: "root",
+      audit: "changed",
+      body: jsonBody(promotionBody),
+      responses: () => ({ 200: z.object({}) }),
+      handle: promote ? (call, { body }) => promoteLearner(call, body.id, promote) : null,
+    }),
   ];
 }
 
-async function sendBackup(call: KvCall, maintenance: Maintenance, { server }: KvDeps): Promise<HttpResponse> {
-  const { stale, record } = call.query(backupQuery);
+async function sendBackup(
+  call: KvCall,
+  { stale, record }: z.infer<typeof backupQuery>,
+  maintenance: Maintenance,
+  { server }: KvDeps,
+): Promise<HttpResponse> {
   await call.prepareRead(stale, (caller) => caller.requireRoot());
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
-  const body = maintenance.openBackup({ record: record === "true" && !stale });
+  const body = maintenance.openBackup({ record: record && !stale });
   const headers = [
     ["Content-Type", "application/x-ndjson"],
     ["Content-Disposition", `attachment; filename="${body.fileName}"`],
@@ -72,25 +150,13 @@ async function sendBackup(call: KvCall, maintenance: Maintenance, { server }: Kv
   return { status: 200, headers, body };
 }
 
-async function recordBackup(call: KvCall, maintenance: Maintenance): Promise<HttpResponse> {
-  await rootBody(call, NO_FIELDS);
-  await maintenance.recordBackup();
-  return call.json({});
-}
-
-async function verify(call: KvCall, maintenance: Maintenance): Promise<HttpResponse> {
-  await rootBody(call, NO_FIELDS);
-  return call.json(await maintenance.verifyState());
-}
-
 async function transferLeadership(
   call: KvCall,
+  id: NodeId | null,
   maintenance: Maintenance,
   deps: KvDeps,
 ): Promise<HttpResponse> {
-  const { id } = await rootBody(call, leaderBody);
-  const leader = await maintenance.transferLeadership(id ?? null);
-  logChange(call.request, deps.logger);
+  const leader = await maintenance.transferLeadership(id);
   return call.json({ leader, term: deps.server.raftStatus().term });
 }
 
@@ -99,7 +165,6 @@ async function listMembers(
   maintenance: Maintenance,
   { server }: KvDeps,
 ): Promise<HttpResponse> {
-  call.query(NO_PARAMETERS);
   const statuses = await server.memberStatuses?.();
   // Only the leader knows how far each member has replicated.
   const followers = statuses?.get(server.leader)?.status?.followers ?? null;
@@ -112,13 +177,12 @@ async function listMembers(
 
 async function addLearner(
   call: KvCall,
+  { peerURLs, autoPromote }: z.infer<typeof learnerBody>,
   maintenance: Maintenance,
-  { server, logger }: KvDeps,
+  { server }: KvDeps,
 ): Promise<HttpResponse> {
-  const { peerURLs, autoPromote } = await rootBody(call, learnerBody);
   try {
     const member = await maintenance.addLearner(peerURLs, { autoPromote });
-    logChange(call.request, logger);
     return call.json({ ...memberFields(member, maintenance), behind: null }, 201);
   } catch (error) {
     if (error instanceof UrlError) throw invalidField(`peerURLs: ${error.message}`);
@@ -133,24 +197,15 @@ async function addLearner(
 
 async function promoteLearner(
   call: KvCall,
+  id: NodeId,
   promote: (id: NodeId) => Promise<void>,
-  { logger }: KvDeps,
 ): Promise<HttpResponse> {
-  const { id } = await rootBody(call, promotionBody);
   try {
     await promote(id);
   } catch (error) {
     throw error instanceof MemberError ? asApiError(error) : error;
   }
-  logChange(call.request, logger);
   return call.json({});
-}
-
-/** Checks that the caller is root, and then reads the body of a route that has no query parameters. */
-async function rootBody<T>(call: KvCall, schema: z.ZodType<T>): Promise<T> {
-  call.query(NO_PARAMETERS);
-  (await call.caller()).requireRoot();
-  return call.body(schema);
 }
 
 function memberFields({ id, name, peerUrls, clientUrls }: Member, maintenance: Maintenance): object {

@@ -8,6 +8,19 @@ import { decodeFormText, describeBadEscape, findBadEscape } from "../percent.ts"
 /** Causes quote the client's input, so they are truncated. */
 const CAUSE_MAX_UNITS = 200;
 
+/** Enough for any body that carries no values. */
+const SMALL_BODY_BYTES = 65_536;
+
+/** How the router reads a request body. */
+export interface BodyFormat<Body> {
+  /** A longer body is error 602. */
+  readonly limitBytes: number;
+  /** Describes the body in OpenAPI. */
+  readonly schema: z.ZodType;
+  /** @throws {EtcdError} 209. */
+  parse(bytes: Buffer): Body;
+}
+
 /** The query of a route that has no parameters. */
 export const NO_PARAMETERS: z.ZodType<object> = z.strictObject({});
 
@@ -15,7 +28,16 @@ export const NO_PARAMETERS: z.ZodType<object> = z.strictObject({});
 export const flag: z.ZodType<boolean, string | undefined> = z
   .enum(["true", "false"], "expected true or false, once")
   .transform((text) => text === "true")
+  .pipe(z.boolean())
   .default(false);
+
+/** A query parameter that is `true` or `false`. Default: true. */
+export const enabledFlag: z.ZodType<boolean> = z.preprocess((text) => text ?? "true", flag);
+
+/** The `stale` parameter. A request that sets it must not write, because it is served without a quorum. */
+export const staleFlag: z.ZodType<boolean> = flag.describe(
+  "Read the member's local state, which works without a quorum.",
+);
 
 /** A query parameter that is a non-negative safe integer. */
 export const integer: z.ZodType<number, string> = z
@@ -24,7 +46,8 @@ export const integer: z.ZodType<number, string> = z
     (text) => /^\d+$/.test(text) && Number.isSafeInteger(Number(text)),
     "expected a non-negative integer",
   )
-  .transform(Number);
+  .transform(Number)
+  .pipe(z.int().nonnegative());
 
 /** A query parameter that may occur any number of times. */
 export function repeated<T>(schema: z.ZodType<T>): z.ZodType<T[]> {
@@ -53,8 +76,12 @@ export function parseQuery<T>(query: string, schema: z.ZodType<T>): T {
   return validate(Object.fromEntries(values), schema, "parameter");
 }
 
-/** Parses a JSON body. An empty body counts as `{}`. */
-export function parseBody<T>(body: Buffer, schema: z.ZodType<T>): T {
+/** Declares a JSON body. An empty body counts as `{}`. */
+export function jsonBody<T>(schema: z.ZodType<T>, limitBytes: number = SMALL_BODY_BYTES): BodyFormat<T> {
+  return { limitBytes, schema, parse: (bytes) => parseBody(bytes, schema) };
+}
+
+function parseBody<T>(body: Buffer, schema: z.ZodType<T>): T {
   if (!isUtf8(body)) throw invalidField("the body is not valid UTF-8");
   let value: unknown;
   try {

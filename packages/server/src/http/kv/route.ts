@@ -1,16 +1,20 @@
 // The types through which a feature adds routes to the /kv/ API.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../auth/authorizer.ts";
+import type { z } from "zod";
+import type { Authorizer } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
+import type { AuditAction } from "../audit-log.ts";
+import type { Responses, Schemas } from "../openapi/schemas.ts";
 import type { KvCall } from "./call.ts";
+import type { BodyFormat } from "./params.ts";
 
 /** Dependencies of the /kv/ routes. */
 export interface KvDeps {
   readonly server: Server;
-  readonly guard: Guard;
+  readonly authorizer: Authorizer;
   readonly logger: Logger;
   /** Returns the wall clock in Unix nanoseconds. */
   readonly now: () => bigint;
@@ -19,13 +23,47 @@ export interface KvDeps {
   readonly streamMetrics?: StreamMetrics | undefined;
 }
 
-/** One method at one path. */
-export interface Route {
+/** The validated input of a request. */
+interface Input<Query, Body> {
+  readonly query: Query;
+  readonly body: Body;
+}
+
+/** One method at one path. The router enforces the declaration, and the OpenAPI description derives from it. */
+export interface Route<Query = unknown, Body = unknown> {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
   /** The full path. It may have one parameter: `:name` for one component, or a trailing `/*` for the rest. */
   readonly path: string;
+  /** The function name in generated clients. */
+  readonly id: string;
+  readonly summary: string;
   /** The name under which `GET /kv/features` lists the route. */
   readonly feature?: string;
+  /**
+   * `public` ignores credentials, and `root` requires that role. `caller` admits users and guests, and the
+   * handler checks each key with `call.caller`.
+   */
+  readonly access: "public" | "caller" | "root";
+  /** The action that the router logs with the user's name if the handler returns, or null for none. */
+  readonly audit: AuditAction | null;
+  /** A strict object, so that unknown parameters are rejected. Default: no parameters. */
+  readonly query?: z.ZodType<Query> & { readonly shape: z.ZodRawShape };
+  /** The request headers that the handler reads. They are described but not validated. */
+  readonly headers?: z.ZodRawShape;
+  /** Default: an empty body or `{}`. */
+  readonly body?: BodyFormat<Body>;
+  /** Describes the responses. This is a function, so that the schemas cost nothing at startup. */
+  readonly responses: (schemas: Schemas) => Responses;
   /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the capability. */
-  readonly handle: ((call: KvCall) => HttpResponse | Promise<HttpResponse>) | null;
+  readonly handle: Handler<Query, Body>["handle"] | null;
+}
+
+/** Declared as a method, whose parameters are bivariant, so that one table can hold routes with different inputs. */
+interface Handler<Query, Body> {
+  handle(call: KvCall, input: Input<Query, Body>): HttpResponse | Promise<HttpResponse>;
+}
+
+/** Declares a route, and infers the type of its handler's input from `query` and `body`. */
+export function route<Query, Body>(declaration: Route<Query, Body>): Route {
+  return declaration;
 }

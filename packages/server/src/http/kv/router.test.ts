@@ -1,50 +1,48 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { AuthStore } from "../../auth/auth-store.ts";
-import { Guard } from "../../auth/authorizer.ts";
-import { Passwords } from "../../auth/passwords.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
 import { keyFields, keyOf, textField, valueFields, valueOf } from "./coding.ts";
-import { flag, integer, repeated } from "./params.ts";
-import type { Route } from "./route.ts";
+import { flag, integer, jsonBody, repeated } from "./params.ts";
+import { route } from "./route.ts";
 import { kvRouter } from "./router.ts";
+import { kvDepsOf } from "./txn.test.support.ts";
 
 const query = z.strictObject({ on: flag, n: integer.optional(), many: repeated(z.string()) });
 const pair = z.strictObject({ ...keyFields, ...valueFields });
 
-const routes: Route[] = [
-  {
+const common = { id: "test", summary: "", access: "caller", audit: null, responses: () => ({}) } as const;
+const routes = [
+  route({
+    ...common,
     method: "GET",
     path: "/kv/query/:id",
-    feature: "a",
-    handle: (call) => call.json([call.param, call.query(query)]),
-  },
-  { method: "PUT", path: "/kv/absent", feature: "b", handle: null },
-  {
+    query,
+    handle: (call, input) => call.json([call.param, input.query]),
+  }),
+  route({ ...common, method: "PUT", path: "/kv/absent", handle: null }),
+  route({
+    ...common,
     method: "POST",
     path: "/kv/echo",
-    feature: "a",
-    async handle(call) {
-      const body = await call.body(pair, 100);
-      return call.json({ ...textField("key", keyOf(body)), ...textField("value", valueOf(body) ?? "") });
-    },
-  },
-  {
+    body: jsonBody(pair, 100),
+    handle: (call, { body }) =>
+      call.json({ ...textField("key", keyOf(body)), ...textField("value", valueOf(body) ?? "") }),
+  }),
+  route({
+    ...common,
     method: "GET",
     path: "/kv/read/*",
-    async handle(call) {
-      const { on } = call.query(query);
-      (await call.caller()).require({ key: call.param, isWrite: false, recursive: on });
-      await call.readBarrier();
+    query,
+    handle(call, input) {
+      call.caller.require({ key: call.param, isWrite: false, recursive: input.query.on });
       return call.json({});
     },
-  },
+  }),
 ];
 
 let server: EtcdServer;
@@ -52,9 +50,7 @@ let handler: HttpHandler;
 
 beforeAll(async () => {
   server = await startedServer();
-  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
-  const guard = new Guard(new AuthStore(server, passwords), passwords);
-  handler = kvRouter(routes, { server, guard, logger: silentLogger, now: () => 0n });
+  handler = kvRouter(routes, kvDepsOf(server));
 });
 afterAll(() => server.close());
 
@@ -66,13 +62,13 @@ async function send(method: string, url: string, options?: FakeRequestOptions): 
 const proposals = (): number => server.metrics().proposal.counts.reduce((sum, count) => sum + count);
 
 describe("the /kv/ router", () => {
-  it("is mounted on the client port", async () => {
+  it("is mounted on the client port and lists each feature once", async () => {
     const response = await clientHandler(server)(fakeRequest("GET", "/kv/features"));
-    expect(JSON.parse(await bodyOf(response))).toMatchObject({ level: 0, features: expect.any(Array) });
+    const { level, features } = JSON.parse(await bodyOf(response));
+    expect([level, features]).toEqual([0, [...new Set([...features, "lease"])]]);
   });
 
-  it("lists each supported feature once and returns 605 for an unsupported route", async () => {
-    expect(await send("GET", "/kv/features")).toEqual([200, { level: 0, features: ["a"] }]);
+  it("returns 605 for an unsupported route", async () => {
     expect(await send("PUT", "/kv/absent")).toMatchObject([501, { errorCode: 605, cause: "PUT /kv/absent" }]);
   });
 

@@ -1,19 +1,22 @@
-// Routes requests under /kv/, turns errors into responses, and serves GET /kv/features.
+// Routes requests under /kv/ and enforces the route declarations: it authenticates, validates the input, calls the
+// handler, writes the audit line and turns errors into responses. Hot path.
 
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { logAction } from "../audit-log.ts";
+import { hasBody } from "../drain-body.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
+import { mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
-import { NO_PARAMETERS } from "./params.ts";
+import { jsonBody, NO_PARAMETERS, parseQuery, type BodyFormat } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
+
+const EMPTY_BODY = jsonBody(NO_PARAMETERS);
 
 /** Creates the handler for all paths under `/kv/`. */
 export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
-  const table = [featuresRoute(routes, deps), ...routes].map((route) => ({
-    route,
-    pattern: patternOf(route),
-  }));
+  const table = routes.map((route) => ({ route, pattern: patternOf(route) }));
   return (request) => {
     const allowed: string[] = [];
     for (const { route, pattern } of table) {
@@ -27,35 +30,58 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
   };
 }
 
-function featuresRoute(routes: readonly Route[], { server }: KvDeps): Route {
-  const features = [
-    ...new Set(routes.flatMap(({ feature, handle }) => (handle === null ? [] : (feature ?? [])))),
-  ];
-  return {
-    method: "GET",
-    path: "/kv/features",
-    handle(call) {
-      call.query(NO_PARAMETERS);
-      return call.json({ level: server.featureLevel ?? 0, features });
-    },
-  };
-}
-
 function patternOf({ path }: Route): RegExp {
   const source = path.replaceAll(".", "\\.").replace(/\/\*$/, "(/.*)?").replace(/:\w+/, "([^/]+)");
   return new RegExp(`^${source}$`, "s");
 }
 
-async function serve(route: Route, call: KvCall, { server, logger }: KvDeps): Promise<HttpResponse> {
+async function serve(
+  route: Route,
+  call: KvCall,
+  { server, authorizer, logger }: KvDeps,
+): Promise<HttpResponse> {
+  const { request } = call;
+  let upload: Upload | null = null;
   try {
+    if (authorizer.isEnabled) await admit(route, call);
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);
-    return await route.handle(call);
+    // Undeclared input is parsed only to reject it, so a lease renewal parses nothing.
+    const schema = route.query ?? (request.query === "" ? undefined : NO_PARAMETERS);
+    const query = schema && parseQuery(request.query, schema);
+    const format = route.body ?? (route.method !== "GET" && hasBody(request) ? EMPTY_BODY : undefined);
+    let body: unknown;
+    if (format !== undefined) {
+      upload = new Upload(request, format.limitBytes);
+      body = await readBody(upload, format);
+      if (authorizer.isEnabled) await admit(route, call); // permissions may have been revoked during the upload
+    }
+    const response = await route.handle(call, { query, body });
+    if (route.audit !== null && call.isAudited) logAction(route.audit, request, logger);
+    return response;
   } catch (error) {
     if (error instanceof EtcdError || error instanceof KvError) return call.error(error);
     if (error instanceof HttpBodyError) throw error; // the client has disconnected
     logger.error("request failed unexpectedly", { code: "request-failed", error: String(error) });
     return internalError([clusterIdHeader(server.clusterId)]);
   } finally {
-    call.release();
+    upload?.release();
+  }
+}
+
+/** Rejects a caller that cannot be allowed, whatever keys its request names. */
+async function admit({ access }: Route, call: KvCall): Promise<void> {
+  if (access === "public") return;
+  const caller = await call.authenticate();
+  if (access === "root") caller.requireRoot();
+  // A small body uses no upload budget. It is left to the handler, which logs the denied key.
+  else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
+}
+
+async function readBody(upload: Upload, format: BodyFormat<unknown>): Promise<unknown> {
+  try {
+    return format.parse(Buffer.from(await upload.latin1(), "latin1"));
+  } catch (error) {
+    if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
+    throw new KvError(KvErrorCode.LimitExceeded, `the body is longer than ${format.limitBytes} bytes`);
   }
 }

@@ -1,20 +1,50 @@
 // The route table of the /kv/ API.
 
-import { openApiRoutes } from "../openapi/document.ts";
+import { z } from "zod";
+import { openApiDocument } from "../openapi/document.ts";
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
-import type { KvDeps, Route } from "./route.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
 import { txnRoutes } from "./txn.ts";
 import { streamRoutes } from "./stream-routes.ts";
 
 /** Each entry creates the routes of one feature. `GET /kv/features` lists the features in this order. */
-export const ROUTES: readonly ((deps: KvDeps) => readonly Route[])[] = [
+const FEATURES: readonly ((deps: KvDeps) => readonly Route[])[] = [
   // One feature per line.
   streamRoutes,
   levelRoutes,
   txnRoutes,
   leaseRoutes,
   maintenanceRoutes,
-  openApiRoutes,
 ];
+
+/** Creates the routes of all features, and the two routes that describe them. */
+export function routeTable(deps: KvDeps): readonly Route[] {
+  const routes = FEATURES.flatMap((routesOf) => routesOf(deps));
+  const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
+  let description: string | null = null;
+  routes.push(
+    route({
+      method: "GET",
+      path: "/kv/features",
+      id: "getFeatures",
+      summary: "Get the feature level and the supported features",
+      access: "public",
+      audit: null,
+      responses: () => ({ 200: z.object({ level: z.int().nonnegative(), features: z.array(z.string()) }) }),
+      handle: (call) => call.json({ level: deps.server.featureLevel ?? 0, features }),
+    }),
+    route({
+      method: "GET",
+      path: "/kv/openapi.json",
+      id: "getOpenApi",
+      summary: "Get this description",
+      access: "public",
+      audit: null,
+      responses: () => ({ 200: z.record(z.string(), z.unknown()) }),
+      handle: (call) => call.jsonText((description ??= JSON.stringify(openApiDocument(routes)))),
+    }),
+  );
+  return routes;
+}

@@ -1,4 +1,4 @@
-// GET /kv/watch and GET /kv/list. They validate and authorize the request; the bodies come from ../../streams.
+// GET /kv/watch and GET /kv/list. They authorize the request; the bodies come from ../../streams.
 
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
@@ -14,28 +14,39 @@ import { StreamHub } from "../../streams/stream-hub.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { clusterIdHeader } from "../responses.ts";
 import type { KvCall } from "./call.ts";
+import type { Caller } from "./caller.ts";
 import { base64, cleanKey, storePath } from "./coding.ts";
-import { flag, integer, invalidField, repeated } from "./params.ts";
-import type { KvDeps, Route } from "./route.ts";
+import { enabledFlag, flag, integer, invalidField, repeated, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
 
 const WATCH_KEYS_MAX = 64;
 
+const recursiveFlag = flag.describe("Include all descendants, except hidden ones.");
+
 const watchQuery = z.strictObject({
-  key: repeated(z.string()),
+  key: repeated(z.string()).describe(`Up to ${WATCH_KEYS_MAX} keys, which need not exist.`),
   keyBase64: repeated(base64),
-  recursive: flag,
-  initial: flag,
-  from: integer.default(0),
+  recursive: recursiveFlag,
+  initial: flag.describe("Send the whole state at the start and instead of each gap."),
+  from: integer.default(0).describe("The first index to send. Default: the next one."),
 });
 
 const listQuery = z.strictObject({
-  recursive: flag,
-  stale: flag,
-  values: z.preprocess((text) => text ?? "true", flag),
-  limit: integer.refine((limit) => limit > 0, "expected at least 1").default(Number.POSITIVE_INFINITY),
-  after: z.string("expected one value").optional(),
+  recursive: recursiveFlag,
+  stale: staleFlag,
+  values: enabledFlag.describe("Include the values. Default: true."),
+  limit: integer
+    .pipe(z.int().positive("expected at least 1"))
+    .default(Number.POSITIVE_INFINITY)
+    .describe("The maximum number of nodes. Default: all."),
+  after: z
+    .string("expected one value")
+    .optional()
+    .describe("Continue after this full key, which need not exist."),
   afterBase64: base64.optional(),
-  unchangedSince: integer.optional(),
+  unchangedSince: integer
+    .optional()
+    .describe("Return error 603 if the listing has changed after this index."),
 });
 
 interface StreamDeps {
@@ -55,33 +66,67 @@ export function streamRoutes({
   const hub = deps && new StreamHub(deps);
   shutdown?.addEventListener("abort", () => hub?.stop(), { once: true });
   return [
-    {
+    route({
       method: "GET",
       path: "/kv/watch",
+      id: "watchKeys",
+      summary: "Stream changes",
       feature: "watch",
-      handle: hub ? (call) => watch(call, hub, deps) : null,
-    },
-    { method: "GET", path: "/kv/list/*", feature: "list", handle: deps ? (call) => list(call, deps) : null },
+      access: "caller",
+      audit: null,
+      query: watchQuery,
+      headers: { "Last-Event-ID": z.string().describe("Resume after this event. Overrides from.") },
+      responses: () => ({
+        200: ["text/event-stream", "Events named changes, progress, gap, reset, nodes and closed."],
+      }),
+      handle: deps && hub ? (call, { query }) => watch(call, query, hub, deps) : null,
+    }),
+    route({
+      method: "GET",
+      path: "/kv/list/*",
+      id: "listKeys",
+      summary: "List a directory at one index",
+      feature: "list",
+      access: "caller",
+      audit: null,
+      query: listQuery,
+      responses: () => ({
+        200: ["application/x-ndjson", 'The line {"index"}, one Node per line, and {"end","more"}.'],
+      }),
+      handle: deps ? (call, { query }) => list(call, query, deps) : null,
+    }),
   ];
 }
 
-async function watch(call: KvCall, hub: StreamHub, { local, clusterId }: StreamDeps): Promise<HttpResponse> {
-  const { key, keyBase64, recursive, initial, from } = call.query(watchQuery);
+function watch(
+  call: KvCall,
+  query: z.infer<typeof watchQuery>,
+  hub: StreamHub,
+  { local, clusterId }: StreamDeps,
+): HttpResponse {
+  const { key, keyBase64, recursive, initial, from } = query;
   const count = key.length + keyBase64.length;
   if (count === 0) throw invalidField("expected at least one key");
   if (count > WATCH_KEYS_MAX)
     throw new KvError(KvErrorCode.LimitExceeded, `more than ${WATCH_KEYS_MAX} keys`);
   const keys = [...key, ...keyBase64].map(cleanKey);
-  await requireRead(call, keys, recursive);
+  requireRead(call.caller, keys, recursive);
   const authorize = (): Promise<CloseReason | null> =>
-    requireRead(call, keys, recursive).then(() => null, reasonOf);
+    call
+      .authenticate()
+      .then((caller) => requireRead(caller, keys, recursive))
+      .then(() => null, reasonOf);
   const lastEventId = call.request.header("last-event-id") ?? "";
   const body = hub.open({ paths: keys.map(storePath), recursive }, { from, lastEventId, initial, authorize });
   return { status: 200, headers: streamHeaders("text/event-stream", clusterId, local.store.index), body };
 }
 
-async function list(call: KvCall, { local, clusterId, slots }: StreamDeps): Promise<HttpResponse> {
-  const { recursive, stale, values, limit, unchangedSince: since, ...position } = call.query(listQuery);
+async function list(
+  call: KvCall,
+  query: z.infer<typeof listQuery>,
+  { local, clusterId, slots }: StreamDeps,
+): Promise<HttpResponse> {
+  const { recursive, stale, values, limit, unchangedSince: since, ...position } = query;
   const key = cleanKey(call.param || "/");
   const path = storePath(key);
   const after = afterOf(position.after, position.afterBase64);
@@ -120,8 +165,7 @@ function afterOf(after: string | undefined, afterBase64: string | undefined): st
   return storePath(cleanKey(key));
 }
 
-async function requireRead(call: KvCall, keys: readonly string[], recursive: boolean): Promise<void> {
-  const caller = await call.caller();
+function requireRead(caller: Caller, keys: readonly string[], recursive: boolean): void {
   for (const key of keys) caller.require({ key, isWrite: false, recursive });
 }
 

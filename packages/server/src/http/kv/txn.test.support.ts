@@ -1,10 +1,15 @@
 // An in-memory member with a manual clock, and a JSON client for its handler.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
+import { AuthStore } from "../../auth/auth-store.ts";
+import { Authorizer } from "../../auth/authorizer.ts";
+import { Passwords } from "../../auth/passwords.ts";
 import { createMemoryServer, type EtcdServer } from "../../server.ts";
 import { ManualClock, rememberingLogger } from "../../server.test.support.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import type { KvDeps } from "./route.ts";
 
 /** A status code and a parsed body. */
 export type Reply = readonly [status: number, body: Record<string, unknown>];
@@ -13,13 +18,13 @@ export class TestApi implements AsyncDisposable {
   readonly clock: ManualClock = new ManualClock();
   readonly lines: string[] = [];
   readonly server: EtcdServer;
-  readonly #handler: HttpHandler;
+  readonly handler: HttpHandler;
 
   private constructor(featureLevel: 0 | 1) {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
-    this.#handler = clientHandler(this.server, { logger, now: () => this.clock.unixNanos() });
+    this.handler = clientHandler(this.server, { logger, now: () => this.clock.unixNanos() });
   }
 
   static async start(featureLevel: 0 | 1 = 1): Promise<TestApi> {
@@ -44,7 +49,7 @@ export class TestApi implements AsyncDisposable {
       "content-length": String(Buffer.byteLength(text)),
       ...(user === undefined ? {} : { authorization: `Basic ${btoa(`${user}:secret`)}` }),
     };
-    const response = await this.#handler(fakeRequest(method, url, { headers, body: text }));
+    const response = await this.handler(fakeRequest(method, url, { headers, body: text }));
     return [response.status, JSON.parse((await bodyOf(response)) || "{}")];
   }
 
@@ -80,4 +85,11 @@ export class TestApi implements AsyncDisposable {
 /** Returns a `set` write. */
 export function set(key: string, fields: object = {}): object {
   return { op: "set", key, value: "v", ...fields };
+}
+
+/** Returns dependencies for a route table. They reject every password. */
+export function kvDepsOf(server: EtcdServer): KvDeps {
+  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
+  const authorizer = new Authorizer(new AuthStore(server, passwords), passwords);
+  return { server, authorizer, logger: silentLogger, now: () => 0n };
 }

@@ -14,28 +14,37 @@ import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
 import { clientKey, textField } from "./coding.ts";
 import { leaseUserOf } from "./leases.ts";
-import { flag, invalidField } from "./params.ts";
-import type { KvDeps, Route } from "./route.ts";
+import { invalidField, jsonBody, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
 import { txnBody } from "./txn-body.ts";
 
 type Txn = Omit<Transaction, "time">;
 
-const query = z.strictObject({ stale: flag });
-
 /** Returns the route of transactions. */
 export function txnRoutes({ server: { txn } }: KvDeps): Route[] {
-  const handle = txn === undefined ? null : (call: KvCall) => serve(call, txn);
-  return [{ method: "POST", path: "/kv/txn", feature: "txn", handle }];
+  return [
+    route({
+      method: "POST",
+      path: "/kv/txn",
+      id: "transact",
+      summary: "Check, read and write keys atomically; writes require feature level 1",
+      feature: "txn",
+      access: "caller",
+      audit: null,
+      query: z.strictObject({ stale: staleFlag }),
+      body: jsonBody(txnBody, TXN_MAX_BYTES),
+      responses: (schemas) => ({ 200: schemas.TxnResult, default: schemas.TxnError }),
+      handle: txn ? (call, { query, body }) => serve(call, txn, body, query.stale) : null,
+    }),
+  ];
 }
 
-async function serve(call: KvCall, service: TxnService): Promise<HttpResponse> {
-  const { stale } = call.query(query);
-  const txn = await call.body(txnBody, TXN_MAX_BYTES);
+async function serve(call: KvCall, service: TxnService, txn: Txn, stale: boolean): Promise<HttpResponse> {
   if (txn.writes.length === 0) {
     await call.prepareRead(stale, (caller) => authorize(caller, txn));
     return respond(call, txn, service.read(txn));
   }
-  const caller = await call.caller();
+  const { caller } = call;
   authorize(caller, txn);
   if (stale) throw invalidField("stale is only for transactions without writes");
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");

@@ -1,27 +1,28 @@
-// Builds the OpenAPI 3.1 description of /kv/ and /v2/keys from zod schemas, and serves it.
+// Builds the OpenAPI 3.1 description of /kv/ and /v2/keys from zod schemas.
 
 import { z } from "zod";
-import { NO_PARAMETERS } from "../kv/params.ts";
 import type { Route } from "../kv/route.ts";
-import { operations, type Operation } from "./operations.ts";
-import { namedSchemas } from "./schemas.ts";
+import { v2Operations, type Operation, type Operations } from "./operations.ts";
+import { namedSchemas, type Schemas } from "./schemas.ts";
 
 const PATH_PARAMETERS: Readonly<Record<string, string>> = {
   key: "The key without its leading slash. Slashes may be percent-encoded. Empty for the root.",
   id: "The lease ID.",
 };
 
-/** Creates `GET /kv/openapi.json`, which needs no credentials. The first request builds the description. */
-export function openApiRoutes(): Route[] {
-  let text: string | null = null;
-  const handle: Route["handle"] = (call) => {
-    call.query(NO_PARAMETERS);
-    return call.jsonText((text ??= JSON.stringify(openApiDocument())));
-  };
-  return [{ method: "GET", path: "/kv/openapi.json", handle }];
+/** Returns the operations of `routes` and of /v2/keys. */
+export function operations(routes: readonly Route[], schemas: Schemas): Operations {
+  const declared = routes.map(
+    ({ method, path, id, summary, query, headers, body, responses }): [string, Operation] => [
+      `${method} ${path.replace("*", "{key}").replace(/:(\w+)/, "{$1}")}`,
+      { id, summary, query: query?.shape, headers, body: body?.schema, responses: responses(schemas) },
+    ],
+  );
+  return { ...Object.fromEntries(declared), ...v2Operations(schemas) };
 }
 
-function openApiDocument(): object {
+/** Returns the description of `routes` and of /v2/keys. */
+export function openApiDocument(routes: readonly Route[]): object {
   const named = namedSchemas();
   const registry = z.registry<{ id: string }>();
   for (const [id, schema] of Object.entries(named)) registry.add(schema, { id });
@@ -31,9 +32,9 @@ function openApiDocument(): object {
     return { $ref: uriOf(registry.get(schema)?.id ?? id) };
   };
   const paths: Record<string, Record<string, object>> = {};
-  for (const [line, operation] of Object.entries(operations(named))) {
+  for (const [line, operation] of Object.entries(operations(routes, named))) {
     const [method = "", path = ""] = line.split(" ");
-    (paths[path] ??= {})[method.toLowerCase()] = describe(path, { error: named.Error, ...operation }, refer);
+    (paths[path] ??= {})[method.toLowerCase()] = describe(path, operation, named, refer);
   }
   const { schemas } = z.toJSONSchema(registry, { io: "input", uri: uriOf });
   for (const schema of Object.values(schemas)) {
@@ -56,12 +57,13 @@ function uriOf(id: string): string {
   return `#/components/schemas/${id}`;
 }
 
-function describe(path: string, operation: Operation & { error: z.ZodType }, refer: Refer): object {
-  const { id, summary, query = {}, headers = {}, body, form, error } = operation;
+function describe(path: string, operation: Operation, named: Schemas, refer: Refer): object {
+  const { id, summary, query = {}, headers = {}, body, form } = operation;
+  const { default: error = named.Error, ...successes } = operation.responses;
   const json = (schema: z.ZodType, name: string): object => ({
     "application/json": { schema: refer(schema, name) },
   });
-  const responses = Object.entries(operation.responses).map(([status, response]) => {
+  const responses = Object.entries(successes).map(([status, response]) => {
     if (response === null) return [status, { description: "Success." }];
     if (response instanceof z.ZodType)
       return [status, { description: "Success.", content: json(response, `${id}Response`) }];
@@ -93,7 +95,8 @@ function describe(path: string, operation: Operation & { error: z.ZodType }, ref
 
 function parameters(location: "query" | "header", shape: z.ZodRawShape): object[] {
   return Object.entries(shape).map(([name, type]) => {
-    const { $schema: _, description, ...schema } = z.toJSONSchema(type);
+    // Omit defaults, because some are internal values such as Infinity. The descriptions state them.
+    const { $schema: _, default: _default, description, ...schema } = z.toJSONSchema(type);
     return { name, in: location, description, schema };
   });
 }

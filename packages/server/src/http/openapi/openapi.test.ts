@@ -1,22 +1,17 @@
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { AuthStore } from "../../auth/auth-store.ts";
-import { Guard } from "../../auth/authorizer.ts";
-import { Passwords } from "../../auth/passwords.ts";
 import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
-import { KvCall } from "../kv/call.ts";
-import { invalidField } from "../kv/params.ts";
-import { ROUTES } from "../kv/routes.ts";
+import { routeTable } from "../kv/routes.ts";
+import { kvDepsOf } from "../kv/txn.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger as logger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
-import { operations, type Operation } from "./operations.ts";
+import { operations } from "./document.ts";
 import { namedSchemas } from "./schemas.ts";
 
 const schemas = namedSchemas();
-const described: Readonly<Record<string, Operation>> = operations(schemas);
 const now = (): bigint => BigInt(Date.now()) * 1_000_000n;
 let server: EtcdServer;
 let handler: HttpHandler;
@@ -27,47 +22,8 @@ beforeAll(async () => {
 });
 afterAll(() => server.close());
 
-/** Returns a schema's fields as JSON Schema, without prose. */
-function fieldsOf(schema: z.ZodType | undefined): Record<string, unknown> {
-  const { properties = {} } = z.toJSONSchema(schema ?? z.object({}), { io: "input", unrepresentable: "any" });
-  return JSON.parse(
-    JSON.stringify(properties, (name, value) => (name === "description" ? undefined : value)),
-  );
-}
-
-test("describes every route under /kv/, and no other", () => {
-  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
-  const guard = new Guard(new AuthStore(server, passwords), passwords);
-  const routes = ROUTES.flatMap((routesOf) => routesOf({ server, guard, logger, now })).map(
-    ({ method, path }) => `${method} ${path.replace("*", "{key}").replace(/:(\w+)/, "{$1}")}`,
-  );
-
-  expect(
-    Object.keys(described)
-      .filter((line) => line.includes(" /kv/"))
-      .toSorted(),
-  ).toEqual(["GET /kv/features", ...routes].toSorted());
-});
-
-test.each(Object.entries(described).filter(([line]) => line.includes(" /kv/")))(
-  "%s has the parameters and the body that its handler validates",
-  async (line, { query = {}, body }) => {
-    const [method = "", path = ""] = line.split(" ");
-    const queries = vi.spyOn(KvCall.prototype, "query");
-    const bodies = vi.spyOn(KvCall.prototype, "body").mockRejectedValue(invalidField("not executed"));
-    onTestFinished(() => void vi.restoreAllMocks());
-
-    // The unknown parameter stops a GET before it opens a stream.
-    await handler(fakeRequest(method, path.replace(/\{\w+\}/, "x") + (method === "GET" ? "?unknown" : "")));
-
-    expect(Object.keys(fieldsOf(queries.mock.calls[0]?.[0])).toSorted()).toEqual(
-      Object.keys(query).toSorted(),
-    );
-    expect(fieldsOf(bodies.mock.calls[0]?.[0])).toEqual(fieldsOf(body));
-  },
-);
-
 test("every JSON response matches its schema and has no undescribed field", async () => {
+  const described = operations(routeTable(kvDepsOf(server)), schemas);
   const untested = new Set(Object.keys(described));
   const call = async (line: string, value = "", body?: object | string): Promise<Record<string, unknown>> => {
     const [method = "", path = ""] = line.split(" ");
@@ -75,8 +31,8 @@ test("every JSON response matches its schema and has no undescribed field", asyn
     const response = await handler(
       fakeRequest(method, path.replace(/\{\w+\}/, value), text ? { body: text } : {}),
     );
-    const { responses, error = schemas.Error } = described[line]!;
-    const schema = response.status >= 400 ? error : responses[response.status];
+    const { responses } = described[line]!;
+    const schema = response.status >= 400 ? (responses.default ?? schemas.Error) : responses[response.status];
     const json = JSON.parse(await bodyOf(response));
     expect(schema instanceof z.ZodType && schema.parse(json), line).toEqual(json);
     if (response.status < 400) untested.delete(line);

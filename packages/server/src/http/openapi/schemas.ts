@@ -4,8 +4,19 @@ import { z } from "zod";
 
 type Name = "Error" | "Node" | "V2Node" | "V2Event" | "TxnResult" | "TxnError" | "Member";
 
+/** The schemas that operations share, by name. */
+export type Schemas = Readonly<Record<Name, z.ZodType>>;
+
+/** The responses of an operation. */
+export interface Responses {
+  /** A JSON schema, the media type and description of a stream, or null for no body. */
+  readonly [status: number]: z.ZodType | readonly [type: string, about: string] | null;
+  /** The body of any other status. Default: `Error`. */
+  readonly default?: z.ZodType;
+}
+
 /** Creates the schemas. This is a function, so that they cost nothing at startup. */
-export function namedSchemas(): Readonly<Record<Name, z.ZodType>> {
+export function namedSchemas(): Schemas {
   const index = z.int().nonnegative();
   const text = z.string().optional();
   const v2Fields = {

@@ -3,7 +3,7 @@
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { Guard } from "../../auth/authorizer.ts";
+import type { Authorizer } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
@@ -28,7 +28,7 @@ const PREVIEW_UNITS = 200;
 
 /** Dependencies of the `/ui/api` handler. */
 export interface ConsoleApiDeps {
-  readonly guard: Guard;
+  readonly authorizer: Authorizer;
   readonly logger: Logger;
   readonly now: () => bigint;
   readonly isReadOnly: boolean;
@@ -83,7 +83,7 @@ export class ConsoleApi {
   }
 
   async #me(request: HttpRequest): Promise<HttpResponse> {
-    const identity = await this.#deps.guard.identify(request.header("authorization"), request);
+    const identity = await this.#deps.authorizer.identify(request.header("authorization"), request);
     const { isReadOnly } = this.#deps;
     return this.#json({ ...identity, isReadOnly, index: this.#server.etcdIndex });
   }
@@ -133,7 +133,7 @@ export class ConsoleApi {
   /** Walks a key with the same permission checks as `GET /v2/keys`. Returns the store index of the read. */
   async #walk(request: HttpRequest, key: string, recursive: boolean, visitor: NodeVisitor): Promise<number> {
     const access = { key, isWrite: false, recursive };
-    if (!(await this.#deps.guard.mayAccess(request.header("authorization"), access, request))) {
+    if (!(await this.#deps.authorizer.mayAccess(request.header("authorization"), access, request))) {
       throw new EtcdError(ErrorCode.Unauthorized, "Insufficient credentials", 0);
     }
     const { path } = parseKeyRequest({ method: "GET", key, query: "", form: null }, this.#deps.now).request;

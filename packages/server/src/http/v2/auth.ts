@@ -7,7 +7,7 @@ import type { z } from "zod";
 import { AuthError, type AuthErrorCode } from "../../auth/auth-error.ts";
 import { roleNotFound, userNotFound, type AuthStore } from "../../auth/auth-store.ts";
 import { decodeJson } from "../../auth/go-json.ts";
-import type { Guard } from "../../auth/authorizer.ts";
+import type { Authorizer } from "../../auth/authorizer.ts";
 import { isEmpty } from "../../auth/permissions.ts";
 import { roleJson, roleSchema } from "../../auth/role.ts";
 import { userChangeSchema, userJson, type User } from "../../auth/user.ts";
@@ -44,7 +44,7 @@ const STATUS: Readonly<Record<AuthErrorCode, number>> = {
 /** Dependencies of the `/v2/auth` handler. */
 export interface AuthHandlerDeps {
   readonly store: AuthStore;
-  readonly guard: Guard;
+  readonly authorizer: Authorizer;
   readonly logger: Logger;
 }
 
@@ -54,14 +54,14 @@ type Handler = () => Promise<HttpResponse>;
 export class AuthHandler {
   readonly #server: Server;
   readonly #store: AuthStore;
-  readonly #guard: Guard;
+  readonly #authorizer: Authorizer;
   readonly #logger: Logger;
   readonly #headers: HttpHeaders;
 
   constructor(server: Server, deps: AuthHandlerDeps) {
     this.#server = server;
     this.#store = deps.store;
-    this.#guard = deps.guard;
+    this.#authorizer = deps.authorizer;
     this.#logger = deps.logger;
     this.#headers = [JSON_TYPE, clusterIdHeader(server.clusterId)];
   }
@@ -106,7 +106,7 @@ export class AuthHandler {
   async #asRoot(request: HttpRequest, methods: readonly string[], handler: Handler): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return methodNotAllowed(methods.join(","));
     try {
-      if (!(await this.#guard.isRoot(request.header("authorization"), request))) return noRootResponse();
+      if (!(await this.#authorizer.isRoot(request.header("authorization"), request))) return noRootResponse();
       const response = await handler();
       if (request.method !== "GET" && response.status < 300) logChange(request, this.#logger);
       return response;

@@ -16,7 +16,7 @@ let members: MembersHandler;
 
 beforeEach(() => {
   server = new MemoryServer(() => 0n);
-  members = new MembersHandler(server, { logger: silentLogger, guard: { isRoot: () => true } });
+  members = new MembersHandler(server, { logger: silentLogger, authorizer: { isRoot: () => true } });
 });
 
 async function send(

@@ -4,7 +4,7 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } 
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
-import type { Guard } from "../../auth/authorizer.ts";
+import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
 import type { Logger } from "../../logger.ts";
 import { MemberError, type Member, type MemberErrorCode, type Server } from "../../server-api.ts";
@@ -34,12 +34,15 @@ const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {
 export class MembersHandler {
   readonly #server: Server;
   readonly #logger: Logger;
-  readonly #guard: Pick<Guard, "isRoot">;
+  readonly #authorizer: Pick<Authorizer, "isRoot">;
   readonly #headers: HttpHeaders;
 
-  constructor(server: Server, deps: { readonly logger: Logger; readonly guard: Pick<Guard, "isRoot"> }) {
+  constructor(
+    server: Server,
+    deps: { readonly logger: Logger; readonly authorizer: Pick<Authorizer, "isRoot"> },
+  ) {
     this.#server = server;
-    this.#guard = deps.guard;
+    this.#authorizer = deps.authorizer;
     this.#logger = deps.logger;
     this.#headers = [clusterIdHeader(server.clusterId)];
   }
@@ -75,7 +78,7 @@ export class MembersHandler {
 
   async #asRoot(request: HttpRequest, change: () => Promise<HttpResponse>): Promise<HttpResponse> {
     try {
-      if (!(await this.#guard.isRoot(request.header("authorization"), request))) return noRootResponse();
+      if (!(await this.#authorizer.isRoot(request.header("authorization"), request))) return noRootResponse();
       const response = await change();
       if (response.status < 300) logChange(request, this.#logger);
       return response;

@@ -2,7 +2,7 @@
 
 import { MAX_PATH_DEPTH } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../../auth/authorizer.ts";
+import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { Server } from "../../../server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
 import { KEYS_NAMESPACE } from "./parse-key-request.ts";
@@ -22,7 +22,7 @@ const VALUE_UNITS_MAX = 4_096;
 /** What the fast path needs from the keys handler. */
 export interface PlainReadsDeps {
   readonly server: Server;
-  readonly guard: Pick<Guard, "isEnabled">;
+  readonly authorizer: Pick<Authorizer, "isEnabled">;
   readonly metrics: KeyMethodMetrics;
   readonly headers: (etcdIndex: number) => HttpHeaders;
 }
@@ -31,11 +31,11 @@ export interface PlainReadsDeps {
  * Returns a function that serves a GET from its path alone, with the same bytes as the handler, or returns
  * null to fall back. Returns null instead of a function if the server has no direct key lookup.
  */
-export function plainReads(deps: PlainReadsDeps): NonNullable<HttpResponse["again"]> | null {
-  const { server, guard, metrics, headers } = deps;
+export function getFastPath(deps: PlainReadsDeps): NonNullable<HttpResponse["again"]> | null {
+  const { server, authorizer, metrics, headers } = deps;
   if (server.file === undefined) return null;
   return (rawPath) => {
-    if (guard.isEnabled || rawPath.length > MAX_PATH_DEPTH || !PLAIN_PATH.test(rawPath)) return null;
+    if (authorizer.isEnabled || rawPath.length > MAX_PATH_DEPTH || !PLAIN_PATH.test(rawPath)) return null;
     const startMs = performance.now();
     const key = rawPath.slice(PREFIX.length);
     const file = server.file?.(KEYS_NAMESPACE + key, VALUE_UNITS_MAX) ?? null;

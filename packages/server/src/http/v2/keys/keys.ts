@@ -3,7 +3,7 @@
 
 import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import type { Guard } from "../../../auth/authorizer.ts";
+import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { Result, Server } from "../../../server-api.ts";
 import type { ClientHandlerDeps } from "../../client-handler.ts";
 import {
@@ -18,8 +18,8 @@ import { mayBeLarge, Upload } from "../../upload.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
 import { Listings } from "./listings.ts";
-import { LongValues } from "./large-values.ts";
-import { plainReads } from "./get-fast-path.ts";
+import { LargeValues } from "./large-values.ts";
+import { getFastPath } from "./get-fast-path.ts";
 import { parseMediaType } from "./media-type.ts";
 import {
   isLongKeyRequest,
@@ -44,29 +44,29 @@ const ALLOW = "HEAD,GET,PUT,POST,DELETE";
 export class KeysHandler {
   readonly #server: Server;
   readonly #deps: ClientHandlerDeps;
-  readonly #guard: Guard;
+  readonly #authorizer: Authorizer;
   readonly #fanOut = new FanOut();
-  #longValues = new LongValues();
+  #largeValues = new LargeValues();
   #listings = new Listings();
   /** The server's `reloadCount` when the two caches above were created. */
   #reloadCount: number | undefined;
   readonly #metrics: KeyMetrics;
   readonly #clusterId: readonly [string, string];
-  readonly #plainReads: ReturnType<typeof plainReads>;
-  readonly #getFastPath: boolean;
+  readonly #getFastPath: ReturnType<typeof getFastPath>;
+  readonly #isFastPathEnabled: boolean;
   #lastHeaders = { etcdIndex: -1, raftIndex: -1, raftTerm: -1, headers: [] as HttpHeaders };
 
-  constructor(server: Server, deps: ClientHandlerDeps, guard: Guard) {
+  constructor(server: Server, deps: ClientHandlerDeps, authorizer: Authorizer) {
     this.#server = server;
     this.#reloadCount = server.reloadCount;
     this.#deps = deps;
-    this.#guard = guard;
+    this.#authorizer = authorizer;
     this.#metrics = deps.metrics ?? new KeyMetrics();
     this.#clusterId = clusterIdHeader(server.clusterId);
-    this.#getFastPath = deps.getFastPath === true;
-    this.#plainReads = plainReads({
+    this.#isFastPathEnabled = deps.getFastPath === true;
+    this.#getFastPath = getFastPath({
       server,
-      guard,
+      authorizer,
       metrics: this.#metrics.byMethod.GET,
       headers: (etcdIndex) => this.#successHeaders(etcdIndex),
     });
@@ -123,7 +123,7 @@ export class KeysHandler {
     try {
       // This is the minimum permission: any broader one, such as recursive write, implies it.
       const access = { key, isWrite: true, recursive: false };
-      if (!(await this.#guard.mayAccess(request.header("authorization"), access, request)))
+      if (!(await this.#authorizer.mayAccess(request.header("authorization"), access, request)))
         return await this.#reject(unauthorized());
     } catch (error) {
       return this.#reject(error);
@@ -194,7 +194,7 @@ export class KeysHandler {
     parsed: KeyRequest,
   ): HttpResponse | Promise<HttpResponse> {
     if (method === "GET" && parsed.request.quorum) return this.#quorumRead(http, parsed, key);
-    if (!this.#guard.isEnabled) return this.#execute(http, method, parsed);
+    if (!this.#authorizer.isEnabled) return this.#execute(http, method, parsed);
     return this.#executeIfAllowed(http, method, parsed, key);
   }
 
@@ -205,7 +205,7 @@ export class KeysHandler {
     parsed: KeyRequest,
     key: string,
   ): boolean | Promise<boolean> {
-    return this.#guard.mayAccess(
+    return this.#authorizer.mayAccess(
       http.header("authorization"),
       {
         key,
@@ -299,19 +299,19 @@ export class KeysHandler {
   }
 
   /** Clears the caches after a store reload, because they are keyed by indexes that may now be reused. */
-  #forgetPrinted(): void {
+  #clearCaches(): void {
     this.#reloadCount = this.#server.reloadCount;
-    this.#longValues = new LongValues();
+    this.#largeValues = new LargeValues();
     this.#listings = new Listings();
   }
 
   #respond(http: HttpRequest, parsed: KeyRequest, result: Result): HttpResponse | Promise<HttpResponse> {
-    if (this.#server.reloadCount !== this.#reloadCount) this.#forgetPrinted();
+    if (this.#server.reloadCount !== this.#reloadCount) this.#clearCaches();
     if (result.watcher !== null) {
       const headers = this.#successHeaders(result.watcher.startIndex);
       const { stream, since } = parsed.request;
       const isPoll = !stream && since !== 0;
-      const body = new WatchBody(result.watcher, this.#fanOut, this.#longValues, isPoll);
+      const body = new WatchBody(result.watcher, this.#fanOut, this.#largeValues, isPoll);
       return { status: 200, headers, body };
     }
     if (result.listing !== null) return this.#list(http, parsed, result.listing);
@@ -321,12 +321,12 @@ export class KeysHandler {
     const body =
       parsed.noValueOnSuccess && isWrite(event)
         ? keyEventJsonWithoutNodes(event)
-        : this.#longValues.body(event);
+        : this.#largeValues.body(event);
     if (body instanceof Promise) return body.then((chunks) => ({ status, headers, body: chunks }));
     // With auth disabled and no query, the response depends only on the path.
-    const isPlain = http.method === "GET" && http.query === "" && !this.#guard.isEnabled;
-    return isPlain && this.#getFastPath && this.#plainReads !== null
-      ? { status, headers, body, again: this.#plainReads }
+    const isPlain = http.method === "GET" && http.query === "" && !this.#authorizer.isEnabled;
+    return isPlain && this.#isFastPathEnabled && this.#getFastPath !== null
+      ? { status, headers, body, again: this.#getFastPath }
       : { status, headers, body };
   }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { StoreEvent, type NodeExtern } from "@kv/store";
-import { LongValues } from "./large-values.ts";
+import { LargeValues } from "./large-values.ts";
 import { keyEventJson } from "./write-key-event.ts";
 
 const MEGABYTE = 1024 * 1024;
@@ -26,7 +26,7 @@ function write(fields: Partial<NodeExtern>, before: Partial<NodeExtern> = {}): S
   return new StoreEvent("set", event.node, read(before).node, 10, { refresh: false });
 }
 
-type Body = Awaited<ReturnType<LongValues["body"]>>;
+type Body = Awaited<ReturnType<LargeValues["body"]>>;
 
 function textOf(body: Body): string {
   return typeof body === "string" ? body : body.map((chunk) => Buffer.from(chunk).toString()).join("");
@@ -56,7 +56,7 @@ const FIELDS: readonly [string, Partial<NodeExtern>][] = [
 ];
 
 test.each(FIELDS)("serializes %s correctly, also from the cache", async (_, fields) => {
-  const values = new LongValues();
+  const values = new LargeValues();
   const event = read(fields);
 
   const bodies = await Promise.all([values.body(event), values.body(event)]);
@@ -73,14 +73,14 @@ describe.each(FIELDS)("overwriting %s", (_, before) => {
       write({ ...fields, key }, { ...before, key }),
       read({ ...fields, key }),
     ];
-    const values = new LongValues();
+    const values = new LargeValues();
 
     for (const event of events) expect(textOf(await values.body(event)) === keyEventJson(event)).toBe(true);
   });
 });
 
 test("quotes each version of a large value once across reads, writes and overwrites", async () => {
-  const values = new LongValues();
+  const values = new LargeValues();
 
   const first = await values.body(read({}));
   const second = await values.body(write({}));
@@ -101,7 +101,7 @@ test("quotes each version of a large value once across reads, writes and overwri
 });
 
 test("caches a value that needs escaping on its second use, in an exactly sized buffer", async () => {
-  const values = new LongValues();
+  const values = new LargeValues();
   const event = read({ value: `"${"v".repeat(16_384)}` });
 
   const [first, second, third] = [values.body(event), values.body(event), values.body(event)];
@@ -112,7 +112,7 @@ test("caches a value that needs escaping on its second use, in an exactly sized 
 });
 
 test("never copies a value that needs no escaping", async () => {
-  const values = new LongValues();
+  const values = new LargeValues();
   const event = read({ value: "v".repeat(16_384) });
   await values.body(event);
 
@@ -124,14 +124,14 @@ test.each<[string, Partial<NodeExtern>]>([
   ["a file made anew", { value: "w".repeat(MEGABYTE), modifiedIndex: 5, createdIndex: 5 }],
   ["another file", { key: "/1/b", value: "w".repeat(MEGABYTE) }],
 ])("does not confuse %s with the cached value", async (_, fields) => {
-  const values = new LongValues();
+  const values = new LargeValues();
   await values.body(read({}));
 
   expect(textOf(await values.body(read(fields)))).toBe(keyEventJson(read(fields)));
 });
 
 test("caches at most 16 MiB, evicts the least recently used and skips oversized values", async () => {
-  const values = new LongValues();
+  const values = new LargeValues();
   const keys = Array.from({ length: 15 }, (_, n) => `/1/${n}`);
   const quoted = async (key: string): Promise<Uint8Array | undefined> =>
     valueIn(await values.body(read({ key })), "v");

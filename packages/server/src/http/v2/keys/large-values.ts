@@ -46,7 +46,7 @@ type Chunks = readonly (string | Uint8Array)[];
 type LongNode = NodeExtern & { readonly value: string };
 
 /** Builds the bodies of responses and watch events. */
-export class LongValues {
+export class LargeValues {
   /** Line cache for events that are not very long. */
   readonly lines: EventLines = new EventLines();
   readonly #kept = new ResponseCache<Kept>();

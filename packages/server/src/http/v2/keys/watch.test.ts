@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Store, type Watcher } from "@kv/store";
 import { EVENTS_PER_SLICE, FanOut } from "./fan-out.ts";
-import { LongValues } from "./large-values.ts";
+import { LargeValues } from "./large-values.ts";
 import { WatchBody } from "./watch.ts";
 
 /** With its previous value, an event of this value counts as just over 128 KiB. */
@@ -47,7 +47,7 @@ function laterSnapshot(): Uint8Array {
 describe("a watch body", () => {
   test("of a one-shot watch ends after one event", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LargeValues());
 
     const first = nextLine(body);
     set(store, "/a", "x");
@@ -61,7 +61,7 @@ describe("a watch body", () => {
   test("of a stream delivers every event in order", async () => {
     const store = newStore();
     set(store, "/a", "0");
-    const body = new WatchBody(watch(store, { stream: true, since: 1 }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: true, since: 1 }), new FanOut(), new LargeValues());
 
     expect(await nextLine(body)).toMatchObject({ node: { value: "0" } });
     const second = nextLine(body);
@@ -74,7 +74,7 @@ describe("a watch body", () => {
   test("reports missed events and then aborts", async () => {
     const store = newStore();
     const snapshot = laterSnapshot();
-    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LargeValues());
     const first = nextLine(body);
 
     store.recover(snapshot);
@@ -93,7 +93,7 @@ describe("a watch body", () => {
     const body = new WatchBody(
       watch(store, { stream: false, since: 1 }),
       new FanOut(),
-      new LongValues(),
+      new LargeValues(),
       true,
     );
     const first = body.next();
@@ -108,7 +108,7 @@ describe("a watch body", () => {
 
   test("delivers a burst to a client that keeps up, a limited number of events per iteration", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
     let count = 0;
     const reading = (async () => {
       while ((await body.next()).done !== true) count++;
@@ -128,7 +128,7 @@ describe("a watch body", () => {
   test("closes after the queued events if 16 MiB arrive while the socket is not draining", async () => {
     const store = newStore();
     set(store, "/a", LARGE_VALUE);
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
     const first = body.next();
     set(store, "/a", LARGE_VALUE);
     await first;
@@ -141,7 +141,7 @@ describe("a watch body", () => {
 
   test("ends and closes its watcher on return", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LongValues());
+    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
     const pending = nextLine(body);
     expect(store.stats().watchers).toBe(1);
 

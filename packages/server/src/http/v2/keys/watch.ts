@@ -9,7 +9,7 @@
 import type { StoreEvent, Watcher } from "@kv/store";
 import type { FanOut, Sleeper } from "./fan-out.ts";
 import { keyErrorJson } from "../../responses.ts";
-import { isVeryLong, type LongValues } from "./large-values.ts";
+import { isVeryLong, type LargeValues } from "./large-values.ts";
 
 type Line = IteratorResult<string | Uint8Array, undefined>;
 
@@ -25,7 +25,7 @@ const END: Line = { done: true, value: undefined };
 export class WatchBody implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper {
   readonly #watcher: Watcher;
   readonly #fanOut: FanOut;
-  readonly #longValues: LongValues;
+  readonly #largeValues: LargeValues;
   /** Events that may still be sent before other work gets to run. */
   #quota = FIRST_QUOTA;
   /** Whether the fan-out is going to call `wake`. */
@@ -37,10 +37,10 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
   readonly #isPoll: boolean;
 
   /** `isPoll` is true for a long poll with a waitIndex, which the client will retry from that index. */
-  constructor(watcher: Watcher, fanOut: FanOut, longValues: LongValues, isPoll: boolean = false) {
+  constructor(watcher: Watcher, fanOut: FanOut, largeValues: LargeValues, isPoll: boolean = false) {
     this.#watcher = watcher;
     this.#isPoll = isPoll;
-    this.#longValues = longValues;
+    this.#largeValues = largeValues;
     this.#fanOut = fanOut;
     watcher.onReady = (): void => this.#requestWake();
     watcher.setDraining?.(false);
@@ -98,7 +98,7 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
     const event = this.#watcher.take();
     if (event !== null) this.#quota--;
     if (event !== null && isVeryLong(event)) return this.#begin(event);
-    if (event !== null) return { done: false, value: this.#longValues.lines.lineOf(event) };
+    if (event !== null) return { done: false, value: this.#largeValues.lines.lineOf(event) };
     if (!this.#watcher.ended) return null;
     const { error } = this.#watcher;
     if (error === undefined || error === null) return END;
@@ -110,7 +110,7 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
 
   /** Starts a very long line. Its chunks are shared by all watchers of the event. */
   async #begin(event: StoreEvent): Promise<Line> {
-    const body = await this.#longValues.body(event);
+    const body = await this.#largeValues.body(event);
     if (typeof body === "string") return { done: false, value: body };
     this.#rest = body.toReversed();
     return { done: false, value: this.#rest.pop() ?? "" };
