@@ -44,7 +44,7 @@ describe("parse errors print the reason to stderr and the usage to stdout, and e
     ],
     [
       ["--initial-cluster-state=old"],
-      'invalid value "old" for flag -initial-cluster-state: invalid value (allowed: new, existing)',
+      'invalid value "old" for flag -initial-cluster-state: invalid value (allowed: new, existing, auto)',
     ],
     [
       ["--listen-client-urls=unix://foo"],
