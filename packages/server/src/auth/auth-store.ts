@@ -7,6 +7,7 @@
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../server-api.ts";
+import { AUTH_ENABLED_PATH } from "../entries/auth-path.ts";
 import { AuthError } from "./auth-error.ts";
 import { RecordDecoder } from "./record-decoder.ts";
 import type { Passwords } from "./passwords.ts";
@@ -32,7 +33,6 @@ import {
 } from "./user.ts";
 
 const ROOT = "/2";
-const SWITCH = "/2/enabled";
 const USERS = "/2/users";
 const ROLES = "/2/roles";
 
@@ -72,7 +72,7 @@ export class AuthStore {
     if (etcdIndex !== this.#switchSeenAt || reloadCount !== this.#reloadCount) {
       this.#switchSeenAt = etcdIndex;
       this.#reloadCount = reloadCount;
-      this.#isSwitchedOn = this.#server.peek(SWITCH) === "true";
+      this.#isSwitchedOn = this.#server.peek(AUTH_ENABLED_PATH) === "true";
     }
     return this.#isSwitchedOn;
   }
@@ -106,7 +106,7 @@ export class AuthStore {
    * @throws {AuthError}
    */
   async enable(): Promise<void> {
-    const paths = [SWITCH, `${USERS}/${ROOT_USER_NAME}`, `${ROLES}/${GUEST_ROLE_NAME}`];
+    const paths = [AUTH_ENABLED_PATH, `${USERS}/${ROOT_USER_NAME}`, `${ROLES}/${GUEST_ROLE_NAME}`];
     await Promise.all(paths.map((path) => this.#catchUp(path)));
     if (this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already enabled");
     if (this.user(ROOT_USER_NAME) === null) {
@@ -118,7 +118,7 @@ export class AuthStore {
 
   /** @throws {AuthError} */
   async disable(): Promise<void> {
-    await this.#catchUp(SWITCH);
+    await this.#catchUp(AUTH_ENABLED_PATH);
     if (!this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already disabled");
     await this.#setSwitch("false");
   }
@@ -156,7 +156,7 @@ export class AuthStore {
   /** @throws {AuthError} */
   async deleteUser(name: string): Promise<void> {
     if (name === ROOT_USER_NAME) {
-      await this.#catchUp(SWITCH);
+      await this.#catchUp(AUTH_ENABLED_PATH);
       if (this.isEnabled)
         throw new AuthError("E_AUTH_FORBIDDEN", "Cannot delete root user while auth is enabled.");
     }
@@ -233,7 +233,7 @@ export class AuthStore {
    * restored to before they existed.
    */
   async #setSwitch(value: "true" | "false"): Promise<void> {
-    while (!(await this.#put(SWITCH, value, { exists: true }))) this.#hasDirectories = false;
+    while (!(await this.#put(AUTH_ENABLED_PATH, value, { exists: true }))) this.#hasDirectories = false;
   }
 
   /** Performs a quorum read, after which the local record is up to date. */
@@ -260,7 +260,7 @@ export class AuthStore {
     // Sequential, because the parent must exist first.
     for (const path of DIRECTORIES)
       await this.#succeeds("PUT", path, { dir: true, prevExist: false }, ErrorCode.KeyExists);
-    await this.#succeeds("PUT", SWITCH, { val: "false", prevExist: false }, ErrorCode.KeyExists);
+    await this.#succeeds("PUT", AUTH_ENABLED_PATH, { val: "false", prevExist: false }, ErrorCode.KeyExists);
     this.#hasDirectories = true;
   }
 

@@ -18,7 +18,9 @@ import type { RequestContext, Server } from "../server-api.ts";
 import { waitUntilReady } from "../wait-ready.ts";
 import { withResolvers } from "../with-resolvers.ts";
 import { leaseError } from "./lease-errors.ts";
+import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
+import { AUTH_ENABLED_PATH } from "../entries/auth-path.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "../entries/txn/txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "../entries/txn/txn-request.ts";
 
@@ -65,8 +67,11 @@ export class TxnProposer implements TxnService, LeaseService {
     if (failure !== null) return { index: this.#deps.store.index, reads: [], writes: [], failure };
     // Copy the lists, because the request is encoded again if it is retried.
     const [checks, reads, writes] = [[...txn.checks], [...txn.reads], [...txn.writes]];
-    const request = newTxnRequest({ checks, reads, writes, time: this.#deps.clock.unixNanos() });
-    return (await this.#propose(request, context)).txn;
+    const checkCount = checks.length;
+    if (writes.some(({ lease }) => lease !== null) && this.#deps.store.peek(AUTH_ENABLED_PATH) === "true")
+      checks.push(...fenceChecks(writes));
+    const outcome = await this.#transact({ checks, reads, writes }, context);
+    return translateFenceFailure(outcome.txn, checkCount, writes);
   }
 
   async grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease> {
@@ -97,11 +102,39 @@ export class TxnProposer implements TxnService, LeaseService {
     id: string,
     user: string | null,
     context?: RequestContext,
+    authorize?: (paths: readonly string[]) => void,
   ): ReturnType<LeaseService["revoke"]> {
     this.#checkId(id);
-    const request = newTxnRequest({ leaseOps: [{ op: "revoke", lease: id, ttl: 0, owner: user }] });
+    if (authorize !== undefined) await this.#fence(id, authorize, context);
+    const writes = authorize === undefined ? [] : [fenceWrite("delete", id)];
+    const request = newTxnRequest({ writes, leaseOps: [{ op: "revoke", lease: id, ttl: 0, owner: user }] });
     const outcome = await this.#propose(request, context);
     return { lease: leaseIn(outcome, 0, id), index: outcome.txn.index };
+  }
+
+  /** Sets a lease's fence and authorizes its keys. On denial it removes the fence, unless another revocation shares it. */
+  async #fence(
+    id: string,
+    authorize: (paths: readonly string[]) => void,
+    context?: RequestContext,
+  ): Promise<void> {
+    const writes = [fenceWrite("set", id)];
+    const { txn } = await this.#transact({ checks: [fenceCheck(id, null)], writes }, context);
+    // Overwrite another revocation's fence, so that its creator cannot remove it.
+    if (txn.failure !== null) await this.#transact({ writes }, context);
+    try {
+      authorize(this.local.keysOf(id));
+    } catch (error) {
+      if (txn.failure === null)
+        await this.#transact({ checks: [fenceCheck(id, txn.index)], writes: [fenceWrite("delete", id)] });
+      throw error;
+    }
+  }
+
+  #transact(parts: Partial<Transaction>, context?: RequestContext): Promise<TxnOutcome> {
+    const request = newTxnRequest(parts);
+    request.time = this.#deps.clock.unixNanos();
+    return this.#propose(request, context);
   }
 
   #checkId(id: string): void {

@@ -1,4 +1,6 @@
+import { setImmediate } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
+import { txnBody } from "./txn-body.ts";
 import { set, TestApi } from "./txn.test.support.ts";
 
 const UNKNOWN = "0123456789abcdef";
@@ -101,13 +103,50 @@ describe("/kv/leases", () => {
     expect(await statusOf("GET /kv/leases", "alice")).toBe(401);
     expect((await api.send("POST /kv/leases", { ttl: 10 }))[0]).toBe(401);
 
-    // A guest can renew a lease without an owner, but cannot use it to list or delete protected keys.
-    expect(await statusOf(`POST /kv/leases/${ownerless}/renew`)).toBe(200);
+    // A guest cannot use a lease without an owner to refresh, list or delete protected keys.
+    expect(await statusOf(`POST /kv/leases/${ownerless}/renew`)).toBe(401);
     expect((await api.send(`GET /kv/leases/${ownerless}`))[1]["keys"]).toEqual(["/public/a"]);
     expect(await statusOf(`DELETE /kv/leases/${ownerless}`)).toBe(401);
 
     api.lines.length = 0;
     for (const id of [roots, hers]) expect(await statusOf(`DELETE /kv/leases/${id}`, "root")).toBe(200);
     expect(api.lines).toEqual([": deleted"]);
+  });
+
+  it("never revokes a protected key that is attached concurrently", async () => {
+    await using api = await TestApi.start();
+    const leases = await Promise.all(Array.from({ length: 8 }, () => api.grant(60)));
+    await api.enableAuth();
+    await api.grant(60, "root"); // caches the password
+    const outcomes = new Set<string>();
+    for (const [iterations, lease] of leases.entries()) {
+      const revocation = api.send(`DELETE /kv/leases/${lease}`);
+      for (let i = 0; i < iterations; i++) await setImmediate();
+      const attach = async () => (await api.txn({ writes: [set("/secret", { lease })] }, "root"))[0];
+      // The second write shows that a denied revocation leaves the lease usable.
+      outcomes.add([await attach(), (await revocation)[0], await attach()].join(" "));
+    }
+    expect(outcomes).toEqual(new Set(["200 401 200", "404 200 404"]));
+    expect(api.server.names("/2").toSorted()).toEqual(["enabled", "roles", "users"]);
+  });
+
+  it("rejects a key that is attached between the permission check and the revocation", async () => {
+    await using api = await TestApi.start();
+    const lease = await api.grant(60);
+    await api.enableAuth();
+    const txn = txnBody.parse({
+      checks: [{ key: "/a", exists: false }],
+      writes: [set("/a"), set("/b", { lease })],
+    });
+    let attached: unknown;
+    await api.server.leases.revoke(
+      lease,
+      "",
+      undefined,
+      () => void (attached = api.server.txn.commit?.(txn)),
+    );
+    expect(await attached).toMatchObject({
+      failure: { part: "write", position: 1, reason: "lease-not-found" },
+    });
   });
 });

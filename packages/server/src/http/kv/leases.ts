@@ -1,6 +1,7 @@
 // Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
+import type { Lease } from "@kv/store";
 import { z } from "zod";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { requireFeatureLevel } from "../../cluster/feature-level.ts";
@@ -57,7 +58,7 @@ export function leaseRoutes(deps: KvDeps): Route[] {
       access: "caller",
       audit: "deleted",
       responses: () => ({ 200: z.object({ id: z.string(), index: z.int() }) }),
-      handle: leases ? (call) => revoke(call, leases) : null,
+      handle: leases ? (call) => revoke(call, leases, deps) : null,
     }),
     route({
       method: "GET",
@@ -103,27 +104,37 @@ async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<H
 
 async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
   const user = leaseUserOf(call.caller.identity);
+  // No read barrier is needed: a lagging member catches up by applying this renewal, and denies the next one.
+  if (user !== null && leases.local.get(call.param, user) !== null) {
+    requireWrite(call.caller, leases.local.keysOf(call.param));
+    call.caller.requireAny("write");
+  }
   const { id, ttl } = await leases.renew(call.param, user);
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
 
-async function revoke(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
-  const { caller } = call;
-  if (!caller.identity.isRoot) await authorizeOwnerless(call, leases, caller);
-  const { lease, index } = await leases.revoke(call.param, leaseUserOf(caller.identity), call.request);
+async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise<HttpResponse> {
+  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false, () => undefined);
+  const user = leaseUserOf(caller.identity);
+  const authorize = user === null ? undefined : (paths: readonly string[]) => requireWrite(caller, paths);
+  // Check before proposing too, so that a caller without permission cannot fence the lease.
+  authorize?.(leases.local.keysOf(usableLease(call, leases.local, deps).id));
+  const { lease, index } = await leases.revoke(call.param, user, call.request, authorize);
   call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
 }
 
-/**
- * Requires write permission for the keys of a lease that has no owner. Reading a key reveals its lease's ID, so
- * read permission would otherwise be enough to delete the key.
- */
-async function authorizeOwnerless(call: KvCall, { local }: LeaseService, caller: Caller): Promise<void> {
-  await call.readBarrier();
-  if (local.get(call.param, null)?.owner !== null) return;
-  for (const path of local.keysOf(call.param))
-    caller.require({ key: clientKey(path), isWrite: true, recursive: false });
+/** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
+function requireWrite(caller: Caller, paths: readonly string[]): void {
+  for (const path of paths) caller.require({ key: clientKey(path), isWrite: true, recursive: false });
+}
+
+/** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
+function usableLease(call: KvCall, local: LeaseService["local"], { server }: KvDeps): Lease {
+  requireFeatureLevel(server, 1);
+  const lease = local.get(call.param, leaseUserOf(call.caller.identity));
+  if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), server.etcdIndex);
+  return lease;
 }
 
 async function show(
@@ -133,9 +144,7 @@ async function show(
   stale: boolean,
 ): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
-  requireFeatureLevel(deps.server, 1);
-  const lease = local.get(call.param, leaseUserOf(identity));
-  if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), deps.server.etcdIndex);
+  const lease = usableLease(call, local, deps);
   const keys = local
     .keysOf(lease.id)
     .map(clientKey)
