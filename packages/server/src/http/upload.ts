@@ -1,9 +1,11 @@
-// Reads a request body that may be large. If the upload budget is used up, the body stays unread until there is
+// Reads a request body that may be large. If the upload budget is used up, reading pauses until there is
 // capacity, so TCP backpressure slows the client.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
-import { uploadBudget } from "../memory/upload-budget.ts";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { uploadBudget, type Uploader } from "../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./engine/abort-check.ts";
+import { joinLatin1 } from "./engine/kv/body-text.ts";
 import { USUAL_PAUSE_MS } from "./engine/limits.ts";
 
 /** Smaller bodies bypass the budget, so that uploads never delay lock renewals and other small writes. */
@@ -18,10 +20,12 @@ export function mayBeLarge(request: HttpRequest): boolean {
 }
 
 /** The body of one request and its reservation. Call `release` once the request has been executed. */
-export class Upload {
+export class Upload implements Uploader {
   readonly #request: HttpRequest;
   readonly #limitBytes: number;
-  readonly #startMs = performance.now();
+  readonly #chunks: Uint8Array[] = [];
+  #reject: ((error: EtcdError) => void) | null = null;
+  #isReleased = false;
   #reservedBytes = 0;
 
   constructor(request: HttpRequest, limitBytes: number) {
@@ -29,40 +33,52 @@ export class Upload {
     this.#limitBytes = limitBytes;
   }
 
-  /** Returns the body like `HttpRequest.latin1`. */
+  /**
+   * Returns the body like `HttpRequest.latin1`.
+   *
+   * @throws {EtcdError} 300 if the upload is evicted.
+   */
   async latin1(): Promise<string> {
-    const length = this.#request.header("content-length");
-    if (length === undefined) return this.#readChunked();
-    const sizeBytes = Number(length);
-    if (sizeBytes >= LARGE_BODY_BYTES && sizeBytes <= this.#limitBytes) await this.#reserve(sizeBytes);
-    return this.#request.latin1(this.#limitBytes);
+    const sizeBytes = Number(this.#request.header("content-length")); // NaN if unknown
+    if (sizeBytes < LARGE_BODY_BYTES || sizeBytes > this.#limitBytes)
+      return this.#request.latin1(this.#limitBytes);
+    return new Promise((resolve, reject) => {
+      this.#reject = reject;
+      this.#readChunks().then(resolve, reject);
+    });
+  }
+
+  evict(): void {
+    this.#reject?.(
+      new EtcdError(ErrorCode.RaftInternal, "the upload is too slow and blocks other uploads", 0),
+    );
   }
 
   release(): void {
-    if (this.#reservedBytes > 0) uploadBudget.release(this.#reservedBytes);
+    if (this.#reservedBytes > 0) uploadBudget.release(this);
     this.#reservedBytes = 0;
+    this.#chunks.length = 0;
+    this.#isReleased = true;
   }
 
-  /** Reserves the maximum size once the body turns out to be large. */
-  async #readChunked(): Promise<string> {
-    const chunks: Uint8Array[] = [];
+  async #readChunks(): Promise<string> {
     let sizeBytes = 0;
-    let wasPaused = false;
+    let pausedMs = 0;
     for await (const chunk of this.#request.chunks) {
+      if (this.#isReleased) throw new HttpBodyError("aborted", "the upload was evicted");
       sizeBytes += chunk.length;
       if (sizeBytes > this.#limitBytes)
         throw new HttpBodyError("too_large", `body is longer than ${this.#limitBytes} bytes`);
-      chunks.push(chunk);
-      if (sizeBytes < LARGE_BODY_BYTES || this.#reservedBytes > 0) continue;
-      await this.#reserve(this.#limitBytes);
-      wasPaused = performance.now() - this.#startMs > USUAL_PAUSE_MS;
+      this.#chunks.push(chunk);
+      if (sizeBytes < LARGE_BODY_BYTES) continue;
+      const admitted = uploadBudget.reserve(this, sizeBytes - this.#reservedBytes);
+      this.#reservedBytes = sizeBytes;
+      if (admitted === null) continue;
+      const startMs = performance.now();
+      await admitted;
+      pausedMs += performance.now() - startMs;
     }
-    const body = Buffer.concat(chunks, sizeBytes).toString("latin1");
-    return wasPaused ? rejectIfDisconnected(body, () => this.#request.signal.aborted) : body;
-  }
-
-  async #reserve(sizeBytes: number): Promise<void> {
-    await uploadBudget.reserve(sizeBytes);
-    this.#reservedBytes = sizeBytes;
+    const body = joinLatin1(this.#chunks.splice(0));
+    return pausedMs > USUAL_PAUSE_MS ? rejectIfDisconnected(body, () => this.#request.signal.aborted) : body;
   }
 }

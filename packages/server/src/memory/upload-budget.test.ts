@@ -1,18 +1,48 @@
-import { setImmediate } from "node:timers/promises";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { ManualClock } from "../server.test.support.ts";
 import { UploadBudget } from "./upload-budget.ts";
 
-test("admits uploads in arrival order, and one larger than the capacity alone", async () => {
-  const budget = new UploadBudget(10, { allocated: () => {} });
-  const admitted: number[] = [];
-  for (const size of [4, 6, 50, 1]) void budget.reserve(size).then(() => admitted.push(size));
-  const afterRelease = async (size: number): Promise<number[]> => {
-    budget.release(size);
-    await setImmediate();
-    return admitted;
-  };
+const newUpload = () => ({ evict: vi.fn<() => void>() });
 
-  expect(await afterRelease(4)).toStrictEqual([4, 6]);
-  expect(await afterRelease(6)).toStrictEqual([4, 6, 50]);
-  expect(await afterRelease(50)).toStrictEqual([4, 6, 50, 1]);
+function setUp() {
+  const clock = new ManualClock();
+  return {
+    clock,
+    budget: new UploadBudget(10, { allocated: () => {} }, clock),
+    a: newUpload(),
+    b: newUpload(),
+    c: newUpload(),
+  };
+}
+
+test("one upload at a time exceeds the capacity, and leaves the capacity to the others", async () => {
+  const { budget, a, b, c } = setUp();
+  expect([budget.reserve(a, 6), budget.reserve(b, 4), budget.reserve(a, 50), budget.reserve(c, 6)]).toEqual([
+    null,
+    null,
+    null,
+    null,
+  ]);
+  const waiting = [budget.reserve(b, 1), budget.reserve(c, 4)];
+  expect(waiting).not.toContain(null);
+
+  budget.release(a);
+
+  for (const admitted of waiting) await admitted;
+  expect(budget.reserve(b, 50)).toBeNull();
+  expect(budget.reserve(c, 1)).not.toBeNull();
+});
+
+test("evicts an upload only if it is slow and keeps another waiting", () => {
+  const { clock, budget, a, b } = setUp();
+  void budget.reserve(a, 11);
+  clock.advance(5_000);
+  void budget.reserve(b, 11);
+  void budget.reserve(a, 2 ** 20);
+  clock.advance(5_000);
+  expect(a.evict).not.toHaveBeenCalled();
+
+  clock.advance(5_000);
+
+  expect(a.evict).toHaveBeenCalledOnce();
 });

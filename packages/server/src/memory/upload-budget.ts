@@ -1,6 +1,8 @@
 // Bounds the memory of large request bodies that are being read, parsed or proposed. The memory budget sees a write
 // only after its body has been read, so without this limit concurrent uploads alone could cause an OOM.
 
+import { ChurnMap } from "../churn-map.ts";
+import { systemClock, type Clock } from "../clock.ts";
 import { budgetBytes } from "./allocation.ts";
 import { GcPacer } from "./gc-pacer.ts";
 import { processLimits } from "./process-limits.ts";
@@ -8,40 +10,85 @@ import { processLimits } from "./process-limits.ts";
 /** Small, because a request holds about five copies of its body, from socket chunks to the raft entry. */
 const BUDGET_RATIO = 1 / 10;
 
-/** A FIFO semaphore of bytes. A request larger than the capacity runs alone. */
+/** While it keeps others waiting, an upload must receive this much per interval. */
+const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
+
+/** An upload, as the budget sees it. */
+export interface Uploader {
+  /** Fails the upload unless its body is complete. */
+  evict(): void;
+}
+
+/**
+ * Counts the bytes that uploads have received, so a slow client holds only what it has sent. Partial bodies could
+ * fill the capacity and deadlock, so one upload at a time, the overdraft, continues outside of it.
+ */
 export class UploadBudget {
   readonly #capacityBytes: number;
   readonly #pacer: Pick<GcPacer, "allocated">;
-  readonly #waiting = new Set<{ readonly sizeBytes: number; readonly admit: () => void }>();
+  readonly #clock: Pick<Clock, "after">;
+  readonly #heldBytes = new ChurnMap<Uploader, number>();
+  readonly #waiting = new Map<Uploader, { readonly sizeBytes: number; readonly admit: () => void }>();
+  /** Excludes the overdraft. */
   #usedBytes = 0;
+  #overdraft: Uploader | null = null;
+  #cancelProgressCheck: (() => void) | null = null;
 
   /** `pacer` is told about finished uploads, because a rejected one leaves garbage without applying an entry. */
-  constructor(capacityBytes: number, pacer: Pick<GcPacer, "allocated">) {
+  constructor(
+    capacityBytes: number,
+    pacer: Pick<GcPacer, "allocated">,
+    clock: Pick<Clock, "after"> = systemClock,
+  ) {
     this.#capacityBytes = capacityBytes;
     this.#pacer = pacer;
+    this.#clock = clock;
   }
 
-  /** Resolves when `sizeBytes` are reserved. The caller must `release` them. */
-  reserve(sizeBytes: number): Promise<void> {
-    return new Promise((admit) => {
-      this.#waiting.add({ sizeBytes, admit });
-      this.#admitWaiting();
+  /** Reserves `sizeBytes` more. Returns a promise if the upload must wait for them, otherwise null. */
+  reserve(upload: Uploader, sizeBytes: number): Promise<void> | null {
+    if (this.#tryReserve(upload, sizeBytes)) return null;
+    return new Promise((admit) => void this.#waiting.set(upload, { sizeBytes, admit }));
+  }
+
+  /** Releases all bytes of an upload that is not waiting. */
+  release(upload: Uploader): void {
+    if (upload === this.#overdraft) {
+      this.#overdraft = null;
+      this.#cancelProgressCheck?.();
+    } else this.#usedBytes -= this.#bytesOf(upload);
+    this.#pacer.allocated(this.#bytesOf(upload));
+    this.#heldBytes.delete(upload);
+    for (const [next, { sizeBytes, admit }] of this.#waiting) {
+      if (!this.#tryReserve(next, sizeBytes)) return;
+      this.#waiting.delete(next);
+      admit();
+    }
+  }
+
+  #tryReserve(upload: Uploader, sizeBytes: number): boolean {
+    if (upload !== this.#overdraft) {
+      if (this.#usedBytes + sizeBytes <= this.#capacityBytes) this.#usedBytes += sizeBytes;
+      else if (this.#overdraft === null) {
+        this.#overdraft = upload;
+        this.#usedBytes -= this.#bytesOf(upload);
+        this.#watchProgress(upload);
+      } else return false;
+    }
+    this.#heldBytes.set(upload, this.#bytesOf(upload) + sizeBytes);
+    return true;
+  }
+
+  #watchProgress(upload: Uploader): void {
+    const expectedBytes = this.#bytesOf(upload) + MIN_PROGRESS.sizeBytes;
+    this.#cancelProgressCheck = this.#clock.after(MIN_PROGRESS.intervalMs, () => {
+      if (this.#waiting.size > 0 && this.#bytesOf(upload) < expectedBytes) upload.evict();
+      else this.#watchProgress(upload);
     });
   }
 
-  release(sizeBytes: number): void {
-    this.#usedBytes -= sizeBytes;
-    this.#pacer.allocated(sizeBytes);
-    this.#admitWaiting();
-  }
-
-  #admitWaiting(): void {
-    for (const next of this.#waiting) {
-      if (this.#usedBytes > 0 && this.#usedBytes + next.sizeBytes > this.#capacityBytes) return;
-      this.#waiting.delete(next);
-      this.#usedBytes += next.sizeBytes;
-      next.admit();
-    }
+  #bytesOf(upload: Uploader): number {
+    return this.#heldBytes.get(upload) ?? 0;
   }
 }
 

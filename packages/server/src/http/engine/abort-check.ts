@@ -16,3 +16,12 @@ export async function rejectIfDisconnected<T>(body: T | Promise<T>, isCancelled:
   if (isCancelled()) throw new HttpBodyError("aborted", "client went away while its body waited");
   return whole;
 }
+
+/** Like {@link rejectIfDisconnected}, for a streamed body. It throws after the last chunk. */
+export async function* failIfDisconnected(
+  chunks: AsyncIterable<Uint8Array>,
+  isCancelled: () => boolean,
+): AsyncGenerator<Uint8Array> {
+  yield* chunks;
+  await rejectIfDisconnected(null, isCancelled);
+}

@@ -8,15 +8,18 @@ const SCRATCH_MAX_BYTES = 1024 * 1024;
 let scratch = Buffer.allocUnsafeSlow(128 * 1024);
 
 /** Joins the chunks into a string with one character per byte. */
-export function joinLatin1(chunks: readonly Buffer[]): string {
+export function joinLatin1(chunks: readonly Uint8Array[]): string {
   const [first] = chunks;
   if (first === undefined) return "";
-  if (chunks.length === 1) return first.toString("latin1");
+  if (chunks.length === 1 && Buffer.isBuffer(first)) return first.toString("latin1");
   let size = 0;
   for (const chunk of chunks) size += chunk.length;
   if (size > SCRATCH_MAX_BYTES) return Buffer.concat(chunks, size).toString("latin1");
   if (size > scratch.length) scratch = Buffer.allocUnsafeSlow(Math.min(2 * size, SCRATCH_MAX_BYTES));
   let end = 0;
-  for (const chunk of chunks) end += chunk.copy(scratch, end);
+  for (const chunk of chunks) {
+    scratch.set(chunk, end);
+    end += chunk.length;
+  }
   return scratch.toString("latin1", 0, size);
 }

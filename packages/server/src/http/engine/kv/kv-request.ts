@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import type { HttpBodyError, HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
-import { rejectIfDisconnected } from "../abort-check.ts";
+import { failIfDisconnected, rejectIfDisconnected } from "../abort-check.ts";
 import { remoteOf } from "../remote.ts";
 import type { BodyReader } from "./request-body.ts";
 import type { RequestHead } from "./request-head.ts";
@@ -49,7 +49,10 @@ export class KvRequest implements HttpRequest {
   }
 
   get chunks(): AsyncIterable<Uint8Array> {
-    return this.#body.chunks();
+    const chunks = this.#body.chunks();
+    return this.#body.isHeld
+      ? failIfDisconnected(chunks, () => this.#socket.readableEnded || this.#socket.destroyed)
+      : chunks;
   }
 
   get remote(): HttpRequest["remote"] {

@@ -5,7 +5,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { TLSSocket } from "node:tls";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
 import type { Connections } from "./connections.ts";
-import { rejectIfDisconnected } from "../abort-check.ts";
+import { failIfDisconnected, rejectIfDisconnected } from "../abort-check.ts";
 import { remoteOf } from "../remote.ts";
 import type { Target } from "../target.ts";
 
@@ -75,7 +75,10 @@ export class NodeRequest implements HttpRequest {
 
   get chunks(): AsyncIterable<Uint8Array> {
     this.#sendContinue();
-    return chunksOf(this.#incoming);
+    const { readableLength, readableHighWaterMark, socket } = this.#incoming;
+    const chunks = chunksOf(this.#incoming);
+    if (readableLength < readableHighWaterMark) return chunks;
+    return failIfDisconnected(chunks, () => socket.writableEnded || socket.destroyed);
   }
 
   get remote(): HttpRequest["remote"] {

@@ -160,6 +160,7 @@ export class KeysHandler {
     if (error instanceof HttpBodyError && error.code === "too_large") {
       return this.#reject(invalidForm("http: POST too large"));
     }
+    if (error instanceof EtcdError) return this.#reject(error);
     throw error; // the client has disconnected
   }
 
