@@ -172,8 +172,10 @@ export class Authorizer {
 /** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
 export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   if (identity.isRoot) return true;
+  // The root already ends in a slash. A second one would match `//*`, which covers no key in v2.
+  const asDirectory = access.key === "/" ? "/" : `${access.key}/`;
   for (const pattern of access.isWrite ? identity.write : identity.read)
-    if (covers(pattern, access.key, access) || covers(pattern, `${access.key}/`, access)) return true;
+    if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
   return false;
 }
 

@@ -1,0 +1,208 @@
+// Checks the access rules of every route in the table. Requests are generated from the route declarations.
+
+import { setImmediate } from "node:timers/promises";
+import type { HttpResponse } from "@kv/rafthttp/http";
+import fc from "fast-check";
+import { expect, test, vi } from "vitest";
+import { z } from "zod";
+import { newRequest } from "../../entries/v2/request.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import type { Route } from "./route.ts";
+import { kvRouter } from "./router.ts";
+import { routeTable } from "./routes.ts";
+import { kvDepsOf, set, TestApi } from "./txn.test.support.ts";
+
+const FILES = ["/a/x", "/a/b/y", "/ab", "/c"];
+const KEYS = ["/", "/a", "/a/b", ...FILES];
+/** Stands for the ID of the lease that each case creates. */
+const LEASE = "LEASE";
+
+const keys = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
+const patterns = fc.array(
+  fc
+    .tuple(fc.constantFrom("/", ...KEYS), fc.constantFrom("", "/", "*", "/*", "//*"))
+    .map((parts) => parts.join("")),
+  { maxLength: 3 },
+);
+
+const basic = (credentials: string) => ({ authorization: `Basic ${btoa(credentials)}` });
+const secretOf = (file: string): string => `secret-${FILES.indexOf(file)}`;
+const lineOf = ({ method, path }: Route): string => `${method} ${path}`;
+
+test("every non-public route rejects a wrong password, and a large body without permissions, unread", async () => {
+  await using api = await TestApi.start();
+  await api.enableAuth();
+  await api.send("DELETE /v2/auth/roles/guest", undefined, "root");
+  const routes = routeTable(kvDepsOf(api.server));
+  for (const route of routes.filter(({ access }) => access !== "public")) {
+    for (const credentials of [basic("root:wrong"), {}]) {
+      const request = fakeRequest(route.method, route.path, {
+        headers: { ...credentials, "content-length": "100000" },
+      });
+      const reads = [vi.spyOn(request, "latin1"), vi.spyOn(request.chunks, Symbol.asyncIterator)];
+      expect((await api.handler(request)).status, lineOf(route)).toBe(401);
+      for (const read of reads) expect(read).not.toHaveBeenCalled();
+    }
+  }
+});
+
+test("every root route that changes state or exports data logs its user", async () => {
+  await using api = await TestApi.start();
+  const notice = vi.fn<typeof silentLogger.notice>();
+  const deps = { ...kvDepsOf(api.server), logger: { ...silentLogger, notice } };
+  const unlogged: string[] = [];
+  for (const { body: _, ...route } of routeTable(deps).filter(({ access }) => access === "root")) {
+    const router = kvRouter([{ ...route, handle: (call) => call.json({}) }], deps);
+    notice.mockClear();
+    await router(fakeRequest(route.method, route.path, { headers: basic("root:secret") }));
+    if (notice.mock.lastCall?.[1]?.["by"] !== "root") unlogged.push(lineOf(route));
+  }
+  expect(unlogged).toEqual(["GET /kv/leases", "POST /kv/verify"]);
+});
+
+test(
+  "no route reveals, changes or refreshes a key that /v2 denies to the caller",
+  { timeout: 120_000 },
+  async () => {
+    await using api = await TestApi.start();
+    await api.enableAuth();
+    const { server } = api;
+    for (const route of routeTable(kvDepsOf(server))) {
+      let successCount = 0;
+      const cases = fc.record({
+        role: fc.constantFrom("alice", "guest"),
+        kv: fc.record({ read: patterns, write: patterns }),
+        owner: fc.constantFrom(null, "alice", "root"),
+        leased: fc.constantFrom(...FILES),
+        request: requestsOf(route),
+      });
+      const property = fc.asyncProperty(cases, async ({ role, kv, owner, leased, request }) => {
+        await server.do({
+          ...newRequest("PUT", `/2/roles/${role}`),
+          val: JSON.stringify({ role, permissions: { kv } }),
+        });
+        const { id } = await server.leases.grant(60, owner);
+        await resetKeys(api, leased, id);
+        const user = role === "guest" ? undefined : role;
+        const { unreadable, unwritable } = await deniedByV2(api, user);
+        const stateOf = (file: string): unknown => [
+          server.txn.read({ checks: [], reads: [`/1${file}`] }).reads,
+          file === leased && server.metrics().txns?.renewed,
+        ];
+        const before = unwritable.map(stateOf);
+        api.clock.advance(10); // a renewal then needs no timer
+
+        const headers = user === undefined ? {} : basic(`${user}:secret`);
+        const response = await api.handler(
+          fakeRequest(route.method, request.url.replaceAll(LEASE, id), {
+            headers,
+            body: request.body.replaceAll(LEASE, id),
+          }),
+        );
+
+        const text = await textOf(response);
+        for (const file of unreadable) {
+          expect(text, lineOf(route)).not.toContain(secretOf(file));
+          if (!decodeURIComponent(request.url + request.body).includes(file))
+            expect(text, lineOf(route)).not.toContain(`"${file}"`);
+        }
+        expect(unwritable.map(stateOf), lineOf(route)).toEqual(before);
+        if (response.status < 300) successCount++;
+      });
+      await fc.assert(property, { seed: 1, numRuns: route.access === "caller" ? 200 : 5 });
+      // A route whose generated requests are all invalid would pass without being tested.
+      expect(successCount > 0, lineOf(route)).toBe(route.access !== "root");
+    }
+  },
+);
+
+async function resetKeys(api: TestApi, leased: string, lease: string): Promise<void> {
+  await api.txn(
+    { writes: api.server.names("/1").map((key) => ({ op: "delete", key, recursive: true })) },
+    "root",
+  );
+  const writes = FILES.map((file) =>
+    set(file, { value: secretOf(file), lease: file === leased ? lease : undefined }),
+  );
+  expect((await api.txn({ writes }, "root"))[0]).toBe(200);
+}
+
+/** Returns the files that no spelling of a v2 request lets the user read, and those that none lets it write. */
+async function deniedByV2(
+  api: TestApi,
+  user?: string,
+): Promise<{ unreadable: string[]; unwritable: string[] }> {
+  const send = (method: string, key: string, query = "") =>
+    Promise.all(
+      [key.replace(/\/$/, ""), key.replace(/\/?$/, "/")].map((path) =>
+        api.send(`${method} /v2/keys${path}${query}`, undefined, user),
+      ),
+    );
+  const visible = JSON.stringify(await Promise.all(KEYS.map((key) => send("GET", key))));
+  const writes = await Promise.all(FILES.map((file) => send("PUT", file, "?prevExist=false")));
+  return {
+    unreadable: FILES.filter((file) => !visible.includes(secretOf(file))),
+    unwritable: FILES.filter((_, i) => writes[i]?.every(([status]) => status === 401)),
+  };
+}
+
+function requestsOf({ path, query, body }: Route): fc.Arbitrary<{ url: string; body: string }> {
+  const queries = valuesOf({ ...z.toJSONSchema(query ?? z.object({})), required: [] });
+  const bodies = body ? valuesOf(z.toJSONSchema(body.schema, { io: "input" })) : fc.constant({});
+  return fc.tuple(keys, queries, bodies).map(([key, parameters, json]) => {
+    const pairs = Object.entries(parameters ?? {}).flatMap(([name, values]) =>
+      [values].flat().map((value) => `${name}=${encodeURIComponent(String(value))}`),
+    );
+    return {
+      url: `${path.replace("/*", key).replace(/:\w+/, LEASE)}?${pairs.join("&")}`,
+      body: JSON.stringify(json),
+    };
+  });
+}
+
+/** Generates values of a JSON schema. Every free-form string is a key. */
+function valuesOf(schema: z.core.JSONSchema._JSONSchema | undefined): fc.Arbitrary<unknown> {
+  if (typeof schema !== "object") return keys;
+  const variants = schema.oneOf ?? schema.anyOf;
+  if (variants) return fc.oneof(...variants.map(valuesOf));
+  if (schema.enum ?? schema.const) return fc.constantFrom(...(schema.enum ?? [schema.const]));
+  if (schema.type === "boolean") return fc.boolean();
+  if (schema.type === "integer") return fc.integer({ min: 1, max: 60 });
+  if (schema.type === "array") return fc.array(valuesOf([schema.items].flat()[0]), { maxLength: 2 });
+  if (schema.type !== "object") return schema.pattern === undefined ? keys : fc.constant(LEASE);
+  // Base64 fields exclude their plain forms, and most numeric options only narrow or fail a request.
+  const fields = Object.entries(schema.properties ?? {}).filter(([name]) => !name.endsWith("Base64"));
+  const entries = fields.map(([name, field]) => {
+    const weight = schema.required?.includes(name)
+      ? 0
+      : typeof field === "object" && field.type === "integer"
+        ? 16
+        : 1;
+    return fc.oneof(
+      { weight, arbitrary: fc.constant([]) },
+      { weight: 4, arbitrary: valuesOf(field).map((value) => [[name, value]]) },
+    );
+  });
+  return fc.tuple(...entries).map((chosen) => Object.fromEntries(chosen.flat()));
+}
+
+/** Reads a body until it is complete or, like a watch stream, idle. */
+async function textOf(response: HttpResponse): Promise<string> {
+  const { body } = response;
+  if (!(body instanceof Object && Symbol.asyncIterator in body)) return bodyOf(response);
+  const chunks = body[Symbol.asyncIterator]();
+  let text = "";
+  for (;;) {
+    const next = await Promise.race([chunks.next(), idle()]);
+    if (next === null || next.done === true) break;
+    text += Buffer.from(next.value).toString();
+  }
+  await chunks.return?.();
+  return text;
+}
+
+async function idle(): Promise<null> {
+  for (let i = 0; i < 10; i++) await setImmediate();
+  return null;
+}
