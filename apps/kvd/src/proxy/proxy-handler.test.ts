@@ -446,6 +446,24 @@ describe("local responses", () => {
   );
 });
 
+test.each([
+  ['{"reads":[{"key":"/a"}]}', 200],
+  ['{"checks":[],"writes":[]}', 200],
+  ['{"writes":[{}]}', 501],
+  ['{"writes":[],"writ\\u0065s":[{}]}', 501],
+  ['{"other":[]}', 501],
+  ["{", 501],
+])(
+  "a read-only proxy whose first member fails responds to the transaction %s with %d",
+  async (body, status) => {
+    await restartProxy({ isReadonly: true, readMs: 0, writeMs: 0 });
+    await member((request) => void request.socket.destroy());
+    await member((_request, response) => void response.end());
+
+    expect((await fetch(`${proxy.url}/kv/txn`, { method: "POST", body })).status).toBe(status);
+  },
+);
+
 async function probe(path: string) {
   const response = await fetch(proxy.url + path);
   return [response.status, await response.text()];

@@ -7,13 +7,14 @@ import { probeResponse } from "@kv/server";
 import type { ProbeChecks } from "@kv/server";
 import type { Logger } from "../log/logger.ts";
 import type { ProxyEndpoints } from "./endpoints.ts";
+import { isReadOnlyTxn, isTxn } from "./read-only-txn.ts";
 import { UpstreamError } from "./upstream.ts";
 import type { Upstream, UpstreamRequest } from "./upstream.ts";
 
 export interface ProxyHandlerDeps {
   readonly endpoints: Pick<ProxyEndpoints, "available" | "markFailed" | "putLast">;
   readonly upstream: Pick<Upstream, "send" | "hasSent">;
-  /** Rejects all methods except GET. */
+  /** Rejects all requests except GETs and transactions without writes. */
   readonly isReadonly: boolean;
   readonly logger: Logger;
 }
@@ -26,12 +27,13 @@ const CONFIG_PATH = "/v2/config/local/proxy";
 const TEXT_TYPE = ["Content-Type", "text/plain; charset=utf-8"] as const;
 const JSON_TYPE = ["Content-Type", "application/json"] as const;
 const NO_SNIFF = ["X-Content-Type-Options", "nosniff"] as const;
+const WRITE_REJECTED: HttpResponse = { status: 501, headers: [], body: null };
 
 export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
   return (request) => {
     // If a member advertises localhost, the proxy ends up sending requests to itself.
     if (deps.upstream.hasSent(request)) return failure(LOOP_STATUS, "request loop detected");
-    if (deps.isReadonly && request.method !== "GET") return { status: 501, headers: [], body: null };
+    if (deps.isReadonly && request.method !== "GET" && !isTxn(request)) return WRITE_REJECTED;
     if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
     // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
@@ -68,7 +70,7 @@ function proxyChecks(probe: HttpRequest, deps: ProxyHandlerDeps): ProbeChecks {
 }
 
 async function forward(
-  request: UpstreamRequest & Pick<HttpRequest, "body">,
+  request: UpstreamRequest & Pick<HttpRequest, "body" | "path">,
   deps: ProxyHandlerDeps,
 ): Promise<HttpResponse> {
   const candidates = deps.endpoints.available;
@@ -80,6 +82,7 @@ async function forward(
     if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
     return failure(500, error.message);
   }
+  if (deps.isReadonly && !isRead(request, body)) return WRITE_REJECTED;
   let triedCount = 0;
   for (const endpoint of candidates) {
     triedCount++;
@@ -98,14 +101,14 @@ async function forward(
       deps.logger.warn(`failed to direct request to ${endpoint}: ${error.message}`, error.fields);
       deps.endpoints.markFailed(endpoint);
       // Never resend a write that may have been applied; the client must decide.
-      if (error.mayHaveBeenSent && !isSafe(request.method)) break;
+      if (error.mayHaveBeenSent && !isRead(request, body)) break;
     }
   }
   return failure(502, `unable to get response from ${triedCount} endpoint(s)`);
 }
 
-function isSafe(method: string): boolean {
-  return method === "GET" || method === "HEAD";
+function isRead(request: Pick<HttpRequest, "method" | "path">, body: Uint8Array): boolean {
+  return request.method === "GET" || request.method === "HEAD" || (isTxn(request) && isReadOnlyTxn(body));
 }
 
 function configResponse(request: HttpRequest, endpoints: readonly string[]): HttpResponse {

@@ -22,7 +22,9 @@ export function whenReady(
  * Returns the readiness level that a request needs. The query is parsed, because most clients send
  * `quorum=false` on local reads.
  */
-function needOf({ method, query }: HttpRequest): ReadinessLevel {
+function needOf({ method, path, query }: HttpRequest): ReadinessLevel {
+  // A read-only transaction is a POST. Every /kv/ route rejects a write that has this parameter.
+  if (path.startsWith("/kv/") && new URLSearchParams(query).get("stale") === "true") return "state";
   const isRead = method === "GET" || method === "HEAD";
   return isRead && !requestsQuorum(query) ? "state" : "log";
 }
