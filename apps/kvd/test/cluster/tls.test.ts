@@ -313,7 +313,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
 
     await member.start(flags);
     await expect(fetchText("GET", url, old, lenient)).rejects.toThrow();
-    await member.process.logged(/client-cert-rejected.*UNSPECIFIED: most often it is signed with SHA-1/);
+    await member.process.logged(/client-cert-rejected.*UNSPECIFIED: usually a SHA-1 signature/);
     await member.crash();
     member.env = { NODE_OPTIONS: "--tls-cipher-list=DEFAULT@SECLEVEL=0" };
     await member.start(flags);

@@ -120,7 +120,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(
     404,
-    `this port is for clients: tell the cluster where this member listens for members, with kvctl member update ${server.id} URL`,
+    `this is a client port, not a peer port; correct the member's peer URL with kvctl member update ${server.id} URL`,
   );
 
   const handle: HttpHandler = (request) => {

@@ -15,14 +15,11 @@ export interface BrowserChecks {
 
 const ANY = "*";
 
-const FOREIGN_ORIGIN = textResponse(
-  403,
-  "A page of another website may not write here. Its origin can be allowed with --cors.",
-);
+const FOREIGN_ORIGIN = textResponse(403, "Cross-origin request rejected. Allow the origin with --cors.");
 
 const UNKNOWN_HOST = textResponse(
   421,
-  "This server is not known by the name in the Host header. It can be allowed with --host-whitelist; with https any name is.",
+  "Host header not allowed. Add the name to --host-whitelist, or use HTTPS.",
 );
 
 /** Wraps `handler` to reject cross-origin POSTs and requests for an unknown Host. */

@@ -24,11 +24,12 @@ interface App extends AsyncDisposable {
 /** Starts an HTTP application with an embedded, minimally configured member. */
 async function startApp(
   listenerOf: (kv: ReturnType<typeof requestListener>) => NodeListener = (kv) => kv,
+  options: Parameters<typeof requestListener>[1] = {},
 ): Promise<App> {
   const directory = await temporaryDirectory();
   const lines: string[] = [];
   const member = await createServer({ name: "one", dataDir: directory.path });
-  const kv = requestListener(member, { logger: rememberingLogger(lines) });
+  const kv = requestListener(member, { ...options, logger: rememberingLogger(lines) });
   const http = createHttpServer(listenerOf(kv)).listen(0, "127.0.0.1");
   await once(http, "listening");
   return {
@@ -55,6 +56,21 @@ test("serves requests when mounted in an existing HTTP server", async () => {
   expect([written.status, written.headers.get("x-etcd-index")]).toStrictEqual([201, "4"]);
   expect(await read.json()).toMatchObject({ action: "get", node: { key: "/a", value: "1" } });
   expect((await fetch(`${app.url}/else`)).status).toBe(404);
+  expect((await fetch(`${app.url}/kv/features`)).status).toBe(404);
+});
+
+test("serves transactions and watch streams with kvApi", async () => {
+  await using app = await startApp(undefined, { kvApi: true });
+  await vi.waitUntil(() => app.member.clusterVersion, { timeout: 20_000 });
+  await fetch(`${app.url}/kv/level`, { method: "PUT", body: '{"level":1}' });
+  const [stream] = await once(get(`${app.url}/kv/watch?key=/a`), "response");
+
+  const body = JSON.stringify({ writes: [{ op: "set", key: "/a", value: "mounted" }] });
+  expect((await fetch(`${app.url}/kv/txn`, { method: "POST", body })).status).toBe(200);
+
+  let events = "";
+  for await (const chunk of stream) if ((events += String(chunk)).includes("mounted")) break;
+  expect(events).toContain('"value":"mounted"');
 });
 
 test.each(["/%762/keys/a", "http://host/v2/keys/a"])("%s does not bypass a check for /v2", async (path) => {
@@ -88,7 +104,7 @@ test("returns an error instead of writing an empty value if the body was already
 
   expect([response.status, await response.text()]).toStrictEqual([
     500,
-    expect.stringMatching(/was read before/),
+    expect.stringMatching(/was already read/),
   ]);
   expect(app.lines).toContainEqual(expect.stringMatching(/code=body-already-read/));
 });

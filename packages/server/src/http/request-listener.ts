@@ -12,11 +12,11 @@ import { NodeFront } from "./engine/node/node.ts";
 
 /** The API paths. Process endpoints such as /metrics are left to the host application. */
 const API_PATH = /^\/(?:v2(?:\/|$)|version$|health$)/;
+const KV_PATH = /^\/kv(?:\/|$)/;
 
 const PLAIN_TEXT = { "Content-Type": "text/plain; charset=utf-8" };
 
-const CONSUMED =
-  "the body of this request was read before it came to the key-value store: let that come before parsers of bodies\n";
+const CONSUMED = "the request body was already read; mount requestListener before any body parser\n";
 
 /**
  * Handles a node:http request. Non-API requests go to `next`, as in Express, or get a 404 if there is no
@@ -34,7 +34,13 @@ export type RequestListener = (
  *
  * Watches end when the member stops.
  */
-export function requestListener(server: EtcdServer, deps: Partial<ClientHandlerDeps> = {}): RequestListener {
+export function requestListener(
+  server: EtcdServer,
+  deps: Partial<ClientHandlerDeps> & {
+    /** Also serves `/kv/`. Default: false, because existing middleware may protect only `/v2`. */
+    readonly kvApi?: boolean;
+  } = {},
+): RequestListener {
   const logger = deps.logger ?? warningsOnly;
   const connections = new Connections();
   const known = new WeakSet<Socket>();
@@ -44,7 +50,7 @@ export function requestListener(server: EtcdServer, deps: Partial<ClientHandlerD
   return (incoming, outgoing, next) => {
     const [path = ""] = (incoming.url ?? "").split("?", 1);
     // Match the raw path, because that is what preceding middleware checks.
-    if (!API_PATH.test(path)) {
+    if (!API_PATH.test(path) && !(deps.kvApi === true && KV_PATH.test(path))) {
       if (next !== undefined) next();
       else if (!outgoing.headersSent) outgoing.writeHead(404, PLAIN_TEXT).end("404 page not found\n");
       return;

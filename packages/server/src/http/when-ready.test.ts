@@ -66,9 +66,7 @@ test("rejects raft requests on the client port without waiting for readiness", a
   const responses = await Promise.all([send("POST", "/raft"), send("GET", "/raft/stream/msgapp/1")]);
 
   expect(responses.map(({ status }) => status)).toEqual([404, 404]);
-  expect(await bodyOf(responses[0])).toMatch(
-    /^this port is for clients: .*kvctl member update [0-9a-f]+ URL$/m,
-  );
+  expect(await bodyOf(responses[0])).toMatch(/^this is a client port.*kvctl member update [0-9a-f]+ URL$/m);
 });
 
 test("does not accept an unauthenticated write before auth state is loaded", async () => {
@@ -131,4 +129,15 @@ test("/health and OPTIONS do not wait", async () => {
 
   expect((await send("GET", "/health")).status).toBe(503);
   expect((await send("OPTIONS", "/v2/keys/a")).status).toBe(200);
+});
+
+test("a transaction waits for a quorum unless it is stale", async () => {
+  const { send, becomeReady, needs } = starting();
+  const responses = ["/kv/txn?stale=true", "/kv/txn?stale=false", "/v2/keys/a?stale=true"].map((url) =>
+    send("POST", url),
+  );
+  becomeReady();
+  await Promise.all(responses);
+
+  expect(needs).toEqual(["state", "log", "log"]);
 });

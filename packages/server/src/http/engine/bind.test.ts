@@ -53,7 +53,7 @@ describe.each([
     [{ ...PAIR, ca: "" }, "tls.ca is empty"],
     [{ ...PAIR, ca: "", requestCert: false }, "tls.ca is empty"],
     [{ ca: ["\n"] }, "tls.ca is empty"],
-    [{ ca: TEST_CERTIFICATE + TEST_CERTIFICATE.slice(0, 200) }, "or not whole PEM"],
+    [{ ca: TEST_CERTIFICATE + TEST_CERTIFICATE.slice(0, 200) }, "or not valid PEM"],
     [{ cert: "" }, "tls.cert is empty"],
     [{ pfx: "" }, "tls.pfx is empty"],
     [{ key: Buffer.alloc(0) }, "tls.key is empty"],
@@ -81,22 +81,22 @@ describe.each([
   });
 
   test.each<[object, string | RegExp]>([
-    [{ requestCert: "true" }, "tls.requestCert has to be true or false"],
-    [{ requestCert: 1 }, "tls.requestCert has to be true or false"],
+    [{ requestCert: "true" }, "tls.requestCert must be true or false"],
+    [{ requestCert: 1 }, "tls.requestCert must be true or false"],
     [{ ca: "" }, "tls.ca is empty"],
     [{ crl: Buffer.alloc(0) }, /crl/i],
     [{ ca: false }, "tls.ca is empty"],
-    [{ ca: "/etc/kv/ca.pem" }, "or not whole PEM"],
-    [{ key: undefined }, "tls.cert and tls.key go together"],
+    [{ ca: "/etc/kv/ca.pem" }, "or not valid PEM"],
+    [{ key: undefined }, "tls.cert and tls.key must be set together"],
   ])("fails to listen with %j", async (slip, message) => {
     await expect(listen({ ...CLOSED, ...slip })).rejects.toThrow(message);
   });
 
   test.each<[object, string]>([
-    [{ requestCert: null }, "lets in who has no certificate"],
-    [{ ca: undefined }, "any authority that Node.js trusts"],
-    [{ rejectUnauthorized: false }, "lets in everybody"],
-    [{ crl: "" }, "an empty crl, so it lets in revoked certificates"],
+    [{ requestCert: null }, "client certificates are not required"],
+    [{ ca: undefined }, "any CA that Node.js trusts"],
+    [{ rejectUnauthorized: false }, "are not verified"],
+    [{ crl: "" }, "crl is empty, so revoked certificates are accepted"],
   ])("warns if client authentication is weaker than it appears (%#)", async (slip, warning) => {
     const lines: string[] = [];
 
@@ -111,7 +111,7 @@ describe.each([
 
     for (let i = 0; i < 2; i++) listener.useCertificates({ crl: [] });
 
-    expect(lines).toEqual([expect.stringContaining("may let in revoked certificates")]);
+    expect(lines).toEqual([expect.stringContaining("revoked certificates may be accepted")]);
   });
 
   test.each([
@@ -123,7 +123,7 @@ describe.each([
 
     await (await listen({ ...PAIR, ca: TEST_CERTIFICATE, ...demand }, lines)).close();
 
-    expect(lines.filter((line) => line.includes("lets in who has no certificate"))).toHaveLength(count);
+    expect(lines.filter((line) => line.includes("client certificates are not required"))).toHaveLength(count);
   });
 });
 
@@ -143,13 +143,13 @@ test("cert and key may be blank if pfx is set", () => {
 });
 
 test("rejects several CRLs in one string, because Node reads only the first", () => {
-  expect(() => changedTls(CLOSED, { crl: CRL + CRL })).toThrow("tls.crl has several lists in one text");
+  expect(() => changedTls(CLOSED, { crl: CRL + CRL })).toThrow("tls.crl has several CRLs in one string");
   expect(changedTls(CLOSED, { crl: [CRL, CRL] }).crl).toHaveLength(2);
 });
 
 test.each<[TlsOptions, string]>([
-  [{ pfx: Buffer.of(1) }, "each authority in its pfx"],
-  [{ crl: CRL, SNICallback: () => {} }, "may let in revoked certificates"],
+  [{ pfx: Buffer.of(1) }, "any CA in pfx"],
+  [{ crl: CRL, SNICallback: () => {} }, "revoked certificates may be accepted"],
 ])("warns about options that bypass ca and crl (%#)", (more, warning) => {
   expect(tlsWarnings({ ...CLOSED, ...more })).toEqual([expect.stringContaining(warning)]);
 });
@@ -157,5 +157,5 @@ test.each<[TlsOptions, string]>([
 test("reports all warnings, not only the first", () => {
   const tls = { requestCert: true, pfx: Buffer.of(1), crl: CRL, ticketKeys: Buffer.alloc(48) };
 
-  expect(tlsWarnings(tls).join("\n")).toMatch(/no ca.*in its pfx.*revoked/s);
+  expect(tlsWarnings(tls).join("\n")).toMatch(/no ca.*in pfx.*revoked/s);
 });

@@ -14,14 +14,14 @@ const HARMLESS = new Set(["ECONNRESET", "EPIPE"]);
  * Hints for unclear verification errors. Most CAs issue server-only certificates by default, and Node has no
  * specific code for weak certificates, which are common from before 2017.
  */
-const HELP: ReadonlyMap<string, string> = new Map([
+const HINTS: ReadonlyMap<string, string> = new Map([
   [
     "INVALID_PURPOSE",
-    "where it says what it is for, it needs clientAuth in its extendedKeyUsage, digitalSignature in its keyUsage, and client in its nsCertType",
+    "if present, extendedKeyUsage must include clientAuth, keyUsage digitalSignature, and nsCertType client",
   ],
   [
     "UNSPECIFIED",
-    "most often it is signed with SHA-1, or its key is too short, and it needs a new one; `openssl verify -auth_level 2` with -CAfile says why",
+    "usually a SHA-1 signature or a short key; check with `openssl verify -auth_level 2 -CAfile CA` and reissue the certificate",
   ],
 ]);
 
@@ -40,8 +40,8 @@ export function logHandshakeFailures(server: Server, logger: Logger): void {
     // Typed as Error, but the value is a code string or null.
     const rejection: unknown = socket.authorizationError;
     if (typeof rejection === "string") {
-      const help = HELP.get(rejection);
-      const reason = help === undefined ? rejection : `${rejection}: ${help}`;
+      const hint = HINTS.get(rejection);
+      const reason = hint === undefined ? rejection : `${rejection}: ${hint}`;
       warnings.warn("rejected client certificate", { code: "client-cert-rejected", reason, from });
     } else if (!HARMLESS.has(error.code ?? "")) {
       warnings.warn("TLS handshake failed", {

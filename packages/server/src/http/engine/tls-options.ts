@@ -4,18 +4,14 @@
 import type { TlsOptions } from "node:tls";
 
 const CERT_NOT_REQUESTED =
-  "this listener lets in who has no certificate, although it has a ca: say requestCert: true, or false if that is meant";
-const NO_CA =
-  "this listener has no ca, so it lets in a certificate from any authority that Node.js trusts, public ones too";
-const CERT_NOT_VERIFIED =
-  "this listener asks for certificates, but with rejectUnauthorized: false it lets in everybody";
+  "ca is set, but client certificates are not required; set requestCert to true or false";
+const NO_CA = "no ca is set, so client certificates from any CA that Node.js trusts are accepted";
+const CERT_NOT_VERIFIED = "client certificates are not verified, because rejectUnauthorized is false";
 
-const PFX_TRUSTED =
-  "this listener also lets in the clients of each authority in its pfx: give its own certificate as cert and key";
-const CRL_PASSED =
-  "this listener may let in revoked certificates: its crl holds neither in a context of SNICallback nor for a session that ticketKeys resume";
-const CRL_EMPTY =
-  "this listener has an empty crl, so it lets in revoked certificates: look at its file, or say crl: [] if nothing is revoked";
+const PFX_TRUSTED = "client certificates from any CA in pfx are also accepted; use cert and key instead";
+const CRL_BYPASSED =
+  "revoked certificates may be accepted: SNICallback contexts and ticketKeys sessions bypass crl";
+const CRL_EMPTY = "crl is empty, so revoked certificates are accepted; check the file, or pass [] for no CRL";
 
 /**
  * Checks for options that Node would misinterpret.
@@ -24,24 +20,21 @@ const CRL_EMPTY =
  */
 export function checkTls(tls: TlsOptions): void {
   // Node treats the string "true", for example from an environment variable, as false.
-  check(typeof (tls.requestCert ?? false) === "boolean", "requestCert has to be true or false");
+  check(typeof (tls.requestCert ?? false) === "boolean", "requestCert must be true or false");
   // An empty value may come from a file that is being written. Node treats it as unset, and an unset ca means
   // the default trust store. If the certificate is given in one form (cert or pfx), the other may be blank.
   if (!isFilled(tls.cert) && !isFilled(tls.pfx))
     for (const option of ["cert", "key", "pfx"] as const) check(!isEmpty(tls[option]), `${option} is empty`);
   if (isFilled(tls.cert)) check(!isEmpty(tls.key), "key is empty");
   if (tls.requestCert === true) {
-    check(isWholePem(tls.ca), "ca is empty, or not whole PEM");
+    check(isWholePem(tls.ca), "ca is empty, or not valid PEM");
     // Node accepts "" for no CRL, and callers rely on that.
-    check(
-      tls.crl === "" || isWholePem(tls.crl),
-      "crl is empty, or not whole PEM; [] says that nothing is revoked",
-    );
+    check(tls.crl === "" || isWholePem(tls.crl), "crl is empty, or not valid PEM; pass [] for no CRL");
     // Node reads only the first CRL in each string.
     const isSplit = textsOf(tls.crl).every((text) => text.split("-----BEGIN ").length <= 2);
-    check(isSplit, "crl has several lists in one text: give them as an array");
+    check(isSplit, "crl has several CRLs in one string; pass them as an array");
   }
-  check(isFilled(tls.cert) === isFilled(tls.key), "cert and tls.key go together");
+  check(isFilled(tls.cert) === isFilled(tls.key), "cert and tls.key must be set together");
 }
 
 /** Returns warnings for options that admit more clients than they appear to. */
@@ -53,7 +46,7 @@ export function tlsWarnings(tls: TlsOptions): readonly string[] {
   if (!isGiven(ca)) warnings.push(NO_CA);
   if (isFilled(tls.pfx)) warnings.push(PFX_TRUSTED);
   if (crl === "") warnings.push(CRL_EMPTY);
-  else if (isGiven(crl) && isGiven(tls.SNICallback ?? tls.ticketKeys)) warnings.push(CRL_PASSED);
+  else if (isGiven(crl) && isGiven(tls.SNICallback ?? tls.ticketKeys)) warnings.push(CRL_BYPASSED);
   return warnings;
 }
 
@@ -76,7 +69,7 @@ export function changedTls(inUse: TlsOptions, change: TlsOptions): TlsOptions {
     "rejectUnauthorized cannot be added while listening",
   );
   if (inUse.requestCert === true && textsOf(inUse.crl).some(isFilled))
-    check(named.crl !== "", "crl is empty; [] says that nothing is revoked any more");
+    check(named.crl !== "", "crl is empty; pass [] to clear the CRLs");
   next.requestCert = inUse.requestCert;
   next.rejectUnauthorized = inUse.rejectUnauthorized;
   checkTls(next);
