@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { newRequest } from "../../entries/v2/request.ts";
