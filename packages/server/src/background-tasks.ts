@@ -27,6 +27,8 @@ import { VersionMonitor } from "./cluster/version-monitor.ts";
 import { reasonOf } from "./errors.ts";
 
 const SWEEP_INTERVAL_MS = 100;
+/** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
+const LEASE_BACKLOG_INTERVAL_MS = 10;
 const PUBLISH_RETRY_MS = 500;
 const HEALTH_INTERVAL_MS = 1_000;
 /** Long, because two processes with one member ID keep overwriting each other's attributes. */
@@ -50,6 +52,7 @@ export class BackgroundTasks {
   readonly #cancels: readonly (() => void)[];
   #isStopped = false;
   #isPurging = false;
+  #cancelBacklogTick: (() => void) | null = null;
   #isPublishing = true;
   /** Members whose failed version request was logged. They are polled every few seconds, possibly for days. */
   readonly #unreachable = new Set<NodeId>();
@@ -80,6 +83,10 @@ export class BackgroundTasks {
       every(clock, SWEEP_INTERVAL_MS, () => replica.proposals.sweep()),
       every(clock, SWEEP_INTERVAL_MS, () => replica.memory.tick()),
       every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
+      every(clock, SWEEP_INTERVAL_MS, () => {
+        if (this.#cancelBacklogTick === null) this.#drainLeaseBacklog(null);
+      }),
+      () => this.#cancelBacklogTick?.(),
       every(clock, SYNC_INTERVAL_MS, () => replica.compatMode.changed()),
       every(clock, VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()),
       every(clock, SWEEP_INTERVAL_MS, () => {
@@ -175,6 +182,20 @@ export class BackgroundTasks {
     const leaseTickMs = replica.cluster.featureLevel > 0 ? this.#leaseTicker.tick() : 0;
     // Fire and forget: the next SYNC makes up for a lost time, and a lost tick only extends the leases.
     replica.node.submit(encodeSync(clock.unixNanos(), leaseTickMs));
+  }
+
+  /**
+   * Proposes extra ticks while leases are due, because one tick expires a limited number of keys. These ticks also
+   * count only elapsed time, so no lease expires early. Each waits until the lease clock has moved on from
+   * `previousClockMs`, so that they do not pile up if commits are slow.
+   */
+  #drainLeaseBacklog(previousClockMs: number | null): void {
+    const { replica, clock } = this.#deps;
+    const { hasBacklog, clockMs } = replica.store.leases;
+    this.#cancelBacklogTick = null;
+    if (!hasBacklog || !replica.leadership.isOwn) return;
+    this.#cancelBacklogTick = clock.after(LEASE_BACKLOG_INTERVAL_MS, () => this.#drainLeaseBacklog(clockMs));
+    if (clockMs !== previousClockMs) this.#sync();
   }
 
   #maybeResumeUpgrade(): void {

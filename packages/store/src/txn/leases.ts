@@ -45,6 +45,7 @@ type RemoveFiles = (action: "delete" | "expire", files: readonly LeasedFile[]) =
 export class Leases {
   readonly #tree: () => Tree;
   readonly #removeFiles: RemoveFiles;
+  #hasBacklog = false;
 
   /** @internal */
   constructor(tree: () => Tree, removeFiles: RemoveFiles) {
@@ -60,6 +61,11 @@ export class Leases {
   /** The lease clock: the sum of all ticks. */
   get clockMs(): number {
     return this.#tree().leases.clockMs;
+  }
+
+  /** Whether the last tick reached its limit of files, and left leases that were due to the next tick. */
+  get hasBacklog(): boolean {
+    return this.#hasBacklog;
   }
 
   /** Returns a lease, or null if it does not exist or belongs to another user. */
@@ -126,6 +132,7 @@ export class Leases {
       fileCount += this.#end(lease, "expire");
       leaseCount++;
     }
+    this.#hasBacklog = leaseCount < due.length;
     return leaseCount;
   }
 

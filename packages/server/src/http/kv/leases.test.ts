@@ -28,6 +28,20 @@ describe("/kv/leases", () => {
     expect(api.server.metrics().txns).toMatchObject({ granted: 1, renewed: 1, expired: 1 });
   });
 
+  it("drains a mass expiry with extra ticks, which expire no other lease early", async () => {
+    await using api = await TestApi.start();
+    await api.grant(3);
+    for (let n = 0; n < 64; n++) {
+      const lease = await api.grant(1);
+      await api.txn({ writes: Array.from({ length: 128 }, (_, i) => set(`/${n}/${i}`, { lease })) });
+    }
+    for (let ms = 0; ms < 3_000; ms += 10) await api.advance(10);
+    expect(api.server.metrics().txns).toMatchObject({ expired: 64 });
+    const { raftIndex } = api.server;
+    for (let ms = 0; ms < 500; ms += 10) await api.advance(10);
+    expect(api.server.raftIndex).toBe(raftIndex + 1);
+  });
+
   it("shows and revokes a lease, whose keys a v2 write detaches", async () => {
     await using api = await TestApi.start();
     const lease = await api.grant(10);
