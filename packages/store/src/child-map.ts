@@ -5,6 +5,7 @@
 //   #slots:  hash, position + 1 | 0, 0 | hash, position + 1 | …      open addressing; null for small directories
 //   #nodes:  node, node, null (removed), node, …
 
+import { NameIndex } from "./name-index.ts";
 import type { StoreNode } from "./node.ts";
 
 /** Directories with up to this many children use a linear search. */
@@ -23,6 +24,8 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
   #nodes: (StoreNode | null)[] = [];
   #slots: Int32Array | null = null;
   #size = 0;
+  /** Null unless the directory has been read in pages. */
+  #index: NameIndex | null = null;
   /** Length of the directory's full path in UTF-16 units; 0 for the root. Stored here so that files do not pay for it. */
   readonly pathLength: number;
 
@@ -55,6 +58,7 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     if (this.#slots !== null) put(this.#slots, hashOfName(node), this.#nodes.length);
     this.#nodes.push(node);
     this.#size++;
+    if (this.#index?.covered === this.#nodes.length - 1) this.extendIndex(1);
   }
 
   /** Removes a child and reports whether it existed. */
@@ -64,8 +68,24 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     if (this.#slots !== null) release(this.#slots, hashOf(name, 0, name.length), position);
     this.#nodes[position] = null;
     this.#size--;
+    this.#index?.delete(name);
     if (this.#nodes.length > LINEAR_SEARCH_MAX && this.#size < this.#nodes.length / 4) this.#rebuild();
     return true;
+  }
+
+  /** Adds up to `count` more children to the sorted index. Once it is complete, every write keeps it complete. */
+  extendIndex(count: number): void {
+    const index = (this.#index ??= new NameIndex());
+    const end = Math.min(index.covered + count, this.#nodes.length);
+    while (index.covered < end) {
+      const node = this.#nodes[index.covered++];
+      if (node) index.add(node);
+    }
+  }
+
+  /** Returns the visible children from the name `first` on in byte order, or null if the index is incomplete. */
+  sortedFrom(first: string): Iterable<StoreNode> | null {
+    return this.#index?.covered === this.#nodes.length ? this.#index.from(first) : null;
   }
 
   values(): MapIterator<StoreNode> {
@@ -138,6 +158,9 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     this.#nodes.forEach((node, position) => {
       moved[position] = node === null ? -1 : nodes.push(node) - 1;
     });
+    const index = this.#index;
+    if (index !== null)
+      index.covered = (moved.subarray(0, index.covered).findLast((to) => to >= 0) ?? -1) + 1;
     this.#nodes = nodes; // active iterators keep using the old array
     return moved;
   }

@@ -1,12 +1,19 @@
 // Collects a directory's children as of a copy-on-write view, in steps of a few milliseconds each.
 
-import { isHiddenName, type StoreNode } from "./node.ts";
+import type { StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 import type { CowView } from "./cow-view.ts";
 import { SortedRuns } from "./sorted-runs.ts";
 import { compareText, sortByText } from "./byte-strings.ts";
 
 /** The number of children collected and sorted per step, which takes 1 to 2 ms. */
 const RUN_LENGTH = 4_096;
+
+/**
+ * The number of children that a page adds to the directory's sorted index for each run that it scans. Indexing costs
+ * far more than scanning, so the first 16 pages share the work and none waits for all of it.
+ */
+const INDEXED_PER_RUN = RUN_LENGTH / 16;
 
 const NON_ASCII = /[\u0080-\uffff]/;
 
@@ -18,29 +25,29 @@ export interface Children {
 
 /** Selects the `count` smallest visible names from `first` on, so that a page does not sort a whole directory. */
 export class NameRange {
-  readonly #first: string;
-  readonly #count: number;
+  readonly first: string;
+  readonly count: number;
   /** An upper bound of the selected names, once enough names have been seen. */
   #last: string | null = null;
   /** Against ASCII bounds, the fast native comparison matches byte order. */
   #isAscii: boolean;
 
   constructor(first: string, count: number) {
-    this.#first = first;
+    this.first = first;
     this.#isAscii = !NON_ASCII.test(first);
-    this.#count = count;
+    this.count = count;
   }
 
   mayInclude(name: string): boolean {
     if (this.#isAscii)
-      return (this.#last === null || name <= this.#last) && name >= this.#first && !isHiddenName(name);
+      return (this.#last === null || name <= this.#last) && name >= this.first && !isHiddenName(name);
     if (this.#last !== null && compareText(name, this.#last) > 0) return false;
-    return !isHiddenName(name) && compareText(name, this.#first) >= 0;
+    return !isHiddenName(name) && compareText(name, this.first) >= 0;
   }
 
   /** Lowers the upper bound, given sorted nodes that passed `mayInclude`. */
   narrow(run: readonly StoreNode[]): void {
-    this.#last = run[this.#count - 1]?.name ?? this.#last;
+    this.#last = run[this.count - 1]?.name ?? this.#last;
     this.#isAscii &&= !NON_ASCII.test(this.#last ?? "");
   }
 }
@@ -55,8 +62,16 @@ export function* childrenAt(
   const gathered = sorted ? new SortedChildren(range) : new UnsortedChildren();
   let run: StoreNode[] = [];
   let visited = 0;
-  for (const child of directory.children?.values() ?? []) {
-    if (view.existed(child) && (range === null || range.mayInclude(child.name))) run.push(child);
+  const { children } = directory;
+  const indexed = range && children?.sortedFrom(range.first);
+  let missing = range?.count ?? Number.POSITIVE_INFINITY;
+  const isPaged = Number.isFinite(missing) && (children?.size ?? 0) > INDEXED_PER_RUN;
+  for (const child of indexed ?? children?.values() ?? []) {
+    if (isPaged && visited % RUN_LENGTH === 0) children?.extendIndex(INDEXED_PER_RUN);
+    if (view.existed(child) && (range === null || range.mayInclude(child.name))) {
+      run.push(child);
+      if (indexed && --missing === 0) break;
+    }
     if (++visited % RUN_LENGTH !== 0) continue;
     gathered.add(run);
     run = [];

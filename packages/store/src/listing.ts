@@ -5,9 +5,9 @@ import { assert } from "./assert.ts";
 import type { ChildMap } from "./child-map.ts";
 import { childrenAt, NameRange, type Children } from "./cow-children.ts";
 import { secondsUntil, type Now } from "./node-extern.ts";
-import { isHiddenName, type StoreNode } from "./node.ts";
+import type { StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
-import { isBelow } from "./path.ts";
+import { isBelow, isHiddenName } from "./path.ts";
 import type { Tree } from "./tree.ts";
 
 /** The work per slice, in nodes. It takes 2 to 3 ms including serialization. */

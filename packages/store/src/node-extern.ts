@@ -1,6 +1,7 @@
 // The external representation of a node: an immutable copy for events and responses. Hot path.
 
-import { isHiddenName, type StoreNode } from "./node.ts";
+import type { StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 import { sortByText } from "./byte-strings.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
 

@@ -74,8 +74,3 @@ export function pathOf(node: StoreNode): string {
   for (let at: StoreNode = node; at.parent !== null; at = at.parent) path = `/${at.name}${path}`;
   return path === "" ? "/" : path;
 }
-
-/** Reports whether a name starts with `_`, which hides the node from listings. */
-export function isHiddenName(name: string): boolean {
-  return name.charCodeAt(0) === 0x5f;
-}

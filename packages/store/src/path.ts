@@ -88,3 +88,8 @@ function cleanSlowly(path: string): string {
   }
   return `/${components.join("/")}`;
 }
+
+/** Reports whether a name starts with `_`, which hides the node from listings. */
+export function isHiddenName(name: string): boolean {
+  return name.charCodeAt(0) === 0x5f;
+}

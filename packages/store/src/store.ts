@@ -13,7 +13,7 @@ import type { ChangeLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
-import { isHiddenName, pathOf, type NodeView, type StoreNode } from "./node.ts";
+import { pathOf, type NodeView, type StoreNode } from "./node.ts";
 import { expandedExternOf, type Now } from "./node-extern.ts";
 import type {
   CompareAndSwapOptions,
@@ -27,7 +27,7 @@ import type {
   UpdateOptions,
   WatchOptions,
 } from "./options.ts";
-import { canonicalPath } from "./path.ts";
+import { canonicalPath, isHiddenName } from "./path.ts";
 import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
 import { Rules } from "./preconditions.ts";

@@ -1,7 +1,8 @@
 // Iterates over a subtree for offline tools. The store must not change during the iteration.
 
 import { compareText } from "./byte-strings.ts";
-import { isHiddenName, type StoreNode } from "./node.ts";
+import type { StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
 /** A node returned by `Store.walk`. */
