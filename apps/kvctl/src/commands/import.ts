@@ -11,6 +11,7 @@ import { readEntries } from "../dump/read.ts";
 import { parseDump } from "../dump/etcd04.ts";
 import type { Entry } from "../dump/format.ts";
 import { decodeText } from "../io/text-file.ts";
+import { shouldBatch } from "../dump/batches.ts";
 import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
 import { writeEntries } from "../dump/write.ts";
 import { checkAtomic, writeAtomically } from "../dump/write-atomic.ts";
@@ -135,6 +136,7 @@ async function write(
   const index = await writeEntries(session.client, entries, {
     root,
     concurrency,
+    isBatched: await shouldBatch(session.client, entries),
     retryTimeoutMs: IMPORT_RETRY_TIMEOUT_MS,
     onWritten: (entry) => {
       onWritten(entry);

@@ -1,6 +1,6 @@
-// Writes entries in one transaction, for `import --atomic`.
+// Writes entries in one transaction, for `import --atomic` and for each batch of a large import.
 
-import type { Client } from "@kv/client";
+import type { Client, CommitOptions } from "@kv/client";
 import { argumentError } from "../errors.ts";
 import type { Entry } from "./format.ts";
 
@@ -30,11 +30,11 @@ export function checkAtomic(entries: readonly Entry[]): void {
 export async function writeAtomically(
   client: Client,
   entries: readonly Entry[],
-  { root, signal }: { readonly root: string; readonly signal: AbortSignal | undefined },
+  { root, ...options }: { readonly root: string } & CommitOptions,
 ): Promise<number> {
   const txn = client.txn();
   for (const { key, value, ttl } of entries) {
     if (value !== null) txn.set(root.replace(/\/+$/, "") + key, value, { ttl: ttl ?? undefined });
   }
-  return (await txn.commit({ signal })).index;
+  return (await txn.commit(options)).index;
 }

@@ -1,10 +1,13 @@
 // Writes entries to a v2 server. The writes are idempotent, so one with an unknown outcome is retried.
 
+import { dirname } from "node:path/posix";
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult } from "@kv/client";
 import { failure } from "../errors.ts";
+import { batchesOf } from "./batches.ts";
 import { createRetrier, forEachConcurrently, isTransient } from "./bulk.ts";
 import type { Entry } from "./format.ts";
+import { writeAtomically } from "./write-atomic.ts";
 
 export interface WriteEntriesOptions {
   /**
@@ -14,6 +17,8 @@ export interface WriteEntriesOptions {
   readonly root: string;
   /** The number of concurrent writes, at least 1. */
   readonly concurrency: number;
+  /** Whether to write many keys per request, which needs feature level 1. Default: false. */
+  readonly isBatched?: boolean;
   /** How long to retry after the last successful write. Default: 0. */
   readonly retryTimeoutMs?: number;
   /**
@@ -34,28 +39,54 @@ export interface WriteEntriesOptions {
 export async function writeEntries(
   client: Client,
   entries: readonly Entry[],
-  { root, concurrency, retryTimeoutMs = 0, guest, onWritten }: WriteEntriesOptions,
+  { root, concurrency, isBatched = false, retryTimeoutMs = 0, guest, onWritten }: WriteEntriesOptions,
 ): Promise<number> {
   const startMs = performance.now();
   const retry = createRetrier(retryTimeoutMs);
   const above = root.replace(/\/+$/, "");
   const pathOf = (key: string): string => (key === "" && above !== "" ? root : above + key);
+  const parents = new Set(isBatched ? entries.map(({ key }) => dirname(above + key)) : []);
+  const created = new Set<string>();
+  const implicit: Entry[] = [];
   for (const entry of entries) {
     if (entry.value !== null) continue;
-    const path = pathOf(entry.key);
+    const path = above + entry.key;
+    // A new directory has no key or TTL to replace, so its subdirectories can be created by their contents.
+    if (entry.ttl === null && parents.has(path) && created.has(dirname(path))) {
+      created.add(path);
+      implicit.push(entry);
+      continue;
+    }
     // The root always exists and is read-only.
-    if (path !== "") await retry(() => writeDirectory(client, path, entry.ttl));
+    if (path !== "" && (await retry(() => writeDirectory(client, pathOf(entry.key), entry.ttl))))
+      created.add(path);
     onWritten(entry);
   }
   const set = guestFirstSetter(client, guest);
   let index = 0;
-  await forEachConcurrently(entries, concurrency, async (entry) => {
-    const { key, value, ttl } = entry;
-    if (value === null) return;
-    const { node } = await retry(() => set(pathOf(key), value, ttl));
-    index = Math.max(index, node.modifiedIndex);
-    onWritten(entry);
-  });
+  const files = entries.filter(({ value }) => value !== null);
+  await forEachConcurrently(
+    isBatched ? batchesOf(files) : files.map((file) => [file]),
+    concurrency,
+    async (batch) => {
+      if (batch.length > 1) {
+        try {
+          const committed = await retry(() => writeAtomically(client, batch, { root, idempotent: true }));
+          index = Math.max(index, committed);
+          return batch.forEach((entry) => onWritten(entry));
+        } catch (error) {
+          // Single writes have fewer limits, and otherwise report the key that is at fault.
+          if (!isRejection(error)) throw error;
+        }
+      }
+      for (const entry of batch) {
+        const { node } = await retry(() => set(pathOf(entry.key), entry.value ?? "", entry.ttl));
+        index = Math.max(index, node.modifiedIndex);
+        onWritten(entry);
+      }
+    },
+  );
+  for (const entry of implicit) onWritten(entry);
   // A key written after its directory expired recreates the directory without a TTL, making it permanent.
   const lastedSeconds = (performance.now() - startMs) / 1_000 + CLOCK_SKEW_SECONDS;
   for (const { key, value, ttl } of entries) {
@@ -82,12 +113,16 @@ function guestFirstSetter(
         return await guest.keys.set(path, value, options);
       } catch (error) {
         // The denial may also come from a proxy that requires the password.
-        if (!(error instanceof EtcdError || error instanceof ClientError) || isTransient(error)) throw error;
+        if (!isRejection(error)) throw error;
         closed.add(directory);
       }
     }
     return client.keys.set(path, value, options);
   };
+}
+
+function isRejection(error: unknown): boolean {
+  return (error instanceof EtcdError || error instanceof ClientError) && !isTransient(error);
 }
 
 /** The allowance for clock skew between the member that set a TTL and the leader that expires it. */
@@ -105,13 +140,16 @@ async function restoreDirectoryTtl(client: Client, path: string, ttl: number): P
   }
 }
 
-async function writeDirectory(client: Client, path: string, ttl: number | null): Promise<void> {
+/** Returns false if the directory already existed. */
+async function writeDirectory(client: Client, path: string, ttl: number | null): Promise<boolean> {
   try {
     // unlike an update, this replaces a key
     await client.keys.setDir(path, { ttl: ttl ?? undefined, idempotent: true });
+    return true;
   } catch (error) {
     if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotFile)) throw error;
     if (ttl !== null || (await mayHaveTtl(client, path))) await setDirectoryTtl(client, path, ttl);
+    return false;
   }
 }
 

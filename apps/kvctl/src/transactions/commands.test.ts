@@ -167,3 +167,37 @@ describe("import --atomic", () => {
     expect(await server.client.keys.find("/to/a")).toBeNull();
   });
 });
+
+describe("a large import", () => {
+  const TREE = Array.from({ length: 300 }, (_, i) => [
+    { key: `/${100 + i}`, dir: true },
+    { key: `/${100 + i}/k`, value: `é${i}` },
+  ]).flat();
+
+  test("writes the whole tree with a few requests", async () => {
+    const lines = [
+      { key: "", dir: true },
+      ...TREE,
+      { key: "/empty", dir: true },
+      { key: "/expiring", dir: true, ttl: 600 },
+      { key: "/expiring/k", value: "", ttl: 600 },
+      { key: "/large", value: "v".repeat(1_100_000) },
+    ];
+    const { stderr } = await runWithFile(lines, "import", "--debug", "/to/");
+    expect(stderr.match(/-X (?:PUT|POST)/g)).toHaveLength(7);
+    expect(stderr).toContain("imported 605 of 605 keys");
+    const expected = lines.map((line) => `${JSON.stringify(line)}\n`).join("");
+    expect(withoutSeconds((await run("export", "/to")).stdout)).toBe(withoutSeconds(expected));
+  });
+
+  test("replaces a key with a directory, and writes a rejected batch key by key", async () => {
+    await server.client.keys.set("/to/100", "a file");
+    await server.client.keys.mkdir("/to/102/k");
+    const { stderr } = await runWithFile([{ key: "", dir: true }, ...TREE], "import", "-c", "1", "/to");
+    expect(stderr).toMatch(/imported 303 of 601 keys\n.*102: Not a file \(\/to\/102\/k\)/);
+    expect(await server.client.keys.getMany(["/to/100/k", "/to/103/k"])).toMatchObject([
+      { value: "é0" },
+      null,
+    ]);
+  });
+});
