@@ -66,7 +66,7 @@ export const REPLICA = [
     row: 510,
     name: "an asynchronous restore is not awaited",
     edits: [["replica/replicated-state.ts", "return isPromise(restoring)", "return false"]],
-    tests: ["testing/check-machine"],
+    tests: ["replica/replicated-state"],
   },
   {
     row: 511,
