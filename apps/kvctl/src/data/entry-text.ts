@@ -1,6 +1,6 @@
 // Formats one-line summaries of WAL entries. Values are never shown.
 
-import { summarize, summarizeTxn, type TxnSummary } from "@kv/server/stored";
+import { summarize, summarizeRequest, type RequestSummary, type TxnSummary } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";
@@ -20,17 +20,19 @@ export function formatPosition({ segment, offset }: FramePosition): string {
 }
 
 function wordsOf(entry: Entry): string {
-  const txn = summarizeTxn(entry);
-  if (txn !== null) return txnWords(txn);
+  const request = summarizeRequest(entry);
+  if (request !== null) return `${request.method} ${requestWords(request)}`.trimEnd();
   const summary = summarize(entry);
   if (summary.kind === "empty") return "empty entry (new leader)";
-  if (summary.kind === "v3") return "v3 request";
   if (summary.kind === "membership") {
     return `${summary.change} member ${summary.memberId} ${summary.peerUrls.join(",")}`.trimEnd();
   }
-  const { method, path, val } = summary.request;
-  const size = val === "" ? "" : ` (${Buffer.byteLength(val)} bytes)`;
-  return `${method} ${onOneLine(path)}${size}`.trimEnd();
+  return "v3 request";
+}
+
+function requestWords(request: RequestSummary): string {
+  if ("operations" in request) return txnWords(request);
+  return onOneLine(request.path) + (request.valueBytes === 0 ? "" : ` (${request.valueBytes} bytes)`);
 }
 
 function txnWords({ checkCount, operations }: TxnSummary): string {
@@ -39,5 +41,5 @@ function txnWords({ checkCount, operations }: TxnSummary): string {
     ...operations.slice(0, OPERATIONS_SHOWN).map(({ op, target }) => `${op} ${onOneLine(target)}`),
     ...(operations.length > OPERATIONS_SHOWN ? [`${operations.length - OPERATIONS_SHOWN} more`] : []),
   ];
-  return `TXN ${parts.join(", ")}`;
+  return parts.join(", ");
 }

@@ -1,8 +1,7 @@
 // `data inspect --log` lists each WAL entry with its position and a summary, without values.
 
-import { summarize, summarizeTxn, type TxnSummary } from "@kv/server/stored";
+import { summarize, summarizeRequest, type TxnSummary } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
-import { formatTimestamp } from "@kv/store";
 import { nodeFileSystem, readAfterCorruption, scanLog } from "@kv/wal";
 import type { FramePosition, SnapshotPosition } from "@kv/wal";
 import { readSnapshots } from "@kv/wal/snap";
@@ -65,20 +64,11 @@ async function startOf({ snap }: MemberPaths): Promise<SnapshotPosition> {
 function listed(entry: Entry, at: FramePosition, isLost: boolean): ListedEntry {
   const { index, term } = entry;
   const common = { index, term, segment: at.segment, offset: at.offset, isLost };
-  const txn = summarizeTxn(entry);
-  if (txn !== null) return { ...common, kind: "request", method: "TXN", ...txn };
+  const request = summarizeRequest(entry);
+  if (request !== null) return { ...common, kind: "request", ...request };
   const summary = summarize(entry);
   if (summary.kind === "membership") {
     return { ...common, kind: summary.kind, change: summary.change, memberId: summary.memberId };
   }
-  if (summary.kind !== "request") return { ...common, kind: summary.kind };
-  const { method, path, val, expiration } = summary.request;
-  return {
-    ...common,
-    kind: summary.kind,
-    method,
-    path,
-    valueBytes: Buffer.byteLength(val),
-    expiration: expiration === 0n ? null : formatTimestamp(expiration),
-  };
+  return { ...common, kind: summary.kind };
 }

@@ -3,29 +3,19 @@
 //
 // Hot path: one call per committed entry.
 
-import {
-  ConfChangeType,
-  EntryType,
-  NONE,
-  RaftError,
-  type ConfChange,
-  type Entry,
-  type NodeId,
-} from "@kv/raft";
-import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
+import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "@kv/raft";
+import { EtcdError } from "@kv/store";
 import { assert } from "../assert.ts";
-import { ETCD_35, VERSION_PATH, type Cluster } from "../cluster/cluster.ts";
 import type { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import { ClusterDataError } from "../errors.ts";
 import type { IdGenerator } from "../propose/id-generator.ts";
 import { decodeMemberContext, isPromotion, learnerIn } from "../cluster/member.ts";
-import { decodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
-import { MemberError, resultOf, type Member } from "../server-api.ts";
-import type { Applied, Proposal } from "../propose/proposals.ts";
+import { peekRequestId } from "../entries/v2/request-codec.ts";
+import { MemberError, type Member } from "../server-api.ts";
+import { decodeEntry, isV2Request, type Applied, type Proposal } from "../entries/kinds.ts";
 import { TxnApplier } from "./txn-applier.ts";
-import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
-import { HASH_PATH, type Request } from "../entries/v2/request.ts";
 import type { Wait, Waiter } from "../propose/wait.ts";
+import { V2Applier, type V2ApplierDeps } from "./v2-applier.ts";
 
 /** Receives applied membership changes, in order to update the transport or stop a removed member. */
 export interface MembershipObserver {
@@ -38,21 +28,13 @@ export interface MembershipObserver {
 /** The result of an applied conf change: the reason for its rejection, or null on success. */
 export type ConfChangeOutcome = MemberError | null;
 
-export interface ApplierDeps {
-  readonly store: Store;
-  readonly cluster: Cluster;
+export interface ApplierDeps extends V2ApplierDeps {
   readonly ids: IdGenerator;
   readonly requests: Pick<Wait<Proposal, Applied>, "take">;
   readonly membership: Pick<ConfChangeProposer, "settle">;
   readonly members: MembershipObserver;
   /** Called for an entry that is not a v2 request. Such an entry is skipped at feature level 0 and fatal above. */
   readonly onForeignEntry: (index: number) => void;
-  /** Called for an entry that asks every member to hash its state. It must not change the store. */
-  readonly onHashRequest?: () => void;
-  /**
-   * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
-   */
-  readonly mayUpdateDirectory?: () => boolean;
 }
 
 /** Applies entries in order. `index` and `term` are those of the last applied entry. */
@@ -61,11 +43,13 @@ export class Applier {
   term: number;
   readonly txns: TxnApplier;
   readonly #deps: ApplierDeps;
+  readonly #v2: V2Applier;
   readonly #idHalves = new Uint32Array(2);
 
   constructor(deps: ApplierDeps, applied: { readonly index: number; readonly term: number }) {
     this.#deps = deps;
     this.txns = new TxnApplier(deps.store);
+    this.#v2 = new V2Applier(deps, this.txns);
     this.index = applied.index;
     this.term = applied.term;
   }
@@ -117,9 +101,9 @@ export class Applier {
       : -1;
     const waiter = suffix < 0 ? null : this.#deps.requests.take(suffix);
     // Skip decoding if the waiter holds the request: the bytes decode to the same value
-    // (request-codec.test.ts). A TXN entry is always decoded, so it need not have this property.
+    // (request-codec.test.ts). Other kinds are always decoded, so they need not have this property.
     const own = waiter?.value;
-    const request = own === undefined || own.method === "TXN" ? requestIn(data) : own;
+    const request = own !== undefined && isV2Request(own) ? own : decodeEntry(data);
     if (request === null) {
       if (this.#deps.cluster.featureLevel > 0) {
         const message = "cannot apply an entry with an unknown method";
@@ -135,87 +119,23 @@ export class Applier {
   }
 
   #execute(request: Proposal, waiter: Waiter<Proposal, Applied> | null): void {
-    if (request.method === "TXN") {
-      const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : []);
-      waiter?.resolve(outcome);
-      return;
-    }
-    let done: StoreEvent | Listing | null = null;
-    try {
-      // Every member counts a quorum read, but only the one with a waiter executes it.
-      if (waiter === null && request.method === "QGET") this.#deps.store.countRead(request.path);
-      else done = this.#dispatch(request);
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      waiter?.reject(error);
-      return;
-    }
-    if (done !== null) waiter?.resolve(resultOf(done));
-    // The request had no effect. This is etcd's error text for that case.
-    else waiter?.reject(new EtcdError(ErrorCode.RaftInternal, "received response with no Event/Watcher!", 0));
-  }
-
-  #dispatch(request: Request): StoreEvent | Listing | null {
-    const { store } = this.#deps;
     switch (request.method) {
       case "PUT":
-        return this.#put(request);
       case "POST":
-        return store.create(request.path, {
-          dir: request.dir,
-          value: request.val,
-          unique: true,
-          expiration: expirationOf(request),
-        });
       case "DELETE":
-        return request.prevIndex !== 0 || request.prevValue !== ""
-          ? store.compareAndDelete(request.path, {
-              prevValue: request.prevValue,
-              prevIndex: request.prevIndex,
-            })
-          : store.delete(request.path, { dir: request.dir, recursive: request.recursive });
       case "QGET":
-        return store.read(request.path, { recursive: request.recursive, sorted: request.sorted });
       case "SYNC":
-        if (request.path === HASH_PATH) this.#deps.onHashRequest?.();
-        store.deleteExpired(request.time);
-        if (request.leaseTickMs !== undefined) this.txns.tick(request.leaseTickMs);
-        return null;
       case "GET":
       case "HEAD":
-        break; // never proposed, and without effect if they were
+        this.#v2.apply(request, waiter);
+        return;
+      case "TXN": {
+        const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : []);
+        waiter?.resolve(outcome);
+        return;
+      }
     }
-    return null;
-  }
-
-  #put(request: Request): StoreEvent | null {
-    const { store, cluster } = this.#deps;
-    const { path, prevExist, prevValue, prevIndex, val: value, dir } = request;
-    const expiration = expirationOf(request);
-    const refresh = request.refresh === true;
-    if (prevExist === false) return store.create(path, { dir, value, unique: false, expiration });
-    if (prevIndex !== 0 || prevValue !== "") {
-      return store.compareAndSwap(path, { prevValue, prevIndex, value, expiration, refresh });
-    }
-    if (prevExist === true) {
-      if (value === "" && this.#rejectsDirectoryUpdate(path))
-        throw new EtcdError(ErrorCode.NotAFile, path, store.index);
-      return store.update(path, { value, expiration, refresh });
-    }
-    if (path.includes("/0/") && !cluster.beforePut(path, value)) return null;
-    return store.set(path, { dir, value, expiration, refresh });
-  }
-
-  /**
-   * Whether to reject a directory update. etcd 3.5 rejects these but keeps the entry in its WAL. Applying it
-   * here could set a TTL that expires a directory that etcd kept.
-   */
-  #rejectsDirectoryUpdate(path: string): boolean {
-    const { store, mayUpdateDirectory } = this.#deps;
-    const isEtcd35 = store.peek(VERSION_PATH) === ETCD_35;
-    if (!isEtcd35 && mayUpdateDirectory === undefined) return false;
-    const isDirectory = (store.peekNode(cleanPath(path))?.children ?? null) !== null;
-    return isDirectory && (isEtcd35 || mayUpdateDirectory?.() === false);
+    request satisfies never; // fails to compile if a kind has no case
   }
 
   #changeMembership(change: ConfChange): ConfChangeOutcome {
@@ -268,20 +188,6 @@ export class Applier {
     this.#deps.cluster.updatePeerUrls(member.id, member.peerUrls);
     this.#deps.members.memberUpdated(member);
     return null;
-  }
-}
-
-function expirationOf(request: Request): bigint | null {
-  return request.expiration === 0n ? null : request.expiration;
-}
-
-/** Decodes an entry's request. Returns null if the bytes are neither a v2 request nor a TXN. */
-function requestIn(data: Uint8Array): Proposal | null {
-  try {
-    return decodeTxnRequest(data) ?? decodeRequest(data);
-  } catch (error) {
-    if (error instanceof RaftError && error.code === "E_CODEC") return null;
-    throw error;
   }
 }
 

@@ -15,6 +15,7 @@ import {
 import { MemberError, type Member } from "../server-api.ts";
 import { ClusterDataError } from "../errors.ts";
 import { isLowerRelease, isVersion, NEWER_KVD_REQUIRED, requiresNewerKvd } from "./versions.ts";
+import { VERSION_PATH } from "../entries/v2/request.ts";
 
 /** The initial directories of a store: /0 for cluster metadata and /1 for client keys. */
 export const NAMESPACES: readonly string[] = ["/0", "/1"];
@@ -44,9 +45,6 @@ export function attributesPath(id: NodeId): string {
 export function autoPromotePath(id: NodeId): string {
   return `${MEMBERS}/${id}/autoPromote`;
 }
-
-/** The key at which the leader writes the cluster version. */
-export const VERSION_PATH = "/0/version";
 
 /** The cluster version of an etcd 3.5 cluster. */
 export const ETCD_35 = "3.5.0";

@@ -3,7 +3,7 @@
 
 import type { MemoryStorage } from "@kv/raft";
 import type { Member } from "../server-api.ts";
-import { mentionsPath, summarize } from "../entries/summary.ts";
+import { mentionsPath, v2RequestIn } from "../entries/summary.ts";
 import { attributesPath, MEMBERS } from "./cluster.ts";
 import { ConfChangeFold } from "./conf-change-fold.ts";
 import { parseAttributes } from "./member.ts";
@@ -24,9 +24,9 @@ export function loggedMembers(
   const added = new ConfChangeFold().applyEntries(entries).members.values();
   const members = new Map([...added, ...applied].map((member) => [attributesPath(member.id), member]));
   for (const entry of entries) {
-    const summary = mentionsPath(entry, MEMBERS) ? summarize(entry) : null;
-    if (summary?.kind !== "request") continue;
-    const { path, val } = summary.request;
+    const request = mentionsPath(entry, MEMBERS) ? v2RequestIn(entry) : null;
+    if (request === null) continue;
+    const { path, val } = request;
     const member = members.get(path);
     if (member !== undefined) members.set(path, { ...member, ...parseAttributes(val) });
   }

@@ -8,11 +8,10 @@
 
 import type { Store } from "@kv/store";
 import type { Logger } from "../logger.ts";
-import type { Proposal } from "../propose/proposals.ts";
-import type { Request } from "../entries/v2/request.ts";
+import { kindOf, type Proposal } from "../entries/kinds.ts";
 import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
-import { txnBytes, valueBytes, writeBytes } from "../entries/write-cost.ts";
+import { valueBytes, writeBytes } from "../entries/write-cost.ts";
 
 /** Smaller writes are not tracked while they are in flight. The connection limit bounds their total. */
 const TRACKED_BYTES = 4_096;
@@ -106,13 +105,13 @@ export class MemoryBudget {
   }
 
   /**
-   * Decides whether a PUT, a POST or a TXN that adds data may be proposed.
+   * Decides whether a request that adds data may be proposed.
    *
    * @returns null if the write is rejected. Otherwise the bytes that were reserved for it, often 0, which the caller
    * must `release` when the write has been applied or has failed.
    */
   admit(request: Proposal): number | null {
-    const costBytes = request.method === "TXN" ? txnBytes(request) : writeBytes(request);
+    const costBytes = kindOf(request).costBytes(request);
     if (costBytes > this.#headroomBytes() && !this.#fitsAfterAll(request, costBytes)) {
       this.#countRejection(costBytes);
       return null;
@@ -148,7 +147,7 @@ export class MemoryBudget {
   #fitsAfterAll(request: Proposal, costBytes: number): boolean {
     this.#deps.store.reclaim();
     let [growthBytes, newBytes] = [costBytes, 0];
-    for (const write of possibleOverwrites(request)) {
+    for (const write of kindOf(request).overwrites(request)) {
       const existing = this.#deps.store.peekNode(write.path);
       if (existing === null) continue;
       newBytes += valueBytes(write.val);
@@ -174,9 +173,4 @@ export class MemoryBudget {
       limitBytes: this.#limit.keysBytes,
     });
   }
-}
-
-function possibleOverwrites(request: Proposal): readonly Pick<Request, "path" | "val">[] {
-  if (request.method !== "TXN") return request.method === "PUT" ? [request] : [];
-  return request.writes.filter(({ op }) => op === "set").map(({ path, value }) => ({ path, val: value }));
 }

@@ -220,7 +220,7 @@ test("rejects sets and grants but allows deletes, renewals and revocations when 
     ...(["grant", "renew", "revoke"] as const).map((op) => newTxnRequest({ leaseOps: [{ ...fields, op }] })),
   ];
 
-  const settled = Promise.allSettled(requests.map((request) => proposals.proposeTxn(request, null)));
+  const settled = Promise.allSettled(requests.map((request) => proposals.propose(request, null)));
   proposals.stop();
   await settled;
 

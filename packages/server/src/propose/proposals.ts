@@ -18,16 +18,15 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
-import { validateRequest } from "../entries/v2/validate-request.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
-import { newRequest, type Request } from "../entries/v2/request.ts";
-import type { RequestContext, Result } from "../server-api.ts";
-import { encodeTxnRequest } from "../entries/txn/txn-codec.ts";
-import type { TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";
+import { newRequest } from "../entries/v2/request.ts";
+import type { RequestContext } from "../server-api.ts";
 import { Wait, type Sent, type Waiters } from "./wait.ts";
+import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
+import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
@@ -60,12 +59,6 @@ interface Mark {
   readonly suffix: number;
   readonly before: Set<number>;
 }
-
-/** A request that goes through the raft log. */
-export type Proposal = Request | TxnRequest;
-
-/** The result of an applied proposal: a `TxnOutcome` for a `TxnRequest`, otherwise a `Result`. */
-export type Applied = Result | TxnOutcome;
 
 export interface ProposalsDeps {
   readonly ids: IdGenerator;
@@ -146,27 +139,17 @@ export class Proposals {
    * @throws {EtcdError} as a rejection: a store error, or 300 on timeout, shutdown or overload.
    * @throws {TypeError} like `validateRequest`.
    */
-  propose(request: Request, caller: RequestContext | null = null): Promise<Result> {
-    return this.#propose(request, caller);
-  }
-
-  /** Like `propose`, for a TXN request that is within the limits. Takes ownership of the request. */
-  proposeTxn(request: TxnRequest, caller: RequestContext | null): Promise<TxnOutcome> {
-    if (request.time !== 0n) request.time = this.adjustForClockSkew(request.time);
-    return this.#propose(request, caller);
-  }
-
-  #propose(request: Request, caller: RequestContext | null): Promise<Result>;
-  #propose(request: TxnRequest, caller: RequestContext | null): Promise<TxnOutcome>;
-  #propose(request: Proposal, caller: RequestContext | null): Promise<Applied> {
+  propose<P extends Proposal>(request: P, caller?: RequestContext | null): Promise<Applied<P>>;
+  propose(request: Proposal, caller: RequestContext | null = null): Promise<Applied> {
     const { ids, admit } = this.#deps;
     if (this.#stopped) return Promise.reject(stoppedError());
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
     }
     const isRead = request.method === "QGET";
-    const own = request.method === "TXN" ? request : validateRequest(request);
-    const reservedBytes = admit !== undefined && bringsValue(own) ? admit(own) : 0;
+    const kind = kindOf(request);
+    const own = kind.prepare(request);
+    const reservedBytes = admit !== undefined && kind.isBudgeted(own) ? admit(own) : 0;
     if (reservedBytes === null) return Promise.reject(fullError());
     // If the process was paused, the shared entry may have timed out within its iteration.
     if (isRead && this.waiting.has(this.#sharedSuffix))
@@ -174,8 +157,7 @@ export class Proposals {
     const suffix = ids.nextSuffix();
     request.idHigh = own.idHigh = ids.high(suffix);
     request.idLow = own.idLow = suffix % TWO_32;
-    if (own.method !== "TXN" && own.expiration !== 0n)
-      own.expiration = this.adjustForClockSkew(own.expiration);
+    kind.adjustTimes(own, this);
     // Register a read without its caller: other callers share the entry, so one disconnect must not cancel
     // it.
     const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller);
@@ -255,7 +237,7 @@ export class Proposals {
     this.#sweptMs = now();
     this.waiting.expire(now() - timeoutMs, (waiter) => {
       // A member's attempts to publish itself time out during a long catch-up, without affecting clients.
-      if (!isOfCluster(waiter.value)) this.failedCount++;
+      if (!isV2Request(waiter.value) || !isClusterMetadata(waiter.value.path)) this.failedCount++;
       return raftError(timeoutCause(waiter.startMs));
     });
     // Deferred, so that input received during a process pause is read first.
@@ -369,9 +351,7 @@ export class Proposals {
 
   #offer(suffix: number, request: Proposal): SubmitOutcome {
     this.#mark?.before.delete(suffix); // it is now sent after the mark
-    const outcome = this.#deps.submit(
-      request.method === "TXN" ? encodeTxnRequest(request) : encodeRequest(request),
-    );
+    const outcome = this.#deps.submit(kindOf(request).encode(request));
     if (outcome !== "ok") return outcome;
     this.#sent(suffix, this.#deps.term());
     if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
@@ -387,24 +367,6 @@ export class Proposals {
     this.waiting.sent(suffix, IN_NO_TERM);
     this.#hasUnsent = true;
   }
-}
-
-/**
- * Reports whether a write counts against the memory budget. Cluster writes are small and essential. Auth
- * writes are exempt so that a client that fills the memory can have its permissions revoked.
- */
-function bringsValue(request: Proposal): boolean {
-  if (request.method === "TXN")
-    return (
-      request.writes.some(({ op }) => op !== "delete") || request.leaseOps.some(({ op }) => op === "grant")
-    );
-  const { method, path } = request;
-  return (method === "PUT" || method === "POST") && !isOfCluster(request) && !path.startsWith("/2");
-}
-
-/** Reports whether a request is internal to the cluster. */
-function isOfCluster(request: Proposal): boolean {
-  return request.method !== "TXN" && request.path.startsWith("/0/");
 }
 
 function fullError(): EtcdError {

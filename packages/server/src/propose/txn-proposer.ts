@@ -33,7 +33,7 @@ const RENEWAL_BATCH_MAX = 1_024;
 export interface TxnProposerDeps {
   readonly server: Pick<Server, "featureLevel" | "etcdIndex" | "readiness">;
   readonly store: Store;
-  readonly proposals: Pick<Proposals, "proposeTxn">;
+  readonly proposals: Pick<Proposals, "propose">;
   readonly clock: Clock;
   /** Returns a random integer in [0, n). */
   readonly random: (n: number) => number;
@@ -163,7 +163,7 @@ export class TxnProposer implements TxnService, LeaseService {
     // The feature level is unknown until the WAL has been replayed.
     if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);
     requireFeatureLevel(server, 1);
-    return proposals.proposeTxn(request, context ?? null);
+    return proposals.propose(request, context ?? null);
   }
 }
 

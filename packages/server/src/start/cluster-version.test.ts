@@ -5,9 +5,9 @@ import { Store } from "@kv/store";
 import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
 import { buffer } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
-import { NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
+import { NAMESPACES } from "../cluster/cluster.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
-import { newRequest } from "../entries/v2/request.ts";
+import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 const ID = parseNodeId("a");

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
-import { summarize } from "../entries/summary.ts";
+import { summarize } from "./entry-summary.ts";
 import { StoredState } from "./stored-state.ts";
 
 const [A, B] = [parseNodeId("a"), parseNodeId("b")];

@@ -3,7 +3,8 @@
 import { EntryType, NONE, type Entry, type NodeId, type Snapshot, type SnapshotMeta } from "@kv/raft";
 import { compareNodeIds, decodeConfChange } from "@kv/raft/codec";
 import { Store, type UnixNanos } from "@kv/store";
-import { Cluster, ETCD_35, NAMESPACES, VERSION_PATH } from "../cluster/cluster.ts";
+import { Cluster, ETCD_35, NAMESPACES } from "../cluster/cluster.ts";
+import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { RELEASE } from "../config.ts";
 import { IdGenerator } from "../propose/id-generator.ts";

@@ -12,6 +12,12 @@ export const REQUEST_METHODS = ["GET", "QGET", "HEAD", "PUT", "POST", "DELETE", 
 /** One of `REQUEST_METHODS`. */
 export type RequestMethod = (typeof REQUEST_METHODS)[number];
 
+/** The namespace of client keys in the store. */
+export const KEYS_NAMESPACE = "/1";
+
+/** The store path of the cluster version. */
+export const VERSION_PATH = "/0/version";
+
 /** The path of a SYNC entry that asks every member to hash its state. Its time is 0, so no key expires. */
 export const HASH_PATH = "/kv/hash";
 
@@ -76,6 +82,3 @@ export function newRequest(method: RequestMethod, path: string): Request {
     refresh: null,
   };
 }
-
-/** The namespace of client keys in the store. */
-export const KEYS_NAMESPACE = "/1";

@@ -1,0 +1,115 @@
+// Applies v2 requests to the store, as etcd 2.3 does. Hot path.
+
+import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
+import { ETCD_35, type Cluster } from "../cluster/cluster.ts";
+import { resultOf } from "../server-api.ts";
+import type { Applied, Proposal } from "../entries/kinds.ts";
+import type { TxnApplier } from "./txn-applier.ts";
+import { HASH_PATH, type Request, VERSION_PATH } from "../entries/v2/request.ts";
+import type { Waiter } from "../propose/wait.ts";
+
+export interface V2ApplierDeps {
+  readonly store: Store;
+  readonly cluster: Cluster;
+  /** Called for an entry that asks every member to hash its state. It must not change the store. */
+  readonly onHashRequest?: () => void;
+  /**
+   * Decides whether a directory update takes effect, for callers that replay a known WAL. Default: it does.
+   */
+  readonly mayUpdateDirectory?: () => boolean;
+}
+
+/** The part of the state machine that exists at feature level 0. */
+export class V2Applier {
+  readonly #deps: V2ApplierDeps;
+  readonly #txns: Pick<TxnApplier, "tick">;
+
+  constructor(deps: V2ApplierDeps, txns: Pick<TxnApplier, "tick">) {
+    this.#deps = deps;
+    this.#txns = txns;
+  }
+
+  /** Applies a request and settles its waiter. A store error rejects the waiter instead of being thrown. */
+  apply(request: Request, waiter: Waiter<Proposal, Applied> | null): void {
+    let done: StoreEvent | Listing | null = null;
+    try {
+      // Every member counts a quorum read, but only the one with a waiter executes it.
+      if (waiter === null && request.method === "QGET") this.#deps.store.countRead(request.path);
+      else done = this.#dispatch(request);
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      waiter?.reject(error);
+      return;
+    }
+    if (done !== null) waiter?.resolve(resultOf(done));
+    // The request had no effect. This is etcd's error text for that case.
+    else waiter?.reject(new EtcdError(ErrorCode.RaftInternal, "received response with no Event/Watcher!", 0));
+  }
+
+  #dispatch(request: Request): StoreEvent | Listing | null {
+    const { store } = this.#deps;
+    switch (request.method) {
+      case "PUT":
+        return this.#put(request);
+      case "POST":
+        return store.create(request.path, {
+          dir: request.dir,
+          value: request.val,
+          unique: true,
+          expiration: expirationOf(request),
+        });
+      case "DELETE":
+        return request.prevIndex !== 0 || request.prevValue !== ""
+          ? store.compareAndDelete(request.path, {
+              prevValue: request.prevValue,
+              prevIndex: request.prevIndex,
+            })
+          : store.delete(request.path, { dir: request.dir, recursive: request.recursive });
+      case "QGET":
+        return store.read(request.path, { recursive: request.recursive, sorted: request.sorted });
+      case "SYNC":
+        if (request.path === HASH_PATH) this.#deps.onHashRequest?.();
+        store.deleteExpired(request.time);
+        if (request.leaseTickMs !== undefined) this.#txns.tick(request.leaseTickMs);
+        return null;
+      case "GET":
+      case "HEAD":
+        break; // never proposed, and without effect if they were
+    }
+    return null;
+  }
+
+  #put(request: Request): StoreEvent | null {
+    const { store, cluster } = this.#deps;
+    const { path, prevExist, prevValue, prevIndex, val: value, dir } = request;
+    const expiration = expirationOf(request);
+    const refresh = request.refresh === true;
+    if (prevExist === false) return store.create(path, { dir, value, unique: false, expiration });
+    if (prevIndex !== 0 || prevValue !== "") {
+      return store.compareAndSwap(path, { prevValue, prevIndex, value, expiration, refresh });
+    }
+    if (prevExist === true) {
+      if (value === "" && this.#rejectsDirectoryUpdate(path))
+        throw new EtcdError(ErrorCode.NotAFile, path, store.index);
+      return store.update(path, { value, expiration, refresh });
+    }
+    if (path.includes("/0/") && !cluster.beforePut(path, value)) return null;
+    return store.set(path, { dir, value, expiration, refresh });
+  }
+
+  /**
+   * Whether to reject a directory update. etcd 3.5 rejects these but keeps the entry in its WAL. Applying it
+   * here could set a TTL that expires a directory that etcd kept.
+   */
+  #rejectsDirectoryUpdate(path: string): boolean {
+    const { store, mayUpdateDirectory } = this.#deps;
+    const isEtcd35 = store.peek(VERSION_PATH) === ETCD_35;
+    if (!isEtcd35 && mayUpdateDirectory === undefined) return false;
+    const isDirectory = (store.peekNode(cleanPath(path))?.children ?? null) !== null;
+    return isDirectory && (isEtcd35 || mayUpdateDirectory?.() === false);
+  }
+}
+
+function expirationOf(request: Request): bigint | null {
+  return request.expiration === 0n ? null : request.expiration;
+}

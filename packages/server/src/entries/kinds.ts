@@ -1,0 +1,63 @@
+// The table of entry kinds. Proposing, the memory budget, the WAL's format guard and offline tools all read it.
+// A request type that is added to `Proposal` does not compile until it has a result, a row and an apply case.
+//
+// Hot path.
+
+import { RaftError } from "@kv/raft";
+import type { Result } from "../server-api.ts";
+import type { EntryKind } from "./entry-kind.ts";
+import { TXN_KIND } from "./txn/txn-kind.ts";
+import type { TxnOutcome, TxnRequest } from "./txn/txn-request.ts";
+import type { Request, RequestMethod } from "./v2/request.ts";
+import { V2_KIND } from "./v2/v2-kind.ts";
+
+/** A request that goes through the raft log. */
+export type Proposal = Request | TxnRequest;
+
+interface Results extends Record<RequestMethod, Result> {
+  TXN: TxnOutcome;
+}
+
+/** The result of an applied proposal. */
+export type Applied<P extends Proposal = Proposal> = Results[P["method"]];
+
+type ProposalWith<M> = M extends RequestMethod ? Request : Extract<Proposal, { method: M }>;
+
+const KINDS: { readonly [M in Proposal["method"]]: EntryKind<ProposalWith<M>> } = {
+  GET: V2_KIND,
+  QGET: V2_KIND,
+  HEAD: V2_KIND,
+  PUT: V2_KIND,
+  POST: V2_KIND,
+  DELETE: V2_KIND,
+  SYNC: V2_KIND,
+  TXN: TXN_KIND,
+};
+
+const NEWEST_FIRST = [...new Set(Object.values(KINDS))].toSorted((a, b) => b.level - a.level);
+
+/** Returns the kind of a request. Pass only that request to the kind's methods. */
+export function kindOf(request: Proposal): EntryKind<Proposal> {
+  return KINDS[request.method];
+}
+
+/** Whether a request is one of etcd's. */
+export function isV2Request(request: Proposal): request is Request {
+  return kindOf(request) === V2_KIND;
+}
+
+/** Returns the kind of a normal entry, without decoding it. */
+export function kindOfEntry(data: Uint8Array): Pick<EntryKind<Proposal>, "level" | "decode"> {
+  for (const kind of NEWEST_FIRST) if (kind.matches(data)) return kind;
+  return V2_KIND;
+}
+
+/** Decodes a normal entry. Returns null if it is malformed or of an unknown kind, such as a v3 request. */
+export function decodeEntry(data: Uint8Array): Proposal | null {
+  try {
+    return kindOfEntry(data).decode(data);
+  } catch (error) {
+    if (error instanceof RaftError && error.code === "E_CODEC") return null;
+    throw error;
+  }
+}
