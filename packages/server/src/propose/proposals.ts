@@ -24,7 +24,7 @@ import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { RequestContext } from "../server-api.ts";
-import { Wait, type Sent, type Waiters } from "./wait.ts";
+import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
 import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 
@@ -43,16 +43,6 @@ const PAUSE_THRESHOLD_MS = 500;
 const PROBE_AFTER_MS = 500;
 
 const NANOS_PER_MS = 1_000_000n;
-
-/** Placeholder term for a request that has not been submitted. Real terms start at 1. */
-const IN_NO_TERM = 0;
-
-/**
- * Added to the recorded term of a proposal that was sent out of order. A mark covers only proposals whose
- * term equals the current one, so it skips this proposal. A term change covers all lower terms, so it does
- * not.
- */
-const OUT_OF_ORDER = 0.5;
 
 /** A no-op entry, and the IDs of the proposals last sent before it. */
 interface Mark {
@@ -182,7 +172,7 @@ export class Proposals {
   /** Submits the waiting requests now that a leader is known. */
   leaderKnown(): void {
     this.#hasUnsent = false;
-    this.#repeatThoseBefore(IN_NO_TERM + 1);
+    this.#repeat(this.waiting.select((delivery) => delivery === "unsent"));
   }
 
   /**
@@ -191,13 +181,17 @@ export class Proposals {
    */
   onLeaderReconnected(): void {
     if (this.#hasUnsent) this.leaderKnown();
-    const before = this.waiting.sentAt(this.#deps.term());
+    const before = this.#coveredByMark();
     if (before.length > 0) this.#submitMark(before);
   }
 
   /** Retries the proposals of older terms, after the first entry of `term` was applied. */
   termBegan(term: number): void {
-    this.#repeatThoseBefore(term);
+    this.#repeat(
+      this.waiting.select(
+        (delivery, sentIn) => delivery === "unsent" || (isInFlight(delivery) && sentIn < term),
+      ),
+    );
   }
 
   /** Requeues proposals that the driver did not send. */
@@ -217,7 +211,7 @@ export class Proposals {
     if (suffix < 0) return;
     if (suffix === this.#mark?.suffix) this.#mark = null;
     this.#mark?.before.delete(suffix);
-    this.#sent(suffix, this.#deps.term() + OUT_OF_ORDER);
+    this.#sent(suffix, "out-of-order");
   }
 
   /**
@@ -225,9 +219,8 @@ export class Proposals {
    * is unknown and they are never retried. Unsent requests are still submitted.
    */
   replacedThrough(term: number): void {
-    const unsent = new Set(this.waiting.sentAt(IN_NO_TERM));
-    for (const { id } of this.waiting.sentBefore(term + 1))
-      if (!unsent.has(id)) this.waiting.sent(id, Number.POSITIVE_INFINITY);
+    for (const { id } of this.waiting.select((delivery, sentIn) => isInFlight(delivery) && sentIn <= term))
+      this.waiting.setDelivery(id, "unknown");
   }
 
   /** Expires timed-out requests and resubmits returned ones. Must be called several times per second. */
@@ -244,7 +237,7 @@ export class Proposals {
     if (this.#hasUnsent) this.#deps.defer(() => this.leaderKnown());
     if (now() - Math.max(this.#stalledSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
     this.#probedMs = now();
-    this.#submitMark(this.waiting.sentAt(this.#deps.term()));
+    this.#submitMark(this.#coveredByMark());
   }
 
   /** Rejects all pending and future requests. */
@@ -293,7 +286,7 @@ export class Proposals {
     this.#deps.defer(() => {
       if (this.#mark !== mark) return; // a later mark covers the same proposals
       this.#mark = null;
-      const known = this.waiting.sentBefore(Number.POSITIVE_INFINITY);
+      const known = this.waiting.select((delivery) => delivery === "unsent" || isInFlight(delivery));
       this.#repeat(known.filter(({ id }) => mark.before.has(id)));
     });
   }
@@ -306,8 +299,12 @@ export class Proposals {
     });
   }
 
-  #repeatThoseBefore(term: number): void {
-    this.#repeat(this.waiting.sentBefore(term));
+  /** Returns the IDs of the proposals that would reach the leader before a mark that is sent now. */
+  #coveredByMark(): number[] {
+    const term = this.#deps.term();
+    return this.waiting
+      .select((delivery, sentIn) => delivery === "in-order" && sentIn === term)
+      .map(({ id }) => id);
   }
 
   /** Resubmits lost proposals. Pending socket input must have been read, so that disconnects are known. */
@@ -353,20 +350,25 @@ export class Proposals {
     this.#mark?.before.delete(suffix); // it is now sent after the mark
     const outcome = this.#deps.submit(kindOf(request).encode(request));
     if (outcome !== "ok") return outcome;
-    this.#sent(suffix, this.#deps.term());
+    this.#sent(suffix, "in-order");
     if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
     return outcome;
   }
 
-  #sent(suffix: number, when: number): void {
-    this.waiting.sent(suffix, this.#deps.leaderChecksTerm?.() === false ? Number.POSITIVE_INFINITY : when);
+  #sent(suffix: number, delivery: "in-order" | "out-of-order"): void {
+    if (this.#deps.leaderChecksTerm?.() === false) this.waiting.setDelivery(suffix, "unknown");
+    else this.waiting.setDelivery(suffix, delivery, this.#deps.term());
   }
 
   #requeue(suffix: number): void {
     this.#mark?.before.delete(suffix);
-    this.waiting.sent(suffix, IN_NO_TERM);
+    this.waiting.setDelivery(suffix, "unsent");
     this.#hasUnsent = true;
   }
+}
+
+function isInFlight(delivery: Delivery): boolean {
+  return delivery === "in-order" || delivery === "out-of-order";
 }
 
 function fullError(): EtcdError {

@@ -23,9 +23,21 @@ export interface Waiters<V, R> extends Waiter<V, R> {
   readonly joined: readonly Waiter<V, R>[] | null;
 }
 
+/**
+ * What is known about a proposal's way to the leader, which decides when it may be retried.
+ *
+ * - `new`: its first submission is still to come.
+ * - `unsent`: it has not left this member, or is known to be lost. It can be submitted at any time.
+ * - `in-order`: it is lost if a later mark or an entry of a later term is applied first.
+ * - `out-of-order`: it is lost if an entry of a later term is applied first.
+ * - `unknown`: nothing can prove that it is lost, so it is never retried.
+ */
+export type Delivery = "new" | "unsent" | "in-order" | "out-of-order" | "unknown";
+
 interface Place<V, R> extends Waiter<V, R> {
   joined: Waiter<V, R>[] | null;
-  sentIn: number;
+  delivery: Delivery;
+  term: number;
   readonly caller: RequestContext | null;
 }
 
@@ -63,7 +75,8 @@ export class Wait<V, R> {
         resolve,
         reject,
         joined: null,
-        sentIn: Number.POSITIVE_INFINITY,
+        delivery: "new",
+        term: 0,
         caller,
       });
     });
@@ -88,24 +101,19 @@ export class Wait<V, R> {
     return this.#places.has(id);
   }
 
-  /** Records the logical time at which `id` was sent, for `sentBefore`. */
-  sent(id: number, when: number): void {
+  /** Records the delivery state of `id`. `term` is the term in which it was sent, in order or out of order. */
+  setDelivery(id: number, delivery: Delivery, term = 0): void {
     const place = this.#places.get(id);
-    if (place !== undefined) place.sentIn = when;
+    if (place === undefined) return;
+    place.delivery = delivery;
+    place.term = term;
   }
 
-  /** Returns the requests last sent before `when`, in registration order. Excludes unsent requests. */
-  sentBefore(when: number): Sent<V>[] {
+  /** Returns the requests whose delivery state matches, in registration order. */
+  select(matches: (delivery: Delivery, term: number) => boolean): Sent<V>[] {
     const found = [];
-    for (const [id, { value, sentIn, caller }] of this.#places)
-      if (sentIn < when) found.push({ id, value, caller });
-    return found;
-  }
-
-  /** Returns the IDs last sent at `when`. */
-  sentAt(when: number): number[] {
-    const found = [];
-    for (const [id, { sentIn }] of this.#places) if (sentIn === when) found.push(id);
+    for (const [id, { value, delivery, term, caller }] of this.#places)
+      if (matches(delivery, term)) found.push({ id, value, caller });
     return found;
   }
 
