@@ -5,13 +5,26 @@
 // at any time. Every raft request and response therefore carries a header that etcd ignores, and kv-only
 // messages are sent only in the response to a request that carried it.
 
+/** The highest feature level whose entries this release applies. */
+const MAX_FEATURE_LEVEL = 1;
+
 /** The header name, in lower case. Its value is a capability level; each level includes the lower ones. */
 export const CAPABILITY_HEADER = "x-kv-raft";
 /**
- * Level 1: understands all network messages of `@kv/raft`, including pre-votes. Level 2: also applies the
- * entries of feature level 1.
+ * Level 1: understands all network messages of `@kv/raft`, including pre-votes. Level N + 1: also applies the
+ * entries of feature level N.
  */
-export const CAPABILITY_LEVEL = "2";
+export const CAPABILITY_LEVEL: string = String(MAX_FEATURE_LEVEL + 1);
+
+/** The minimum cluster versions that peers announce at the feature levels that this release supports. */
+export const LEVEL_VERSIONS: readonly string[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, i) =>
+  levelVersion(i + 1),
+);
+
+/** Returns the cluster version of a feature level above 0. */
+export function levelVersion(level: number): string {
+  return `100.${level}.0`;
+}
 
 /** The messages that a member understands: all those of `@kv/raft`, or only those of etcd 2.x. */
 export type PeerProtocol = "kv" | "etcd2";

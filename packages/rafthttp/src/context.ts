@@ -1,7 +1,7 @@
 // State and dependencies shared by all components of one transport.
 
 import type { NodeId } from "@kv/raft";
-import { CAPABILITY_LEVEL, CAPABILITY_HEADER } from "./capabilities.ts";
+import { CAPABILITY_LEVEL, CAPABILITY_HEADER, levelVersion } from "./capabilities.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./log.ts";
 import type { PeerHttpClient } from "./network.ts";
@@ -44,7 +44,7 @@ export function requestHeaders(local: {
     // Older programs cannot meet the version of a feature level, so they reject the request.
     get "x-min-cluster-version"() {
       const level = local.featureLevel?.() ?? 0;
-      return level > 0 ? `100.${level}.0` : local.versions.minCluster;
+      return level > 0 ? levelVersion(level) : local.versions.minCluster;
     },
     get "x-peerurls"() {
       return local.peerUrls().join(",");

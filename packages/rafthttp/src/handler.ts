@@ -3,7 +3,13 @@
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { decodeMessage, parseNodeId } from "@kv/raft/codec";
-import { CAPABILITY_LEVEL, CAPABILITY_HEADER, maxFeatureLevelOf, protocolOf } from "./capabilities.ts";
+import {
+  CAPABILITY_LEVEL,
+  CAPABILITY_HEADER,
+  LEVEL_VERSIONS,
+  maxFeatureLevelOf,
+  protocolOf,
+} from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import { reasonOf } from "./errors.ts";
 import { POST_LIMIT_BYTES } from "./frames.ts";
@@ -24,8 +30,6 @@ import { deliver } from "./receiver.ts";
 import { areCompatible, UNANNOUNCED_VERSION } from "./versions.ts";
 
 const STREAM_PREFIX = "/raft/stream/";
-/** The minimum cluster version that a peer at feature level 1 announces. This release meets it. */
-const LEVEL_1_VERSION = "100.1.0";
 const OWN_CAPABILITY: readonly [string, string] = [CAPABILITY_HEADER, CAPABILITY_LEVEL];
 
 /** The handler's view of the transport's peers and remotes. */
@@ -204,7 +208,7 @@ function checkSender(
     });
     return errorResponse(412, "incompatible version", headers);
   }
-  const required = minCluster === LEVEL_1_VERSION ? context.versions.minCluster : minCluster;
+  const required = LEVEL_VERSIONS.includes(minCluster) ? context.versions.minCluster : minCluster;
   if (!areCompatible(context.versions, { server, minCluster: required })) {
     context.warnings.warn("rejected request from an incompatible version", {
       code: "peer-version-mismatch",

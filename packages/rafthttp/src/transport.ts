@@ -202,8 +202,8 @@ export class HttpTransport implements AsyncDisposable {
    * Permanently stops exchanging messages with peers that do not support a feature level. Their streams are
    * closed, and requests in both directions get status 412.
    */
-  requireFeatureLevel(level: 1): void {
-    this.#featureLevel = level;
+  requireFeatureLevel(level: number): void {
+    this.#featureLevel = Math.max(this.#featureLevel, level);
     for (const peer of this.#peers.values()) peer.disconnectIfBelow(level);
   }
 

@@ -200,7 +200,7 @@ export class BackgroundTasks {
 
   #maybeResumeUpgrade(): void {
     // Until the member has published, it may still be replaying or catching up to the upgrade.
-    if (!this.#isPublishing && this.#deps.replica.formatGuard.isMarked) void this.#monitor.resumeUpgrade();
+    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.replica.formatGuard.markedLevel);
   }
 
   async #purge(): Promise<void> {

@@ -3,6 +3,7 @@
 
 import type { FetchOptions, PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
 import { NO_PEER_URLS } from "./cluster/placeholder-urls.ts";
+import { FEATURE_LEVELS, type FeatureLevel } from "./cluster/feature-level.ts";
 
 /** The settings of one member. Durations are in milliseconds. Names and defaults follow etcd's flags. */
 export interface ServerConfig {
@@ -73,7 +74,7 @@ export interface ServerConfig {
    * connected and supports it. Level 1 cannot be undone, and etcd cannot read its data. Default: 0, which
    * leaves the level unchanged.
    */
-  readonly featureLevel?: 0 | 1;
+  readonly featureLevel?: FeatureLevel;
 }
 
 /** The options of `createServer`. Only `name` and `dataDir` are required. */
@@ -147,9 +148,9 @@ export function withDefaults({
     ["new", "existing", "auto"].includes(initialClusterState),
     'initialClusterState must be "new", "existing" or "auto"',
   );
-  check(featureLevel === 0 || featureLevel === 1, "featureLevel must be 0 or 1");
+  check(FEATURE_LEVELS.includes(featureLevel), `featureLevel must be ${FEATURE_LEVELS.join(" or ")}`);
   check(
-    featureLevel === 1 || initialClusterState !== "auto",
+    featureLevel >= 1 || initialClusterState !== "auto",
     'featureLevel must be 1 with initialClusterState "auto"',
   );
   check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");

@@ -3,6 +3,7 @@ export { createMemoryServer, createServer, EtcdServer, type ServerDeps, type Sto
 export { RELEASE, type Release } from "./config.ts";
 export type { ServerConfig, ServerOptions } from "./public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
+export { FEATURE_LEVELS, type FeatureLevel } from "./cluster/feature-level.ts";
 export { warningsOnly } from "./logger.ts";
 export type { LogFields, Logger } from "./logger.ts";
 export { systemClock, type Clock } from "./clock.ts";

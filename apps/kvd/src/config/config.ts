@@ -1,7 +1,7 @@
 // Builds the process configuration from flags. The checks run in etcd's order, so that a command line with
 // two errors reports the same one as etcd.
 
-import { UrlError, parseInitialCluster } from "@kv/server";
+import { FEATURE_LEVELS, UrlError, parseInitialCluster } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
 import { KvdError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
@@ -129,9 +129,9 @@ export function configFrom(flags: FlagSet): KvdConfig {
   checkElection(flags);
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   assertSupported(flags);
-  const featureLevel = flags.get("feature-level") === "1" ? 1 : 0;
+  const featureLevel = FEATURE_LEVELS[Number(flags.get("feature-level"))] ?? 0;
   if (featureLevel > 0 && flags.get("etcd3-peers"))
-    throw verifyError("--feature-level=1 cannot be combined with --etcd3-peers");
+    throw verifyError(`--feature-level=${featureLevel} cannot be combined with --etcd3-peers`);
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
@@ -318,7 +318,7 @@ function checkAuto(flags: FlagSet): void {
   if (conflicting !== undefined)
     throw verifyError(`--initial-cluster-state=auto cannot be combined with --${conflicting}${where}`);
   // Level 1 cannot be undone, so it is never implied.
-  if (flags.get("feature-level") !== "1")
+  if (flags.get("feature-level") === "0")
     throw verifyError(`--initial-cluster-state=auto requires --feature-level=1${where}`);
 }
 

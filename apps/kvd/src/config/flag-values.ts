@@ -58,7 +58,7 @@ export const integer = z
   .regex(/^[+-]?\d+$/, { error: "parse error" })
   .transform(Number);
 
-export function word<const Words extends readonly [string, ...string[]]>(args: Words) {
+export function word<const Words extends readonly string[]>(args: Words) {
   return z.enum(args, { error: `invalid value (allowed: ${args.join(", ")})` });
 }
 

@@ -2,6 +2,7 @@
 // environment variables (environment.ts), the configuration file (config-file.ts) and the help text
 // (help.ts).
 
+import { FEATURE_LEVELS } from "@kv/server";
 import type { z } from "zod";
 import {
   boolean,
@@ -119,7 +120,7 @@ const TABLE = {
   "discovery-proxy": clustering(text, "", "HTTP proxy for requests to the discovery service"),
   "discovery-srv": clustering(text, "", "DNS domain whose SRV records are used to bootstrap the cluster"),
   "feature-level": clustering(
-    word(["0", "1"]),
+    word(FEATURE_LEVELS.map(String)),
     "0",
     "raise the cluster to this feature level; 1 enables transactions and leases, and cannot be undone",
   ),

@@ -65,13 +65,13 @@ export class VersionMonitor {
   }
 
   /**
-   * Proposes level 1 again, on any member, if the cluster is still at level 0 and nothing prevents it. Call it
-   * if an upgrade has marked this member's WAL, which rules out a rollback. Never rejects.
+   * Proposes a level again, on any member, if the cluster is still below it and nothing prevents it. Pass the
+   * level that this member's WAL is marked for, because the mark rules out a rollback. Never rejects.
    */
-  async resumeUpgrade(): Promise<void> {
-    if (this.#deps.cluster.featureLevel > 0 || this.#obstacleTo(1) !== null) return;
-    this.#deps.logger.notice("resuming an interrupted upgrade to feature level 1");
-    await this.#proposeOrWarn(clusterVersionAt(1));
+  async resumeUpgrade(level: number): Promise<void> {
+    if (this.#deps.cluster.featureLevel >= level || this.#obstacleTo(level) !== null) return;
+    this.#deps.logger.notice(`resuming an interrupted upgrade to feature level ${level}`);
+    await this.#proposeOrWarn(clusterVersionAt(level));
   }
 
   /** Returns the reason why the cluster cannot move to a feature level, or null. */

@@ -66,9 +66,6 @@ export interface RestoreDeps {
 const INDEX_BUMP_MAX = 10 ** 15;
 const INDEX_MAX = 8 * INDEX_BUMP_MAX;
 
-/** Replaces an etcd 3 version too, because the restored cluster has no etcd 3 member. */
-const LEVEL_0_VERSION = "2.3.0";
-
 const NANOS_PER_MS = 1_000_000n;
 
 /**
@@ -134,7 +131,7 @@ export async function restoreWith(
     put(`${MEMBERS}/${id}/raftAttributes`, raftAttributesJson(peerUrls));
     if (name !== "") put(attributesPath(id), attributesJson(name, []));
   }
-  put(VERSION_PATH, level === 0 ? LEVEL_0_VERSION : clusterVersionAt(level));
+  put(VERSION_PATH, clusterVersionAt(level));
   store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
   if (!hasFloor) store.skipTo(Math.max(store.index, header.index + bumpIndex));

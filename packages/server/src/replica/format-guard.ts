@@ -1,4 +1,4 @@
-// Marks the WAL as data format 2 before the first entry of feature level 1 is written to it. Hot path.
+// Marks the WAL with the data format of a feature level before the first entry of that level. Hot path.
 //
 // The cluster version and the snapshot's mark are not enough to stop older programs. An older kvd ignores the
 // version with --take-over-v3-data, the snapshot is written later, and a corrupt snapshot is skipped. Such a
@@ -7,46 +7,52 @@
 import { EntryType, type Entry, type Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 import { VERSION_PATH } from "../entries/v2/request.ts";
-import { featureLevelOf } from "../cluster/feature-level.ts";
+import { featureLevelOf, levelInfo, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts";
 import type { MemberStorage } from "../start/storage.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
-import { isTxnEntry } from "../entries/txn/txn-codec.ts";
+import { kindOfEntry } from "../entries/kinds.ts";
+import { assert } from "../assert.ts";
 
 /** The encoded method and path that follow the request ID in an entry that sets the cluster version. */
 const VERSION_START = Buffer.from(`\x12\x03PUT\x1a\x0a${VERSION_PATH}`, "latin1");
 
 export interface FormatGuardDeps {
   readonly storage: Pick<MemberStorage, keyof StableStorage | "raiseFormat">;
-  /** Whether the WAL already has the format record. */
-  readonly isMarked: boolean;
+  /** The feature level that the WAL is already marked for. */
+  readonly markedLevel: number;
   /** Returns the applied feature level, which may come from a snapshot. */
   readonly featureLevel: () => number;
-  /** Called once, before the record is written. */
-  readonly onMark: () => void;
+  /** Called before a format record is written. */
+  readonly onMark: (level: number) => void;
 }
 
 /** A `StableStorage` wrapper that writes the format record when a batch first requires it. */
 export class FormatGuard implements StableStorage {
   readonly #deps: FormatGuardDeps;
-  #isMarked: boolean;
+  #markedLevel: number;
 
   constructor(deps: FormatGuardDeps) {
     this.#deps = deps;
-    this.#isMarked = deps.isMarked;
+    this.#markedLevel = deps.markedLevel;
   }
 
-  /** Whether the WAL locks out older programs. The record stays even if raft discards the entry that caused it. */
-  get isMarked(): boolean {
-    return this.#isMarked;
+  /** The level that the WAL is marked for. The record stays even if raft discards the entry that caused it. */
+  get markedLevel(): number {
+    return this.#markedLevel;
   }
 
   save(batch: SaveBatch): Promise<void> {
     const { storage, featureLevel, onMark } = this.#deps;
-    if (this.#isMarked || (featureLevel() === 0 && !batch.entries.some(requiresLevel1)))
-      return storage.save(batch);
-    this.#isMarked = true;
-    onMark();
-    return storage.raiseFormat(2).then(() => storage.save(batch));
+    if (this.#markedLevel === MAX_FEATURE_LEVEL) return storage.save(batch);
+    let required = featureLevel();
+    for (const entry of batch.entries) required = Math.max(required, requiredLevel(entry));
+    if (required <= this.#markedLevel) return storage.save(batch);
+    // An unsupported level stops the member when it is applied.
+    const { level, walFormat } = levelInfo(Math.min(required, MAX_FEATURE_LEVEL));
+    assert(level !== 0, "the marked level only rises");
+    this.#markedLevel = level;
+    onMark(level);
+    return storage.raiseFormat(walFormat).then(() => storage.save(batch));
   }
 
   saveSnapshot(snapshot: Snapshot): Promise<void> {
@@ -59,16 +65,17 @@ export class FormatGuard implements StableStorage {
 }
 
 /**
- * Whether an entry raises the level or is a transaction. A follower that catches up from a snapshot never sees
- * the former, and saves transactions before it has applied the snapshot.
+ * Returns the level that an entry sets or that its kind requires. A follower that catches up from a snapshot
+ * never sees the level being set, and saves later entries before it has applied the snapshot.
  */
-function requiresLevel1(entry: Entry): boolean {
+function requiredLevel(entry: Entry): number {
   const { type, data } = entry;
-  if (type !== EntryType.Normal || data === null) return false;
-  if (isTxnEntry(data)) return true;
+  if (type !== EntryType.Normal || data === null) return 0;
+  const { level } = kindOfEntry(data);
+  if (level > 0) return level;
   let idEnd = 1;
   while ((data[idEnd] ?? 0) >= 0x80) idEnd++;
-  return hasAt(data, idEnd + 1, VERSION_START) && featureLevelOf(clusterVersionIn(entry)) > 0;
+  return hasAt(data, idEnd + 1, VERSION_START) ? featureLevelOf(clusterVersionIn(entry)) : 0;
 }
 
 function hasAt(data: Uint8Array, start: number, expected: Uint8Array): boolean {

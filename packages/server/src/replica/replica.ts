@@ -67,6 +67,7 @@ import { Snapshots } from "./snapshots.ts";
 import type { Stats } from "../stats/stats.ts";
 import { PreVoteFallback } from "./prevote-fallback.ts";
 import { withResolvers } from "../with-resolvers.ts";
+import { levelOfWalFormat } from "../cluster/feature-level.ts";
 
 /** The number of possible starting points for request IDs, which are 256 IDs apart. */
 const REQUEST_ID_STARTS = 2 ** 40;
@@ -148,12 +149,12 @@ export class Replica {
     const applied = started.memory.snapshot().meta;
     this.fsyncDurations = started.storage.fsyncDurations;
     const now = (): number => clock.now();
-    const isMarked = started.format !== undefined;
+    const markedLevel = levelOfWalFormat(started.format);
     this.formatGuard = new FormatGuard({
       storage: started.storage,
-      isMarked,
+      markedLevel,
       featureLevel: () => this.cluster.featureLevel,
-      onMark: () => this.transport.requireFeatureLevel(1),
+      onMark: (level) => this.transport.requireFeatureLevel(level),
     });
     const stable = new InlineFsyncPolicy(this.formatGuard, deps.readCount, now);
     this.disk = new TimedSaves(stable, now, () => this.node.status().isSaving);
@@ -273,8 +274,8 @@ export class Replica {
       clock,
       rootLogger,
     });
-    // Older peers must not receive entries of level 1, even before this member has applied the level.
-    if (isMarked) this.transport.requireFeatureLevel(1);
+    // Older peers must not receive entries of that level, even before this member has applied the level.
+    if (markedLevel > 0) this.transport.requireFeatureLevel(markedLevel);
     const isRemoved = (id: NodeId): boolean => this.isRemoved(id);
     this.#peers = new Peers({ own: this.id, transport: this.transport, logger, isRemoved });
     this.#connectKnownMembers();

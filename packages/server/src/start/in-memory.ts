@@ -6,6 +6,7 @@ import { withDefaults, type ServerConfig } from "../config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "./storage.ts";
+import type { FeatureLevel } from "../cluster/feature-level.ts";
 
 /** The configuration of an in-memory member. */
 export interface MemoryServerConfig {
@@ -13,7 +14,7 @@ export interface MemoryServerConfig {
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
   /** The feature level. Default: 0. */
-  readonly featureLevel?: 0 | 1;
+  readonly featureLevel?: FeatureLevel;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.

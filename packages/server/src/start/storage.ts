@@ -10,7 +10,7 @@ export interface MemberStorage extends StableStorage {
   readonly fsyncDurations: DurationHistogram;
   readonly snapshotFiles: SnapshotFiles;
   /** Durably marks the WAL as a data format that older programs reject. */
-  raiseFormat(format: 2): Promise<void>;
+  readonly raiseFormat: DiskStorage["raiseFormat"];
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
   purge(limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */

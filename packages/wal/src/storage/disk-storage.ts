@@ -8,6 +8,7 @@ import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, SaveOptions } from "../options.ts";
 import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
 import type { Wal } from "../wal.ts";
+import type { MarkedFormat } from "../record.ts";
 
 /**
  * A `SaveBatch` in which the deprecated `isLone` is optional.
@@ -63,7 +64,7 @@ export class DiskStorage implements StableStorage {
   }
 
   /** See {@link Wal.raiseFormat}. */
-  raiseFormat(format: 2): Promise<void> {
+  raiseFormat(format: MarkedFormat): Promise<void> {
     return this.#parts.wal.raiseFormat(format);
   }
 
