@@ -14,7 +14,7 @@ import { runDevCluster } from "./dev/supervisor.ts";
 import { KvdError } from "./errors.ts";
 import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
 import { flagList, USAGE, versionLines } from "./config/help.ts";
-import { LogOutput } from "./log/stderr-writer.ts";
+import { StderrWriter } from "./log/stderr-writer.ts";
 import { createLogger, parsePackageLevels } from "./log/logger.ts";
 import type { Logger, LoggerOptions, RootLogger } from "./log/logger.ts";
 import { fieldsOf, isExpectedError, reasonOf } from "./log/format-error.ts";
@@ -35,7 +35,7 @@ const FILE_VARIABLE = "ETCD_CONFIG_FILE";
 /** The maximum delay of a Node.js timer. */
 const FOREVER_MS = 2 ** 31 - 1;
 
-const output = new LogOutput(STANDARD_ERROR);
+const output = new StderrWriter(STANDARD_ERROR);
 await main(process.argv.slice(2));
 
 async function main(args: readonly string[]): Promise<void> {

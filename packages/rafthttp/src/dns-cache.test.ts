@@ -1,6 +1,6 @@
 import type { LookupAddress, LookupOptions } from "node:dns";
 import { expect, test } from "vitest";
-import { HostLookup } from "./dns-cache.ts";
+import { DnsCache } from "./dns-cache.ts";
 import { EventLog, ManualClock } from "./member.test.support.ts";
 
 const V4: LookupAddress = { address: "10.0.0.1", family: 4 };
@@ -128,7 +128,7 @@ function setUp(): SetUp {
   const clock = new ManualClock(new EventLog());
   const queried: string[] = [];
   const pending = new Map<string, (error: Error | null, addresses: LookupAddress[]) => void>();
-  const hosts = new HostLookup(clock, (hostname, done) => {
+  const hosts = new DnsCache(clock, (hostname, done) => {
     queried.push(hostname);
     pending.set(hostname, done);
   });

@@ -43,7 +43,7 @@ export interface Hosts {
  * A caching resolver. It runs at most two lookups at a time, one per name, and does not cache failures.
  * During a DNS outage it serves stale addresses, so that members can still reconnect.
  */
-export class HostLookup implements Hosts {
+export class DnsCache implements Hosts {
   readonly #clock: Clock;
   readonly #system: SystemLookup;
   readonly #cache = new Map<string, CacheEntry>();
@@ -138,7 +138,7 @@ export class HostLookup implements Hosts {
  * The process-wide DNS cache, shared because libuv has one thread pool. It caches a result for 10 s. After
  * that, it serves the stale result if a new lookup takes more than 500 ms.
  */
-export const systemHosts: Hosts = new HostLookup(systemClock, (hostname, done) => {
+export const systemHosts: Hosts = new DnsCache(systemClock, (hostname, done) => {
   lookup(hostname, { all: true }, (error, addresses) => done(error, addresses ?? []));
 });
 

@@ -499,7 +499,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   async #discoverMembers(): Promise<void> {
     const isCancelled = (): boolean => this.#closing !== null || this.members().length > 0;
     const members = await pollMembers({ ...this.#probeContext, isCancelled });
-    if (members !== null && !isCancelled()) this.#replica.meet(members);
+    if (members !== null && !isCancelled()) this.#replica.learnMembers(members);
   }
 
   async #checkDivergence(): Promise<void> {

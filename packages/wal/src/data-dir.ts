@@ -61,8 +61,9 @@ export async function detectDataDir(
     throw new WalError("E_LAYOUT", "invalid datadir. Both member and proxy directories exist.");
   }
   const oldLog = path.join(dataDir, "wal");
-  const isPutThere = walDir !== "" && !path.relative(oldLog, walDir).startsWith("..");
-  const hasOldLog = has("wal") && !isPutThere && (await listOrEmpty(fileSystem, oldLog, "data")).length > 0;
+  const isConfiguredWalDir = walDir !== "" && !path.relative(oldLog, walDir).startsWith("..");
+  const hasOldLog =
+    has("wal") && !isConfiguredWalDir && (await listOrEmpty(fileSystem, oldLog, "data")).length > 0;
   if (has("member")) {
     // If the WAL has not been moved yet, a migration was interrupted.
     const isMoved = (await listOrEmpty(fileSystem, pathsOf(dataDir).member, "data")).includes("wal");

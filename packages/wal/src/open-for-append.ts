@@ -14,7 +14,7 @@ import { assert } from "./assert.ts";
 import { Encoder } from "./encoder.ts";
 import { syncFile } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
-import { LogEnd } from "./writer.ts";
+import { WalWriter } from "./writer.ts";
 import { readFile } from "./log-reader.ts";
 import type { LogTail } from "./log-reader.ts";
 import type { WalLogger } from "./options.ts";
@@ -42,7 +42,7 @@ export interface LogFound {
 }
 
 /** Truncates the WAL after its last valid record, makes it durable and opens it for appending. */
-export async function continueLog(place: WalContext, found: LogFound): Promise<LogEnd> {
+export async function continueLog(place: WalContext, found: LogFound): Promise<WalWriter> {
   const { tail, replay, hardState } = found;
   const metadata = replay.metadataBytes;
   const last = { index: replay.lastIndex, term: replay.entries.at(-1)?.term ?? 0 };
@@ -53,7 +53,7 @@ export async function continueLog(place: WalContext, found: LogFound): Promise<L
     const file = await SegmentFile.open(place.directory, tail.segment, offset, place.fileSystem);
     await file.datasync();
     await place.fileSystem.syncDirectory(place.directory);
-    return new LogEnd(file, new Encoder(crc), metadata, hardState, last);
+    return new WalWriter(file, new Encoder(crc), metadata, hardState, last);
   }
   if (tail.kind === "torn") await saveTornSegment(place, tail);
   const encoder = new Encoder(crc);
@@ -73,7 +73,7 @@ export async function continueLog(place: WalContext, found: LogFound): Promise<L
     content = encoder.take();
   }
   const file = await rewriteSegment(place, tail.segment, content);
-  return new LogEnd(file, encoder, metadata, hardState, last);
+  return new WalWriter(file, encoder, metadata, hardState, last);
 }
 
 /** Reports whether a segment has other hard links. Appending to it would modify a copy made with `cp -al`. */

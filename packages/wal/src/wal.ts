@@ -15,7 +15,7 @@ import { listOrEmpty, nodeFileSystem } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
 import { lockDirectory } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
-import { LogEnd } from "./writer.ts";
+import { WalWriter } from "./writer.ts";
 import { listSegments, readSegments } from "./log-reader.ts";
 import { continueLog } from "./open-for-append.ts";
 import { OperationQueue } from "./operation-queue.ts";
@@ -55,7 +55,7 @@ export class Wal implements AsyncDisposable {
   /** The segments, oldest first. The last one receives appends. */
   #segments: readonly Segment[];
   /** Null until the WAL has been read or created. */
-  #end: LogEnd | null = null;
+  #writer: WalWriter | null = null;
   /** Segments before this sequence number may be purged. */
   #heldFromSequence: number;
   readonly #operations = new OperationQueue();
@@ -114,7 +114,7 @@ export class Wal implements AsyncDisposable {
         const blank = await segments.blankFor(FIRST_SEGMENT);
         const file = await SegmentFile.create(directory, FIRST_SEGMENT, encoder.take(), fileSystem, blank);
         const wal = new Wal(directory, options, { directory: lock, segments }, BEGINNING, [FIRST_SEGMENT]);
-        wal.#end = new LogEnd(file, encoder, metadata, EMPTY_HARD_STATE, BEGINNING);
+        wal.#writer = new WalWriter(file, encoder, metadata, EMPTY_HARD_STATE, BEGINNING);
         return wal;
       } catch (cause) {
         await segments.close();
@@ -146,7 +146,7 @@ export class Wal implements AsyncDisposable {
 
   /** The index of the last entry, or of a later snapshot record. */
   get lastIndex(): number {
-    return this.#endOrThrow().lastIndex;
+    return this.#writerOrThrow().lastIndex;
   }
 
   /**
@@ -160,7 +160,7 @@ export class Wal implements AsyncDisposable {
    *   `E_METADATA`, `E_SNAPSHOT_MISMATCH`, `E_NO_SNAPSHOT` or `E_COMMIT`. The files are left unchanged.
    */
   async readAll(): Promise<LogContent> {
-    assert(this.#end === null, "a log is read once");
+    assert(this.#writer === null, "a log is read once");
     const { fileSystem } = this.#options;
     const needed = this.#segments.filter((segment) => segment.sequence >= this.#heldFromSequence);
     const { replay, tail } = await readSegments(this.#directory, needed, this.#at, fileSystem);
@@ -176,9 +176,9 @@ export class Wal implements AsyncDisposable {
     await this.#operations.run(async () => {
       const locks = this.#segmentLocks;
       const place = { directory: this.#directory, fileSystem, locks, logger: this.#options.logger ?? null };
-      this.#end = await continueLog(place, found);
-      this.#end.format = replay.format;
-      if (tail.hasPadding) await this.#cut(this.#end);
+      this.#writer = await continueLog(place, found);
+      this.#writer.format = replay.format;
+      if (tail.hasPadding) await this.#cut(this.#writer);
       // Rewrite the entries that survived an uninstalled snapshot. Otherwise later entries would appear to
       // follow that snapshot's record.
       await this.#save(null, replay.spared, true, false);
@@ -220,23 +220,23 @@ export class Wal implements AsyncDisposable {
    */
   raiseFormat(format: MarkedFormat): Promise<void> {
     return this.#operations.run(async () => {
-      const end = this.#endOrThrow();
-      if (end.format >= format) return;
-      end.encoder.putFormat(format);
-      await end.file.append(end.encoder.take());
-      await this.#syncs.run(end.file);
-      end.format = format;
+      const writer = this.#writerOrThrow();
+      if (writer.format >= format) return;
+      writer.encoder.putFormat(format);
+      await writer.file.append(writer.encoder.take());
+      await this.#syncs.run(writer.file);
+      writer.format = format;
     });
   }
 
   /** Durably appends a snapshot record. Call it before writing the snapshot file. */
   saveSnapshotRecord(at: SnapshotPosition): Promise<void> {
     return this.#operations.run(async () => {
-      const end = this.#endOrThrow();
-      end.encoder.putSnapshotPosition(at);
-      await end.file.append(end.encoder.take());
-      await this.#syncs.run(end.file);
-      end.noteSnapshot(at.index);
+      const writer = this.#writerOrThrow();
+      writer.encoder.putSnapshotPosition(at);
+      await writer.file.append(writer.encoder.take());
+      await this.#syncs.run(writer.file);
+      writer.noteSnapshot(at.index);
     });
   }
 
@@ -293,34 +293,35 @@ export class Wal implements AsyncDisposable {
     sync: boolean,
     shouldWait: boolean,
   ): Promise<void> {
-    const end = this.#endOrThrow();
-    const { encoder } = end;
-    end.checkSave(hardState, entries);
+    const writer = this.#writerOrThrow();
+    const { encoder } = writer;
+    writer.checkSave(hardState, entries);
     for (let i = 0; i < entries.length; i++) encoder.putEntry(entries[i]!);
     if (hardState !== null && hardState.term > 0) encoder.putState(hardState);
 
     const bytes = encoder.take();
     if (bytes.length === 0) return;
-    const written = end.file.append(bytes);
+    const written = writer.file.append(bytes);
     if (written !== null) await written;
-    if (sync && shouldWait) this.#syncs.runInline(end.file);
-    else if (sync) await this.#syncs.run(end.file);
-    end.noteSave(hardState, entries);
-    if (end.file.sizeBytes >= (this.#options.segmentSizeBytes ?? SEGMENT_SIZE_BYTES)) await this.#cut(end);
+    if (sync && shouldWait) this.#syncs.runInline(writer.file);
+    else if (sync) await this.#syncs.run(writer.file);
+    writer.noteSave(hardState, entries);
+    if (writer.file.sizeBytes >= (this.#options.segmentSizeBytes ?? SEGMENT_SIZE_BYTES))
+      await this.#cut(writer);
   }
 
   /** Fsyncs the current segment and starts the next one. */
-  async #cut(end: LogEnd): Promise<void> {
-    const { encoder, file } = end;
+  async #cut(writer: WalWriter): Promise<void> {
+    const { encoder, file } = writer;
     await this.#syncs.run(file);
-    const segment = segmentAt(file.segment.sequence + 1, end.lastIndex + 1);
+    const segment = segmentAt(file.segment.sequence + 1, writer.lastIndex + 1);
     encoder.putCrc();
-    encoder.putMetadata(end.metadata);
-    encoder.putFormat(end.format);
-    if (end.hardState.term > 0) encoder.putState(end.hardState);
+    encoder.putMetadata(writer.metadata);
+    encoder.putFormat(writer.format);
+    if (writer.hardState.term > 0) encoder.putState(writer.hardState);
     const blank = await this.#blankFor(segment, file);
     const { fileSystem } = this.#options;
-    end.file = await SegmentFile.create(this.#directory, segment, encoder.take(), fileSystem, blank);
+    writer.file = await SegmentFile.create(this.#directory, segment, encoder.take(), fileSystem, blank);
     this.#segments = [...this.#segments, segment];
     await file.close();
   }
@@ -342,7 +343,7 @@ export class Wal implements AsyncDisposable {
   async #close(): Promise<void> {
     const isHealthy = await this.#operations.close();
     try {
-      if (this.#end !== null) await (isHealthy ? this.#end.close() : this.#end.file.close());
+      if (this.#writer !== null) await (isHealthy ? this.#writer.close() : this.#writer.file.close());
     } catch (cause) {
       throw new WalError("E_FAILED", "the log cannot be closed", { cause });
     } finally {
@@ -351,9 +352,9 @@ export class Wal implements AsyncDisposable {
     }
   }
 
-  #endOrThrow(): LogEnd {
-    assert(this.#end !== null, "a log is read before it is written");
-    return this.#end;
+  #writerOrThrow(): WalWriter {
+    assert(this.#writer !== null, "a log is read before it is written");
+    return this.#writer;
   }
 }
 

@@ -10,7 +10,7 @@ import type { SnapshotPosition } from "./record.ts";
 import type { SegmentFile } from "./segment-file.ts";
 
 /** The open segment and encoder of a WAL, and the state of its last save. */
-export class LogEnd {
+export class WalWriter {
   file: SegmentFile;
   readonly encoder: Encoder;
   /** The data of the metadata record, which is repeated in every segment. */

@@ -2,7 +2,7 @@
 // path, and orders query parameters as etcd does.
 
 import { connectionError } from "@kv/client";
-import { checkIdentity, systemHosts } from "@kv/rafthttp";
+import { checkServerIdentity, systemHosts } from "@kv/rafthttp";
 import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
@@ -187,7 +187,7 @@ function dispatcherFor(proxy: string | null): Dispatcher {
     timeout: REQUEST_TIMEOUT_MS,
     autoSelectFamilyAttemptTimeout: ATTEMPT_MS,
     lookup,
-    checkServerIdentity: checkIdentity,
+    checkServerIdentity,
   };
   if (proxy === null) return new Agent({ connect });
   const uri = URL.parse(/^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`);
@@ -202,6 +202,6 @@ function dispatcherFor(proxy: string | null): Dispatcher {
     uri: uri.href,
     connect,
     proxyTls: connect,
-    requestTls: { checkServerIdentity: checkIdentity },
+    requestTls: { checkServerIdentity },
   });
 }

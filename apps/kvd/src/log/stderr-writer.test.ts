@@ -3,7 +3,7 @@ import { closeSync, constants, mkdtempSync, openSync, readFileSync, readSync, rm
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { LogOutput } from "./stderr-writer.ts";
+import { StderrWriter } from "./stderr-writer.ts";
 import type { LostLines } from "./stderr-writer.ts";
 
 let dir: string;
@@ -39,14 +39,14 @@ const line = (n: number): string => `${String(n).padStart(99, ".")}\n`;
 test("writes synchronously if the reader keeps up", () => {
   using to = pipe();
 
-  new LogOutput(to.writer).write("one\n");
+  new StderrWriter(to.writer).write("one\n");
 
   expect(to.read()).toBe("one\n");
 });
 
 test("does not block on a stalled reader, and delivers every line when it resumes", async () => {
   using to = pipe();
-  const output = new LogOutput(to.writer);
+  const output = new StderrWriter(to.writer);
 
   const lines = Array.from({ length: 5_000 }, (_, n) => line(n)); // 500 KB, more than the pipe buffer
   for (const one of lines) output.write(one);
@@ -61,7 +61,7 @@ test("does not block on a stalled reader, and delivers every line when it resume
 
 test("keeps the newest lines intact when the queue overflows, and counts the dropped ones", () => {
   using to = pipe();
-  const output = new LogOutput(to.writer);
+  const output = new StderrWriter(to.writer);
   const lost: LostLines[] = [];
   output.onLost = (one) => lost.push(one);
 
@@ -81,7 +81,7 @@ test("keeps the newest lines intact when the queue overflows, and counts the dro
 
 test("flush times out on a stalled reader", () => {
   using to = pipe();
-  const output = new LogOutput(to.writer);
+  const output = new StderrWriter(to.writer);
   for (let n = 0; n < 5_000; n++) output.write(line(n));
 
   output.flush(50);
@@ -91,7 +91,7 @@ test("flush times out on a stalled reader", () => {
 
 test("survives a closed reader and reports the lost lines to the next one", () => {
   using to = pipe();
-  const output = new LogOutput(to.writer);
+  const output = new StderrWriter(to.writer);
   const lost: LostLines[] = [];
   output.onLost = (one) => {
     lost.push(one);
@@ -113,7 +113,7 @@ test("survives a closed reader and reports the lost lines to the next one", () =
 test("appends to a file after the lines of other writers", () => {
   const path = join(dir, "file");
   const descriptor = openSync(path, "a");
-  const output = new LogOutput(descriptor);
+  const output = new StderrWriter(descriptor);
 
   output.write("one\n");
   execFileSync("sh", ["-c", `echo other >>"$1"`, "sh", path]);

@@ -23,7 +23,7 @@ export interface LostLines {
 }
 
 /** Writes lines in order to a file, pipe, socket or terminal. */
-export class LogOutput {
+export class StderrWriter {
   readonly #descriptor: number;
   #queue: Buffer[] = [];
   #queuedBytes = 0;

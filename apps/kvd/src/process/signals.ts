@@ -2,7 +2,7 @@
 // parent sees the cause. SIGQUIT dumps the process state.
 
 import process from "node:process";
-import type { LogOutput } from "../log/stderr-writer.ts";
+import type { StderrWriter } from "../log/stderr-writer.ts";
 import type { Logger } from "../log/logger.ts";
 import { isHangupIgnored } from "./nohup.ts";
 
@@ -57,7 +57,7 @@ export function ignoreSignals(): void {
 /** Makes SIGQUIT write `state` to the log output and exit. */
 export function dumpStateOnQuit(
   state: () => Readonly<Record<string, unknown>>,
-  output: Pick<LogOutput, "write" | "flush">,
+  output: Pick<StderrWriter, "write" | "flush">,
 ): void {
   process.on("SIGQUIT", () => {
     output.write(`${JSON.stringify(state(), null, 2)}\n`);

@@ -2,7 +2,7 @@
 // and has no peer listener.
 
 import { fetchMembers } from "@kv/rafthttp";
-import type { AskOptions } from "@kv/rafthttp";
+import type { FetchOptions } from "@kv/rafthttp";
 import { systemClock } from "@kv/server";
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";
@@ -157,7 +157,7 @@ async function readClusterFile(
   }
 }
 
-async function queryMembers(peerUrl: string, options: AskOptions): Promise<MembersResponse> {
+async function queryMembers(peerUrl: string, options: FetchOptions): Promise<MembersResponse> {
   const { clusterId, members } = await fetchMembers(peerUrl, options);
   return { from: peerUrl, clusterId: String(clusterId), members };
 }

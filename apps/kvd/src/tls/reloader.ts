@@ -6,7 +6,7 @@
 
 import { stat } from "node:fs/promises";
 import type { TlsOptions } from "node:tls";
-import { checkIdentity } from "@kv/rafthttp";
+import { checkServerIdentity } from "@kv/rafthttp";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock } from "@kv/server";
 import type { TlsFiles } from "../config/types.ts";
@@ -107,7 +107,7 @@ export class Certificates {
   isFor(url: string): boolean {
     const host = URL.parse(url)?.hostname.replace(/^\[|\]$/g, "");
     const identity = this.#current.report?.identity ?? null;
-    return identity === null || host === undefined || checkIdentity(host, identity) === undefined;
+    return identity === null || host === undefined || checkServerIdentity(host, identity) === undefined;
   }
 
   /** The options for listeners; null if there is no certificate. */

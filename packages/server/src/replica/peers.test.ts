@@ -28,7 +28,7 @@ function setUp() {
 test("does not connect to a member until it has a usable URL", () => {
   const { peers, calls, lines } = setUp();
 
-  peers.meet(newMember(OTHER, [UNUSABLE]));
+  peers.addRemote(newMember(OTHER, [UNUSABLE]));
   peers.add(newMember(OTHER, [UNUSABLE]));
   expect(calls).toEqual([]);
   expect(lines).toEqual([

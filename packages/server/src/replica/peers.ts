@@ -25,7 +25,7 @@ export class Peers {
   }
 
   /** Adds a member that is not in the raft log yet as a remote, so that responses can reach it. */
-  meet(member: Member): void {
+  addRemote(member: Member): void {
     const urls = this.#usableUrls(member);
     if (member.id !== this.#deps.own && urls.length > 0) this.#deps.transport.addRemote(member.id, urls);
   }

@@ -326,9 +326,9 @@ export class Replica {
   };
 
   /** Adds members that were learned from a peer, and connects to all known members. */
-  meet(known: readonly Member[]): void {
+  learnMembers(known: readonly Member[]): void {
     this.cluster.learn(known);
-    for (const member of known) this.#peers.meet(member);
+    for (const member of known) this.#peers.addRemote(member);
     for (const member of this.#others()) this.#peers.add(member);
   }
 
@@ -553,7 +553,7 @@ export class Replica {
   #connectKnownMembers(): void {
     const { known } = this.#started;
     if (this.applier.index > 0) this.cluster.recover();
-    this.meet(known);
+    this.learnMembers(known);
   }
 
   /** Marks the end of replay. A single member then campaigns without waiting for an election timeout. */
