@@ -44,4 +44,4 @@ export {
 } from "./http.ts";
 
 // Deprecated aliases
-export { checkIdentity, fetchPast, type AskOptions, type PeerDialect } from "./deprecated.ts";
+export * from "./deprecated.ts";
