@@ -1,6 +1,6 @@
 // Injects the faults of a plan into a cluster, and heals them.
 
-import { hasStarted } from "../src/checks/decide-start.ts";
+import { hasStarted } from "../src/start/checks/decide-start.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Exit, Fault } from "./plan.ts";

@@ -52,11 +52,11 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [
       ["server.ts", "digestLog(started.memory)", "digestLog(started.memory, this.raftStatus().commit)"],
       [
-        "checks/log-divergence.ts",
+        "start/checks/log-divergence.ts",
         "digestLog(log: MemoryStorage)",
         "digestLog(log: MemoryStorage, commit: number)",
       ],
-      ["checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
+      ["start/checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
     ],
     seed: 25,
   },
@@ -75,14 +75,14 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "b37eb0e8",
     name: "a member that has lost its disk votes for a peer that starts after it",
-    edits: [["checks/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"]],
+    edits: [["start/checks/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"]],
     seed: 71,
   },
   {
     commit: "b37eb0e8",
     name: "an empty member serves although a listed peer belongs to another running cluster",
     edits: [
-      ["checks/decide-start.ts", "isRunning(probe) && probe.cluster?.clusterId !== clusterId", "false"],
+      ["start/checks/decide-start.ts", "isRunning(probe) && probe.cluster?.clusterId !== clusterId", "false"],
     ],
     seed: 31,
   },

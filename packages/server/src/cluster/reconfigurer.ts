@@ -5,7 +5,7 @@ import type { Clock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberError, type Member, type MemberProbeResult, type Server } from "../server-api.ts";
-import { probePeer } from "../start/probe-peers.ts";
+import { probePeer } from "./probe-peers.ts";
 import type { StartReadiness } from "../start/readiness.ts";
 import { urlsBeforeGrowing } from "./placeholder-urls.ts";
 import {

@@ -5,7 +5,7 @@ import type { NodeId } from "@kv/raft";
 import type { Clock } from "../clock.ts";
 import type { Logger } from "../logger.ts";
 import type { Member, MemberProbeResult } from "../server-api.ts";
-import { probePeer, type ProbeOptions } from "../start/probe-peers.ts";
+import { probePeer, type ProbeOptions } from "./probe-peers.ts";
 import { memberStatus, type StatusSource } from "./member-status.ts";
 
 /** Members are probed at most this often, however many consoles are open. */

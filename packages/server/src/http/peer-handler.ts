@@ -3,12 +3,12 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
-import type { Admissions } from "../cluster/admissions.ts";
+import type { Admissions } from "../start/admissions.ts";
 import { isPeerUrl } from "../cluster/urls.ts";
-import { JOIN_PATH, LOGGED_MEMBERS_PATH } from "../start/peer-reports.ts";
+import { JOIN_PATH, LOGGED_MEMBERS_PATH } from "../cluster/peer-reports.ts";
 import { encodeMemberContext } from "../cluster/member.ts";
 import type { MemberStatus } from "../cluster/member-status.ts";
-import type { LogDigest } from "../checks/log-divergence.ts";
+import type { LogDigest } from "../start/checks/log-divergence.ts";
 import type { HashReport } from "../maintenance/state-verifier.ts";
 import type { Member, Readiness, Server } from "../server-api.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";

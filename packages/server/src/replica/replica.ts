@@ -29,9 +29,9 @@ import {
 import type { Store } from "@kv/store";
 import { Applier } from "../apply/applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
-import { withoutRemoved } from "../start/repair-conf-state.ts";
-import { FirstContact } from "../checks/first-contact.ts";
-import { hasStarted } from "../checks/decide-start.ts";
+import { withoutRemoved } from "./repair-conf-state.ts";
+import { FirstContact } from "../start/checks/first-contact.ts";
+import { hasStarted } from "../start/checks/decide-start.ts";
 import { loggedMembers } from "../cluster/logged-members.ts";
 import type { Clock } from "../clock.ts";
 import { Cluster } from "../cluster/cluster.ts";

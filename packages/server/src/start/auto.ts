@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
 import { z } from "zod";
-import { decideAuto } from "../checks/decide-auto.ts";
+import { decideAuto } from "./checks/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
@@ -23,8 +23,8 @@ import {
   parseAdmission,
   type Admission,
   type EmptyReport,
-} from "./peer-reports.ts";
-import { probeUrls, slowLinkOptions, type PeerProbe } from "./probe-peers.ts";
+} from "../cluster/peer-reports.ts";
+import { probeUrls, slowLinkOptions, type PeerProbe } from "../cluster/probe-peers.ts";
 import { StateFile } from "./state-file.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
 

@@ -20,10 +20,10 @@ import {
   WalError,
 } from "@kv/wal";
 import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
-import { checkDataDir, watchWalDir } from "../checks/data-dir.ts";
-import { firstStartFile, type FirstStart } from "../checks/first-contact.ts";
-import { updateForceMarker } from "../checks/force-new-cluster.ts";
-import { checkRestored } from "../checks/restored.ts";
+import { checkDataDir, watchWalDir } from "./checks/data-dir.ts";
+import { firstStartFile, type FirstStart } from "./checks/first-contact.ts";
+import { updateForceMarker } from "./checks/force-new-cluster.ts";
+import { checkRestored } from "./checks/restored.ts";
 import { systemClock, type Clock } from "../clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";

@@ -5,7 +5,7 @@
 import { otherInitialUrls } from "../cluster/urls.ts";
 import type { Member } from "../server-api.ts";
 import type { Bootstrapped } from "./bootstrap.ts";
-import { pollPeers, probePeers, type ProbeContext } from "./probe-peers.ts";
+import { pollPeers, probePeers, type ProbeContext } from "../cluster/probe-peers.ts";
 
 /** Whether the member starts without any membership. Uncommitted entries do not count. */
 export function knowsNoMembers({ peers, known, memory }: Bootstrapped): boolean {

@@ -19,7 +19,7 @@ import type { ConfState, Entry, HardState, NodeId, Snapshot } from "@kv/raft";
 import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { previousPeers, mayForceNewCluster } from "../checks/force-new-cluster.ts";
+import { previousPeers, mayForceNewCluster } from "./checks/force-new-cluster.ts";
 import { storedMembers } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";

@@ -1,14 +1,14 @@
 // Joins a running cluster: fetches its membership and finds this member in it.
 
 import type { RemoteCluster } from "@kv/rafthttp";
-import { decideStart, enforce } from "../checks/decide-start.ts";
+import { decideStart, enforce } from "./checks/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
 import { releaseOf } from "../config.ts";
 import { StartError } from "../errors.ts";
 import type { Member } from "../server-api.ts";
 import type { StartContext, StartPlan } from "./bootstrap.ts";
 import { readInitialCluster } from "./new-cluster.ts";
-import { probePeer, probePeers, type PeerProbe } from "./probe-peers.ts";
+import { probePeer, probePeers, type PeerProbe } from "../cluster/probe-peers.ts";
 
 const TIMEOUT_MS = 10_000;
 

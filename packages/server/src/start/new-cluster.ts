@@ -2,7 +2,7 @@
 // --initial-cluster, without coordination.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
-import { decideStart, enforce, type LocalState } from "../checks/decide-start.ts";
+import { decideStart, enforce, type LocalState } from "./checks/decide-start.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import {
   formatInitialCluster,
@@ -15,7 +15,7 @@ import { requestTimeoutMs, type ServerConfig } from "../config.ts";
 import { StartError, type ErrorFields } from "../errors.ts";
 import type { Member } from "../server-api.ts";
 import type { StartContext, StartPlan } from "./bootstrap.ts";
-import { probePeer, type PeerProbe } from "./probe-peers.ts";
+import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
 import { waitForNames } from "./wait-for-dns.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
 

@@ -6,7 +6,7 @@ import type { DialConfig } from "../config.ts";
 import { JSON_TYPE, messageResponse } from "../http/responses.ts";
 import type { LogFields } from "../logger.ts";
 import type { StartContext } from "./bootstrap.ts";
-import { JOIN_PATH, type JoinReport } from "./peer-reports.ts";
+import { JOIN_PATH, type JoinReport } from "../cluster/peer-reports.ts";
 
 const POLL_INTERVAL_MS = 250;
 const REPEAT_WARNING_MS = 30_000;

@@ -2,7 +2,7 @@
 // removed the member whose disk was lost, if any. Each step can be repeated, also by another leader.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
-import { decideAdmission, type MemberView } from "../checks/decide-auto.ts";
+import { decideAdmission, type MemberView } from "./checks/decide-auto.ts";
 import type { Clock } from "../clock.ts";
 import { requestTimeoutMs, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
@@ -10,12 +10,12 @@ import type { Logger } from "../logger.ts";
 import type { Replica } from "../replica/replica.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { Server } from "../server-api.ts";
-import { hashToken } from "../start/auto.ts";
-import type { Admission, EmptyReport, MemberReport } from "../start/peer-reports.ts";
-import { probePeer, probePeers, slowLinkOptions } from "../start/probe-peers.ts";
-import { autoPromotePath } from "./cluster.ts";
-import { encodeMemberContext, newMember } from "./member.ts";
-import { NO_PEER_URLS } from "./placeholder-urls.ts";
+import { hashToken } from "./auto.ts";
+import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
+import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
+import { autoPromotePath } from "../cluster/cluster.ts";
+import { encodeMemberContext, newMember } from "../cluster/member.ts";
+import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 
 export interface AdmissionsDeps {
   readonly server: Required<

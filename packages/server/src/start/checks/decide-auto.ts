@@ -2,11 +2,11 @@
 // that it asks for admission. Both are pure.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
-import { clusterId, newMember } from "../cluster/member.ts";
-import { parseInitialCluster } from "../cluster/urls.ts";
-import type { Member } from "../server-api.ts";
-import type { EmptyReport, MemberReport } from "../start/peer-reports.ts";
-import type { PeerProbe } from "../start/probe-peers.ts";
+import { clusterId, newMember } from "../../cluster/member.ts";
+import { parseInitialCluster } from "../../cluster/urls.ts";
+import type { Member } from "../../server-api.ts";
+import type { EmptyReport, MemberReport } from "../../cluster/peer-reports.ts";
+import type { PeerProbe } from "../../cluster/probe-peers.ts";
 import { hasStarted } from "./decide-start.ts";
 
 interface Wait {

@@ -12,17 +12,17 @@
 import type { Message, NodeId } from "@kv/raft";
 import type { HttpRequest } from "@kv/rafthttp";
 import { z } from "zod";
-import type { Clock } from "../clock.ts";
-import { otherInitialUrls } from "../cluster/urls.ts";
-import { requestTimeoutMs, type ServerConfig } from "../config.ts";
-import { StartError } from "../errors.ts";
-import type { Logger } from "../logger.ts";
-import type { Member } from "../server-api.ts";
-import type { StartContext } from "../start/bootstrap.ts";
-import { membersSchema } from "../start/peer-reports.ts";
-import { probePeer, type PeerProbe } from "../start/probe-peers.ts";
-import { StateFile } from "../start/state-file.ts";
-import { waitLogger } from "../start/waiting.ts";
+import type { Clock } from "../../clock.ts";
+import { otherInitialUrls } from "../../cluster/urls.ts";
+import { requestTimeoutMs, type ServerConfig } from "../../config.ts";
+import { StartError } from "../../errors.ts";
+import type { Logger } from "../../logger.ts";
+import type { Member } from "../../server-api.ts";
+import type { StartContext } from "../bootstrap.ts";
+import { membersSchema } from "../../cluster/peer-reports.ts";
+import { probePeer, type PeerProbe } from "../../cluster/probe-peers.ts";
+import { StateFile } from "../state-file.ts";
+import { waitLogger } from "../waiting.ts";
 import { decideStart } from "./decide-start.ts";
 
 /** The messages that are held per sender. Raft treats the older ones as lost. */

@@ -4,8 +4,8 @@ import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import type { RemoteCluster } from "@kv/rafthttp";
 import { z } from "zod";
-import { parseJsonObject } from "../cluster/member.ts";
-import { isPeerUrl } from "../cluster/urls.ts";
+import { parseJsonObject } from "./member.ts";
+import { isPeerUrl } from "./urls.ts";
 import type { Member } from "../server-api.ts";
 
 /** GET returns the members according to the whole raft log, without waiting for readiness. */

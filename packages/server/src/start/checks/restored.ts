@@ -3,15 +3,15 @@
 
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { storedMembers } from "../cluster/cluster.ts";
-import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
-import { otherInitialUrls } from "../cluster/urls.ts";
-import { StartError } from "../errors.ts";
-import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
-import type { StartContext } from "../start/bootstrap.ts";
-import type { MemberReport } from "../start/peer-reports.ts";
-import { probePeers, probeUrls } from "../start/probe-peers.ts";
-import { waitingHandler } from "../start/waiting.ts";
+import { storedMembers } from "../../cluster/cluster.ts";
+import { NO_PEER_URLS } from "../../cluster/placeholder-urls.ts";
+import { otherInitialUrls } from "../../cluster/urls.ts";
+import { StartError } from "../../errors.ts";
+import { LAST_BACKUP_PATH } from "../../maintenance/backups.ts";
+import type { StartContext } from "../bootstrap.ts";
+import type { MemberReport } from "../../cluster/peer-reports.ts";
+import { probePeers, probeUrls } from "../../cluster/probe-peers.ts";
+import { waitingHandler } from "../waiting.ts";
 import { decideStart, enforce, hasStarted } from "./decide-start.ts";
 import { firstStartFile } from "./first-contact.ts";
 

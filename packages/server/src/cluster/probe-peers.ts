@@ -4,7 +4,7 @@ import { NONE, type NodeId } from "@kv/raft";
 import { fetchMembers, fetchLogDigest, fetchPeerRoute, fetchStatus, fetchVersion } from "@kv/rafthttp";
 import type { FetchOptions, RemoteCluster, RemoteVersions } from "@kv/rafthttp";
 import type { Clock } from "../clock.ts";
-import { parseMemberStatus, type MemberStatus } from "../cluster/member-status.ts";
+import { parseMemberStatus, type MemberStatus } from "./member-status.ts";
 import { dialOptions, type DialConfig, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";
 import {

@@ -3,8 +3,8 @@
 
 import * as nodePath from "node:path";
 import { pathsOf, checkWalPresent, Wal, type FileSystem } from "@kv/wal";
-import { StartError } from "../errors.ts";
-import type { StartContext } from "../start/bootstrap.ts";
+import { StartError } from "../../errors.ts";
+import type { StartContext } from "../bootstrap.ts";
 
 /** Returns whether there is a WAL to restart from. @throws {StartError | WalError} */
 export async function checkDataDir(context: StartContext): Promise<boolean> {

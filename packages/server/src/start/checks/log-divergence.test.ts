@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId, RawNode } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { expect, onTestFinished, test } from "vitest";
-import { memberConfig } from "../server.test.support.ts";
+import { memberConfig } from "../../server.test.support.ts";
 import { checkDivergence, firstDifference, digestLog, findConflict } from "./log-divergence.ts";
 
 function logOf(length: number, commit: number, text: (index: number) => string): MemoryStorage {

@@ -4,15 +4,15 @@
 
 import { join } from "node:path";
 import type { Entry, NodeId } from "@kv/raft";
-import { attributesPath } from "../cluster/cluster.ts";
-import type { ServerConfig } from "../config.ts";
-import { reasonOf } from "../errors.ts";
-import type { Logger } from "../logger.ts";
-import type { Member } from "../server-api.ts";
-import type { StartContext } from "../start/bootstrap.ts";
-import { pollPeers, probePeers, type ProbeContext } from "../start/probe-peers.ts";
-import { lookUpNames } from "../start/wait-for-dns.ts";
-import { mentionsPath } from "../entries/summary.ts";
+import { attributesPath } from "../../cluster/cluster.ts";
+import type { ServerConfig } from "../../config.ts";
+import { reasonOf } from "../../errors.ts";
+import type { Logger } from "../../logger.ts";
+import type { Member } from "../../server-api.ts";
+import type { StartContext } from "../bootstrap.ts";
+import { pollPeers, probePeers, type ProbeContext } from "../../cluster/probe-peers.ts";
+import { lookUpNames } from "../wait-for-dns.ts";
+import { mentionsPath } from "../../entries/summary.ts";
 import { decideStart, enforce, hasStarted, livePeers, type LocalState } from "./decide-start.ts";
 
 /**
