@@ -124,6 +124,41 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   });
 });
 
+test("the server's folders have no run-time import cycle", () => {
+  const graph = folderGraph(join(ROOT, "packages/server"));
+
+  expect(graph.get("replica")).toContain("apply");
+  expect(findCycle(graph)).toBeNull();
+});
+
+test("the cycle check finds an indirect cycle", () => {
+  const graph = new Map(Object.entries({ a: ["b"], b: ["e", "c"], c: ["d"], d: ["b"] }));
+
+  expect(findCycle(graph)).toStrictEqual(["b", "c", "d", "b"]);
+});
+
+/** Maps each folder or file directly in `src` to the others that it imports at run time. */
+function folderGraph(folder) {
+  const graph = new Map();
+  for (const { file, specifier, isTypeOnly } of sourceImports(folder)) {
+    if (isTypeOnly || !specifier.startsWith(".") || file.includes("/testing/")) continue;
+    const [from, to] = [file, posix.join(posix.dirname(file), specifier)].map((path) => path.split("/")[1]);
+    if (from !== to) graph.set(from, (graph.get(from) ?? new Set()).add(to));
+  }
+  return graph;
+}
+
+/** Returns the nodes along a cycle, or null if there is none. */
+function findCycle(graph, path = [], acyclic = new Set()) {
+  for (const node of path.length === 0 ? graph.keys() : (graph.get(path.at(-1)) ?? [])) {
+    if (path.includes(node)) return [...path.slice(path.indexOf(node)), node];
+    const cycle = acyclic.has(node) ? null : findCycle(graph, [...path, node], acyclic);
+    if (cycle !== null) return cycle;
+    acyclic.add(node);
+  }
+  return null;
+}
+
 /** Returns every import in the non-test sources, with the importing file. */
 function sourceImports(folder) {
   const files = globSync("src/**/*.{ts,tsx}", { cwd: folder }).filter(
@@ -135,7 +170,11 @@ function sourceImports(folder) {
       /(?:^|\n)\s*(?:import|export)\b[^;"]*?\bfrom\s+"([^"]+)"|\bimport\(\s*"([^"]+)"/g,
     );
     const bare = source.matchAll(/(?:^|\n)import\s+"([^"]+)"/g);
-    return [...found, ...bare].map(([, specifier, dynamic]) => ({ file, specifier: specifier ?? dynamic }));
+    return [...found, ...bare].map(([statement, specifier, dynamic]) => ({
+      file,
+      specifier: specifier ?? dynamic,
+      isTypeOnly: /^\s*(?:import|export) type\b/.test(statement),
+    }));
   });
 }
 

@@ -43,14 +43,14 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "5c90460f",
     name: "a member does not reply to a leader that joined while it was down",
-    edits: [["replica/replica.ts", 'this.transport.remoteDialect(id) === "kv"', "false"]],
+    edits: [["replica/start-node.ts", 'replica.transport.remoteDialect(id) === "kv"', "false"]],
     seed: null,
   },
   {
     commit: "deedb372",
     name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
     edits: [
-      ["server.ts", "digestLog(started.memory)", "digestLog(started.memory, this.raftStatus().commit)"],
+      ["etcd-server.ts", "digestLog(started.memory)", "digestLog(started.memory, this.raftStatus().commit)"],
       [
         "start/checks/log-divergence.ts",
         "digestLog(log: MemoryStorage)",

@@ -38,7 +38,24 @@ export interface BackgroundTasksDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly replica: Replica;
+  readonly replica: Pick<
+    Replica,
+    | "checkWalOnDisk"
+    | "cluster"
+    | "compatMode"
+    | "firstContact"
+    | "floorAgreement"
+    | "formatGuard"
+    | "id"
+    | "leadership"
+    | "memory"
+    | "node"
+    | "proposals"
+    | "purge"
+    | "store"
+    | "transport"
+    | "whenRestored"
+  >;
   readonly health: HealthMonitor;
   /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;

@@ -1,5 +1,6 @@
 // Server
-export { createMemoryServer, createServer, EtcdServer, type ServerDeps, type StopReason } from "./server.ts";
+export { createMemoryServer, createServer, EtcdServer, type ServerDeps } from "./server.ts";
+export type { StopReason } from "./shutdown.ts";
 export { RELEASE, type Release } from "./config.ts";
 export type { ServerConfig, ServerOptions } from "./public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";

@@ -2,7 +2,7 @@
 
 import { NONE, Role } from "@kv/raft";
 import { z } from "zod";
-import { residentMemoryBytes } from "../memory/gc-pacer.ts";
+import { residentMemoryBytes } from "../resident-memory.ts";
 import type { FollowerStats, Server } from "../server-api.ts";
 import { parseJsonObject } from "./member.ts";
 

@@ -21,7 +21,10 @@ export interface MaintenanceDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly replica: Replica;
+  readonly replica: Pick<
+    Replica,
+    "applier" | "cluster" | "id" | "leadership" | "membership" | "node" | "proposals" | "store" | "transport"
+  >;
   /** Adds a member as a learner. */
   readonly addMember: (peerUrls: readonly string[], learner: LearnerOptions) => Promise<Member>;
   readonly promoteMember: (id: NodeId) => Promise<void>;

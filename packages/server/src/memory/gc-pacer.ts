@@ -4,9 +4,9 @@
 // buffers on top. In a small container the kernel would kill the process while most of its memory is garbage. The pacer
 // only frees memory; it takes no part in the decision to reject a write.
 
-import process from "node:process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { residentMemoryBytes } from "../resident-memory.ts";
 
 /** The pacer collects when less than this is left: the buffers of one 10 MiB request, and the page cache. */
 const HEADROOM_BYTES = 96 * 1024 * 1024;
@@ -69,12 +69,3 @@ const NODE_RUNTIME: GcRuntime = {
     if (typeof gc === "function") gc();
   },
 };
-
-/** Returns the resident size of this process, or its peak if /proc cannot be read, for example without a free descriptor. */
-export function residentMemoryBytes(): number {
-  try {
-    return process.memoryUsage.rss();
-  } catch {
-    return process.resourceUsage().maxRSS * 1_024;
-  }
-}

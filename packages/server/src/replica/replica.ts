@@ -1,5 +1,5 @@
-// Wires up one replica: storage, raft driver, transport, store and membership. It holds no policy; server.ts
-// decides what to propose and when to stop.
+// Wires up one replica: storage, raft driver, transport, store and membership. server.ts decides
+// what to propose and when to stop.
 //
 //   proposals ──► RaftNode ──► Wal, Snapshotter
 //       ▲           │ └──────► HttpTransport ──► peers
@@ -9,35 +9,17 @@
 // The arrows show calls, not ordering. A leader replicates entries while it writes them; only votes and
 // acknowledgements wait for the disk. A committed entry is applied once it is also on the local disk.
 
-import {
-  EntryType,
-  MessageType,
-  NONE,
-  type ConfState,
-  type Message,
-  type NodeId,
-  type Snapshot,
-} from "@kv/raft";
-import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
-import {
-  fetchStatus,
-  forwardedProposals,
-  type HttpHandler,
-  type HttpTransport,
-  type RaftReceiver,
-} from "@kv/rafthttp";
+import type { NodeId, Snapshot } from "@kv/raft";
+import type { RaftNode } from "@kv/raft/node";
+import { fetchStatus, type HttpHandler, type HttpTransport } from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import { Applier } from "../apply/applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
-import { withoutRemoved } from "./repair-conf-state.ts";
-import { FirstContact } from "../start/checks/first-contact.ts";
-import { hasStarted } from "../start/checks/decide-start.ts";
+import type { FirstContact } from "../start/checks/first-contact.ts";
 import { loggedMembers } from "../cluster/logged-members.ts";
-import type { Clock } from "../clock.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import {
   dialOptions,
-  MAX_INFLIGHT_APPENDS,
   releaseOf,
   requestTimeoutMs,
   WATCH_HISTORY_BYTES,
@@ -51,56 +33,27 @@ import { FormatGuard } from "./format-guard.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { Leadership } from "./leadership.ts";
 import { prepareShutdown } from "./leader-transfer.ts";
-import type { Logger } from "../logger.ts";
 import { InlineFsyncPolicy } from "./inline-fsync.ts";
 import { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 import { Proposals } from "../propose/proposals.ts";
 import type { Member } from "../server-api.ts";
 import { membershipObserver } from "./membership-observer.ts";
-import { logNodeWarnings } from "./node-warnings.ts";
 import { openTransport } from "./open-transport.ts";
 import { Peers } from "./peers.ts";
 import { CompatMode } from "./compat-mode.ts";
-import { pendingRemovals } from "../cluster/conf-change-fold.ts";
 import { Snapshots } from "./snapshots.ts";
-import type { Stats } from "../stats/stats.ts";
 import { PreVoteFallback } from "./prevote-fallback.ts";
 import { withResolvers } from "../with-resolvers.ts";
 import { levelOfWalFormat } from "../cluster/feature-level.ts";
+import { RaftInbox } from "./raft-inbox.ts";
+import { Replay } from "./replay.ts";
+import { startNode } from "./start-node.ts";
+import { stateMachine } from "./state-machine.ts";
+import type { ReplicaDeps } from "./replica-deps.ts";
 
 /** The number of possible starting points for request IDs, which are 256 IDs apart. */
 const REQUEST_ID_STARTS = 2 ** 40;
-
-const NO_RESULTS: readonly unknown[] = Object.freeze([]);
-
-/** The events that a replica reports to the server. */
-export interface ReplicaEvents {
-  /** Called once after a fatal error, when the replica has stopped participating in raft. */
-  readonly onFatal: (error: unknown) => void;
-  /** The first-contact check has failed. The replica receives no more messages, and must be closed. */
-  readonly onRejected: (error: unknown) => void;
-  /** This member was removed, according to its own raft log or its peers. May be called more than once. */
-  readonly onRemoved: (by: "log" | "peers") => void;
-  /** An entry asks for a hash of the state. Not called during WAL replay. */
-  readonly onHashRequest: () => void;
-  readonly onLeader: (leader: NodeId, term: number) => void;
-  /** The cluster version was set. `previous` is null the first time. */
-  readonly onVersion: (version: string, previous: string | null) => void;
-}
-
-export interface ReplicaDeps {
-  /** The server's logger. The transport logs to a child of `rootLogger`. */
-  readonly logger: Logger;
-  readonly rootLogger: Logger;
-  readonly clock: Clock;
-  /** Returns a random integer in [0, n). */
-  readonly random: (n: number) => number;
-  readonly stats: Stats;
-  /** Returns the number of reads that this member has served. */
-  readonly readCount: () => number;
-  readonly events: ReplicaEvents;
-}
 
 /** A running replica. It owns the WAL, the raft driver and the transport. */
 export class Replica {
@@ -118,6 +71,7 @@ export class Replica {
   readonly memory: MemberMemory;
   readonly floorAgreement: FloorAgreement;
   readonly formatGuard: FormatGuard;
+  readonly replay: Replay;
   readonly disk: TimedSaves;
   /** Null if the member has published before this start. */
   readonly firstContact: FirstContact | null;
@@ -128,23 +82,13 @@ export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #config: Pick<ServerConfig, "electionMs">;
   readonly #peers: Peers;
-  #appliedTerm = 0;
   readonly #preVoteFallback: PreVoteFallback;
-
-  /**
-   * The last index to replay: the commit index at startup, or the last initial conf change of a new cluster.
-   */
-  readonly #replayUntil: number;
-  readonly #removedLater: ReadonlySet<NodeId>;
-  #hasReplayed = false;
-  /** The highest commit index received from a leader. */
-  #leaderCommit = 0;
+  readonly #inbox: RaftInbox;
   #nextRestore: PromiseWithResolvers<void> = withResolvers();
 
   constructor(config: ServerConfig, started: Bootstrapped, deps: ReplicaDeps) {
     const { clock, logger, events } = deps;
-    this.#replayUntil = started.peers?.length ?? started.memory.initialState().hardState.commit;
-    this.#removedLater = pendingRemovals(started.memory);
+    this.replay = new Replay(started, () => this.#replayed());
     this.#started = started;
     const applied = started.memory.snapshot().meta;
     this.fsyncDurations = started.storage.fsyncDurations;
@@ -220,11 +164,11 @@ export class Replica {
         members: membershipObserver({
           logger,
           peers: () => this.#peers,
-          isLive: () => this.#hasReplayed,
+          isLive: () => this.replay.isDone,
           onRemoved: (id) => this.#removed(id),
         }),
         onHashRequest: () => {
-          if (this.#hasReplayed) events.onHashRequest();
+          if (this.replay.isDone) events.onHashRequest();
         },
         onForeignEntry: (index) =>
           logger.warn("skipped an entry that is not a v2 request", {
@@ -265,11 +209,12 @@ export class Replica {
       setCompat: (compat) => this.node.setCompat(compat),
       defer: (callback) => clock.defer(callback),
     });
+    this.#inbox = new RaftInbox(this, this.#preVoteFallback, deps);
     const { stats, rootLogger } = deps;
     this.transport = openTransport(config, {
       id: this.id,
       cluster: this.cluster,
-      receiver: this.#receiver(),
+      receiver: this.#inbox.receiver(),
       stats,
       clock,
       rootLogger,
@@ -289,9 +234,20 @@ export class Replica {
       fetchStatus: (url) =>
         fetchStatus(url, { timeoutMs, ...dialOptions(config), clusterId: started.clusterId }),
     });
-    this.firstContact = this.#startFirstContact(config);
-    this.node = this.#startNode(config);
-    this.#campaignIfAlone(applied.index);
+    this.firstContact = deps.startFirstContact(this, (message) => this.#inbox.step(message));
+    const machine = stateMachine(this, {
+      clock,
+      yieldLoop: () => this.#yieldLoop(),
+      onRestored: (index) => this.#restored(index),
+    });
+    this.node = startNode(this, {
+      ...deps,
+      config,
+      started,
+      machine,
+      preVoteFallback: this.#preVoteFallback,
+    });
+    this.replay.applied(applied.index);
   }
 
   /**
@@ -301,7 +257,7 @@ export class Replica {
    */
   get hasOwnState(): boolean {
     const { index } = this.applier;
-    return this.#hasReplayed && index > 0 && index >= this.#leaderCommit && !this.#isAlone;
+    return this.replay.isDone && index > 0 && index >= this.#inbox.leaderCommit && !this.#isAlone;
   }
 
   /** Returns the estimated memory of the raft log entries that are in memory. Takes time linear in their number. */
@@ -311,7 +267,7 @@ export class Replica {
 
   /** Whether a member has been removed, including by an entry that has not been replayed yet. */
   isRemoved(id: NodeId): boolean {
-    return this.cluster.isRemoved(id) || (!this.#hasReplayed && this.#removedLater.has(id));
+    return this.cluster.isRemoved(id) || this.replay.removes(id);
   }
 
   /** Returns the members according to the whole raft log, or null while a snapshot is being restored. */
@@ -379,174 +335,8 @@ export class Replica {
     });
   }
 
-  #receiver(): RaftReceiver {
-    const forwarded = forwardedProposals({
-      proposals: this.proposals,
-      membership: this.membership,
-      leader: () => this.leadership.leader,
-      defer: (callback) => this.#deps.clock.defer(callback),
-    });
-    return {
-      ...forwarded,
-      process: (message) => {
-        if (this.firstContact?.holds(message) !== true) this.#step(message);
-      },
-      isRemoved: (id) => this.isRemoved(id),
-      reportUnreachable: (id) => this.node.reportUnreachable(id),
-      reportSnapshot: (id, delivered) => this.node.reportSnapshot(id, delivered),
-      peerDialect: () => this.compatMode.changed(),
-      processEnded: (id) => this.node.reportPeerDown(id),
-      streamOpened: (id) => {
-        this.#preVoteFallback.dialled(id);
-        this.memory.peerConnected(id);
-        forwarded.streamOpened?.(id);
-      },
-      removedByCluster: () => this.#deps.events.onRemoved("peers"),
-    };
-  }
-
-  #step(message: Message): void {
-    if (message.type === MessageType.App) this.#leaderCommit = Math.max(this.#leaderCommit, message.commit);
-    else if (message.type === MessageType.Vote && this.cluster.member(message.from) !== null)
-      this.#preVoteFallback.voteRequested(message.from);
-    // Raft treats a dropped append as lost, and the leader sends the entries again.
-    if (message.type === MessageType.App && this.snapshots.mustDelayEntries(message.entries)) return;
-    this.node.step(message);
-  }
-
-  #startFirstContact(config: ServerConfig): FirstContact | null {
-    const { id, clusterId, firstStart } = this.#started;
-    if (firstStart === undefined) return null;
-    const { clock, logger, events } = this.#deps;
-    return new FirstContact({
-      ...firstStart,
-      id,
-      clusterId,
-      config,
-      clock,
-      logger,
-      hasPublished: this.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
-      members: () => this.cluster.members(),
-      deliver: (message) => this.#step(message),
-      onFatal: events.onRejected,
-    });
-  }
-
-  #startNode(config: ServerConfig): RaftNode {
-    const { clock, events, logger } = this.#deps;
-    const started = this.#started;
-    const electionTick = Math.floor(config.electionMs / config.heartbeatMs);
-    const node = new RaftNode({
-      raft: {
-        id: this.id,
-        electionTick,
-        heartbeatTick: 1,
-        applied: this.applier.index,
-        maxInflightMsgs: MAX_INFLIGHT_APPENDS,
-        compat: this.compatMode.compat,
-        keepElectionTimer: true,
-        exemptLeaderFromLease: true,
-        retrySnapshotOnUnreachable: false, // the transport always reports the outcome
-        // With --etcd3-peers, etcd 2.x cannot connect at all, and etcd 3 members need the reply. A leader
-        // that joined while this member was down has no other way to learn this member's term.
-        mayReplyToStaleLeader: (id) =>
-          config.etcd3Peers || this.compatMode.isKv(id) || this.transport.remoteDialect(id) === "kv",
-        supportsTransfer: (id) => this.transport.dialect(id) === "kv",
-        random: this.#deps.random,
-        ...this.#repairedConfState(),
-      },
-      memory: started.memory,
-      stable: this.disk,
-      snapshotFiles: started.storage.snapshotFiles,
-      transport: this.transport,
-      snapshotTimeoutMs: Number.POSITIVE_INFINITY, // the transport always reports the outcome
-      machine: this.#machine(),
-      clock,
-      tickMs: config.heartbeatMs,
-      // A new cluster has no leader to wait for, so it campaigns early. A restarted member first waits for a
-      // leader, and a single member campaigns immediately anyway.
-      initialTicks: started.peers === null || started.peers.length === 1 ? 0 : electionTick - 1,
-      ...(started.peers === null ? {} : { bootstrap: started.peers }),
-      onFatal: events.onFatal,
-    });
-    node.on("membership", ({ voters }) => {
-      this.compatMode.changed();
-      // The initial entries of a new cluster are all conf changes, so `#applied` is not called for them.
-      if (voters.length === started.peers?.length) this.#campaignIfAlone(this.#replayUntil);
-    });
-    // The last replayed entry can also be a conf change, if a member was being added.
-    node.on("applied", () => this.#campaignIfAlone(this.applier.index));
-    logNodeWarnings(node, { logger, clock, isLive: () => this.#hasReplayed });
-    node.on("dropped", (data) => this.proposals.returned(data));
-    node.on("droppedChanges", (changes) => this.membership.returned(changes));
-    node.on("leader", ({ lead, term }) => {
-      if (lead === this.leadership.leader) return; // only the role has changed
-      const diskWaitMs = this.leadership.isOwn ? Math.round(this.disk.waitMs) : 0;
-      if (diskWaitMs >= config.electionMs)
-        logger.warn("leader stepped down during a disk stall", { code: "leader-disk-stall", diskWaitMs });
-      events.onLeader(lead, term);
-      this.leadership.changed(lead);
-      this.#preVoteFallback.leaderChanged();
-      // Nothing can be proposed from inside raft's loop, so defer.
-      if (lead === NONE) return;
-      clock.defer(() => {
-        this.proposals.leaderKnown();
-        this.proposals.onLeaderReconnected(); // the previous leader may have been re-elected
-      });
-    });
-    return node;
-  }
-
-  /**
-   * Returns the state machine for the driver. It yields no results, because the applier resolves waiters
-   * itself.
-   */
-  #machine(): AsyncStateMachine {
-    return {
-      apply: (entries) => {
-        this.applier.apply(entries);
-        this.memory.pacer.allocated(this.snapshots.logged(entries));
-        const last = entries.at(-1);
-        // After a conf change entry, the state is incomplete until `applyConfChange` has run.
-        if (last?.type === EntryType.Normal) this.#applied(last.index);
-        return NO_RESULTS;
-      },
-      applyConfChange: (change) => this.applier.applyConfChange(change),
-      restore: async ({ meta, data }) => {
-        // Restore incrementally, so that heartbeats continue. Reads see the old state meanwhile.
-        await this.store.recoverInSlices(data ?? new Uint8Array(), { pause: () => this.#yieldLoop() });
-        this.cluster.recover();
-        this.applier.restored(meta);
-        this.#restored(meta.index);
-      },
-    };
-  }
-
   #yieldLoop(): Promise<void> {
     return new Promise((resolve) => this.#deps.clock.defer(resolve));
-  }
-
-  #applied(index: number): void {
-    this.appliedAtMs = this.#deps.clock.now();
-    this.#noteTerm();
-    this.#campaignIfAlone(index);
-    // Take no snapshots during replay: the entries are already on disk, and snapshots would delay startup.
-    if (this.#hasReplayed) this.snapshots.applied(index);
-  }
-
-  /**
-   * Returns a corrected ConfState if the snapshot's lists removed members. The store's membership is
-   * authoritative.
-   */
-  #repairedConfState(): { readonly confState?: ConfState } {
-    const { confState } = this.#started.memory.snapshot().meta;
-    const repaired = withoutRemoved(confState, (id) => this.cluster.isRemoved(id));
-    if (repaired === null) return {};
-    this.#deps.logger.warn("dropped removed members from the voters", {
-      code: "removed-voters-repaired",
-      members: repaired.removed.join(" "),
-    });
-    return { confState: repaired.confState };
   }
 
   /** Connects to the members that are known before WAL replay. */
@@ -556,10 +346,8 @@ export class Replica {
     this.learnMembers(known);
   }
 
-  /** Marks the end of replay. A single member then campaigns without waiting for an election timeout. */
-  #campaignIfAlone(appliedIndex: number): void {
-    if (this.#hasReplayed || appliedIndex < this.#replayUntil) return;
-    this.#hasReplayed = true;
+  /** After replay, a single member campaigns without waiting for an election timeout. */
+  #replayed(): void {
     this.compatMode.changed();
     if (!this.#isAlone) return;
     // Defer until raft has also registered the entries as applied.
@@ -569,17 +357,6 @@ export class Replica {
   get #isAlone(): boolean {
     const { voters } = this.node.appliedConfState;
     return voters.length === 1 && voters[0] === this.id;
-  }
-
-  #noteTerm(): void {
-    const { term } = this.applier;
-    if (term === this.#appliedTerm) return;
-    this.#appliedTerm = term;
-    // Nothing can be proposed from inside raft's loop, so defer.
-    this.#deps.clock.defer(() => {
-      this.proposals.termBegan(term);
-      this.membership.termBegan(term);
-    });
   }
 
   #restored(index: number): void {
@@ -603,7 +380,7 @@ export class Replica {
 
   /** Returns null during WAL replay, when members that later entries add are still missing. */
   #othersIfKnown(): readonly NodeId[] | null {
-    if (!this.#hasReplayed || this.cluster.member(this.id) === null) return null;
+    if (!this.replay.isDone || this.cluster.member(this.id) === null) return null;
     return this.#others().map((member) => member.id);
   }
 

@@ -18,12 +18,13 @@ import { requestTimeoutMs, type ServerConfig } from "../../config.ts";
 import { StartError } from "../../errors.ts";
 import type { Logger } from "../../logger.ts";
 import type { Member } from "../../server-api.ts";
-import type { StartContext } from "../bootstrap.ts";
+import type { Bootstrapped, StartContext } from "../bootstrap.ts";
 import { membersSchema } from "../../cluster/peer-reports.ts";
 import { probePeer, type PeerProbe } from "../../cluster/probe-peers.ts";
 import { StateFile } from "../state-file.ts";
 import { waitLogger } from "../waiting.ts";
-import { decideStart } from "./decide-start.ts";
+import { decideStart, hasStarted } from "./decide-start.ts";
+import type { Replica } from "../../replica/replica.ts";
 
 /** The messages that are held per sender. Raft treats the older ones as lost. */
 const HELD_MESSAGES_MAX = 64;
@@ -61,6 +62,24 @@ export interface FirstContactDeps {
   /** Passes a message that was held to raft. */
   readonly deliver: (message: Message) => void;
   readonly onFatal: (error: unknown) => void;
+}
+
+/** Starts the check. Returns null if the member has published before this start. */
+export function startFirstContact(
+  started: Bootstrapped,
+  replica: Pick<Replica, "cluster" | "loggedMembers">,
+  deps: Pick<FirstContactDeps, "config" | "clock" | "logger" | "deliver" | "onFatal">,
+): FirstContact | null {
+  const { id, clusterId, firstStart } = started;
+  if (firstStart === undefined) return null;
+  return new FirstContact({
+    ...firstStart,
+    ...deps,
+    id,
+    clusterId,
+    hasPublished: replica.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
+    members: () => replica.cluster.members(),
+  });
 }
 
 /** Holds raft messages until their sender has been checked. */
