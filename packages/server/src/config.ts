@@ -2,8 +2,10 @@
 // validation.
 
 import type { FetchOptions, PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
-import { NO_PEER_URLS } from "./cluster/placeholder-urls.ts";
-import { FEATURE_LEVELS, type FeatureLevel } from "./cluster/feature-level.ts";
+import { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
+
+/** The default peer URLs. A single member needs no peer listener. */
+export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
 
 /** The settings of one member. Durations are in milliseconds. Names and defaults follow etcd's flags. */
 export interface ServerConfig {

@@ -39,7 +39,7 @@ import type {
   Server,
 } from "./server-api.ts";
 import { Stats } from "./stats/stats.ts";
-import { MAX_FEATURE_LEVEL } from "./cluster/feature-level.ts";
+import { MAX_FEATURE_LEVEL } from "./feature-level.ts";
 import { clusterVersionOf } from "./cluster/versions.ts";
 import type { LeaseService, TxnService } from "./propose/txn-api.ts";
 import { TxnProposer } from "./propose/txn-proposer.ts";

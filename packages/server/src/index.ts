@@ -4,7 +4,7 @@ export type { StopReason } from "./shutdown.ts";
 export { RELEASE, type Release } from "./config.ts";
 export type { ServerConfig, ServerOptions } from "./public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
-export { FEATURE_LEVELS, type FeatureLevel } from "./cluster/feature-level.ts";
+export { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
 export { warningsOnly } from "./logger.ts";
 export type { LogFields, Logger } from "./logger.ts";
 export { systemClock, type Clock } from "./clock.ts";

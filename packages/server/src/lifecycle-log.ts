@@ -1,7 +1,7 @@
 // Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
 
 import { NONE, type NodeId } from "@kv/raft";
-import { featureLevelOf } from "./cluster/feature-level.ts";
+import { featureLevelOf } from "./feature-level.ts";
 import type { Logger } from "./logger.ts";
 import type { Bootstrapped } from "./start/bootstrap.ts";
 import { reasonOf } from "./errors.ts";

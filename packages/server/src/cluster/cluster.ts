@@ -4,7 +4,7 @@
 import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
-import { featureLevelOf } from "./feature-level.ts";
+import { featureLevelOf } from "../feature-level.ts";
 import {
   learnerIn,
   parseAttributes,

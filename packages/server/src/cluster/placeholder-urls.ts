@@ -1,9 +1,7 @@
 // Placeholder URLs for an embedded member that is configured without any. Port 0 means no listener.
 
 import { MemberError, type Member } from "../server-api.ts";
-
-/** The default peer URLs. A single member needs no peer listener. */
-export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
+import { NO_PEER_URLS } from "../config.ts";
 
 const NO_CLIENT_URL = "http://none.invalid:0";
 

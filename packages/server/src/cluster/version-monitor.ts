@@ -4,7 +4,7 @@
 import type { NodeId } from "@kv/raft";
 import { KvError, KvErrorCode } from "../kv-error.ts";
 import { RELEASE, type Release } from "../config.ts";
-import { clusterVersionAt } from "./feature-level.ts";
+import { clusterVersionAt } from "../feature-level.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Logger } from "../logger.ts";
 import type { Proposals } from "../propose/proposals.ts";

@@ -2,7 +2,7 @@
 
 import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp";
 import { ClusterDataError } from "../errors.ts";
-import { featureLevelOf, MAX_FEATURE_LEVEL } from "./feature-level.ts";
+import { featureLevelOf, MAX_FEATURE_LEVEL } from "../feature-level.ts";
 
 const UNREADABLE: Version = { major: 0, minor: 0, patch: 0 };
 

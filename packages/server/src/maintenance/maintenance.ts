@@ -4,7 +4,7 @@
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { fetchStateHash } from "@kv/rafthttp";
 import { every, type Clock } from "../clock.ts";
-import { requireFeatureLevel } from "../cluster/feature-level.ts";
+import { requireFeatureLevel } from "../feature-level.ts";
 import { encodePromotionContext, type LearnerOptions } from "../cluster/member.ts";
 import { dialOptions, requestTimeoutMs, VERIFY_INTERVAL_MS, type ServerConfig } from "../config.ts";
 import { reasonOf } from "../errors.ts";

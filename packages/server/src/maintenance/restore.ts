@@ -12,9 +12,9 @@ import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from 
 import { systemClock, type Clock } from "../clock.ts";
 import { attributesPath, MEMBERS, NAMESPACES, REMOVED } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
-import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts";
+import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../feature-level.ts";
 import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
-import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
+import { NO_PEER_URLS } from "../config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
 import { warningsOnly } from "../logger.ts";
 import { AGREEMENT_PATH } from "../replica/floor-agreement.ts";

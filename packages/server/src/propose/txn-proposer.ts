@@ -12,7 +12,7 @@ import {
   type TxnResult,
 } from "@kv/store";
 import type { Clock } from "../clock.ts";
-import { requireFeatureLevel } from "../cluster/feature-level.ts";
+import { requireFeatureLevel } from "../feature-level.ts";
 import type { Proposals } from "./proposals.ts";
 import type { RequestContext, Server } from "../server-api.ts";
 import { waitUntilReady } from "../wait-ready.ts";

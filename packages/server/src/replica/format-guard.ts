@@ -7,7 +7,7 @@
 import { EntryType, type Entry, type Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 import { VERSION_PATH } from "../entries/v2/request.ts";
-import { featureLevelOf, levelInfo, MAX_FEATURE_LEVEL } from "../cluster/feature-level.ts";
+import { featureLevelOf, levelInfo, MAX_FEATURE_LEVEL } from "../feature-level.ts";
 import type { MemberStorage } from "../start/storage.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { kindOfEntry } from "../entries/kinds.ts";

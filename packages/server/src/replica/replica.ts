@@ -45,7 +45,7 @@ import { CompatMode } from "./compat-mode.ts";
 import { Snapshots } from "./snapshots.ts";
 import { PreVoteFallback } from "./prevote-fallback.ts";
 import { withResolvers } from "../with-resolvers.ts";
-import { levelOfWalFormat } from "../cluster/feature-level.ts";
+import { levelOfWalFormat } from "../feature-level.ts";
 import { RaftInbox } from "./raft-inbox.ts";
 import { Replay } from "./replay.ts";
 import { startNode } from "./start-node.ts";

@@ -4,7 +4,7 @@
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { decideAdmission, type MemberView } from "./checks/decide-auto.ts";
 import type { Clock } from "../clock.ts";
-import { requestTimeoutMs, type ServerConfig } from "../config.ts";
+import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config.ts";
 import { reasonOf } from "../errors.ts";
 import type { Logger } from "../logger.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -15,7 +15,6 @@ import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-repor
 import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
 import { autoPromotePath } from "../cluster/cluster.ts";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
-import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 
 export interface AdmissionsDeps {
   readonly server: Required<

@@ -9,9 +9,8 @@ import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthtt
 import { z } from "zod";
 import { decideAuto } from "./checks/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
-import { NO_PEER_URLS } from "../cluster/placeholder-urls.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
-import { dialOptions, requestTimeoutMs, type ServerConfig } from "../config.ts";
+import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config.ts";
 import { reasonOf } from "../errors.ts";
 import { messageResponse, methodNotAllowed } from "../http/responses.ts";
 import type { Member } from "../server-api.ts";

@@ -24,7 +24,7 @@ import { storedMembers } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
-import { featureLevelOf } from "../cluster/feature-level.ts";
+import { featureLevelOf } from "../feature-level.ts";
 import { StartError } from "../errors.ts";
 import { recoveredIndex } from "../replica/index-floor.ts";
 import { clusterVersionIn } from "../entries/summary.ts";

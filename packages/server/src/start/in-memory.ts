@@ -6,7 +6,7 @@ import { withDefaults, type ServerConfig } from "../config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "./storage.ts";
-import type { FeatureLevel } from "../cluster/feature-level.ts";
+import type { FeatureLevel } from "../feature-level.ts";
 
 /** The configuration of an in-memory member. */
 export interface MemoryServerConfig {

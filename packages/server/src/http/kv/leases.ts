@@ -4,7 +4,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import type { Lease } from "@kv/store";
 import { z } from "zod";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
-import { requireFeatureLevel } from "../../cluster/feature-level.ts";
+import { requireFeatureLevel } from "../../feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService } from "../../propose/txn-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";

@@ -2,7 +2,7 @@
 // does not respond proves nothing, because that is normal while a cluster starts.
 
 import type { NodeId } from "@kv/raft";
-import { featureLevelOf } from "../../cluster/feature-level.ts";
+import { featureLevelOf } from "../../feature-level.ts";
 import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../../cluster/versions.ts";
 import { RELEASE, type Release } from "../../config.ts";
 import { StartError, type ErrorFields, type StartErrorCode } from "../../errors.ts";

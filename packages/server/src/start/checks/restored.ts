@@ -4,7 +4,7 @@
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { storedMembers } from "../../cluster/cluster.ts";
-import { NO_PEER_URLS } from "../../cluster/placeholder-urls.ts";
+import { NO_PEER_URLS } from "../../config.ts";
 import { otherInitialUrls } from "../../cluster/urls.ts";
 import { StartError } from "../../errors.ts";
 import { LAST_BACKUP_PATH } from "../../maintenance/backups.ts";

@@ -1,9 +1,9 @@
 // Feature levels. Level 0 is compatible with etcd. Level 1 adds raft entries that etcd and older kv releases
 // would skip, so raising the level locks those programs out. Level N is stored as cluster version 100.N.0.
 
-import { assert } from "../assert.ts";
-import { KvError, KvErrorCode } from "../kv-error.ts";
-import type { Server } from "../server-api.ts";
+import { assert } from "./assert.ts";
+import { KvError, KvErrorCode } from "./kv-error.ts";
+import type { Server } from "./server-api.ts";
 
 /** Each level's cluster version and WAL format, in order. Every level needs a WAL format of its own. */
 const LEVELS = [

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { newRequest } from "../entries/v2/request.ts";
+import { newRequest } from "./entries/v2/request.ts";
 import {
   advanceUntil,
   memberConfig,
   rememberingLogger,
   startSingle,
   temporaryDirectory,
-} from "../server.test.support.ts";
-import { createMemoryServer } from "../server.ts";
+} from "./server.test.support.ts";
+import { createMemoryServer } from "./server.ts";
 import { requireFeatureLevel } from "./feature-level.ts";
 
 test("a new member is ready at level 1, and its first key has index 4", async () => {
