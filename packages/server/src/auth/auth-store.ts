@@ -7,7 +7,7 @@
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../server-api.ts";
-import { AUTH_ENABLED_PATH } from "../entries/auth-path.ts";
+import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { AuthError } from "./auth-error.ts";
 import { RecordDecoder } from "./record-decoder.ts";
 import type { Passwords } from "./passwords.ts";

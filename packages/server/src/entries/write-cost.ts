@@ -9,6 +9,7 @@ import {
   quoteJson,
   stringBytes,
 } from "@kv/store";
+import { LEASE_FENCE_PREFIX } from "./auth-paths.ts";
 import type { Request } from "./v2/request.ts";
 import type { TxnRequest } from "./txn/txn-request.ts";
 
@@ -28,8 +29,10 @@ export function writeBytes({ path, val }: Pick<Request, "path" | "val">): number
 export function txnBytes({ writes, leaseOps }: TxnRequest): number {
   let sizeBytes = 0;
   for (const { op } of leaseOps) if (op === "grant") sizeBytes += LEASE_BYTES;
+  // A lease fence is free, so that a full budget never rejects a revocation.
   for (const { op, path, value } of writes)
-    if (op !== "delete") sizeBytes += writeBytes({ path, val: value });
+    if (op !== "delete" && !path.startsWith(LEASE_FENCE_PREFIX))
+      sizeBytes += writeBytes({ path, val: value });
   return sizeBytes;
 }
 

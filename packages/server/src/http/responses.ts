@@ -3,7 +3,7 @@
 
 import { quoteJson, statusOf, type EtcdError } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import { KEYS_NAMESPACE } from "./v2/keys/parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { quotedText } from "./v2/keys/quoted-text.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 

@@ -5,6 +5,7 @@
 // enabled, each transaction that attaches a key carries a check that the fence does not exist.
 
 import type { TxnCheck, TxnResult, TxnWrite } from "@kv/store";
+import { LEASE_FENCE_PREFIX } from "../entries/auth-paths.ts";
 
 /** A fence expires in case its member crashes. The TTL far exceeds the time for which a proposal is retried. */
 const FENCE_TTL_SECONDS = 120;
@@ -49,5 +50,5 @@ function leasesOf(writes: readonly TxnWrite[]): string[] {
 }
 
 function fencePath(id: string): string {
-  return `/2/revoking-${id}`;
+  return LEASE_FENCE_PREFIX + id;
 }

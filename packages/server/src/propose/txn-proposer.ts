@@ -20,7 +20,7 @@ import { withResolvers } from "../with-resolvers.ts";
 import { leaseError } from "./lease-errors.ts";
 import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
-import { AUTH_ENABLED_PATH } from "../entries/auth-path.ts";
+import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "../entries/txn/txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "../entries/txn/txn-request.ts";
 

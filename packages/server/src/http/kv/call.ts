@@ -5,10 +5,10 @@ import { statusOf, type EtcdError } from "@kv/store";
 import { assert } from "../../assert.ts";
 import { OPEN } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
-import { KEYS_NAMESPACE } from "../v2/keys/parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Caller } from "./caller.ts";
-import { clientKey } from "./coding.ts";
+import { clientKey } from "../../streams/node-json.ts";
 import type { KvDeps } from "./route.ts";
 
 /** The argument of a route's handler. */

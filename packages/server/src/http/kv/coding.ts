@@ -3,11 +3,9 @@
 
 import { bytesToText, cleanPath } from "@kv/store";
 import { z } from "zod";
-import { KEYS_NAMESPACE } from "../v2/keys/parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { invalidField } from "./params.ts";
 import { clientKey, toBase64 } from "../../streams/node-json.ts";
-
-export { clientKey, toBase64 };
 
 type OptionalText = z.ZodOptional<z.ZodType<string, string>>;
 

@@ -1,5 +1,8 @@
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
+import { newTxnRequest } from "../../entries/txn/txn-request.ts";
+import { txnBytes } from "../../entries/write-cost.ts";
+import { fenceWrite } from "../../propose/lease-fence.ts";
 import { txnBody } from "./txn-body.ts";
 import { set, TestApi } from "./txn.test.support.ts";
 
@@ -162,5 +165,9 @@ describe("/kv/leases", () => {
     expect(await attached).toMatchObject({
       failure: { part: "write", position: 1, reason: "lease-not-found" },
     });
+  });
+
+  it("needs no memory budget for the fence of a revocation", () => {
+    expect(txnBytes(newTxnRequest({ writes: [fenceWrite("set", UNKNOWN)] }))).toBe(0);
   });
 });

@@ -10,7 +10,7 @@ import type { LeaseService } from "../../propose/txn-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
-import { clientKey, toBase64 } from "./coding.ts";
+import { clientKey, toBase64 } from "../../streams/node-json.ts";
 import { jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 

@@ -5,7 +5,7 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { Server } from "../../../server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
-import { KEYS_NAMESPACE } from "./parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 import { readFileJson } from "./write-key-event.ts";
 
 const PREFIX = "/v2/keys";

@@ -4,7 +4,7 @@
 import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
 import { quotedSlices } from "./quoted-text.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
-import { KEYS_NAMESPACE } from "./parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 
 /** Buffered text is encoded when it reaches this length. */
 const CHUNK_CHARS = 65_536;

@@ -13,8 +13,6 @@ import { flatConcat } from "./flat-string.ts";
 import { KeyForm } from "./key-form.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
-export { KEYS_NAMESPACE };
-
 /** HTTP methods of the keys API. */
 export type KeyMethod = Exclude<RequestMethod, "QGET" | "SYNC">;
 

@@ -2,7 +2,7 @@
 // values omitted. Hot path.
 
 import { formatTimestamp, quoteJson, type NodeFields, type NodeExtern, type StoreEvent } from "@kv/store";
-import { KEYS_NAMESPACE } from "./parse-key-request.ts";
+import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 
 /** Serializes an event with its nodes and a trailing newline. */
 export function keyEventJson(event: StoreEvent): string {
