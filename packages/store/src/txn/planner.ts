@@ -31,7 +31,7 @@ export function planTransaction(rules: Rules, { checks, writes }: Transaction): 
     return { part: "check", position, reason };
   }
   const steps: Step[] = [];
-  const written = new WriteSet();
+  const written = writes.length < 2 ? null : new WriteSet();
   const cleared: string[] = [];
   let index = rules.index;
   for (const write of writes) {
@@ -55,6 +55,7 @@ export function planTransaction(rules: Rules, { checks, writes }: Transaction): 
  * before it is proposed. A collision with a generated in-order name is found only by `Store.transact`.
  */
 export function findOverlap(writes: readonly TxnWrite[]): TxnFailure | null {
+  if (writes.length < 2) return null;
   const written = new WriteSet();
   for (const [position, write] of writes.entries()) {
     const path = canonicalPath(write.path);
@@ -76,10 +77,16 @@ function holds(check: TxnCheck, node: StoreNode | null): boolean {
 }
 
 /** @throws {EtcdError} If the write would fail. */
-function planWrite(rules: Rules, write: TxnWrite, written: WriteSet, cleared: string[], index: number): Step {
+function planWrite(
+  rules: Rules,
+  write: TxnWrite,
+  written: WriteSet | null,
+  cleared: string[],
+  index: number,
+): Step {
   const { op, recursive } = write;
   const path = canonicalPath(op === "append" ? `${write.path}/${inOrderName(index)}` : write.path);
-  if (!written.add(path, write)) throw overlapError(write.path, rules.index);
+  if (written?.add(path, write) === false) throw overlapError(write.path, rules.index);
   const isCleared = cleared.some((top) => path === top || isBelow(path, top));
   const node = isCleared ? null : targetOf(rules, write, path);
   // A delete that finds nothing clears nothing: an ancestor of its path may be a file.
@@ -99,6 +106,7 @@ function overlapError(path: string, index: number): EtcdError {
 
 /** Returns the first write that takes a lease over its limit, counting the files that the transaction frees. */
 function findLeaseOverflow({ tree }: Rules, steps: readonly Step[]): TxnFailure | null {
+  if (steps.every(({ write }) => write.lease === null)) return null;
   const counts = new Map<string, number>();
   let freed: ReadonlySet<StoreNode | null> | null = null;
   for (const [position, { write }] of steps.entries()) {

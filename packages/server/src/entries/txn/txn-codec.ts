@@ -3,7 +3,7 @@
 
 import { Buffer } from "node:buffer";
 import { RaftError } from "@kv/raft";
-import { Reader, Writer } from "@kv/raft/codec";
+import { Reader, Slab, Writer } from "@kv/raft/codec";
 import type { TxnCheck, TxnWrite } from "@kv/store";
 import { readText } from "../v2/request-codec.ts";
 import { KEY_TTL_MAX, newTxnRequest, type LeaseOp, type TxnRequest } from "./txn-request.ts";
@@ -20,30 +20,33 @@ const METHOD = Uint8Array.of(0x12, 3, 0x54, 0x58, 0x4e);
 /** The tag of field 5, a fixed64, followed by space for the lease ID. */
 const leaseField = Buffer.from([0x29, 0, 0, 0, 0, 0, 0, 0, 0]);
 
+/** Scratch space. It is replaced after a larger entry than this, so that it does not stay large. */
+const SCRATCH_BYTES = 64 * 1024;
+let [txn, item] = [new Writer(), new Writer()];
+const slab = new Slab();
+
 /** Encodes a request. Lease IDs must be 16 hex digits. */
 export function encodeTxnRequest(request: TxnRequest): Uint8Array {
-  const [txn, item] = [new Writer(), new Writer()];
-  const putItem = (field: number): void => {
-    txn.bytes(field, item.view());
-    item.reset();
-  };
-  for (const check of request.checks) {
-    writeCheck(item, check);
-    putItem(1);
-  }
-  for (const write of [...request.leaseOps, ...request.writes]) {
-    writeWrite(item, write);
-    putItem(2);
-  }
+  txn.reset();
+  item.reset();
+  for (const check of request.checks) putItem(1, writeCheck, check);
+  for (const leaseOp of request.leaseOps) putItem(2, writeWrite, leaseOp);
+  for (const write of request.writes) putItem(2, writeWrite, write);
   item.uint64Halves(1, request.idHigh, request.idLow);
   item.raw(METHOD);
   item.int64(TIME_FIELD, request.time);
   item.message(TXN_FIELD, txn.length);
-  // Not `Buffer.concat`: the entry stays in the raft log, where a pooled buffer would retain its whole slab.
-  const bytes = new Uint8Array(item.length + txn.length);
+  const bytes = slab.cut(item.length + txn.length);
   bytes.set(item.view());
   bytes.set(txn.view(), item.length);
+  if (bytes.length > SCRATCH_BYTES) [txn, item] = [new Writer(), new Writer()];
   return bytes;
+}
+
+function putItem<T>(field: number, write: (out: Writer, value: T) => void, value: T): void {
+  write(item, value);
+  txn.bytes(field, item.view());
+  item.reset();
 }
 
 /**
