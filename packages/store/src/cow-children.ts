@@ -105,7 +105,7 @@ class SortedChildren implements Children {
     // Names are unique, because a ghost and its replacement cannot be in the same view.
     const sorted = sortByText([...run], ({ name }) => name);
     this.#range?.narrow(sorted);
-    this.#runs.add(sorted);
+    this.#runs.add(this.#range === null ? sorted : sorted.slice(0, this.#range.count));
   }
 
   addGhosts(ghosts: readonly StoreNode[]): void {

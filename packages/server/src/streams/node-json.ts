@@ -3,6 +3,10 @@
 import { formatTimestamp, textToBytes, type NodeExtern } from "@kv/store";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 
+/** For short text, a scan for anything but unescaped ASCII costs less than a call of `JSON.stringify`. */
+const SHORT_UNITS = 128;
+const NOT_PLAIN = /[^ !#-[\]-~]/;
+
 /** Serializes a node on one line, without its children. The fields are those of v2, in the same order. */
 export function nodeJson(node: NodeExtern): string {
   let json = `{${textJson("key", clientKey(node.key))}`;
@@ -14,7 +18,9 @@ export function nodeJson(node: NodeExtern): string {
   return `${json},"modifiedIndex":${node.modifiedIndex},"createdIndex":${node.createdIndex}}`;
 }
 
-function textJson(name: "key" | "value", value: string): string {
+/** Serializes a key or a value as a JSON field, in base64 if it is not valid UTF-8. */
+export function textJson(name: "key" | "value", value: string): string {
+  if (value.length < SHORT_UNITS && !NOT_PLAIN.test(value)) return `"${name}":"${value}"`;
   return value.isWellFormed() ? `"${name}":${JSON.stringify(value)}` : `"${name}Base64":"${toBase64(value)}"`;
 }
 

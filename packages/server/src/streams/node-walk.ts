@@ -7,7 +7,7 @@ import { Listing, type NodeExtern, type NodeFields, type StoreEvent } from "@kv/
  * The `nodes` field of the results must be ignored.
  */
 export function walkNodes(read: StoreEvent | Listing): Iterable<NodeExtern | null> {
-  return read instanceof Listing ? walkListing(read) : walkCopy(read.node);
+  return read instanceof Listing ? walkListing(read) : flatten(read.node);
 }
 
 /** Releases the result of a read, whether or not it has been walked. */
@@ -15,12 +15,15 @@ export function closeRead(read: StoreEvent | Listing): void {
   if (read instanceof Listing) read.close();
 }
 
-function* walkCopy(top: NodeExtern): Generator<NodeExtern, void, void> {
+/** Returns a copied node and its descendants, depth first. */
+export function flatten(top: NodeExtern): NodeExtern[] {
+  const nodes: NodeExtern[] = [];
   const open = [top];
   for (let node = open.pop(); node !== undefined; node = open.pop()) {
-    yield node;
-    for (const child of node.nodes?.toReversed() ?? []) open.push(child);
+    nodes.push(node);
+    if (node.nodes !== null) for (const child of node.nodes.toReversed()) open.push(child);
   }
+  return nodes;
 }
 
 function* walkListing(listing: Listing): Generator<NodeExtern | null, void, void> {

@@ -11,6 +11,9 @@ import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { KvDeps } from "./route.ts";
 
+const JSON_HEADERS = [JSON_TYPE];
+let lastClusterId = clusterIdHeader("");
+
 /** The argument of a route's handler. */
 export class KvCall {
   readonly request: HttpRequest;
@@ -82,7 +85,7 @@ export class KvCall {
 
   /** Returns a response for JSON that is already serialized. */
   jsonText(text: string, status: number = 200): HttpResponse {
-    return { status, headers: this.#headers(this.#deps.server.etcdIndex), body: `${text}\n` };
+    return { status, headers: this.headers(JSON_HEADERS, this.#deps.server.etcdIndex), body: `${text}\n` };
   }
 
   /** Returns an error in the v2 format, followed by the fields of `extra`. */
@@ -92,12 +95,24 @@ export class KvCall {
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
     return {
       status: error instanceof KvError ? error.status : statusOf(error.errorCode),
-      headers: this.#headers(index),
+      headers: this.headers(JSON_HEADERS, index),
       body: `${JSON.stringify({ errorCode, message, cause, index, ...extra })}\n`,
     };
   }
 
-  #headers(etcdIndex: number): HttpHeaders {
-    return [JSON_TYPE, clusterIdHeader(this.#deps.server.clusterId), ["X-Etcd-Index", String(etcdIndex)]];
+  /** Returns `constant`, the cluster ID and the index. The engine serializes a repeated header object only once. */
+  headers(constant: HttpHeaders, etcdIndex: number): HttpHeaders {
+    const { clusterId } = this.#deps.server;
+    if (lastClusterId[1] !== clusterId) lastClusterId = clusterIdHeader(clusterId);
+    return [...constant, lastClusterId, ["X-Etcd-Index", String(etcdIndex)]];
   }
+}
+
+/** Returns the constant headers of a response that proxies must neither cache nor buffer. */
+export function streamHeaders(type: string): HttpHeaders {
+  return [
+    ["Content-Type", type],
+    ["Cache-Control", "no-store"],
+    ["X-Accel-Buffering", "no"],
+  ];
 }

@@ -39,6 +39,11 @@ export const staleFlag: z.ZodType<boolean> = flag.describe(
   "Read the member's local state, which works without a quorum.",
 );
 
+/** The `recursive` parameter. */
+export const recursiveFlag: z.ZodType<boolean> = flag.describe(
+  "Include all descendants, except hidden ones.",
+);
+
 /** A query parameter that is a non-negative safe integer. */
 export const integer: z.ZodType<number, string> = z
   .string("expected one value")

@@ -121,6 +121,46 @@ describe("GET /kv/list", () => {
     expect(fixture.metrics.streams.listings).toBe(0);
   });
 
+  it("streams a page whose values are large", async () => {
+    const fixture = new Fixture(numbered(2_000));
+    fixture.set("/1/d/1", "v".repeat(300_000));
+    const text = await bodyOf({ status: 200, headers: [], body: await fixture.open("/kv/list/d?limit=3") });
+    expect(text.match(/\/d\/\d+/g)).toEqual(["/d/0", "/d/1", "/d/10"]);
+  });
+
+  it("shares a completely read listing among permitted readers with the same options", async () => {
+    const fixture = new Fixture([...numbered(2_000), "/d/sub/é"]);
+    fixture.allowGuests(["/d*"]);
+    const abandoned = await fixture.open("/kv/list/d");
+    await abandoned.next();
+    await abandoned.return?.();
+    expect(await fixture.lines("/kv/list/d")).toEqual(await fixture.lines("/kv/list/d"));
+    await expect(fixture.open("/kv/list/d")).rejects.toThrow("is not a stream");
+    expect(await fixture.keys("/kv/list/d?recursive=true")).toHaveLength(2_002);
+    expect(await fixture.keys("/kv/list/d?after=/d/0")).toHaveLength(2_000);
+    expect(await fixture.keys("/kv/list/d?limit=1500")).toHaveLength(1_500);
+    expect((await fixture.lines("/kv/list/d?values=false"))[1]).not.toHaveProperty("value");
+    const headers = { authorization: `Basic ${btoa("nobody:wrong")}` };
+    expect(await fixture.handler(fakeRequest("GET", "/kv/list/d", { headers }))).toMatchObject({
+      status: 401,
+    });
+  });
+
+  it.each(["a write", "a reload", "a TTL", "its size"])(
+    "does not share a listing because of %s",
+    async (cause) => {
+      const fixture = new Fixture(numbered(2_000));
+      const expiration = cause === "a TTL" ? 10n ** 18n : null;
+      const value = "v".repeat(cause === "its size" ? 9_000_000 : 1);
+      fixture.server.store.set("/1/d/z", { dir: false, value, expiration, refresh: false });
+      await fixture.lines("/kv/list/d");
+      if (cause === "a write") fixture.set("/1/d/z");
+      if (cause === "a reload") Object.assign(fixture.server, { reloadCount: 1 });
+      await fixture.open("/kv/list/d");
+      expect(fixture.metrics.streams.listings).toBe(1);
+    },
+  );
+
   it("streams 16 large listings at a time, and cancels one that is unread for 60 s", async () => {
     const fixture = new Fixture([...numbered(2_000), "/small/a"]);
     const stalled = await Promise.all(Array.from({ length: 16 }, () => fixture.open("/kv/list/d")));
@@ -128,6 +168,7 @@ describe("GET /kv/list", () => {
     const cancelled = fixture.open("/kv/list/d", abandoned.signal);
     const waiting = fixture.keys("/kv/list/d");
     expect(await fixture.keys("/kv/list/small")).toEqual(["/small/a"]);
+    expect(await fixture.keys("/kv/list/d?limit=1")).toEqual(["/d/0"]);
     expect(fixture.metrics.streams).toMatchObject({ listings: 16, listingsWaiting: 2 });
     abandoned.abort();
     await expect(cancelled).rejects.toThrow("is not a stream");

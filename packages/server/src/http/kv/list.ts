@@ -1,0 +1,135 @@
+// GET /kv/list. Small results and cached listings are sent whole. Others are streamed, and need a listing slot.
+// Hot path.
+
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { EtcdError, Listing } from "@kv/store";
+import { z } from "zod";
+import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { runSliced } from "../../scheduling/time-slicing.ts";
+import { ListingBody } from "../../streams/listing-body.ts";
+import { cacheKey, ListingCache } from "../../streams/listing-cache.ts";
+import { copyText, pageText, readPage, type ListOptions } from "../../streams/listing-lines.ts";
+import type { ListingSlots } from "../../streams/listing-slots.ts";
+import type { LocalState } from "../../streams/local-state.ts";
+import { closeRead } from "../../streams/node-walk.ts";
+import { findChange } from "../../streams/unchanged.ts";
+import { streamHeaders, type KvCall } from "./call.ts";
+import { base64, cleanKey, storePath } from "./coding.ts";
+import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+
+/** A page with a higher limit is always streamed. */
+const WHOLE_PAGE_LIMIT = 1_000;
+
+const JSON_LINES = streamHeaders("application/x-ndjson");
+
+const listQuery = z.strictObject({
+  recursive: recursiveFlag,
+  stale: staleFlag,
+  values: enabledFlag.describe("Include the values. Default: true."),
+  limit: integer
+    .pipe(z.int().positive("expected at least 1"))
+    .default(Number.POSITIVE_INFINITY)
+    .describe("The maximum number of nodes. Default: all."),
+  after: z
+    .string("expected one value")
+    .optional()
+    .describe("Continue after this full key, which need not exist."),
+  afterBase64: base64.optional(),
+  unchangedSince: integer
+    .optional()
+    .describe("Return error 603 if the listing has changed after this index."),
+});
+
+interface ListDeps {
+  readonly local: LocalState;
+  readonly slots: ListingSlots;
+  readonly cache: ListingCache;
+}
+
+/** Creates the route. `shared` is undefined if the server has no local store. */
+export function listRoute(server: KvDeps["server"], shared: Omit<ListDeps, "cache"> | undefined): Route {
+  const deps = shared && {
+    ...shared,
+    cache: new ListingCache(() => `${server.reloadCount} ${shared.local.store.index}`),
+  };
+  return route({
+    method: "GET",
+    path: "/kv/list/*",
+    id: "listKeys",
+    summary: "List a directory at one index",
+    feature: "list",
+    access: "caller",
+    audit: null,
+    query: listQuery,
+    responses: () => ({
+      200: ["application/x-ndjson", 'The line {"index"}, one Node per line, and {"end","more"}.'],
+    }),
+    handle: deps ? (call, { query }) => list(call, query, deps) : null,
+  });
+}
+
+async function list(
+  call: KvCall,
+  query: z.infer<typeof listQuery>,
+  { local, slots, cache }: ListDeps,
+): Promise<HttpResponse> {
+  const { recursive, stale, values, limit, unchangedSince: since } = query;
+  const key = cleanKey(call.param || "/");
+  const options = {
+    path: storePath(key),
+    recursive,
+    after: afterOf(query.after, query.afterBase64),
+    limit,
+    values,
+  };
+  const { store } = local;
+  const mayBeStale = stale && (since ?? 0) <= store.index;
+  await call.prepareRead(mayBeStale, (caller) => caller.require({ key, isWrite: false, recursive }));
+  if (local.outage() === "unavailable")
+    throw new KvError(KvErrorCode.Unsupported, "the keys are on another server");
+  let body: HttpResponse["body"] = null;
+  try {
+    let { index } = store;
+    let read = readPage(store, options);
+    if (!(read instanceof Listing)) {
+      if (read.node.dir) body = copyText(index, read, options); // a file may have a large value
+    } else if (limit <= WHOLE_PAGE_LIMIT) {
+      body = await pageText(index, read, options);
+      if (body === null) read = readPage(store, options);
+    } else body = cache.find(cacheKey(read, options));
+    if (body === null) {
+      const stream = new ListingBody(slots, cache, options);
+      body = stream;
+      index = await stream.open(store, read, call.request.signal);
+    } else closeRead(read);
+    if (since !== undefined) await requireUnchanged(local, options, since, index);
+    return { status: 200, headers: call.headers(JSON_LINES, index), body };
+  } catch (error) {
+    if (body instanceof ListingBody) await body.return();
+    // If the directory was removed between pages, that is a change and not a mistyped key.
+    if (since !== undefined && error instanceof EtcdError)
+      await requireUnchanged(local, options, since, error.index);
+    throw error;
+  }
+}
+
+async function requireUnchanged(
+  { store }: LocalState,
+  { path, recursive }: ListOptions,
+  since: number,
+  through: number,
+): Promise<void> {
+  const change = await runSliced(findChange(store, { path, recursive, since, through }));
+  if (change !== null) throw new KvError(KvErrorCode.DirectoryChanged, change, through);
+}
+
+function afterOf(after: string | undefined, afterBase64: string | undefined): string | null {
+  if (after !== undefined && afterBase64 !== undefined)
+    throw invalidField("expected either after or afterBase64");
+  const key = after ?? afterBase64;
+  if (key === undefined) return null;
+  // A bare name would be compared from the root, and silently select all nodes or none.
+  if (!key.startsWith("/")) throw invalidField("after: expected a full key, starting with /");
+  return storePath(cleanKey(key));
+}

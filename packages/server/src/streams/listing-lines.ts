@@ -1,0 +1,92 @@
+// Serializes a listing as JSON lines: its index, the selected nodes and an end line. Hot path.
+
+import { compareText, type Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { nextIteration } from "../scheduling/time-slicing.ts";
+import { nodeParts } from "./chunks.ts";
+import type { LocalState } from "./local-state.ts";
+import { nodeJson } from "./node-json.ts";
+import { flatten, walkNodes } from "./node-walk.ts";
+
+/** A longer page is streamed. A directory that the store copies in one step has about the same limit. */
+const PAGE_UNITS_MAX = 256 * 1024;
+
+/** Selects the lines of a listing. Paths are clean store paths. */
+export interface ListOptions {
+  readonly path: string;
+  readonly recursive: boolean;
+  readonly after: string | null;
+  /** Infinity for no limit. */
+  readonly limit: number;
+  readonly values: boolean;
+}
+
+/** Reads one node beyond the limit, which shows whether there are more. @throws {EtcdError} 100 or 104. */
+export function readPage(
+  store: LocalState["store"],
+  { path, recursive, after, limit }: ListOptions,
+): StoreEvent | Listing {
+  return store.read(path, { recursive, sorted: true }, { after, count: limit + 1 });
+}
+
+/** Yields the body in parts. Null marks the end of a slice of work. */
+export function* listingParts(
+  index: number,
+  read: StoreEvent | Listing,
+  options: ListOptions,
+): Generator<string | null, void, void> {
+  yield firstLine(index);
+  let count = 0;
+  for (const node of walkNodes(read)) {
+    if (node === null) yield null;
+    if (node === null || (count === 0 && !mayStart(node, options))) continue;
+    if (++count > options.limit) break;
+    yield* nodeParts(options.values ? node : { ...node, value: null });
+    yield "\n";
+  }
+  yield lastLine(count > options.limit);
+}
+
+/** Returns the body for a directory that the store has copied, without the cost of generators. */
+export function copyText(index: number, read: StoreEvent, options: ListOptions): string {
+  let text = firstLine(index);
+  let count = 0;
+  for (const node of flatten(read.node)) {
+    if (count === 0 && !mayStart(node, options)) continue;
+    if (++count > options.limit) break;
+    text += `${nodeJson(options.values ? node : { ...node, value: null })}\n`;
+  }
+  return text + lastLine(count > options.limit);
+}
+
+/** Returns the body for a page of a large directory, or null if it is too long. Closes the listing. */
+export async function pageText(
+  index: number,
+  listing: Listing,
+  options: ListOptions,
+): Promise<string | null> {
+  let text = "";
+  try {
+    for (const part of listingParts(index, listing, options)) {
+      if (part === null) await nextIteration();
+      else text += part;
+      if (text.length > PAGE_UNITS_MAX) return null;
+    }
+    return text;
+  } finally {
+    listing.close();
+  }
+}
+
+const firstLine = (index: number): string => `{"index":${index}}\n`;
+const lastLine = (more: boolean): string => `{"end":true,"more":${more}}\n`;
+
+/** Reports whether the page may start with this node. The listed directory itself is omitted. */
+function mayStart({ key, dir }: NodeExtern, { path, after }: ListOptions): boolean {
+  return !(dir && key === path) && (after === null || isAfter(key.split("/"), after.split("/")));
+}
+
+/** Compares component by component, which is the order of a depth-first walk: `/a/b` comes before `/a-b`. */
+function isAfter(names: readonly string[], others: readonly string[]): boolean {
+  const at = names.findIndex((name, depth) => name !== others[depth]);
+  return at >= 0 && compareText(names[at] ?? "", others[at] ?? "") > 0;
+}
