@@ -14,11 +14,16 @@ async function withCluster(
   body: (cluster: SimCluster, world: World) => Promise<void>,
 ): Promise<void> {
   const world = new World(1, null);
-  const cluster = new SimCluster(world, {
+  const shape = {
     memberCount: 3,
     latencyMs: 1,
+    planEndMs: 0,
+    startSpreadMs: 0,
+    state: "new",
     options: { ...options, electionMs: 500 },
-  });
+  } as const;
+  const cluster = new SimCluster(world, shape, null);
+  cluster.operator.start(cluster.founders);
   await world.run(async () => {
     await world.sleep(3_000);
     await body(cluster, world);
@@ -53,7 +58,7 @@ test("the level is not raised while a member is down, and any member raises it a
 
 test("a member that joins from a level 1 snapshot gets the format record", () =>
   withCluster({ featureLevel: 1, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
-    cluster.add(() => {});
+    cluster.operator.add(() => {});
     await world.sleep(5_000);
     const { disk, running, restoredAtMs } = cluster.machine(3);
     expect([levels(cluster), restoredAtMs > 0]).toEqual([[1, 1, 1, 1], true]);
