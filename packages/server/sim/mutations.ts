@@ -58,7 +58,7 @@ export const MUTATIONS: readonly Mutation[] = [
       ],
       ["start/checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
     ],
-    seed: 25,
+    seed: 176,
   },
   {
     commit: "3e9d138b",
@@ -70,7 +70,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "3ebca947",
     name: "a write that arrived during a pause is proposed although its client has disconnected",
     edits: [["propose/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
-    seed: 218,
+    seed: 251,
   },
   {
     commit: "b37eb0e8",
