@@ -7,9 +7,11 @@
 //                otherwise               → its current fields
 //   directory:   its current children + its ghosts
 
+import { FILE_BYTES, stringBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import type { ChangeListener, Tree } from "./tree.ts";
+import { TreeSize } from "./tree-size.ts";
 
 /** A node's fields at a point in time. */
 export interface NodeFields {
@@ -32,12 +34,26 @@ export class CowView implements ChangeListener {
   readonly #ghosts = new Map<StoreNode, StoreNode[]>();
   /** Nodes created after the view but at the same index, which `Store.follow` allows. */
   readonly #latecomers = new Set<StoreNode>();
+  readonly #top: StoreNode;
+  #imageBytes = 0;
+  /** Counts down from 0 by the size of the ghosts and their descendants. */
+  #ghostSize = new TreeSize();
 
-  /** Subscribes to changes in `tree`. */
-  constructor(tree: Tree, index: number) {
+  /** Subscribes to the changes of `top` and its descendants. */
+  constructor(tree: Tree, index: number, top: StoreNode = tree.root) {
+    this.#top = top;
     this.index = index;
     this.#tree = tree;
     tree.listeners.add(this);
+  }
+
+  /** Estimated memory that the store has released but the view keeps. A large removal is counted over several calls. */
+  retainedBytes(): number {
+    if (!this.#tree.listeners.has(this)) return 0;
+    this.#ghostSize.settle();
+    return (
+      this.#imageBytes - this.#ghostSize.sizeBytes + (this.#tree.isReplaced ? this.#tree.size.sizeBytes : 0)
+    );
   }
 
   /** Unsubscribes and frees the saved data. It is safe to call this twice. */
@@ -45,6 +61,7 @@ export class CowView implements ChangeListener {
     this.#tree.listeners.delete(this);
     this.#images.clear();
     this.#ghosts.clear();
+    this.#ghostSize = new TreeSize();
     this.#latecomers.clear();
   }
 
@@ -53,14 +70,19 @@ export class CowView implements ChangeListener {
   }
 
   beforeChange(node: StoreNode): void {
-    if (!this.existed(node) || this.#images.has(node)) return;
+    if (!this.existed(node) || this.#images.has(node) || !isWithin(node, this.#top)) return;
+    this.#imageBytes += FILE_BYTES + stringBytes(node.value);
     const { createdIndex, modifiedIndex, expiration, value, lease } = node;
     this.#images.set(node, { createdIndex, modifiedIndex, expiration, value, lease });
   }
 
   beforeRemove(node: StoreNode): void {
     const parent = node.parent;
-    if (parent === null || !this.existed(node)) return;
+    if (parent === null) return;
+    // The view also keeps a removed ancestor alive, through the links to parents.
+    if (isWithin(this.#top, node)) return this.#ghostSize.removed(node, 0);
+    if (!this.existed(node) || !isWithin(node, this.#top)) return;
+    this.#ghostSize.removed(node, 2); // two steps settle a file
     const ghosts = this.#ghosts.get(parent);
     if (ghosts === undefined) this.#ghosts.set(parent, [node]);
     else ghosts.push(node);
@@ -84,3 +106,8 @@ export class CowView implements ChangeListener {
 }
 
 const NO_GHOSTS: readonly StoreNode[] = [];
+
+function isWithin(node: StoreNode, top: StoreNode): boolean {
+  for (let at: StoreNode | null = node; at !== null; at = at.parent) if (at === top) return true;
+  return false;
+}

@@ -105,6 +105,7 @@ export class Journal {
   /** Switches to another tree and its history, and delivers the events that watchers missed. */
   replace(tree: Tree, history: EventHistory, index: number): void {
     const [before, seen] = [this.#rules.tree, this.#rules.index];
+    before.isReplaced = before !== tree;
     this.#rules.tree = tree;
     this.#history = history;
     this.#rules.index = index;

@@ -35,6 +35,8 @@ export interface Page {
   readonly after: string | null;
   /** The number of nodes, or Infinity. */
   readonly count: number;
+  /** Returns even a small directory as a `Listing`, which copies nothing until it is walked. Default: false. */
+  readonly lazy?: boolean;
 }
 
 /** Selects the nodes of a listing. */
@@ -74,7 +76,7 @@ export class Listing {
     this.path = options.path;
     this.#directory = directory;
     this.#options = options;
-    this.#view = new CowView(tree, index);
+    this.#view = new CowView(tree, index, directory);
     this.#now = now;
   }
 
@@ -94,6 +96,11 @@ export class Listing {
     } finally {
       this.close();
     }
+  }
+
+  /** Estimated memory of the overwritten and removed data that the listing keeps alive. */
+  get retainedBytes(): number {
+    return this.#view.retainedBytes();
   }
 
   /** Releases the listing. It is safe to call this twice. */

@@ -95,6 +95,11 @@ export class FrozenStore {
     this.#leaseClockMs = tree.leases.clockMs;
   }
 
+  /** Estimated memory of the overwritten and removed data that the view keeps alive. */
+  get retainedBytes(): number {
+    return this.#view.retainedBytes();
+  }
+
   /**
    * Encodes the snapshot, awaiting `pause` every few milliseconds. A typical `pause` is `() => new
    * Promise((resolve) => setImmediate(resolve))`.

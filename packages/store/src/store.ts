@@ -139,7 +139,7 @@ export class Store {
     const path = canonicalPath(rawPath);
     const node = this.#findToRead(path);
     const options = { path, recursive, sorted, page };
-    return isLarge(node, recursive)
+    return (page?.lazy === true && node.isDirectory) || isLarge(node, recursive)
       ? new Listing(this.rules.tree, node, this.#journal.reachedIndex(), options, this.#now)
       : this.#eventOf(node, path, options);
   }

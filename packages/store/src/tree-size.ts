@@ -43,10 +43,10 @@ export class TreeSize {
     this.#sizeBytes += stringBytes(value) - stringBytes(previous);
   }
 
-  /** Records the removal of a node and its descendants. */
-  removed(node: StoreNode): void {
+  /** Records the removal of a node and its descendants, and subtracts up to `nodeCount` nodes now. */
+  removed(node: StoreNode, nodeCount: number = SLICE_NODES): void {
     this.#removed.push([node].values());
-    this.settle();
+    this.settle(nodeCount);
   }
 
   /**

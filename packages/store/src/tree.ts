@@ -47,6 +47,8 @@ export class Tree {
   readonly size: TreeSize = new TreeSize();
   /** The open copy-on-write views. Usually empty. */
   readonly listeners: Set<ChangeListener> = new Set();
+  /** Whether the store has switched to another tree, so that only views keep this one alive. */
+  isReplaced = false;
 
   /** `root` must have no children. */
   constructor(root: StoreNode = newDirectory("", null, 0)) {

@@ -34,6 +34,8 @@ export interface Watcher {
   readonly ended: boolean;
   /** Whether the watch has ended without an `error` and its queue is empty. */
   readonly isOver?: boolean;
+  /** Estimated memory of the queued events. */
+  readonly queuedBytes?: number;
   /** Set if events after the queued ones were lost because the store was restored from a snapshot. */
   readonly error?: EtcdError | null;
   /**
@@ -66,8 +68,9 @@ export class QueuedWatcher implements Watcher {
   readonly startIndex: number;
   onReady: (() => void) | null = null;
   error: EtcdError | null = null;
+  queuedBytes = 0;
   readonly #owner: WatcherOwner;
-  #queue: StoreEvent[];
+  #queue: (StoreEvent | undefined)[];
   /** The position in `#queue` of the next event to take. */
   #taken = 0;
   /** The number of queued events that came from the history. They do not count against the limit. */
@@ -94,6 +97,7 @@ export class QueuedWatcher implements Watcher {
     this.startIndex = startIndex;
     this.#queue = backlog;
     this.#backlog = backlog.length;
+    for (const event of backlog) this.queuedBytes += sizeOf(event);
     this.#owner = owner;
     if (!this.stream && backlog.length > 0) this.#ended = true;
   }
@@ -109,8 +113,9 @@ export class QueuedWatcher implements Watcher {
   take(): StoreEvent | null {
     const event = this.#queue[this.#taken];
     if (event === undefined) return null;
-    this.#taken++;
+    this.#queue[this.#taken++] = undefined;
     const sizeBytes = sizeOf(event);
+    this.queuedBytes -= sizeBytes;
     if (this.#backlog > 0) this.#backlog--;
     else this.#liveBytes -= sizeBytes;
     this.#stalledBytes = Math.max(0, this.#stalledBytes - sizeBytes);
@@ -131,6 +136,7 @@ export class QueuedWatcher implements Watcher {
     this.onReady = null;
     this.end();
     this.#queue = [];
+    this.queuedBytes = 0;
     this.#taken = 0;
   }
 
@@ -145,6 +151,7 @@ export class QueuedWatcher implements Watcher {
     }
     const sizeBytes = sizeOf(event);
     this.#liveBytes += sizeBytes;
+    this.queuedBytes += sizeBytes;
     if (this.#isDraining === false) this.#stalledBytes += sizeBytes;
     this.#queue.push(event);
     if (!this.stream) this.end();
@@ -158,7 +165,10 @@ export class QueuedWatcher implements Watcher {
 
   /** Queues the events that were missed while the store was replaced. The whole queue becomes backlog. */
   catchUp(events: readonly StoreEvent[]): void {
-    for (const event of events) this.#queue.push(event);
+    for (const event of events) {
+      this.#queue.push(event);
+      this.queuedBytes += sizeOf(event);
+    }
     this.#backlog = this.#queue.length - this.#taken;
     this.#liveBytes = 0;
     if (!this.stream && events.length > 0) this.end();

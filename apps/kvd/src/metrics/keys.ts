@@ -30,6 +30,14 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
     "Large listings that wait for a slot.",
     () => streams.listingsWaiting,
   );
+  registry.gauge("kv_readers_used_bytes", "Estimated memory that responses hold.", () => streams.readerBytes);
+  registry.gauge("kv_readers_budget_bytes", "Memory limit for responses.", () => streams.readerLimitBytes);
+  registry.counter(
+    "kv_readers_rejected_total",
+    "Readers rejected at the limit.",
+    () => streams.readersRejected,
+  );
+  registry.counter("kv_readers_dropped_total", "Slow readers disconnected.", () => streams.readersDropped);
 }
 
 /** Returns write counts by action, including failed writes. */

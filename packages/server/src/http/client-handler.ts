@@ -1,6 +1,6 @@
 // Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
-import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
+import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
@@ -9,10 +9,15 @@ import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
 import { Passwords } from "../auth/passwords.ts";
 import { systemClock } from "../clock.ts";
 import { warningsOnly, type Logger } from "../logger.ts";
+import { readerLimitBytes } from "../memory/allocation.ts";
+import { processLimits } from "../memory/process-limits.ts";
+import { ReaderBudget } from "./reader-budget.ts";
+import { StreamMetrics } from "../streams/metrics.ts";
 import type { Server } from "../server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./clean-path.ts";
 import { debugVarsHandler } from "./debug-vars.ts";
+import { discard } from "./engine/response-body.ts";
 import { clusterIdHeader, keyErrorResponse, messageResponse, notFound, textResponse } from "./responses.ts";
 import { healthHandler, isProbePath, probeResponse, serverChecks } from "./health.ts";
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
@@ -84,7 +89,13 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     passwords,
     new AuthFailureLog(logger, () => systemClock.now()),
   );
-  const keys = new KeysHandler(server, deps, authorizer);
+  const readers = new ReaderBudget({
+    limitBytes: readerLimitBytes(processLimits()),
+    clock: server.localState?.clock ?? systemClock,
+    logger,
+    metrics: deps.metrics?.streams ?? new StreamMetrics(),
+  });
+  const keys = new KeysHandler(server, deps, authorizer, readers);
   const members = new MembersHandler(server, { logger, authorizer });
   const auth = new AuthHandler(server, { store: authStore, authorizer, logger });
   const kvDeps = {
@@ -115,7 +126,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const ui =
     deps.console === undefined
       ? notFound
-      : uiHandler(server, deps.console, { authorizer, logger, now: deps.now });
+      : uiHandler(server, deps.console, { authorizer, logger, now: deps.now, readers });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(
@@ -123,7 +134,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     `this is a client port, not a peer port; correct the member's peer URL with kvctl member update ${server.id} URL`,
   );
 
-  const handle: HttpHandler = (request) => {
+  const dispatch: HttpHandler = (request) => {
     if (request.method === "OPTIONS") return OPTIONS_RESPONSE;
     const path = request.path;
     // A listing rejects a key with dot components instead of redirecting to another key.
@@ -135,6 +146,18 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (isAtOrBelow(path, UI)) return ui(request);
     if (isAtOrBelow(path, RAFT)) return wrongPort;
     return exact.get(path)?.(request) ?? probeResponse(request, checks) ?? notFound();
+  };
+  const track = (request: HttpRequest, response: HttpResponse): ReturnType<HttpHandler> => {
+    if (readers.track(request, response)) return response;
+    discard(response);
+    const cause = "the memory budget for readers is full; retry later or on another member";
+    return keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, cause, server.etcdIndex), server.clusterId);
+  };
+  const handle: HttpHandler = (request) => {
+    const response = dispatch(request);
+    return response instanceof Promise
+      ? response.then((late) => track(request, late))
+      : track(request, response);
   };
   const { readiness } = server;
   if (readiness === undefined) return handle;

@@ -21,6 +21,8 @@ const IDLE_TIMEOUT_MS = 60_000;
 export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
   /** The suggested file name. */
   readonly fileName: string;
+  /** Estimated memory of the overwritten data that the backup keeps alive. */
+  readonly retainedBytes?: number;
 }
 
 export interface BackupsDeps {
@@ -89,6 +91,9 @@ export class Backups {
     };
     return {
       fileName: backupFileName(header),
+      get retainedBytes() {
+        return frozen.retainedBytes;
+      },
       async next() {
         cancelTimer();
         if (isOpen) cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);

@@ -2,6 +2,7 @@
 //
 //   budget:   | keys 80 % | event history 20 % |   estimated by @kv/store, wherever V8 puts the strings
 //   raft log: | as much again |                    entry payloads, outside the heap
+//   readers:  | 30 % of the clustered budget |     what responses buffer or keep alive
 //
 // The rest of the memory is for the runtime, connections, requests in flight, garbage, and snapshots from the leader.
 // A new long-lived consumer takes its fraction from `allocate`, and evicts to stay within it.
@@ -35,6 +36,7 @@ const RATIOS: Readonly<Record<BudgetMode, { readonly heap: number; readonly resi
 
 const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
+const READERS_RATIO = 0.3;
 
 /** Bytes for each consumer of the budget. */
 export interface MemoryAreas {
@@ -60,6 +62,11 @@ export function allocate(sizeBytes: number): MemoryAreas {
     historyBytes: Math.floor(sizeBytes * HISTORY_RATIO),
     raftLogBytes: sizeBytes,
   };
+}
+
+/** Returns the limit of `ReaderBudget`. Readers are local, so the budgets of peers do not affect it. */
+export function readerLimitBytes(limits: ProcessLimits): number {
+  return Math.floor(Math.max(MIN_BUDGET_BYTES, budgetBytes(limits, "clustered") * READERS_RATIO));
 }
 
 /** Returns the size of WAL segments. A restart reads whole segments into memory, so they must fit the budget too. */

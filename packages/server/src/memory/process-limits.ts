@@ -3,6 +3,7 @@
 import { totalmem } from "node:os";
 import process from "node:process";
 import { getHeapStatistics } from "node:v8";
+import { cgroupLimitBytes } from "./cgroup.ts";
 
 /** The limits at which the process aborts or is killed. */
 export interface ProcessLimits {
@@ -18,8 +19,11 @@ const YOUNG_MAX_BYTES = 192 * 1024 * 1024;
 /** With less memory, Node.js 24 sizes the young generation by this ratio. Other releases use less. */
 const YOUNG_RATIO_OF_MEMORY = 3 / 64;
 
+/** The memory from which Node.js has sized the heap. */
+const NODE_MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+
 /** Read once, because V8 also sizes its heap only at start. */
-const RESIDENT_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+const RESIDENT_BYTES = Math.min(totalmem(), cgroupLimitBytes() ?? NODE_MEMORY_BYTES);
 
 const MAX_OLD_SPACE_BYTES = parseMaxOldSpace(
   [process.env["NODE_OPTIONS"] ?? "", ...process.execArgv].join(" "),
@@ -33,7 +37,7 @@ export function processLimits(): ProcessLimits {
 /** Returns the size of V8's old generation in bytes. The process aborts if long-lived objects exceed it. */
 export function heapLimitBytes(): number {
   const limitBytes = getHeapStatistics().heap_size_limit;
-  const oldBytes = MAX_OLD_SPACE_BYTES ?? estimateOldSpace(limitBytes, RESIDENT_BYTES);
+  const oldBytes = MAX_OLD_SPACE_BYTES ?? estimateOldSpace(limitBytes, NODE_MEMORY_BYTES);
   return Math.max(1, Math.min(limitBytes, oldBytes));
 }
 

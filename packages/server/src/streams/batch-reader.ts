@@ -5,9 +5,14 @@ import type { ChangeLog, StoreEvent } from "@kv/store";
 import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
+import { BLOCK_EVENTS, SkipIndex } from "./skip-index.ts";
 
 /** Comparisons of an event with a watched key per batch, which take about 0.2 ms. */
 const COMPARISONS_MAX = 8_192;
+
+/** The work of adding an event to the skip index, and of looking up a key in it, in comparisons. */
+const INDEX_WORK = 16;
+const LOOKUP_WORK = 128;
 
 /** A group with more UTF-16 units is serialized in parts by each stream, instead of being cached. */
 const LARGE_GROUP_UNITS = 262_144;
@@ -33,6 +38,7 @@ export class BatchReader {
   /** Grows with the work done: by one for each comparison, and for each 8 serialized characters. */
   work: number = 0;
   readonly #log: ChangeLog;
+  readonly #skipIndex: SkipIndex;
   readonly #frames: Frames;
   readonly #batches = new Map<Feed, Map<number, Batch>>();
   readonly #events = new Map<StoreEvent, string>();
@@ -40,6 +46,7 @@ export class BatchReader {
 
   constructor(log: ChangeLog, frames: Frames) {
     this.#log = log;
+    this.#skipIndex = new SkipIndex(log);
     this.#frames = frames;
   }
 
@@ -61,13 +68,28 @@ export class BatchReader {
     this.#cachedBytes = 0;
   }
 
+  /** Drops everything that was derived from the log, because its indexes may be reused. */
+  reset(): void {
+    this.clear();
+    this.#skipIndex.clear();
+  }
+
   #build(feed: Feed, from: number): Batch {
+    if (feed.lastMatch - from < BLOCK_EVENTS) return this.#scan(feed, from, Number.POSITIVE_INFINITY);
+    const { paths } = feed.filter;
+    this.work += INDEX_WORK * this.#skipIndex.extend(feed.lastMatch) + LOOKUP_WORK * paths.length;
+    const range = this.#skipIndex.nextRange(paths, from);
+    return this.#scan(feed, range.from, range.through);
+  }
+
+  #scan(feed: Feed, from: number, last: number): Batch {
     const workLimit = this.work + COMPARISONS_MAX;
     let text = "";
     for (const { through, events } of this.#groups(feed, from)) {
       if (unitsOf(events) > LARGE_GROUP_UNITS) return this.#batch(through, text, events);
       if (events.length > 0) text += this.#frames.changes(through, events.map(this.#eventJson));
-      if (text.length >= CHUNK_UNITS || this.work >= workLimit) return this.#batch(through, text, []);
+      if (text.length >= CHUNK_UNITS || this.work >= workLimit || through >= last)
+        return this.#batch(through, text, []);
     }
     return this.#batch(feed.lastMatch, text, []);
   }

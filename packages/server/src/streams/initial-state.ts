@@ -1,24 +1,40 @@
 // Reads the state of a watch's keys at one index, for a stream with `initial=true`.
 
-import { EtcdError, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { EtcdError, FILE_BYTES, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { overwrittenBytes } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
 import type { LocalState } from "./local-state.ts";
-import { closeRead, walkNodes } from "./node-walk.ts";
+import { walkNodes } from "./node-walk.ts";
 
 /** A watch that is not recursive covers no children. */
 const NO_CHILDREN = { after: null, count: 0 };
 
+/** Once this much JSON has been copied, further directories are read through copy-on-write views. */
+const COPIED_MAX_UNITS = 262_144;
+
+/** The JSON of a node without its key and value. */
+const NODE_UNITS = 64;
+
+const LAZY = { after: null, count: Number.POSITIVE_INFINITY, lazy: true };
+
 /** The nodes that a watch covers. It must be closed. */
 export class InitialState {
-  readonly #reads: (StoreEvent | Listing)[] = [];
+  readonly #store: LocalState["store"];
+  readonly #copies: NodeExtern[] = [];
+  /** The copies and listings, in the order of their paths. */
+  readonly #parts: (NodeExtern | Listing)[] = [];
+  readonly #listings: Listing[] = [];
   readonly #recursive: boolean;
+  #copiedUnits = 0;
 
   constructor(store: LocalState["store"], { paths, recursive }: WatchFilter) {
     this.#recursive = recursive;
+    this.#store = store;
     for (const path of paths) {
       if (recursive && paths.some((other) => covers(other, path))) continue;
       try {
-        this.#reads.push(store.read(path, { recursive, sorted: true }, recursive ? null : NO_CHILDREN));
+        const page = this.#copiedUnits > COPIED_MAX_UNITS ? LAZY : null;
+        this.#add(store.read(path, { recursive, sorted: true }, recursive ? page : NO_CHILDREN));
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error; // otherwise the key does not exist
       }
@@ -27,13 +43,24 @@ export class InitialState {
 
   /** Whether the state holds a copy-on-write view, and so needs a listing slot. */
   get isLarge(): boolean {
-    return this.#reads.some((read) => read instanceof Listing);
+    return this.#listings.length > 0;
+  }
+
+  /** Whether the state can be serialized in one step. */
+  get isSmall(): boolean {
+    return !this.isLarge && this.#copiedUnits <= 2 * COPIED_MAX_UNITS;
+  }
+
+  /** See `MemoryHolder`. */
+  get retainedBytes(): number {
+    const copiedBytes = this.#copies.length * FILE_BYTES + overwrittenBytes(this.#store, this.#copies);
+    return this.#listings.reduce((sum, listing) => sum + listing.retainedBytes, copiedBytes);
   }
 
   /** Yields each node once, as `walkNodes` does. */
   *nodes(): Generator<NodeExtern | null, void, void> {
-    for (const read of this.#reads) {
-      for (const node of walkNodes(read)) {
+    for (const part of this.#parts) {
+      for (const node of part instanceof Listing ? walkNodes(part) : [part]) {
         yield node;
         if (!this.#recursive) break;
       }
@@ -41,7 +68,21 @@ export class InitialState {
   }
 
   close(): void {
-    for (const read of this.#reads) closeRead(read);
+    for (const listing of this.#listings) listing.close();
+  }
+
+  #add(read: StoreEvent | Listing): void {
+    if (read instanceof Listing) {
+      this.#parts.push(read);
+      this.#listings.push(read);
+      return;
+    }
+    for (const node of this.#recursive ? walkNodes(read) : [{ ...read.node, nodes: null }]) {
+      if (node === null) continue;
+      this.#parts.push(node);
+      this.#copies.push(node);
+      this.#copiedUnits += NODE_UNITS + node.key.length + (node.value?.length ?? 0);
+    }
   }
 }
 

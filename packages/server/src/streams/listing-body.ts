@@ -1,6 +1,7 @@
 // The body of a large listing: JSON lines at one index, produced at the reader's pace.
 
 import { Listing, type StoreEvent } from "@kv/store";
+import { overwrittenBytes } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { chunksOf } from "./chunks.ts";
 import { cacheKey, type ListingCache } from "./listing-cache.ts";
@@ -18,6 +19,7 @@ export class ListingBody implements AsyncIterableIterator<string, undefined>, Sl
   readonly #slot: PromiseWithResolvers<void> = withResolvers();
   #read: StoreEvent | Listing | null = null;
   #chunks: Iterator<string, void> | null = null;
+  #store: LocalState["store"] | undefined;
   #isFirst = true;
   #isTimedOut = false;
 
@@ -46,7 +48,15 @@ export class ListingBody implements AsyncIterableIterator<string, undefined>, Sl
     const chunks = chunksOf(listingParts(store.index, result, this.#options));
     const key = cacheKey(result, this.#options);
     this.#chunks = key === null ? chunks : this.#cache.record(key, chunks);
+    this.#store = store;
     return store.index;
+  }
+
+  /** See `MemoryHolder`. */
+  get retainedBytes(): number {
+    const read = this.#read;
+    if (read === null) return 0;
+    return read instanceof Listing ? read.retainedBytes : overwrittenBytes(this.#store, [read.node]);
   }
 
   [Symbol.asyncIterator](): this {

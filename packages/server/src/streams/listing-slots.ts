@@ -38,6 +38,10 @@ export class ListingSlots {
     return this.#active.has(holder);
   }
 
+  isWaiting(holder: SlotHolder): boolean {
+    return this.#waiting.has(holder);
+  }
+
   /** Restarts the holder's timeout, if it has a slot. */
   touch(holder: SlotHolder): void {
     if (this.#active.has(holder)) this.#activate(holder);

@@ -10,4 +10,12 @@ export class StreamMetrics {
   listings: number = 0;
   /** Large listings and initial states that wait for a slot. */
   listingsWaiting: number = 0;
+  /** Estimated memory that responses buffer or keep alive. */
+  readerBytes: number = 0;
+  /** The budget for `readerBytes`. */
+  readerLimitBytes: number = 0;
+  /** Reads and watches that were rejected because the budget was full. */
+  readersRejected: number = 0;
+  /** Slow readers that were disconnected. */
+  readersDropped: number = 0;
 }

@@ -79,6 +79,7 @@ export class StreamHub {
     feed.close();
     this.#feeds.delete(idOf(feed.filter));
     if (this.#streams.size > 0) return;
+    this.#context.batches.reset(); // without a feed, a rewind of the store would go unnoticed
     this.#cancelOutageCheck?.();
     this.#cancelOutageCheck = null;
   }

@@ -254,6 +254,17 @@ describe("a watch stream with initial=true", () => {
     expect(member.metrics.listings).toBe(0);
   });
 
+  it("treats many small directories as one large state", async () => {
+    const member = new TestMember();
+    const keys = Array.from({ length: 8 }, (_, i) => `/d${i}`);
+    for (const key of keys) member.fill(key, 1_000);
+    const reader = member.watch(keys, { initial: true });
+    await reader.until("reset");
+    expect(member.metrics.listings).toBe(1);
+    member.delete("/d7/000999");
+    expect((await reader.until("progress")).flatMap(({ data }) => data.nodes ?? [])).toHaveLength(8_008);
+  });
+
   it("waits for a listing slot, which a stalled reader loses after 60 s", async () => {
     const member = new TestMember();
     member.fill("/a", 3_000);

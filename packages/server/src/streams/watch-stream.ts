@@ -1,6 +1,8 @@
 // One watch stream: a cursor in the change log that produces Server-Sent Events at its reader's pace. It queues no
 // events, so a slow reader costs no memory, and gets a gap only when the log has passed it. Hot path.
 
+import { eventBytes } from "@kv/store";
+import { WATCHER_BYTES, type MemoryHolder } from "../memory/memory-holder.ts";
 import type { BatchReader } from "./batch-reader.ts";
 import { chunksOf } from "./chunks.ts";
 import type { Feed, QuietPeriod, Subscriber } from "./feed.ts";
@@ -48,7 +50,9 @@ export interface StreamContext {
 }
 
 /** The body of a watch response. Calls of `next` must not overlap. */
-export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Subscriber, SlotHolder {
+export class WatchStream
+  implements AsyncIterableIterator<Chunk, undefined>, Subscriber, SlotHolder, MemoryHolder
+{
   readonly #feed: Feed;
   readonly #options: StreamOptions;
   readonly #context: StreamContext;
@@ -63,6 +67,8 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
   /** The remaining chunks of a large group or of `#state`. */
   #transfer: Iterator<string, void> | null = null;
   #state: InitialState | null = null;
+  /** The size of the large group in `#transfer`. */
+  #groupBytes = 0;
   #isMidFrame = false;
   #isScheduled = false;
   /** The frames left to send after `close`, or null while the stream is open. */
@@ -83,6 +89,16 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
     this.#progressAt = index;
     this.#cancelTimer = context.local.clock.after(PROGRESS_INTERVAL_MS, () => void this.#tick());
     this.#maybeRest();
+  }
+
+  get reservedBytes(): number {
+    const { filter, subscribers } = this.#feed;
+    return this.#last === null ? (filter.paths.length * WATCHER_BYTES) / subscribers.size : 0;
+  }
+
+  get retainedBytes(): number {
+    const isEvicted = this.#cursor < this.#context.local.store.changes.startIndex;
+    return this.#state?.retainedBytes ?? (isEvicted ? this.#groupBytes : 0);
   }
 
   [Symbol.asyncIterator](): this {
@@ -124,7 +140,7 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
 
   rewind(): void {
     if (this.#position === "known") this.#position = "unknown";
-    this.#context.batches.clear();
+    this.#context.batches.reset();
     this.wake();
   }
 
@@ -174,6 +190,7 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
   #readBatch(): Uint8Array {
     const { frames, batches } = this.#context;
     const { through, bytes, largeGroup } = batches.read(this.#feed, this.#cursor + 1);
+    for (const event of largeGroup) this.#groupBytes += eventBytes(event);
     if (largeGroup.length > 0) this.#transfer = chunksOf(frames.changesParts(through, largeGroup));
     this.#advance(through);
     return bytes;
@@ -202,18 +219,28 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
   #reset(): Chunk | null {
     const { local, frames, slots } = this.#context;
     const { index } = local.store;
+    if (slots.isWaiting(this)) return this.#takeKeepalive();
     const state = new InitialState(local.store, this.#feed.filter);
     if (state.isLarge && !slots.acquire(this)) {
+      this.#context.batches.work += TRANSFER_WORK;
       state.close();
       this.#position = "reset";
       return this.#takeKeepalive();
     }
     this.#position = "known";
     this.#progressAt = Number.POSITIVE_INFINITY;
-    this.#state = state;
-    this.#transfer = chunksOf(frames.stateParts(index, state.nodes()));
     this.#advance(index);
-    return this.#continueTransfer(this.#transfer);
+    const chunks = chunksOf(frames.stateParts(index, state.nodes()));
+    if (state.isSmall) {
+      // Streams take turns, so thousands that connect together would otherwise all hold their copies.
+      const all = [...chunks];
+      this.#context.batches.work += all.length * TRANSFER_WORK;
+      slots.release(this);
+      return all.join("");
+    }
+    this.#state = state;
+    this.#transfer = chunks;
+    return this.#continueTransfer(chunks);
   }
 
   /** Sends a comment in place of a `progress` that is due. */
@@ -237,6 +264,7 @@ export class WatchStream implements AsyncIterableIterator<Chunk, undefined>, Sub
 
   #endTransfer(): void {
     this.#transfer = null;
+    this.#groupBytes = 0;
     this.#state?.close();
     this.#state = null;
     this.#context.slots.release(this);

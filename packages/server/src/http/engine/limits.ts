@@ -1,5 +1,5 @@
 // Limits of the HTTP engines. As in etcd, there is no response timeout: long polls and streams last until the
-// client disconnects.
+// client disconnects, or until `ReaderBudget` drops a client that has stopped reading.
 
 /** Maximum size of the request line and headers. Same as etcd. */
 export const HEAD_SIZE_MAX_BYTES = 1_048_576;

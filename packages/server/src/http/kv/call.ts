@@ -6,6 +6,7 @@ import { assert } from "../../assert.ts";
 import { OPEN } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
+import type { LocalState } from "../../streams/local-state.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
@@ -29,6 +30,11 @@ export class KvCall {
     this.param = param;
     this.#deps = deps;
     this.#caller = deps.authorizer.isEnabled ? null : new Caller(OPEN, deps.authorizer, request);
+  }
+
+  /** The local store, if the server has one. */
+  get store(): LocalState["store"] | undefined {
+    return this.#deps.server.localState?.store;
   }
 
   /** The caller, with its permissions as of the last authentication. */

@@ -5,6 +5,7 @@ import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../assert.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { overwrittenBytes, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { TxnService } from "../../propose/txn-api.ts";
@@ -68,21 +69,25 @@ function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnR
       ...textField("key", clientKey(path)),
       modifiedIndex: modifiedIndex ?? undefined,
     }));
-    return withReads(call.json({ index, writes: written }), reads);
+    return withReads(call, call.json({ index, writes: written }), reads);
   }
   const { part, position, reason } = failure;
   const error =
     typeof reason === "string" ? leaseError(reason, txn.writes[position]?.lease ?? "", index) : reason;
-  return withReads(call.error(error, { failed: { [part]: position } }), reads);
+  return withReads(call, call.error(error, { failed: { [part]: position } }), reads);
 }
 
 /** Adds `reads` to a JSON response. Large values are streamed, because 128 of them can exceed the heap. */
-function withReads(response: HttpResponse, reads: readonly (NodeExtern | null)[]): HttpResponse {
+function withReads(
+  call: KvCall,
+  response: HttpResponse,
+  reads: readonly (NodeExtern | null)[],
+): HttpResponse {
   assert(typeof response.body === "string", "a JSON response has a text body");
   const head = `${response.body.slice(0, -"}\n".length)},"reads":[`;
   const parts = bodyParts(head, reads);
   const units = reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0);
-  return { ...response, body: units > SLICE_UNITS ? streamed(parts) : [...parts].join("") };
+  return { ...response, body: units > SLICE_UNITS ? streamed(call, parts, [...reads]) : [...parts].join("") };
 }
 
 function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Generator<string, void, void> {
@@ -94,9 +99,24 @@ function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Genera
   yield "]}\n";
 }
 
-async function* streamed(parts: Iterable<string>): AsyncGenerator<string, void, void> {
-  for (const chunk of chunksOf(parts)) {
-    yield chunk;
-    await nextIteration();
-  }
+/** Streams `parts`, and then empties `held`, the nodes that they come from. */
+function streamed(
+  { store }: KvCall,
+  parts: Iterable<string>,
+  held: (NodeExtern | null)[],
+): AsyncIterable<string> & MemoryHolder {
+  let chunks: Iterable<string> = chunksOf(parts);
+  return {
+    get retainedBytes() {
+      return overwrittenBytes(store, held);
+    },
+    async *[Symbol.asyncIterator]() {
+      for (const chunk of chunks) {
+        yield chunk;
+        await nextIteration();
+      }
+      chunks = []; // a finished generator still references its arguments
+      held.length = 0;
+    },
+  };
 }

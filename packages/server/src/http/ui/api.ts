@@ -5,6 +5,7 @@ import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import type { Logger } from "../../logger.ts";
+import type { ReaderBudget } from "../reader-budget.ts";
 import type { Server } from "../../server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { parseKeyRequest } from "../v2/keys/parse-key-request.ts";
@@ -25,12 +26,15 @@ const TEXT_LIMIT_UNITS = 1_000;
 /** Directories with more entries than this get no value previews. */
 const PREVIEWS_MAX = 200;
 const PREVIEW_UNITS = 200;
+/** A string header and an array slot. */
+const NAME_BYTES = 32;
 
 /** Dependencies of the `/ui/api` handler. */
 export interface ConsoleApiDeps {
   readonly authorizer: Authorizer;
   readonly logger: Logger;
   readonly now: () => bigint;
+  readonly readers: ReaderBudget;
   readonly isReadOnly: boolean;
 }
 
@@ -97,8 +101,11 @@ export class ConsoleApi {
     const beginnings: (string | null)[] = [];
     let isRoot = true;
     let isFile = false;
+    let sizeBytes = 0;
     const index = await this.#walk(request, key, false, {
+      sizeBytes: () => sizeBytes,
       node(name, value) {
+        sizeBytes += NAME_BYTES + name.length;
         if (isRoot) isFile = value !== null;
         else {
           names.push(JSON.stringify(value === null ? `${name}/` : name));
@@ -142,7 +149,12 @@ export class ConsoleApi {
     const { event, listing } = await this.#server.do(read);
     const seen = event ?? listing;
     if (seen === null) return 0;
-    await this.#walker.walk(seen, visitor, request.signal);
+    const holder = {
+      get retainedBytes() {
+        return (listing?.retainedBytes ?? 0) + (visitor.sizeBytes?.() ?? 0);
+      },
+    };
+    await this.#deps.readers.during(request, holder, this.#walker.walk(seen, visitor, request.signal));
     return "slices" in seen ? seen.index : seen.etcdIndex;
   }
 

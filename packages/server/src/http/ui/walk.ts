@@ -18,6 +18,8 @@ export interface NodeVisitor {
   leave?(): void;
   /** Polled between slices. Returns true to stop early. */
   isDone?(): boolean;
+  /** Returns the memory of the results so far, if it grows with the directory. */
+  sizeBytes?(): number;
 }
 
 const ABORTED_MESSAGE = "the connection closed before all keys were read";

@@ -36,6 +36,11 @@ export class KvRequest implements HttpRequest {
     return this.#head.field(name);
   }
 
+  /** The connection, for `ReaderBudget`. */
+  get socket(): Socket {
+    return this.#socket;
+  }
+
   get headers(): HttpHeaders {
     return this.#head.fields();
   }

@@ -2,6 +2,7 @@
 // and remote address are computed lazily. Hot path.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
 import type { Connections } from "./connections.ts";
@@ -46,6 +47,11 @@ export class NodeRequest implements HttpRequest {
   header(name: string): string | undefined {
     const value = this.#incoming.headers[name];
     return typeof value === "string" ? value : value?.[0];
+  }
+
+  /** The connection, for `ReaderBudget`. */
+  get socket(): Socket {
+    return this.#incoming.socket;
   }
 
   get headers(): HttpHeaders {

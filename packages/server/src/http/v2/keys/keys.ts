@@ -4,6 +4,7 @@
 import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
+import type { ReaderBudget } from "../../reader-budget.ts";
 import type { Result, Server } from "../../../server-api.ts";
 import type { ClientHandlerDeps } from "../../client-handler.ts";
 import {
@@ -45,6 +46,7 @@ export class KeysHandler {
   readonly #server: Server;
   readonly #deps: ClientHandlerDeps;
   readonly #authorizer: Authorizer;
+  readonly #readers: ReaderBudget;
   readonly #fanOut = new FanOut();
   #largeValues = new LargeValues();
   #listings = new Listings();
@@ -56,7 +58,8 @@ export class KeysHandler {
   readonly #isFastPathEnabled: boolean;
   #lastHeaders = { etcdIndex: -1, raftIndex: -1, raftTerm: -1, headers: [] as HttpHeaders };
 
-  constructor(server: Server, deps: ClientHandlerDeps, authorizer: Authorizer) {
+  constructor(server: Server, deps: ClientHandlerDeps, authorizer: Authorizer, readers: ReaderBudget) {
+    this.#readers = readers;
     this.#server = server;
     this.#reloadCount = server.reloadCount;
     this.#deps = deps;
@@ -333,18 +336,22 @@ export class KeysHandler {
 
   /** Serves a directory listing. X-Etcd-Index is the index of the read, not of the end of serialization. */
   #list(
-    { signal }: HttpRequest,
+    http: HttpRequest,
     { request: { recursive, sorted } }: KeyRequest,
     listing: Listing,
   ): HttpResponse | Promise<HttpResponse> {
     const headers = this.#successHeaders(listing.index);
-    const body = this.#listings.body(listing, { recursive, sorted, signal });
+    const body = this.#listings.body(listing, { recursive, sorted, signal: http.signal });
     if (!(body instanceof Promise)) return { status: 200, headers, body };
     // An empty result means that the listing was aborted by a shutdown or half-close. A client that is still
     // reading must not mistake that for an empty directory.
-    return body.then((chunks) =>
-      chunks.length === 0 ? this.#reject(notPrinted(listing.index)) : { status: 200, headers, body: chunks },
-    );
+    return this.#readers
+      .during(http, listing, body)
+      .then((chunks) =>
+        chunks.length === 0
+          ? this.#reject(notPrinted(listing.index))
+          : { status: 200, headers, body: chunks },
+      );
   }
 
   /**

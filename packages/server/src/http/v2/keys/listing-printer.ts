@@ -33,6 +33,11 @@ export class ListingPrinter implements ListingSink {
     return this.#hasTtl;
   }
 
+  /** The size of the output that has been encoded so far. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
   file(name: string, fields: NodeFields, ttl: number): void {
     const key = `${this.#separator}${this.#keyPrefixes.at(-1) ?? ""}${escaped(name)}"`;
     const time = fields.expiration === null ? "" : this.#time(fields.expiration, ttl);

@@ -11,6 +11,9 @@ import { withResolvers } from "../../../with-resolvers.ts";
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;
 
+/** Only the oldest job with more output than this continues, so that one large body grows at a time. */
+const LARGE_JOB_BYTES = 4 * 1024 * 1024;
+
 /** The options of a listing request. */
 export interface ListingRequest {
   readonly recursive: boolean;
@@ -115,7 +118,8 @@ export class Listings {
   /** Runs one slice of the next job. */
   #step(): void {
     this.#cursor = (this.#cursor + 1) % Math.min(ACTIVE_JOBS_MAX, Math.max(this.#jobs.length, 1));
-    const job = this.#jobs[this.#cursor];
+    const next = this.#jobs[this.#cursor];
+    const job = next !== undefined && isLarge(next) ? this.#jobs.find(isLarge) : next;
     if (job === undefined) return;
     try {
       if (job.printer.quote()) return;
@@ -139,4 +143,8 @@ export class Listings {
   #remove(job: Job): void {
     this.#jobs = this.#jobs.filter((other) => other !== job);
   }
+}
+
+function isLarge({ printer }: Job): boolean {
+  return printer.sizeBytes > LARGE_JOB_BYTES;
 }

@@ -7,6 +7,7 @@
 // if the next member also lacks the events.
 
 import type { StoreEvent, Watcher } from "@kv/store";
+import { WATCHER_BYTES, type MemoryHolder } from "../../../memory/memory-holder.ts";
 import type { FanOut, Sleeper } from "./fan-out.ts";
 import { keyErrorJson } from "../../responses.ts";
 import { isVeryLong, type LargeValues } from "./large-values.ts";
@@ -22,7 +23,9 @@ const END: Line = { done: true, value: undefined };
  * Adapts a watcher to a response body. `return` closes the watcher; engines call it on disconnect, even if
  * the body was never read. Thousands can be open at a time, so the state is kept minimal.
  */
-export class WatchBody implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper {
+export class WatchBody
+  implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper, MemoryHolder
+{
   readonly #watcher: Watcher;
   readonly #fanOut: FanOut;
   readonly #largeValues: LargeValues;
@@ -49,6 +52,19 @@ export class WatchBody implements AsyncIterableIterator<string | Uint8Array, und
   /** Whether the last line has been returned. */
   get isOver(): boolean {
     return this.#rest === null && this.#watcher.isOver === true;
+  }
+
+  get reservedBytes(): number {
+    return this.#watcher.ended ? 0 : WATCHER_BYTES;
+  }
+
+  /** While `next` is pending, the queue waits for the fan-out and not for the client. */
+  get retainedBytes(): number {
+    return this.#resolve === null ? (this.#watcher.queuedBytes ?? 0) : 0;
+  }
+
+  get buffer(): readonly (string | Uint8Array)[] | null {
+    return this.#rest;
   }
 
   [Symbol.asyncIterator](): this {

@@ -1,0 +1,89 @@
+import { Socket } from "node:net";
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { beforeEach, expect, test } from "vitest";
+import { fakeRequest } from "./testing/fake-request.ts";
+import { silentLogger } from "./testing/silent-logger.ts";
+import type { MemoryHolder } from "../memory/memory-holder.ts";
+import { StreamMetrics } from "../streams/metrics.ts";
+import { ManualClock } from "../testing/manual-clock.ts";
+import { ReaderBudget } from "./reader-budget.ts";
+
+const MB = 1_000_000;
+
+let clock: ManualClock;
+let metrics: StreamMetrics;
+let budget: ReaderBudget;
+
+beforeEach(() => {
+  clock = new ManualClock();
+  metrics = new StreamMetrics();
+  budget = new ReaderBudget({ limitBytes: 10 * MB, clock, metrics, logger: silentLogger });
+});
+
+function connection(client: "stalled" | "reading" | "idle", method = "GET") {
+  const socket = Object.defineProperties(new Socket(), {
+    writableLength: { value: client === "idle" ? 0 : 100 },
+    bytesWritten: { get: () => (client === "reading" ? clock.now() : 100) },
+  });
+  return { ...fakeRequest(method, "/"), socket };
+}
+
+/** Returns the client's socket, or null if the response is rejected. */
+function send(body: HttpResponse["body"], ...args: Parameters<typeof connection>): Socket | null {
+  const request = connection(...args);
+  return budget.track(request, { status: 200, headers: [], body }) ? request.socket : null;
+}
+
+function stream(holder: MemoryHolder): AsyncIterable<string> {
+  return { ...holder, async *[Symbol.asyncIterator]() {} };
+}
+
+function droppedAfter(delayMs: number, sockets: readonly (Socket | null)[]): unknown[] {
+  for (let ms = 0; ms < delayMs; ms += 100) clock.advance(100);
+  return sockets.map((socket) => socket?.destroyed);
+}
+
+test("drops the most expensive stalled reader, and no more than necessary", () => {
+  const sockets = [2, 3].map((size) => send(stream({ retainedBytes: size * MB }), "stalled"));
+  expect(droppedAfter(2_000, sockets)).toEqual([false, false]);
+  sockets.push(send(stream({ retainedBytes: 6 * MB }), "reading"));
+  expect(droppedAfter(2_000, sockets)).toEqual([false, true, false]);
+});
+
+test("times out only a client that leaves output unread", () => {
+  const sockets = (["stalled", "reading", "idle"] as const).map((client) => send(stream({}), client));
+  expect(droppedAfter(59_000, sockets)).toEqual([false, false, false]);
+  expect(droppedAfter(2_000, sockets)).toEqual([true, false, false]);
+});
+
+test("lets several clients read one shared body that is larger than the budget", () => {
+  const chunk = new Uint8Array(20 * MB);
+  const sockets = [send(["a", chunk], "reading"), send(["b", chunk], "reading")];
+  expect(droppedAfter(5_000, sockets)).toEqual([false, false]);
+});
+
+test("rejects large reads while it is full, but no small read and no write", () => {
+  for (let i = 0; i < 3; i++) send(new Uint8Array(4 * MB), "stalled");
+  clock.advance(100);
+  expect(send(new Uint8Array(MB), "idle")).toBeNull();
+  expect(send(new Uint8Array(MB / 10), "idle")).not.toBeNull();
+  expect(send(new Uint8Array(MB), "idle", "PUT")).not.toBeNull();
+});
+
+test("rejects a watch of many keys until another one closes", () => {
+  const first = send(stream({ reservedBytes: 4 * MB }), "idle");
+  expect(send(stream({ reservedBytes: 2 * MB }), "idle")).toBeNull();
+  first?.destroy();
+  clock.advance(100);
+  expect(metrics).toMatchObject({ readerBytes: 0, readersRejected: 1 });
+  expect(send(stream({ reservedBytes: 2 * MB }), "idle")).not.toBeNull();
+});
+
+test("accounts for a handler only until it has its response", async () => {
+  const work = budget.during(connection("idle"), { retainedBytes: MB }, Promise.resolve());
+  clock.advance(100);
+  expect(metrics.readerBytes).toBe(MB);
+  await work;
+  clock.advance(100);
+  expect([metrics.readerBytes, clock.timerCount]).toEqual([0, 0]);
+});

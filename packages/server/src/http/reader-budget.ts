@@ -1,0 +1,232 @@
+// Bounds the memory that responses hold while clients read them. The client handler passes every response through
+// `track`, so a route only declares what its body keeps alive, with the getters of `MemoryHolder`.
+//
+// Costs are sampled on a timer, which keeps the accounting out of writes and event delivery. The budget drops a reader
+// by closing its connection; the engine then releases the response, as it does after any disconnect.
+//
+// Hot path: `track`, one call per response.
+
+import { Socket } from "node:net";
+import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import type { Clock } from "../clock.ts";
+import { isStream, type WholeBody } from "./engine/response-body.ts";
+import type { Logger } from "../logger.ts";
+import type { MemoryHolder } from "../memory/memory-holder.ts";
+import type { StreamMetrics } from "../streams/metrics.ts";
+
+const SAMPLE_INTERVAL_MS = 100;
+
+/** Readers per sample. With more readers, a pass over all of them takes several intervals. */
+const SAMPLE_READERS = 4_096;
+
+/** A reader that holds memory for less time is not dropped, unless it alone exceeds the budget. */
+const GRACE_MS = 1_000;
+
+/** A connection that accepts none of its pending output for this long is closed. */
+const UNREAD_MAX_MS = 60_000;
+
+/** The connection limit covers a body and a reservation up to these sizes. */
+const FREE_BODY_BYTES = 16_384;
+const FREE_RESERVED_BYTES = 4_096;
+
+/** A body up to this size is never rejected. */
+const SMALL_BODY_BYTES = 262_144;
+
+/** The fraction of the budget that open watches may reserve. */
+const RESERVED_RATIO = 0.5;
+
+/** A buffer counts for at most this fraction of the unreserved budget, so that one response of any size fits. */
+const BUFFER_RATIO = 0.75;
+
+/** A watch keeps its URL in the request head, the parsed query, its store paths and the ID of its feed. */
+const URL_COPIES = 5;
+
+const LOG_INTERVAL_MS = 60_000;
+
+export interface ReaderBudgetDeps {
+  readonly limitBytes: number;
+  readonly clock: Pick<Clock, "after">;
+  readonly logger: Logger;
+  readonly metrics: StreamMetrics;
+}
+
+/** The latest tracked response of a connection, as of its last sample. */
+interface Reader {
+  readonly socket: Socket;
+  readonly holder: MemoryHolder;
+  /** Whether the response is over once the socket has drained. */
+  readonly isWhole: boolean;
+  readonly urlBytes: number;
+  reservedBytes: number;
+  heldBytes: number;
+  writtenBytes: number;
+  holdingSinceMs: number;
+  unreadSinceMs: number;
+}
+
+/** The memory budget for the responses of one client handler. */
+export class ReaderBudget {
+  readonly #deps: ReaderBudgetDeps;
+  readonly #readers = new Map<Socket, Reader>();
+  /** The rest of the current pass, and the buffers that the pass has counted. */
+  #unsampled: Reader[] = [];
+  readonly #counted = new Set<Uint8Array>();
+  #reservedBytes = 0;
+  #heldBytes = 0;
+  /** Advances with each sample, so that a pause of the process does not make clients look slow. */
+  #nowMs = 0;
+  #isSampling = false;
+  #isLogMuted = false;
+
+  constructor(deps: ReaderBudgetDeps) {
+    this.#deps = deps;
+    deps.metrics.readerLimitBytes = deps.limitBytes;
+  }
+
+  /** Accounts for a response until it is sent. Returns false if the caller must discard it and send an error. */
+  track(request: HttpRequest, { body }: HttpResponse): boolean {
+    if (body === null) return true;
+    const isWhole = !isStream(body);
+    const sizeBytes = isWhole ? lengthOf(body) : 0;
+    if (isWhole && sizeBytes <= FREE_BODY_BYTES) return true;
+    const holder: object = isWhole ? { buffer: body } : body;
+    const reader = this.#add(request, holder, isWhole);
+    // Any other method may have written, and its client must learn the outcome.
+    if (reader === null || request.method !== "GET") return true;
+    const isRejected = isWhole
+      ? sizeBytes > SMALL_BODY_BYTES && this.#heldBytes > this.#unreservedBytes
+      : reader.reservedBytes > 0 && this.#reservedBytes > this.#deps.limitBytes * RESERVED_RATIO;
+    if (!isRejected) return true;
+    this.#deps.metrics.readersRejected++;
+    this.#warn(reader, "rejected");
+    this.#remove(reader);
+    return false;
+  }
+
+  /** Accounts for `holder` while a handler prepares its response. `work` must settle if the request is aborted. */
+  during<T>(request: HttpRequest, holder: MemoryHolder, work: Promise<T>): Promise<T> {
+    const reader = this.#add(request, holder, false);
+    return reader === null ? work : work.finally(() => this.#remove(reader));
+  }
+
+  get #unreservedBytes(): number {
+    return this.#deps.limitBytes - Math.min(this.#reservedBytes, this.#deps.limitBytes * RESERVED_RATIO);
+  }
+
+  /** Returns null for a request of a custom engine, which exposes no socket. */
+  #add(request: HttpRequest, holder: MemoryHolder, isWhole: boolean): Reader | null {
+    const socket = "socket" in request ? request.socket : null;
+    if (!(socket instanceof Socket)) return null;
+    const reader = {
+      socket,
+      holder,
+      isWhole,
+      urlBytes: URL_COPIES * (request.rawPath.length + request.query.length),
+      reservedBytes: 0,
+      heldBytes: 0,
+      writtenBytes: 0,
+      holdingSinceMs: this.#nowMs,
+      unreadSinceMs: this.#nowMs,
+    };
+    const previous = this.#readers.get(socket);
+    if (previous !== undefined) this.#charge(previous, 0, 0);
+    this.#readers.set(socket, reader);
+    this.#charge(reader, reservationOf(reader), 0);
+    if (!this.#isSampling) this.#deps.clock.after(SAMPLE_INTERVAL_MS, this.#tick);
+    this.#isSampling = true;
+    return reader;
+  }
+
+  #remove(reader: Reader): void {
+    this.#charge(reader, 0, 0);
+    if (this.#readers.get(reader.socket) === reader) this.#readers.delete(reader.socket);
+  }
+
+  #charge(reader: Reader, reservedBytes: number, heldBytes: number): void {
+    this.#reservedBytes += reservedBytes - reader.reservedBytes;
+    this.#heldBytes += heldBytes - reader.heldBytes;
+    reader.reservedBytes = reservedBytes;
+    reader.heldBytes = heldBytes;
+    this.#deps.metrics.readerBytes = this.#reservedBytes + this.#heldBytes;
+  }
+
+  readonly #tick = (): void => {
+    this.#nowMs += SAMPLE_INTERVAL_MS;
+    if (this.#unsampled.length === 0) this.#unsampled = [...this.#readers.values()];
+    for (const reader of this.#unsampled.splice(-SAMPLE_READERS))
+      if (this.#readers.get(reader.socket) === reader) this.#sample(reader);
+    if (this.#unsampled.length === 0) this.#counted.clear();
+    if (this.#heldBytes > this.#unreservedBytes) this.#shed();
+    this.#isSampling = this.#readers.size + this.#unsampled.length > 0;
+    if (this.#isSampling) this.#deps.clock.after(SAMPLE_INTERVAL_MS, this.#tick);
+  };
+
+  #sample(reader: Reader): void {
+    const { socket, holder } = reader;
+    const pendingBytes = socket.writableLength;
+    if (socket.destroyed || (reader.isWhole && pendingBytes === 0)) return this.#remove(reader);
+    const retainedBytes = holder.retainedBytes ?? 0;
+    const outputBytes = Math.max(pendingBytes, this.#bufferBytes(holder.buffer ?? null));
+    this.#charge(reader, reservationOf(reader), Math.ceil(retainedBytes + outputBytes));
+    // Engines write only after the socket has drained, so more written bytes mean that the client has read.
+    const writtenBytes = pendingBytes === 0 ? 0 : socket.bytesWritten;
+    if (pendingBytes === 0 || writtenBytes !== reader.writtenBytes) reader.unreadSinceMs = this.#nowMs;
+    reader.writtenBytes = writtenBytes;
+    if (reader.heldBytes === 0) reader.holdingSinceMs = this.#nowMs;
+    if (this.#nowMs - reader.unreadSinceMs >= UNREAD_MAX_MS) this.#drop(reader, "timed-out");
+    else if (retainedBytes > this.#unreservedBytes) this.#drop(reader, "dropped");
+  }
+
+  #bufferBytes(buffer: WholeBody | null): number {
+    if (buffer === null) return 0;
+    let sizeBytes = 0;
+    for (const chunk of typeof buffer === "string" || buffer instanceof Uint8Array ? [buffer] : buffer) {
+      if (typeof chunk === "string" || !this.#counted.has(chunk)) sizeBytes += chunk.length;
+      if (typeof chunk !== "string") this.#counted.add(chunk);
+    }
+    return Math.min(sizeBytes, this.#unreservedBytes * BUFFER_RATIO);
+  }
+
+  /** Drops readers until the others fit: stalled ones before those that still read, and the most expensive first. */
+  #shed(): void {
+    const graceStartMs = this.#nowMs - GRACE_MS;
+    const rank = (reader: Reader): number =>
+      reader.heldBytes + (reader.unreadSinceMs <= graceStartMs ? this.#heldBytes : 0);
+    const slow = [...this.#readers.values()].filter(
+      (reader) => reader.heldBytes > 0 && reader.holdingSinceMs <= graceStartMs,
+    );
+    for (const reader of slow.toSorted((a, b) => rank(b) - rank(a)))
+      if (this.#heldBytes > this.#unreservedBytes) this.#drop(reader, "dropped");
+  }
+
+  #drop(reader: Reader, action: "dropped" | "timed-out"): void {
+    this.#deps.metrics.readersDropped++;
+    this.#warn(reader, action);
+    this.#remove(reader);
+    reader.socket.destroy();
+  }
+
+  #warn({ socket }: Reader, action: string): void {
+    const { clock, logger, limitBytes, metrics } = this.#deps;
+    if (this.#isLogMuted) return;
+    this.#isLogMuted = true;
+    clock.after(LOG_INTERVAL_MS, () => (this.#isLogMuted = false));
+    logger.warn("rejected or disconnected a reader to limit memory", {
+      code: "reader-limited",
+      action,
+      remote: socket.remoteAddress ?? "",
+      usedBytes: metrics.readerBytes,
+      limitBytes,
+    });
+  }
+}
+
+function reservationOf({ holder: { reservedBytes = 0 }, urlBytes }: Reader): number {
+  return reservedBytes === 0 ? 0 : Math.max(0, Math.ceil(reservedBytes) + urlBytes - FREE_RESERVED_BYTES);
+}
+
+/** Counts one byte per character, which avoids scanning the strings. */
+function lengthOf(body: WholeBody): number {
+  if (typeof body === "string" || body instanceof Uint8Array) return body.length;
+  return body.reduce((sum, chunk) => sum + chunk.length, 0);
+}
