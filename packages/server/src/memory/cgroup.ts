@@ -3,19 +3,24 @@
 
 import { readFileSync } from "node:fs";
 
-/** Returns the lowest limit of the group and its ancestors, Infinity if there is none, or null if it is unknown. */
-export function cgroupLimitBytes(read: (path: string) => string | null = readIfPossible): number | null {
+/** Returns the lowest limit of the group and its ancestors, and `reportedBytes` from Node.js unless that is soft. */
+export function cgroupLimitBytes(
+  reportedBytes: number,
+  read: (path: string) => string | null = readIfPossible,
+): number {
   const membership = read("/proc/self/cgroup") ?? "";
   const v1 = /^\d+:(?:\w+,)*memory(?:,\w+)*:(.*)$/m.exec(membership)?.[1];
   const names = (v1 ?? /^0::(.*)$/m.exec(membership)?.[1] ?? "").split("/");
   const root = v1 === undefined ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory";
   // Above memory.high, the kernel throttles the process so much that it misses heartbeats.
   const files = v1 === undefined ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"];
-  const limits = names
-    .map((_, depth) => root + names.slice(0, depth + 1).join("/"))
-    .flatMap((group) => files.flatMap((file) => read(`${group}/${file}`) ?? []))
-    .map((text) => Number(text) || Infinity);
-  return limits.length === 0 ? null : Math.min(...limits);
+  const limitsIn = (fileNames: readonly string[]): number[] =>
+    names
+      .map((_, depth) => root + names.slice(0, depth + 1).join("/"))
+      .flatMap((group) => fileNames.flatMap((file) => read(`${group}/${file}`) ?? []))
+      .map((text) => Number(text) || Infinity);
+  const isSoft = limitsIn(["memory.soft_limit_in_bytes"]).includes(reportedBytes);
+  return Math.min(isSoft ? Infinity : reportedBytes, ...limitsIn(files));
 }
 
 function readIfPossible(path: string): string | null {

@@ -23,7 +23,7 @@ const YOUNG_RATIO_OF_MEMORY = 3 / 64;
 const NODE_MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
 
 /** Read once, because V8 also sizes its heap only at start. */
-const RESIDENT_BYTES = Math.min(totalmem(), cgroupLimitBytes() ?? NODE_MEMORY_BYTES);
+const RESIDENT_BYTES = Math.min(totalmem(), cgroupLimitBytes(NODE_MEMORY_BYTES));
 
 const MAX_OLD_SPACE_BYTES = parseMaxOldSpace(
   [process.env["NODE_OPTIONS"] ?? "", ...process.execArgv].join(" "),
