@@ -4,6 +4,8 @@
 import { Pool } from "undici";
 import type { Dispatcher } from "undici";
 
+const TXN_WRITES_MAX = 128;
+
 const FORM = { "content-type": "application/x-www-form-urlencoded" };
 
 /** A connection pool to one server, without pipelining. Disposing of it aborts pending requests. */
@@ -34,6 +36,16 @@ export class LightClient implements AsyncDisposable {
     const text = await body.text();
     if (statusCode >= 300) throw new Error(`POST ${path} returned ${statusCode}: ${text}`);
     return text;
+  }
+
+  /** Sets `count` keys with consecutive transactions. `fieldsOf` returns the fields of one write. */
+  async setMany(count: number, fieldsOf: (n: number) => object): Promise<void> {
+    for (let start = 0; start < count; start += TXN_WRITES_MAX) {
+      const length = Math.min(TXN_WRITES_MAX, count - start);
+      await this.post("/kv/txn", {
+        writes: Array.from({ length }, (_, n) => ({ op: "set", ...fieldsOf(start + n) })),
+      });
+    }
   }
 
   /** Sends any request. @throws {Error} unless the response is a success, or 404 for a GET. */

@@ -44,6 +44,7 @@ local operations = {
   cas = { keys = 1000, make = function(n) return write("PUT", "/bench/" .. n .. "?prevValue=" .. VALUE, VALUE) end },
   post = { keys = 1, make = function(_, directory) return write("POST", directory, VALUE) end },
   list = { keys = 1, make = function() return read("/bench-list?recursive=true&sorted=true") end },
+  list10 = { keys = 1, make = function() return read("/bench-list10?sorted=true") end },
   get64k = { keys = 1000, make = function(n) return read("/bench-64k/" .. n) end },
   put64k = { keys = 1000, make = function(n) return write("PUT", "/bench-64k/" .. n, LARGE_VALUE) end },
   mixed = { keys = 1000, make = function(n)
@@ -59,7 +60,11 @@ local operations = {
   ["kv-read"] = { keys = 1000, make = function(n)
     return wrk.format("POST", "/kv/txn", JSON, '{"reads":[{"key":"/bench/' .. n .. '"}]}')
   end },
-  ["kv-list"] = { keys = 1, make = function() return wrk.format("GET", "/kv/list/bench-list?recursive=true") end },
+  ["kv-list"] = { keys = 1, make = function() return wrk.format("GET", "/kv/list/bench-list?recursive=true&stale=true") end },
+  ["kv-list10"] = { keys = 1, make = function() return wrk.format("GET", "/kv/list/bench-list10?stale=true") end },
+  ["kv-write"] = { keys = 1000, make = function(n)
+    return wrk.format("POST", "/kv/txn", JSON, '{"writes":[{"op":"set","key":"/bench/' .. n .. '","value":"' .. VALUE .. '"}]}')
+  end },
   ["consul-get"] = { keys = 1000, make = function(n) return consul("GET", n .. "?stale") end },
   ["consul-qget"] = { keys = 1000, make = function(n) return consul("GET", n .. "?consistent") end },
   ["consul-put"] = { keys = 1000, make = function(n) return consul("PUT", n, VALUE) end },

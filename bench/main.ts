@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
+import { measureApiRatios, ratioTable, type Ratio } from "./api-ratios.ts";
 import { baselineOf, type Baseline, type Machine } from "./baseline.ts";
 import { chartOf } from "./chart.ts";
 import { FAILOVER_TIMEOUTS, measureFailover } from "./failover.ts";
@@ -16,7 +17,9 @@ import { measureOpenLoop } from "./open-loop.ts";
 import { parseOptions } from "./options.ts";
 import { detectPrograms, OTHER_KVD, PROGRAMS } from "./programs.ts";
 import { operationRows, outcomesOf } from "./report.ts";
+import { measureResume } from "./resume.ts";
 import { formatCount, type Row } from "./rows.ts";
+import { measureExpiry, measureImport, measurePages } from "./scale.ts";
 import type { Settings } from "./server.ts";
 import { measureStorm } from "./storm.ts";
 import { measureStreams, streamRows, streamTable, type StreamSample } from "./streams.ts";
@@ -47,6 +50,7 @@ const fanOuts: FanOut[] = [];
 const transactions: TxnThroughput[] = [];
 const leases: LeaseCost[] = [];
 const streams: StreamSample[] = [];
+const ratios: Ratio[] = [];
 const otherRows: Row[] = [];
 const failures: string[] = [];
 
@@ -64,6 +68,11 @@ await runSizes("transactions", transactions, async (members) => [
 ]);
 await runSizes("leases", leases, async (members) => [await measureLeases({ ...settings, members })]);
 await runSizes("streams", streams, measureStreams);
+await runSizes("api", ratios, measureApiRatios);
+await runSizes("resume", ratios, measureResume);
+await runSizes("pages", ratios, measurePages);
+await runSizes("expiry", ratios, measureExpiry);
+await runSizes("import", ratios, measureImport);
 await runSizes("storm", otherRows, measureStorm);
 await runSizes("open-loop", otherRows, measureOpenLoop);
 await runSizes("failover", otherRows, measureFailover);
@@ -99,7 +108,7 @@ function save(): void {
   const watches = fanOutOutcomes(fanOuts);
   const rows = allRows();
   const aggregates = { summary: baselineOf(machine, outcomes, watches), rows, outcomes, watches };
-  const samples = { measurements, transactions, leases, streams, fanOuts };
+  const samples = { measurements, transactions, leases, streams, ratios, fanOuts };
   writeJson(options.json, { options, caption, labels, failures, ...aggregates, ...samples });
   const stem = options.json.replace(/\.json$/, "");
   write(`${stem}.md`, `${report()}\n`);
@@ -121,6 +130,7 @@ function report(): string {
     ...section("Transactions of 100 writes and single PUTs", transactions, transactionTable),
     ...section("10,000 leases, each renewed every 3 s", leases, leaseTable),
     ...section("Streams on one directory with 64 writers", streams, streamTable),
+    ...section("The /kv/ API", ratios, ratioTable),
     ...failures.map((name) => `FAILED: ${name}`),
   ].join("\n\n");
 }

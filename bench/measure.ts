@@ -38,7 +38,7 @@ export async function measureOperation(
   connectionCounts: readonly number[],
   settings: Settings,
 ): Promise<readonly Measurement[]> {
-  const { hasTls = false, hasPassword } = planOf(operation);
+  const { hasTls = false, hasPassword, featureLevel } = planOf(operation);
   await using stack = new AsyncDisposableStack();
   // The floor does not replicate.
   const programs = programsOf(operation, settings).filter((program) => program !== "floor" || members === 1);
@@ -46,6 +46,7 @@ export async function measureOperation(
     ...settings,
     members,
     hasTls,
+    featureLevel,
   });
   for (const server of servers) {
     if (server.program !== "floor") await fill(await server.url(), operation, server.program);

@@ -21,6 +21,7 @@ interface OperationPlan {
   readonly others?: readonly Program[];
   /** The request in load.lua. Default: the operation's name. */
   readonly request?: "get" | "put";
+  readonly featureLevel?: 1;
   readonly hasTls?: true;
   readonly hasPassword?: true;
   /** Set if each request uses a new connection. */
@@ -38,6 +39,7 @@ export const VALUE = "v".repeat(64);
 export const SMALL: Filling = { directory: "/bench", count: 1_000, sizeBytes: 64 };
 const LARGE: Filling = { directory: "/bench-64k", count: 1_000, sizeBytes: 65_536 };
 const LIST: Filling = { directory: "/bench-list", count: 10_000, sizeBytes: 64 };
+const SHORT_LIST: Filling = { directory: "/bench-list10", count: 10, sizeBytes: 64 };
 
 const GET = { request: "get", filling: SMALL, isReplicated: false, connections: 64 } as const;
 const PUT = { request: "put", filling: SMALL, isReplicated: true, connections: 64 } as const;
@@ -63,6 +65,7 @@ const PLANS = {
   // Responses are 1 MB, so a few connections saturate the CPUs. With more, unfinished responses at the end of
   // a sample would inflate the CPU time per request.
   list: { title: "List of 10,000 keys", filling: LIST, isReplicated: false, connections: 4 },
+  list10: { title: "List of 10 keys", filling: SHORT_LIST, isReplicated: false, connections: 64 },
   get64k: { title: "GET of 64 KB", filling: LARGE, isReplicated: false, connections: 16 },
   put64k: {
     title: "PUT of 64 KB",
@@ -89,8 +92,23 @@ const PLANS = {
     connections: 64,
     others: [],
   },
+  "kv-write": {
+    title: "/kv/txn with one write",
+    filling: SMALL,
+    isReplicated: true,
+    connections: 64,
+    others: [],
+    featureLevel: 1,
+  },
+  "kv-list10": {
+    title: "Stale /kv/list of 10 keys",
+    filling: SHORT_LIST,
+    isReplicated: false,
+    connections: 64,
+    others: [],
+  },
   "kv-list": {
-    title: "/kv/list of 10,000 keys",
+    title: "Stale /kv/list of 10,000 keys",
     filling: LIST,
     isReplicated: false,
     connections: 4,
