@@ -96,7 +96,8 @@ export class TreeWriter {
   }
 
   transact(txn: Transaction): TxnResult {
-    const reads = txn.reads.map(canonicalPath).map((path) => {
+    const reads = txn.reads.map((rawPath) => {
+      const path = canonicalPath(rawPath);
       const node = this.#rules.tree.look(path);
       return node === null ? null : externOf(node, path, this.#now);
     });

@@ -158,7 +158,14 @@ export class TxnProposer implements TxnService, LeaseService {
     batch.outcome.resolve(this.#propose(newTxnRequest({ leaseOps: batch.leaseOps })));
   }
 
-  async #propose(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
+  #propose(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
+    const { server, proposals } = this.#deps;
+    return server.readiness?.isReady !== false && (server.featureLevel ?? 0) >= 1
+      ? proposals.propose(request, context ?? null)
+      : this.#proposeWhenReady(request, context);
+  }
+
+  async #proposeWhenReady(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
     const { server, proposals } = this.#deps;
     // The feature level is unknown until the WAL has been replayed.
     if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);

@@ -79,7 +79,8 @@ export class KvCall {
     authorize(this.caller);
     if (!stale) {
       await this.readBarrier();
-      authorize(await this.authenticate());
+      if (this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN)
+        authorize(await this.authenticate());
     }
     return this.caller;
   }

@@ -1,11 +1,11 @@
 // Converts keys, values and nodes between the store and the JSON of the /kv/ API. Keys and values are byte
 // strings, so one that is not valid UTF-8 travels in `keyBase64` or `valueBase64` instead.
 
-import { bytesToText, cleanPath } from "@kv/store";
+import { bytesToText, cleanPath, MAX_PATH_DEPTH } from "@kv/store";
 import { z } from "zod";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { invalidField } from "./params.ts";
-import { clientKey, toBase64 } from "../../streams/node-json.ts";
+import { clientKey } from "../../streams/node-json.ts";
 
 type OptionalText = z.ZodOptional<z.ZodType<string, string>>;
 
@@ -65,15 +65,11 @@ export function cleanKey(key: string): string {
   // An unset variable in a script must not address the root.
   if (key === "") throw invalidField("key is empty");
   if (/(?:^|\/)\.\.?(?:\/|$)/.test(key)) throw invalidField(`key has a . or .. component: ${key}`);
-  return clientKey(cleanPath(`${KEYS_NAMESPACE}${key.startsWith("/") ? "" : "/"}${key}`));
+  // The namespace counts towards the depth limit, which a short key cannot reach.
+  return key.length < MAX_PATH_DEPTH ? cleanPath(key) : clientKey(cleanPath(`${KEYS_NAMESPACE}/${key}`));
 }
 
 /** Returns the store path of a clean key. */
 export function storePath(key: string): string {
   return key === "/" ? KEYS_NAMESPACE : KEYS_NAMESPACE + key;
-}
-
-/** Returns `{ [name]: value }`, or the base64 field if the value is not valid UTF-8. */
-export function textField(name: "key" | "value", value: string): Readonly<Record<string, string>> {
-  return value.isWellFormed() ? { [name]: value } : { [`${name}Base64`]: toBase64(value) };
 }

@@ -11,14 +11,16 @@ const CAUSE_MAX_UNITS = 200;
 /** Enough for any body that carries no values. */
 const SMALL_BODY_BYTES = 65_536;
 
+const NON_ASCII = /[\x80-\xff]/;
+
 /** How the router reads a request body. */
 export interface BodyFormat<Body> {
   /** A longer body is error 602. */
   readonly limitBytes: number;
   /** Describes the body in OpenAPI. */
   readonly schema: z.ZodType;
-  /** @throws {EtcdError} 209. */
-  parse(bytes: Buffer): Body;
+  /** Parses a body that has one character per byte. @throws {EtcdError} 209. */
+  parse(latin1: string): Body;
 }
 
 /** The query of a route that has no parameters. */
@@ -64,8 +66,20 @@ export function invalidField(cause: string): EtcdError {
   return new EtcdError(ErrorCode.InvalidField, cause.slice(0, CAUSE_MAX_UNITS).toWellFormed(), 0);
 }
 
+/**
+ * Returns a parser for raw queries. Most requests to a route repeat the previous query, so they share its result,
+ * which must not be modified.
+ */
+export function queryParser<T>(schema: z.ZodType<T>): (query: string) => T {
+  let last: { readonly query: string; readonly parsed: T } | null = null;
+  return (query) => {
+    if (last?.query !== query) last = { query, parsed: parseQuery(query, schema) };
+    return last.parsed;
+  };
+}
+
 /** Parses a raw query. The schema sees a string for each parameter, or an array if it is repeated. */
-export function parseQuery<T>(query: string, schema: z.ZodType<T>): T {
+function parseQuery<T>(query: string, schema: z.ZodType<T>): T {
   const bad = findBadEscape(query);
   if (bad >= 0) throw invalidField(describeBadEscape(query, bad));
   const values = new Map<string, string | string[]>();
@@ -83,14 +97,16 @@ export function parseQuery<T>(query: string, schema: z.ZodType<T>): T {
 
 /** Declares a JSON body. An empty body counts as `{}`. */
 export function jsonBody<T>(schema: z.ZodType<T>, limitBytes: number = SMALL_BODY_BYTES): BodyFormat<T> {
-  return { limitBytes, schema, parse: (bytes) => parseBody(bytes, schema) };
+  let compiled: z.ZodType<T> | null = null; // twice as fast, and built on first use to keep startup short
+  return { limitBytes, schema, parse: (latin1) => parseBody(latin1, (compiled ??= z.compile(schema))) };
 }
 
-function parseBody<T>(body: Buffer, schema: z.ZodType<T>): T {
-  if (!isUtf8(body)) throw invalidField("the body is not valid UTF-8");
+function parseBody<T>(latin1: string, schema: z.ZodType<T>): T {
+  const bytes = NON_ASCII.test(latin1) ? Buffer.from(latin1, "latin1") : null;
+  if (bytes !== null && !isUtf8(bytes)) throw invalidField("the body is not valid UTF-8");
   let value: unknown;
   try {
-    value = body.length === 0 ? {} : JSON.parse(body.toString("utf8"));
+    value = latin1 === "" ? {} : JSON.parse(bytes?.toString("utf8") ?? latin1);
   } catch {
     throw invalidField("the body is not valid JSON");
   }

@@ -6,7 +6,8 @@ import type { EtcdServer } from "../../server.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
 import { startedServer } from "../testing/started-server.ts";
-import { keyFields, keyOf, textField, valueFields, valueOf } from "./coding.ts";
+import { textJson } from "../../streams/node-json.ts";
+import { keyFields, keyOf, valueFields, valueOf } from "./coding.ts";
 import { flag, integer, jsonBody, repeated } from "./params.ts";
 import { route } from "./route.ts";
 import { kvRouter } from "./router.ts";
@@ -31,7 +32,7 @@ const routes = [
     path: "/kv/echo",
     body: jsonBody(pair, 100),
     handle: (call, { body }) =>
-      call.json({ ...textField("key", keyOf(body)), ...textField("value", valueOf(body) ?? "") }),
+      call.jsonText(`{${textJson("key", keyOf(body))},${textJson("value", valueOf(body) ?? "")}}`),
   }),
   route({
     ...common,

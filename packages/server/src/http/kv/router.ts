@@ -9,21 +9,26 @@ import { hasBody } from "../drain-body.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
 import { mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
-import { jsonBody, NO_PARAMETERS, parseQuery, type BodyFormat } from "./params.ts";
+import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
 
 const EMPTY_BODY = jsonBody(NO_PARAMETERS);
 
 /** Creates the handler for all paths under `/kv/`. */
 export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
-  const table = routes.map((route) => ({ route, pattern: patternOf(route) }));
+  const table = routes.map((route) => ({
+    route,
+    prefix: route.path.replace(/\/[*:].*/, ""),
+ pattern: patternOf(route),
+    parseQuery: queryParser(route.query ?? NO_PARAMETERS),
+  }));
   return (request) => {
     const allowed: string[] = [];
-    for (const { route, pattern } of table) {
-      const match = pattern.exec(request.path);
+    for (const { route, prefix, pattern, parseQuery } of table) {
+      const match = request.path.startsWith(prefix) ? pattern.exec(request.path) : null;
       if (match === null) continue;
       if (route.method === request.method)
-        return serve(route, new KvCall(request, match[1] ?? "", deps), deps);
+        return serve(route, parseQuery, new KvCall(request, match[1] ?? "", deps), deps);
       allowed.push(route.method);
     }
     return allowed.length === 0 ? notFound() : methodNotAllowed(allowed.join(","));
@@ -37,6 +42,7 @@ function patternOf({ path }: Route): RegExp {
 
 async function serve(
   route: Route,
+  parseQuery: (query: string) => unknown,
   call: KvCall,
   { server, authorizer, logger }: KvDeps,
 ): Promise<HttpResponse> {
@@ -45,14 +51,18 @@ async function serve(
   try {
     if (authorizer.isEnabled) await admit(route, call);
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);
-    // Undeclared input is parsed only to reject it, so a lease renewal parses nothing.
-    const schema = route.query ?? (request.query === "" ? undefined : NO_PARAMETERS);
-    const query = schema && parseQuery(request.query, schema);
+    const query = parseQuery(request.query);
+    // An undeclared body is parsed only to reject it, so a lease renewal parses nothing.
     const format = route.body ?? (route.method !== "GET" && hasBody(request) ? EMPTY_BODY : undefined);
     let body: unknown;
     if (format !== undefined) {
       upload = new Upload(request, format.limitBytes);
-      body = await readBody(upload, format);
+      try {
+        const text = upload.latin1();
+        body = format.parse(typeof text === "string" ? text : await text);
+      } catch (error) {
+        rejectBody(error, format);
+      }
       if (authorizer.isEnabled) await admit(route, call); // permissions may have been revoked during the upload
     }
     const response = await route.handle(call, { query, body });
@@ -77,11 +87,7 @@ async function admit({ access }: Route, call: KvCall): Promise<void> {
   else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
 }
 
-async function readBody(upload: Upload, format: BodyFormat<unknown>): Promise<unknown> {
-  try {
-    return format.parse(Buffer.from(await upload.latin1(), "latin1"));
-  } catch (error) {
-    if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
-    throw new KvError(KvErrorCode.LimitExceeded, `the body is longer than ${format.limitBytes} bytes`);
-  }
+function rejectBody(error: unknown, { limitBytes }: BodyFormat<unknown>): never {
+  if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
+  throw new KvError(KvErrorCode.LimitExceeded, `the body is longer than ${limitBytes} bytes`);
 }

@@ -13,8 +13,7 @@ import { TXN_MAX_BYTES } from "../../entries/txn/txn-limits.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
-import { textField } from "./coding.ts";
-import { clientKey } from "../../streams/node-json.ts";
+import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
 import { leaseUserOf } from "./leases.ts";
 import { invalidField, jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
@@ -52,7 +51,7 @@ async function serve(call: KvCall, service: TxnService, txn: Txn, stale: boolean
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
   const owner = leaseUserOf(caller.identity);
   const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
-  return respond(call, txn, await service.commit({ ...txn, writes }, call.request));
+  return respond(call, txn, await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request));
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
@@ -65,11 +64,14 @@ function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
 
 function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnResult): HttpResponse {
   if (failure === null) {
-    const written = writes.map(({ path, modifiedIndex }) => ({
-      ...textField("key", clientKey(path)),
-      modifiedIndex: modifiedIndex ?? undefined,
-    }));
-    return withReads(call, call.json({ index, writes: written }), reads);
+    const written = writes.map(({ path, modifiedIndex }) => {
+      const key = textJson("key", clientKey(path));
+      return modifiedIndex === null ? `{${key}}` : `{${key},"modifiedIndex":${modifiedIndex}}`;
+    });
+    const head = `{"index":${index},"writes":[${written.join(",")}]`;
+    if (isLarge(reads)) return withReads(call, call.jsonText(`${head}}`), reads);
+    const nodes = reads.map((node) => (node === null ? "null" : nodeJson(node)));
+    return call.jsonText(`${head},"reads":[${nodes.join(",")}]}`);
   }
   const { part, position, reason } = failure;
   const error =
@@ -86,8 +88,11 @@ function withReads(
   assert(typeof response.body === "string", "a JSON response has a text body");
   const head = `${response.body.slice(0, -"}\n".length)},"reads":[`;
   const parts = bodyParts(head, reads);
-  const units = reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0);
-  return { ...response, body: units > SLICE_UNITS ? streamed(call, parts, [...reads]) : [...parts].join("") };
+  return { ...response, body: isLarge(reads) ? streamed(call, parts, [...reads]) : [...parts].join("") };
+}
+
+function isLarge(reads: readonly (NodeExtern | null)[]): boolean {
+  return reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0) > SLICE_UNITS;
 }
 
 function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Generator<string, void, void> {
