@@ -2,7 +2,10 @@ import { expect, test } from "vitest";
 import { parseOptions } from "./options.ts";
 
 test.each([
-  ["--floor", "operations watchers transactions leases streams storm open-loop failover idle"],
+  [
+    "--floor",
+    "operations watchers transactions leases streams api resume pages expiry import storm open-loop failover idle",
+  ],
   ["--operations put", "operations watchers"],
   ["--operations put --watchers= --leases 1", "operations leases"],
   ["--only storm,keys", "storm keys"],

@@ -21,6 +21,7 @@ test("by default, runs all operations on one member and replicated ones on three
     "put-tls",
     "put-password",
     "kv-read",
+    "kv-write",
   ]);
 });
 

@@ -19,7 +19,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
   const table = routes.map((route) => ({
     route,
     prefix: route.path.replace(/\/[*:].*/, ""),
- pattern: patternOf(route),
+    pattern: patternOf(route),
     parseQuery: queryParser(route.query ?? NO_PARAMETERS),
   }));
   return (request) => {

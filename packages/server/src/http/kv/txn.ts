@@ -51,7 +51,11 @@ async function serve(call: KvCall, service: TxnService, txn: Txn, stale: boolean
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
   const owner = leaseUserOf(caller.identity);
   const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
-  return respond(call, txn, await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request));
+  return respond(
+    call,
+    txn,
+    await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request),
+  );
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
