@@ -4,7 +4,7 @@ import { defaultSender } from "#default-transport";
 import { Auth } from "./auth.ts";
 import { systemClock } from "./clock.ts";
 import type { Clock } from "./clock.ts";
-import { Endpoints } from "./transport/endpoints.ts";
+import { Endpoints, endpointsOf } from "./transport/endpoints.ts";
 import type { EndpointOrder } from "./transport/endpoints.ts";
 import { removeListenerLimit } from "./listener-limit.ts";
 import { ClientError } from "./errors.ts";
@@ -48,6 +48,11 @@ export interface ClientOptions {
    * responses and events. It remains in an error's `etcdCause`, which is the server's text. Default: none.
    */
   readonly prefix?: string | undefined;
+  /**
+   * The consistency of the reads in `keys` and of typed reads, unless a call passes `stale`. By default, `getMany`,
+   * `getBytes` and `list` in `keys` are linearizable, and the others may be stale.
+   */
+  readonly consistency?: "linearizable" | "stale" | undefined;
   /** The order in which the client tries endpoints. Default: `random`. */
   readonly endpointOrder?: EndpointOrder | undefined;
   /**
@@ -95,7 +100,6 @@ export interface ClientOptions {
   readonly random?: (() => number) | undefined;
 }
 
-const ENDPOINTS = ["http://127.0.0.1:2379"];
 const TIMEOUT_MS = 10_000;
 const ROUNDS = 3;
 const PROBE_AFTER_MS = 250;
@@ -142,7 +146,7 @@ export class Client {
     this.clock = clock;
     this.random = random;
     removeListenerLimit(this.#closed.signal);
-    this.#endpoints = new Endpoints(options.endpoints ?? ENDPOINTS, { order: endpointOrder, random });
+    this.#endpoints = new Endpoints(endpointsOf(options), { order: endpointOrder, random });
     this.#requester = new Requester({
       endpoints: this.#endpoints,
       transport: () => (this.#transport ??= this.#openTransport()),
@@ -175,7 +179,7 @@ export class Client {
       closed: this.#closed.signal,
       streamSupport: new StreamSupport(this.#requester),
     };
-    this.keys = new Keys(this.#requester, prefix);
+    this.keys = new Keys(this.#requester, prefix, isStale(options.consistency));
     this.members = new Members(this.#requester);
     this.stats = new Stats(this.#requester);
     this.auth = new Auth(this.#requester);
@@ -282,7 +286,7 @@ export class Client {
   }
 
   /**
-   * Grants a lease and keeps renewing it. Attach keys with {@link txn}, or pass it to a recipe.
+   * Grants a lease and keeps renewing it. Pass it to a write or a recipe.
    *
    * @throws {EtcdError} 600 below feature level 1, or 605 on etcd, a gateway or an older kvd
    * @throws {ClientError} E_CONFIG for an invalid `ttl`, or E_LOST if the first renewal fails
@@ -363,6 +367,12 @@ export class Client {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+}
+
+function isStale(consistency: string | undefined): boolean | undefined {
+  if (consistency === undefined) return undefined;
+  if (consistency === "linearizable" || consistency === "stale") return consistency === "stale";
+  throw new ClientError("E_CONFIG", `consistency must be "linearizable" or "stale", got ${consistency}`);
 }
 
 function isHttps(url: string): boolean {

@@ -79,7 +79,7 @@ export class ClientError extends Error {
 
   /** Formats the error, including its key. */
   override toString(): string {
-    return `${this.name}: ${withKey(this.message, this.key)}`;
+    return `${this.name}: ${withDetail(this.message, this.key)}`;
   }
 }
 
@@ -95,7 +95,7 @@ export interface EtcdErrorFields {
   readonly key?: string | null | undefined;
 }
 
-/** An error response from the server. `message` is the server's text, unchanged. */
+/** An error response from the server. `message` is the server's text; `toString` adds its cause. */
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
   /** A code from {@link ERROR_TABLE}, or null for APIs that have no codes (members, stats, auth). */
@@ -116,7 +116,11 @@ export class EtcdError extends Error {
   readonly key: string | null;
 
   constructor(fields: EtcdErrorFields) {
-    super(fields.message);
+    super(withDetail(fields.message, fields.etcdCause));
+    // V8 formats the stack trace when it is first read, which must happen while the message has the cause. A
+    // missing key skips that work, because `find` discards the error.
+    if (fields.errorCode !== EtcdErrorCode.KeyNotFound) void this.stack;
+    this.message = fields.message;
     this.key = fields.key ?? null;
     this.errorCode = fields.errorCode;
     this.etcdCause = fields.etcdCause;
@@ -127,15 +131,15 @@ export class EtcdError extends Error {
     this.attempts = fields.attempts;
   }
 
-  /** Formats the error, including its key. */
+  /** Formats the error, including its cause and key. */
   override toString(): string {
-    return `${this.name}: ${withKey(this.message, this.key)}`;
+    return `${this.name}: ${withDetail(withDetail(this.message, this.etcdCause), this.key)}`;
   }
 }
 
-/** Appends the key for display. `message` itself stays unchanged for programs that compare it. */
-function withKey(message: string, key: string | null): string {
-  return key === null || message.includes(key) ? message : `${message} (${key})`;
+/** Appends a key or cause for display. `message` itself stays unchanged for programs that compare it. */
+function withDetail(message: string, detail: string | null): string {
+  return detail === null || message.includes(detail) ? message : `${message} (${detail})`;
 }
 
 /** An entry in {@link ERROR_TABLE}. */

@@ -9,8 +9,9 @@ import type { Client } from "./client.ts";
 import { EtcdErrorCode, isCode } from "./errors.ts";
 import type { KeyResult } from "./keys.ts";
 import type { RequestOptions } from "./transport/requester.ts";
-import { retry } from "./transport/retry.ts";
+import { isRetryable, retry } from "./transport/retry.ts";
 import type { Node } from "./schemas.ts";
+import type { WithView } from "./view-link.ts";
 
 /** The state of a key at one store index. */
 export interface KeyState {
@@ -43,16 +44,24 @@ export interface FollowOptions {
 export async function* follow(
   client: Client,
   key: string,
-  { recursive, timeoutMs, signal }: FollowOptions,
+  { recursive, timeoutMs, signal, view }: WithView<FollowOptions>,
 ): AsyncGenerator<FollowEvent, never, void> {
-  const options = { recursive, timeoutMs, signal };
+  const options = { recursive, timeoutMs, signal, view };
+  const read = (): Promise<KeyState> =>
+    readState(client, key, options).catch((error: unknown) => {
+      if (isRetryable(error)) view?.report({ type: "disconnected", error });
+      throw error;
+    });
   for (;;) {
-    const state = await retry(client, signal, () => readState(client, key, options));
+    const state = await retry(client, signal, read);
     // Create the watch before yielding, which ties it to the cluster that served the read.
     const events = client.watch(key, { ...options, from: state.etcdIndex + 1, seen: true });
     yield state;
     for await (const event of events) {
-      if (event.type === "gap") break;
+      if (event.type === "gap") {
+        view?.report({ type: "gap", error: event.error });
+        break;
+      }
       yield event;
     }
   }

@@ -38,7 +38,8 @@ export type { FollowEvent, FollowOptions, KeyState } from "./follow.ts";
 
 // Recipes
 export { Cache } from "./recipes/cache.ts";
-export type { CacheChange, CachedFile } from "./recipes/cache.ts";
+export type { CacheChange, CachedFile, CacheOptions } from "./recipes/cache.ts";
+export type { ViewStatus } from "./view-link.ts";
 export { Counter } from "./recipes/counter.ts";
 export { campaign, leader, leaders } from "./recipes/election.ts";
 export type { Leader } from "./recipes/election.ts";

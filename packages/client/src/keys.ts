@@ -1,11 +1,12 @@
-// The keys API. Each method sends one request. Only `getMany` and `list` need more than the v2 API.
+// The keys API. Each method sends one request. Only `getMany`, `getBytes`, `list` and leases need more than the v2 API.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
+import { writeLeased } from "./kv/leased-write.ts";
 import { Listing } from "./kv/listing.ts";
 import type { ListOptions } from "./kv/listing.ts";
 import { Txn } from "./kv/txn.ts";
-import type { ReadOptions } from "./kv/txn.ts";
-import { checkValue, encodeParameters, isValue, keyPath } from "./percent-encoding.ts";
+import type { ReadOptions, TxnWriteOptions } from "./kv/txn.ts";
+import { checkValue, encodeParameters, isValue, keyPath, textBytes } from "./percent-encoding.ts";
 import type { Parameters, Value } from "./percent-encoding.ts";
 import type { ApiResponse, ApiRequest, RequestOptions, Requester } from "./transport/requester.ts";
 import { decode } from "./decoder.ts";
@@ -19,15 +20,12 @@ export interface KeyResult extends KeyEvent {
 }
 
 /** Options for {@link Keys.get}. */
-export interface GetOptions extends RequestOptions {
+export interface GetOptions extends ReadOptions {
   /** Returns all descendants of a directory instead of only its children. Default: false. */
   readonly recursive?: boolean | undefined;
   /** Sorts children by key, bytewise. By default, their order is unspecified. */
   readonly sorted?: boolean | undefined;
-  /**
-   * Performs a linearizable read through raft. By default, the member returns local state, which may be
-   * stale.
-   */
+  /** The opposite of `stale`. Without either option or the client's `consistency`, the read may be stale. */
   readonly quorum?: boolean | undefined;
 }
 
@@ -39,11 +37,16 @@ export interface WriteOptions extends RequestOptions {
    */
   readonly ttl?: number | null | undefined;
   /**
+   * Attaches a file to a {@link Lease}, instead of a `ttl`. The write is then a transaction: it also needs read
+   * permission, and it resets the key's createdIndex.
+   */
+  readonly lease?: TxnWriteOptions["lease"];
+  /**
    * Allows the client to retry a write whose outcome is unknown, which may apply it twice. By default, such a
    * write fails with `outcomeUnknown`.
    *
    * The retry of a conditional write may fail because the first attempt succeeded. If error 100, 101 or 105
-   * has `attempts`, read the key to find out whether the write was applied.
+   * has `attempts`, read the key to find out whether the write was applied. With a `lease`, always read it.
    */
   readonly idempotent?: boolean | undefined;
 }
@@ -76,7 +79,7 @@ export type Compare =
   | { readonly prevIndex: number; readonly prevValue?: Value | undefined };
 
 /** Options for {@link Keys.delete}. */
-export interface DeleteOptions extends Omit<WriteOptions, "ttl"> {
+export interface DeleteOptions extends Omit<WriteOptions, "ttl" | "lease"> {
   /** Allows deleting an empty directory. */
   readonly dir?: boolean | undefined;
   /** Allows deleting a directory and all its contents. */
@@ -106,16 +109,22 @@ const URL_VALUE_MAX_CHARS = 2_048;
 export class Keys {
   readonly #requester: Requester;
   readonly #prefix: string;
+  /** The default of each read's `stale` option. */
+  readonly #stale: boolean | undefined;
 
   /** `prefix` must be a clean key. It is prepended to requests and stripped from responses. */
-  constructor(requester: Requester, prefix = "") {
+  constructor(requester: Requester, prefix = "", stale?: boolean) {
+    this.#stale = stale;
     this.#requester = requester;
     this.#prefix = prefix;
   }
 
   /** Reads a file, or a directory and its children. Throws error 100 if the key does not exist. */
   get(key: string, options: GetOptions = {}): Promise<KeyResult> {
-    const { recursive, sorted, quorum } = options;
+    const { recursive, sorted, stale = this.#stale } = options;
+    if (options.stale !== undefined && options.stale === options.quorum)
+      return Promise.reject(new ClientError("E_CONFIG", "stale and quorum contradict each other", { key }));
+    const quorum = options.quorum ?? (stale === false ? true : undefined);
     return this.#send({
       method: "GET",
       path: keysUrl(this.#prefix, key, { recursive, sorted, quorum }),
@@ -143,12 +152,22 @@ export class Keys {
   async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly (Node | null)[]> {
     const txn = new Txn(this.#requester, this.#prefix);
     for (const key of keys) txn.get(key);
-    return (await txn.commit(options)).reads;
+    return (await txn.commit({ ...options, stale: options.stale ?? this.#stale })).reads;
+  }
+
+  /** Reads a file's exact bytes like {@link getMany}, or null if it is missing. A directory is E_INVALID_VALUE. */
+  async getBytes(key: string, options: ReadOptions = {}): Promise<Uint8Array | null> {
+    const [node = null] = await this.getMany([key], options);
+    if (node?.dir === true) throw new ClientError("E_INVALID_VALUE", "the key is a directory", { key });
+    return node === null ? null : textBytes(node.value ?? "");
   }
 
   /** Lists a directory of any size, or one page of it. Listing a file yields that file. */
   list(key: string, options: ListOptions = {}): Listing {
-    return new Listing(this.#requester, this.#prefix, key, options);
+    return new Listing(this.#requester, this.#prefix, key, {
+      ...options,
+      stale: options.stale ?? this.#stale,
+    });
   }
 
   /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
@@ -156,6 +175,8 @@ export class Keys {
     const { prevExist, dir, refresh, ttl } = options;
     const { prevValue, prevIndex } = compareQuery(options);
     if (refresh !== true && dir !== true) checkValue(key, value);
+    if ((options.lease ?? null) !== null)
+      return writeLeased(this.#requester, this.#prefix, { op: "set", key, value }, options);
     const sent = refresh === true ? undefined : sentValue(value, dir);
     const [inQuery, inForm] = fitsUrl(prevValue) ? [prevValue, undefined] : [undefined, prevValue];
     const query = { prevExist, dir, prevValue: inQuery, prevIndex };
@@ -175,6 +196,8 @@ export class Keys {
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
     const { dir, ttl } = options;
     if (dir !== true) checkValue(directory, value);
+    if ((options.lease ?? null) !== null)
+      return writeLeased(this.#requester, this.#prefix, { op: "append", key: directory, value }, options);
     const form = { value: sentValue(value, dir), ttl: ttl ?? undefined };
     return this.#write("POST", directory, { dir }, form, options);
   }
@@ -185,7 +208,7 @@ export class Keys {
   }
 
   /** Resets the TTL of an existing file, in seconds, without changing its value or notifying watchers. */
-  refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl"> = {}): Promise<KeyResult> {
+  refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl" | "lease"> = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, ttl, refresh: true, prevExist: true });
   }
 
@@ -205,7 +228,10 @@ export class Keys {
    * Deletes a file if the conditions hold. `prevValue` is sent in the URL, so use `prevIndex` for long
    * values.
    */
-  async compareAndDelete(key: string, options: Omit<WriteOptions, "ttl"> & Compare): Promise<KeyResult> {
+  async compareAndDelete(
+    key: string,
+    options: Omit<WriteOptions, "ttl" | "lease"> & Compare,
+  ): Promise<KeyResult> {
     checkCondition(options);
     return this.#remove(key, compareQuery(options), options);
   }

@@ -115,7 +115,7 @@ function isSafe(text: string, safe: ByteSet): boolean {
 }
 
 /** Returns the bytes that a string represents. */
-function textBytes(text: string): Uint8Array {
+export function textBytes(text: string): Uint8Array {
   if (text.isWellFormed()) return ENCODER.encode(text);
   const bytes = new Uint8Array(3 * text.length); // UTF-8 needs at most three bytes per UTF-16 code unit.
   let length = 0;
@@ -124,7 +124,7 @@ function textBytes(text: string): Uint8Array {
     if (rawByte >= 0x80 && rawByte <= 0xff) bytes[length++] = rawByte;
     else length += ENCODER.encodeInto(character, bytes.subarray(length)).written;
   }
-  return bytes.subarray(0, length);
+  return bytes.slice(0, length);
 }
 
 /** Encodes a value as standard base64. */

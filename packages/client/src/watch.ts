@@ -24,10 +24,11 @@ import type { Cursor } from "./kv/changes.ts";
 import { WatchStream } from "./kv/watch-stream.ts";
 import type { StreamSupport } from "./kv/watch-stream.ts";
 import { linkSignals } from "./link-signals.ts";
-import { detectRollback, enterCluster, probeOf } from "./index-rollback.ts";
+import { detectRollback, enterCluster, indexClearedError, probeOf } from "./index-rollback.ts";
 import type { ApiResponse, Requester } from "./transport/requester.ts";
-import { backoffMs, isRetryable } from "./transport/retry.ts";
+import { backoffMs, isRetryable, isTimeout } from "./transport/retry.ts";
 import type { RetryDeps } from "./transport/retry.ts";
+import type { WithView } from "./view-link.ts";
 
 /** What {@link Client.watch} yields: an event, or a gap in place of missed events. */
 export type WatchEvent =
@@ -90,10 +91,10 @@ export interface WatchDeps extends RetryDeps {
 export async function* watch(
   deps: WatchDeps,
   key: string,
-  options: WatchOptions,
+  options: WithView<WatchOptions>,
   cursor: Cursor,
 ): AsyncGenerator<WatchEvent, void, void> {
-  const { reconnectLimit = Infinity, recursive, timeoutMs, signal } = options;
+  const { reconnectLimit = Infinity, recursive, timeoutMs, signal, view } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
   const stream = new WatchStream(deps, options);
   let isAfterGap = false;
@@ -107,19 +108,25 @@ export async function* watch(
       isAfterGap,
       history: cursor,
       stream,
+      view,
     });
     cursor.next = outcome.next;
     if (outcome.event !== null) {
       cursor.failures = 0;
       isAfterGap = outcome.event.type === "gap";
-      yield outcome.event;
+      view?.report({ type: "connected" });
+      const mayBePartial =
+        view !== undefined && !isAfterGap && (await deps.streamSupport.mayHaveTransactions());
+      yield mayBePartial ? partialGroupGap(deps, key, outcome.next - 1) : outcome.event;
       continue;
     }
     if (outcome.error === null) continue;
     if (++cursor.failures > reconnectLimit) throw outcome.error;
     const hasWaited = isTimeout(outcome.error);
+    if (!hasWaited) view?.report({ type: "disconnected", error: outcome.error });
     if (hasWaited && (cursor.next === null || cursor.isSeen)) {
       const present = await nextIndex(deps, key, options);
+      view?.report(present === null ? { type: "disconnected", error: outcome.error } : { type: "connected" });
       const next = (cursor.next ??= present);
       const changed = present === null ? null : enterLatestCluster(deps, cursor, key, present - 1);
       // Combine the signals only on this rare path, because Node.js 22 retains each combined signal while the
@@ -147,7 +154,7 @@ export async function* watch(
   }
 }
 
-interface PollOptions extends Pick<WatchOptions, "recursive" | "timeoutMs" | "signal"> {
+interface PollOptions extends WithView<Pick<WatchOptions, "recursive" | "timeoutMs" | "signal">> {
   readonly from: number | null;
   /** True if the watch last yielded a gap. */
   readonly isAfterGap: boolean;
@@ -171,7 +178,7 @@ type PollOutcome =
 async function poll(
   deps: WatchDeps,
   key: string,
-  { recursive, timeoutMs, signal, from, isAfterGap, history, stream }: PollOptions,
+  { recursive, timeoutMs, signal, from, isAfterGap, history, stream, view }: PollOptions,
 ): Promise<PollOutcome> {
   const { requester, prefix } = deps;
   let next = from;
@@ -197,6 +204,7 @@ async function poll(
           found.clusterGap = enterLatestCluster(deps, history, key, following - 1);
           if (found.clusterGap !== null) return scope.abort();
           next ??= following;
+          view?.report({ type: "connected" });
           stream.whenOffered(scope.signal, () => scope.abort());
           if (following >= next) history.isSeen = true;
           if (following >= next || !history.isSeen) return;
@@ -250,11 +258,11 @@ function rollbackGap(error: EtcdError): Seen {
   return { event: { type: "gap", from: 1, through, error }, next: through + 1 };
 }
 
-/** Returns whether the poll timed out, in the client or in a proxy. */
-function isTimeout(error: ClientError | EtcdError): boolean {
-  return (
-    error instanceof ClientError && (error.code === "E_TIMEOUT" || error.attempts.at(-1)?.status === 504)
-  );
+/** Returns a gap in place of a polled event, so that a view reads its keys instead of applying half a transaction. */
+function partialGroupGap({ requester }: WatchDeps, key: string, index: number): WatchEvent {
+  const etcdCause = "no watch stream is available, and long polls split transactions";
+  const error = indexClearedError({ etcdCause, index, endpoint: requester.currentMember ?? "", key });
+  return { type: "gap", from: index, through: index, error };
 }
 
 /**

@@ -16,6 +16,7 @@ import { actionDecoder } from "../schemas.ts";
 import type { KeyEvent } from "../schemas.ts";
 import type { OpenResponse } from "../transport/requester.ts";
 import { backoffMs, isRetryable } from "../transport/retry.ts";
+import type { ViewLink, WithView } from "../view-link.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
 import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { readChunks, readLines } from "./request.ts";
@@ -95,24 +96,31 @@ export function streamStateOf(cursor: Cursor, hasFallback: boolean): StreamState
 export async function* changes(
   deps: WatchDeps,
   keys: readonly string[],
-  options: ChangesOptions,
+  options: WithView<ChangesOptions>,
   state: StreamState,
 ): AsyncGenerator<ChangeGroup, never, void> {
-  const { reconnectLimit = Infinity, signal } = options;
+  const { reconnectLimit = Infinity, signal, view } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
   for (let retries = 1; ; retries++) {
     const { received } = state;
     try {
       yield* readStream(deps, keys, options, state);
     } catch (error) {
-      if (!shouldReconnect(error, state) || ++state.cursor.failures > reconnectLimit) throw error;
+      if (isRetryable(error)) view?.report({ type: "disconnected", error });
+      if (!shouldReconnect(error, state, view) || ++state.cursor.failures > reconnectLimit) throw error;
       if (state.received > received) retries = 1;
       await pause(deps.clock, backoffMs(retries, deps.random), ended);
     }
   }
 }
 
-function shouldReconnect(error: unknown, { hasFallback, received, isDeclined }: StreamState): boolean {
+function shouldReconnect(
+  error: unknown,
+  { hasFallback, received, isDeclined }: StreamState,
+  view: ViewLink | undefined,
+): boolean {
+  // A view waits for the outage to end, because only a stream delivers a transaction's events together.
+  if (view !== undefined && (view.hasStreamed || isDeclined) && isRetryable(error)) return true;
   // After a stream has worked, a 404 comes from a proxy without a backend, or from a member not yet upgraded.
   if (isCode(error, EtcdErrorCode.NotImplemented)) return !hasFallback && received > 0;
   // A member without a leader still serves long polls from its history.
@@ -126,7 +134,7 @@ function shouldReconnect(error: unknown, { hasFallback, received, isDeclined }: 
 async function* readStream(
   deps: WatchDeps,
   keys: readonly string[],
-  { recursive, timeoutMs = deps.requester.options.timeoutMs, signal }: ChangesOptions,
+  { recursive, timeoutMs = deps.requester.options.timeoutMs, signal, view }: WithView<ChangesOptions>,
   state: StreamState,
 ): AsyncGenerator<ChangeGroup, void, void> {
   const { clock, closed, prefix, requester } = deps;
@@ -176,6 +184,11 @@ async function* readStream(
         { endpoint: found.open?.endpoint ?? "", body: data },
         { key, prefix },
       );
+      if (view !== undefined) view.hasStreamed = true;
+      if (event === "progress") {
+        view?.advance((cursor.next ?? 0) - 1);
+        view?.report({ type: "connected" });
+      }
       if (group === null) continue;
       cursor.failures = 0;
       const cancelHold = clock.after(HOLD_LIMIT_MS, () => scope.abort());
@@ -184,6 +197,7 @@ async function* readStream(
       } finally {
         cancelHold();
       }
+      if (group.type === "changes") view?.advance(group.index);
       signal?.throwIfAborted();
       closed.throwIfAborted();
     }

@@ -8,6 +8,8 @@ import type { Value } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
 import { responseError } from "../transport/requester.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
+import type { TypedNode } from "../typed/events.ts";
+import type { TypedKey } from "../typed/typed-key.ts";
 import { absoluteKey, field, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { sendJson } from "./request.ts";
 
@@ -33,9 +35,9 @@ export interface TxnWriteOptions {
   readonly lease?: { readonly id: string } | string | undefined;
 }
 
-/** Options for reads on the `/kv/` routes, which are linearizable by default. */
+/** Options for reads. See {@link ClientOptions.consistency} for the defaults. */
 export interface ReadOptions extends RequestOptions {
-  /** Reads the member's local state, which needs no quorum but may be stale. Default: false. */
+  /** Reads the member's local state, which needs no quorum but may be stale. Overrides `consistency`. */
   readonly stale?: boolean | undefined;
 }
 
@@ -86,6 +88,8 @@ export class Txn {
   readonly #checks: object[] = [];
   readonly #reads: object[] = [];
   readonly #writes: object[] = [];
+  /** The validations of typed writes, each of which fills in its write's value. */
+  readonly #validations: Promise<unknown>[] = [];
 
   /** Use {@link Client.txn} to start a transaction. */
   constructor(requester: Requester, prefix: string) {
@@ -98,9 +102,11 @@ export class Txn {
    *
    * @throws {ClientError} E_CONFIG if there is no condition
    */
-  check(check: TxnCheck | Node): this {
+  check(check: TxnCheck | Node | TypedNode<unknown>): this {
     const conditions: TxnCheck =
-      "dir" in check ? { key: check.key, modifiedIndex: check.modifiedIndex } : check;
+      "dir" in check || "expiration" in check
+        ? { key: check.key, modifiedIndex: check.modifiedIndex }
+        : check;
     const { key, exists, value, modifiedIndex, createdIndex } = conditions;
     if ((exists ?? value ?? modifiedIndex ?? createdIndex) === undefined) {
       throw new ClientError("E_CONFIG", "a check needs exists, value, modifiedIndex or createdIndex", {
@@ -118,9 +124,23 @@ export class Txn {
     return this;
   }
 
+  /**
+   * Writes a typed key, under the prefix of the transaction's client. If the value is invalid, `commit` throws
+   * E_INVALID_VALUE and sends nothing.
+   */
+  set<Input>(key: TypedKey<Input, unknown>, value: NoInfer<Input>, options?: TxnWriteOptions): this;
   /** Creates or overwrites a file. */
-  set(key: string, value: Value, options: TxnWriteOptions = {}): this {
-    return this.#write("set", key, value, options);
+  set(key: string, value: Value, options?: TxnWriteOptions): this;
+  set(key: string | TypedKey<unknown>, value: Value, options: TxnWriteOptions = {}): this {
+    if (typeof key === "string") return this.#write("set", key, value, options);
+    const position = this.#writes.length;
+    this.#write("set", key.key, "", options);
+    const validation = key.encode(value).then((text) => {
+      this.#writes[position] = { ...this.#writes[position], value: undefined, ...field("value", text) };
+    });
+    validation.catch(() => undefined); // `commit` throws the error, and may be called much later.
+    this.#validations.push(validation);
+    return this;
   }
 
   /** Creates an in-order file in `directory`. The result's `writes` has its key. */
@@ -143,6 +163,7 @@ export class Txn {
    */
   async commit(options: CommitOptions = {}): Promise<TxnResult> {
     const { stale, timeoutMs, signal } = options;
+    if (this.#validations.length > 0) await Promise.all(this.#validations);
     const reply = await sendJson(this.#requester, "POST", stale === true ? "/kv/txn?stale=true" : "/kv/txn", {
       json: { checks: this.#checks, reads: this.#reads, writes: this.#writes },
       idempotent: options.idempotent ?? this.#writes.length === 0,
@@ -167,7 +188,10 @@ export class Txn {
   }
 
   #write(op: "set" | "append", key: string, value: Value, { ttl, lease }: TxnWriteOptions): this {
-    const id = typeof lease === "object" ? lease.id : lease;
+    const id = typeof lease === "object" ? lease?.id : lease;
+    // A promise that was not awaited has no ID, and would make the key permanent.
+    if (lease !== undefined && typeof id !== "string")
+      throw new ClientError("E_CONFIG", "lease must be a Lease or its ID", { key });
     this.#writes.push({ op, ...this.#key(key), ...valueField(key, value), ttl, lease: id });
     return this;
   }

@@ -3,7 +3,8 @@
 import { ClientError, EtcdError } from "../errors.ts";
 import type { Node } from "../schemas.ts";
 import type { Requester } from "../transport/requester.ts";
-import { isRetryable } from "../transport/retry.ts";
+import { isRetryable, isTimeout } from "../transport/retry.ts";
+import type { WithView } from "../view-link.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
 import { changes, streamStateOf } from "./changes.ts";
 import type { Cursor } from "./changes.ts";
@@ -27,7 +28,9 @@ export function isGroupIncomplete(event: object): boolean {
 /** Remembers which endpoints offer streams. Members differ during a rolling upgrade. */
 export class StreamSupport {
   readonly #requester: Requester;
-  readonly #probes = new Map<string, { readonly result: Promise<boolean>; expiresAtMs: number }>();
+  readonly #probes = new Map<string, { readonly result: Promise<boolean | null>; expiresAtMs: number }>();
+  /** The ID of a cluster at feature level 1 or above, all of whose members offer streams. */
+  #upgradedClusterId: string | undefined;
 
   constructor(requester: Requester) {
     this.#requester = requester;
@@ -35,16 +38,32 @@ export class StreamSupport {
 
   /** Returns whether the current endpoint offers streams. Only an endpoint known to be a member is probed. */
   async isOffered(): Promise<boolean> {
-    const endpoint = this.#requester.currentMember;
-    if (endpoint === null) return false;
+    return (await this.#probe()) === true;
+  }
+
+  /** Returns false if the current endpoint is known to be etcd or a kvd without transactions. */
+  async mayHaveTransactions(): Promise<boolean> {
+    return (await this.#probe()) !== false;
+  }
+
+  /** Returns whether the current endpoint offers streams, or null if that is not known yet. */
+  async #probe(): Promise<boolean | null> {
+    const { currentMember: endpoint, clusterId } = this.#requester;
+    if (clusterId === null) return false;
+    if (clusterId === this.#upgradedClusterId) return true;
+    if (endpoint === null) return null;
     const known = this.#probes.get(endpoint);
     if (known !== undefined && performance.now() < known.expiresAtMs) return known.result;
     const result = readFeatures(this.#requester, { endpoint, timeoutMs: PROBE_TIMEOUT_MS }).then(
-      ({ features }) => features.includes("watch"),
+      ({ level, features }) => {
+        if (level >= 1) this.#upgradedClusterId = clusterId;
+        return features.includes("watch");
+      },
       (error: unknown) => {
         // The long poll reports any error that is not specific to /kv/.
-        if (isRetryable(error)) probe.expiresAtMs = performance.now() + RETRY_MS;
-        return false;
+        if (!isRetryable(error)) return false;
+        probe.expiresAtMs = performance.now() + RETRY_MS;
+        return null;
       },
     );
     const probe = { result, expiresAtMs: performance.now() + RECHECK_MS };
@@ -56,28 +75,28 @@ export class StreamSupport {
 /** The streaming side of one watch. */
 export class WatchStream {
   readonly #deps: WatchDeps;
-  readonly #options: WatchOptions;
-  #pausedUntilMs: number;
+  readonly #options: WithView<WatchOptions>;
+  readonly #fallback: { pausedUntilMs: number };
 
-  constructor(deps: WatchDeps, options: WatchOptions) {
+  constructor(deps: WatchDeps, options: WithView<WatchOptions>) {
     this.#deps = deps;
     this.#options = options;
-    this.#pausedUntilMs = options.stream === false ? Infinity : 0;
+    this.#fallback = options.view ?? { pausedUntilMs: options.stream === false ? Infinity : 0 };
   }
 
   /** Returns whether the watch should use a stream now. */
   async isOffered(): Promise<boolean> {
-    return performance.now() >= this.#pausedUntilMs && this.#deps.streamSupport.isOffered();
+    return performance.now() >= this.#fallback.pausedUntilMs && this.#deps.streamSupport.isOffered();
   }
 
   /** Calls `onOffered` as soon as the watch should switch from a pending long poll, unless `polling` aborts. */
   whenOffered(polling: AbortSignal, onOffered: () => void): void {
     const check = (): void => void this.isOffered().then((isOffered) => isOffered && onOffered());
-    const pauseMs = this.#pausedUntilMs - performance.now();
+    const pauseMs = this.#fallback.pausedUntilMs - performance.now();
     if (pauseMs <= 0) return check();
     if (pauseMs === Infinity) return;
     const cancel = this.#deps.clock.after(pauseMs, () => {
-      this.#pausedUntilMs = 0;
+      this.#fallback.pausedUntilMs = 0;
       check();
     });
     polling.addEventListener("abort", cancel, { once: true });
@@ -85,7 +104,7 @@ export class WatchStream {
 
   /** Yields events and advances `cursor`. Returns if the watch must continue with long polls. */
   async *events(key: string, cursor: Cursor): AsyncGenerator<WatchEvent, void, void> {
-    const { reconnectLimit = Infinity, signal } = this.#options;
+    const { reconnectLimit = Infinity, signal, view } = this.#options;
     const state = streamStateOf(cursor, true);
     try {
       for await (const group of changes(this.#deps, [key], this.#options, state)) {
@@ -109,8 +128,10 @@ export class WatchStream {
     } catch (error) {
       const isKnown = error instanceof ClientError || error instanceof EtcdError;
       if (!isKnown || cursor.failures > reconnectLimit) throw error;
+      // A view retries early, unless each attempt would delay its updates by a timeout.
+      const isBrief = state.isDeclined || (view !== undefined && !isTimeout(error));
       // If the error is not specific to streams, such as an abort, the long poll reports it.
-      this.#pausedUntilMs = performance.now() + (state.isDeclined ? RETRY_MS : RECHECK_MS);
+      this.#fallback.pausedUntilMs = performance.now() + (isBrief ? RETRY_MS : RECHECK_MS);
     }
   }
 }

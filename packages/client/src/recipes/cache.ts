@@ -2,10 +2,11 @@
 // the server's state at some store index, and that index increases unless the server is rolled back.
 
 import type { Client } from "../client.ts";
-import type { FollowEvent } from "../follow.ts";
+import type { FollowEvent, FollowOptions } from "../follow.ts";
 import { isGroupIncomplete } from "../kv/watch-stream.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { KeyEvent, Node } from "../schemas.ts";
+import type { ViewStatus, WithView } from "../view-link.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** A file in a {@link Cache}. */
@@ -23,10 +24,33 @@ export interface CacheChange {
   readonly file: CachedFile | null;
 }
 
+/** Options for {@link Cache.open}. */
+export interface CacheOptions {
+  /** Cancels the initial read. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Called when the view connects, disconnects or misses changes, also during the initial read. By default, a
+   * failing initial read is logged once with `console.error`.
+   */
+  readonly onStatus?: ((status: ViewStatus) => void) | undefined;
+}
+
+/** The difference between two consecutive states of a cache. The first update has all files. */
+export interface CacheUpdate {
+  readonly changes: readonly CacheChange[];
+  /** True if the cache's root is a directory in the new state. */
+  readonly isDirectory: boolean;
+}
+
+/** Adds the internal option with which a live value opens its cache. */
+export interface ObservedCacheOptions extends CacheOptions {
+  readonly onUpdate?: (update: CacheUpdate) => void;
+}
+
 /**
  * A local copy of the files under a directory, kept current until it is closed.
  *
- * If the server offers watch streams, all changes of a transaction appear together.
+ * All changes of a transaction appear together.
  *
  * It omits hidden keys, directories and TTLs. An expiring file is removed when the server reports the expiry.
  */
@@ -38,9 +62,15 @@ export class Cache implements AsyncDisposable {
   readonly #waiting = new Set<() => void>();
   readonly #listeners = new Set<(change: CacheChange) => void>();
   readonly #running: Promise<void>;
+  readonly #options: ObservedCacheOptions;
+  /** The net changes of the update that is being applied. */
+  readonly #changes = new Map<string, CacheChange>();
   #etcdIndex = -1;
+  #isDirectory = false;
+  #status: ViewStatus["type"] | null = null;
 
-  private constructor(client: Client, key: string) {
+  private constructor(client: Client, key: string, options: ObservedCacheOptions) {
+    this.#options = options;
     this.#root = cleanKey(key);
     this.#running = this.#run(client, key);
   }
@@ -51,12 +81,8 @@ export class Cache implements AsyncDisposable {
    * @throws {EtcdError} if the server rejects the read
    * @throws signal.reason
    */
-  static async open(
-    client: Client,
-    key: string,
-    options: { readonly signal?: AbortSignal | undefined } = {},
-  ): Promise<Cache> {
-    const cache = new Cache(client, key);
+  static async open(client: Client, key: string, options: CacheOptions = {}): Promise<Cache> {
+    const cache = new Cache(client, key, options);
     try {
       await cache.atLeast(0, options);
       return cache;
@@ -78,7 +104,7 @@ export class Cache implements AsyncDisposable {
 
   /**
    * Calls `listener` for each later change, in order, including changes found by reading again after a gap.
-   * Returns a function that unsubscribes.
+   * It reports only the net effect of a transaction on each key. Returns a function that unsubscribes.
    */
   onChange(listener: (change: CacheChange) => void): () => void {
     this.#listeners.add(listener);
@@ -90,14 +116,19 @@ export class Cache implements AsyncDisposable {
     return this.#etcdIndex;
   }
 
+  /** False while the contents may be stale: during an outage, after a gap, and once the cache has stopped. */
+  get connected(): boolean {
+    return this.#status === "connected" && !this.#stopped.signal.aborted;
+  }
+
   /** A signal that aborts when the cache stops updating, because it was closed or hit an error. */
   get stopped(): AbortSignal {
     return this.#stopped.signal;
   }
 
   /**
-   * Resolves once the cache includes the change at `etcdIndex`, so that you can read your own write. That
-   * change must be to a key under the cache's root that is not hidden.
+   * Resolves once the cache includes every change up to `etcdIndex`, so that you can read your own write. If
+   * that write changed no cached key, this takes up to 5 s on a stream, and until the next change on long polls.
    *
    * @throws signal.reason, or the reason why the cache stopped
    */
@@ -130,17 +161,43 @@ export class Cache implements AsyncDisposable {
   }
 
   async #run(client: Client, key: string): Promise<void> {
+    const options: WithView<FollowOptions> = {
+      recursive: true,
+      signal: this.#closed.signal,
+      view: {
+        hasStreamed: false,
+        pausedUntilMs: 0,
+        report: (status) => this.#report(status),
+        advance: (etcdIndex) => {
+          this.#etcdIndex = etcdIndex;
+          this.#wake();
+        },
+      },
+    };
     try {
       // Apply a transaction's events in one step, so that no reader sees only some of them.
       const group: FollowEvent[] = [];
-      for await (const change of client.follow(key, { recursive: true, signal: this.#closed.signal })) {
+      for await (const change of client.follow(key, options)) {
         group.push(change);
-        if (!isGroupIncomplete(change)) for (const one of group.splice(0)) this.#take(one);
+        if (isGroupIncomplete(change)) continue;
+        for (const one of group.splice(0)) this.#take(one);
+        this.#publish();
       }
     } catch (error) {
       // Callers receive the error through `stopped` and `atLeast`.
       this.#stopped.abort(error);
       this.#wake();
+    }
+  }
+
+  #report(status: ViewStatus): void {
+    if (status.type === this.#status) return;
+    this.#status = status.type;
+    const { onStatus } = this.#options;
+    if (onStatus !== undefined) queueMicrotask(() => onStatus(status));
+    else if (status.type === "disconnected" && this.#etcdIndex < 0) {
+      // oxlint-disable-next-line no-console -- otherwise a wrong address would make the program hang silently
+      console.error(`cannot read ${this.#root || "/"}, retrying: ${String(status.error)}`);
     }
   }
 
@@ -150,11 +207,12 @@ export class Cache implements AsyncDisposable {
       if (change.node !== null) this.#addAll(change.node, gone);
       for (const key of gone) this.#delete(key);
       this.#etcdIndex = change.etcdIndex;
+      this.#isDirectory = change.node?.dir === true;
+      this.#report({ type: "connected" });
     } else {
       this.#apply(change);
       this.#etcdIndex = change.node.modifiedIndex;
     }
-    this.#wake();
   }
 
   /** Adds a tree to the cache and removes each of its keys from `gone`. */
@@ -183,6 +241,7 @@ export class Cache implements AsyncDisposable {
       case "delete":
       case "compareAndDelete":
       case "expire":
+        if (node.key.length <= this.#root.length) this.#isDirectory = false;
         this.#removeAll(node.key);
         return;
       case "update":
@@ -192,6 +251,7 @@ export class Cache implements AsyncDisposable {
       case "set":
       case "create":
       case "compareAndSwap":
+        if (this.#isBelowRoot(node.key)) this.#isDirectory = node.dir || node.key !== this.#root;
         if (node.dir) this.#delete(node.key);
         else this.#set(node);
     }
@@ -205,17 +265,22 @@ export class Cache implements AsyncDisposable {
       // Compare the value too, because a server restored from backup reuses indexes.
       const isNew = old?.modifiedIndex !== modifiedIndex || old.value !== file.value;
       this.#files.set(key, file);
-      if (isNew) this.#notify({ key, file });
+      if (isNew) this.#changes.set(key, { key, file });
     }
   }
 
   #delete(key: string): void {
-    if (this.#files.delete(key)) this.#notify({ key, file: null });
+    if (this.#files.delete(key)) this.#changes.set(key, { key, file: null });
   }
 
   /** Calls each listener in a microtask, so that a throwing listener does not stop the cache. */
-  #notify(change: CacheChange): void {
-    for (const listener of this.#listeners) queueMicrotask(() => listener(change));
+  #publish(): void {
+    const changes = [...this.#changes.values()];
+    this.#changes.clear();
+    for (const change of changes)
+      for (const listener of this.#listeners) queueMicrotask(() => listener(change));
+    this.#options.onUpdate?.({ changes, isDirectory: this.#isDirectory });
+    this.#wake();
   }
 
   /** Removes a file, or the contents of a directory, which may be an ancestor of the root. */

@@ -126,3 +126,27 @@ function shuffle(items: string[], random: () => number): void {
     [items[i], items[j]] = [items[j]!, items[i]!]; // 0 <= j <= i < length
   }
 }
+
+const DEFAULT_ENDPOINTS = ["http://127.0.0.1:2379"];
+/** Matches the ways to write the default endpoint, or only its host or port. */
+const DEFAULT_ADDRESS = /^((http:\/\/)?(127\.0\.0\.1|localhost)(:2379)?\/?|2379|)$/;
+/** Matches the names under which other clients take a server's address. */
+const ADDRESS_OPTION = /^(endpoint|host(name)?|port|(base)?ur[il]|server|node|addr(ess|esse)?)s?$/i;
+
+/**
+ * Returns the endpoints in the client's options, or the default.
+ *
+ * @throws {ClientError} E_CONFIG if untyped code passes an address in another form, which the default would replace
+ */
+export function endpointsOf(options: {
+  readonly endpoints?: readonly string[] | undefined;
+}): readonly string[] {
+  const { endpoints } = options;
+  if (typeof endpoints === "object" && endpoints !== null && Symbol.iterator in endpoints) return endpoints;
+  const isBare = typeof options !== "object" || Array.isArray(options) || options instanceof URL;
+  const addresses: unknown[] = isBare
+    ? [options]
+    : Object.entries(options).flatMap(([name, value]) => (ADDRESS_OPTION.test(name) ? (value ?? []) : []));
+  if (addresses.every((address) => DEFAULT_ADDRESS.test(String(address)))) return DEFAULT_ENDPOINTS;
+  throw new ClientError("E_CONFIG", 'pass the address as new Client({ endpoints: ["http://HOST:2379"] })');
+}

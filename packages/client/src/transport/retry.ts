@@ -96,6 +96,13 @@ export function isRetryable(error: unknown): error is ClientError | EtcdError {
   return error.code === "E_BAD_RESPONSE" && (error.attempts.at(-1)?.status ?? 0) >= 500;
 }
 
+/** Returns whether a request timed out, in the client or in a proxy. */
+export function isTimeout(error: ClientError | EtcdError): boolean {
+  return (
+    error instanceof ClientError && (error.code === "E_TIMEOUT" || error.attempts.at(-1)?.status === 504)
+  );
+}
+
 /** Returns an exponential backoff delay. Half of it is jitter, so that clients do not retry in lockstep. */
 export function backoffMs(failures: number, random: () => number): number {
   const full = Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), BACKOFF_MAX_MS);

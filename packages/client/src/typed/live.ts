@@ -1,25 +1,27 @@
-// Keeps a validated value current. A Cache tracks the stored text, and this file validates each change in order.
+// Keeps a validated value current. A Cache tracks the stored text, and this file validates each update in order.
 
-import type { ClientError } from "../errors.ts";
-import type { Cache } from "../recipes/cache.ts";
+import type { Client } from "../client.ts";
+import { Cache } from "../recipes/cache.ts";
+import type { CacheOptions, CacheUpdate, ObservedCacheOptions } from "../recipes/cache.ts";
+import { withResolvers } from "../with-resolvers.ts";
 
 /** Options for {@link TypedKey.live} and {@link TypedDirectory.live}. */
-export interface LiveOptions<T> {
-  /** Called after each later change of the value. */
+export interface LiveOptions<T> extends CacheOptions {
+  /** Called after each later change of the value, once per transaction. A directory passes a new `Map`. */
   readonly onChange?: ((value: T) => void) | undefined;
   /**
    * Called with E_INVALID_VALUE for each invalid value, and with the reason if updates stop permanently, for
    * example after a password change. Default: `console.error`.
    */
   readonly onError?: ((error: unknown) => void) | undefined;
-  /** Cancels the initial read. */
-  readonly signal?: AbortSignal | undefined;
 }
 
 /** A validated value that follows the server until it is closed. */
 export interface Live<T> extends AsyncDisposable {
   /** The latest valid value. It stays available during an outage and after `close`. */
   readonly value: T;
+  /** See {@link Cache.connected}. `live` always sets it. */
+  readonly connected?: boolean;
   /** A signal that aborts when updates stop, because of `close` or a permanent error. */
   readonly stopped: AbortSignal;
   /** Stops the updates. Idempotent. */
@@ -29,47 +31,57 @@ export interface Live<T> extends AsyncDisposable {
 /** The validated form of a cache's files. */
 export interface LiveState<T> {
   readonly value: T;
-  /** Applies a file's new text, or null for a deletion. Returns the error if it keeps its previous value. */
-  apply(key: string, text: string | null): Promise<ClientError | "changed" | "unchanged">;
+  /** Returns the value for `onChange`, which later updates do not modify. */
+  snapshot(): T;
+  /** Validates an update and then applies it in one step. Returns whether the value changed. Never rejects. */
+  apply(update: CacheUpdate): Promise<boolean>;
 }
 
-/** Starts a {@link Live}, which owns `cache`. `load` builds the state from the cache's current files. */
+/** Starts a {@link Live}. `load` builds the state from the first update, and `report` receives invalid values. */
 export async function startLive<T>(
-  { cache, closed }: { readonly cache: Cache; readonly closed: AbortSignal },
-  load: (files: Cache["files"], report: (error: unknown) => void) => Promise<LiveState<T>>,
-  { onChange, onError = logError }: LiveOptions<T>,
+  client: Client,
+  key: string,
+  load: (first: CacheUpdate, report: (error: unknown) => void) => Promise<LiveState<T>>,
+  { onChange, onError = logError, onStatus, signal }: LiveOptions<T>,
 ): Promise<Live<T>> {
   let isClosed = false;
+  // Listeners run in microtasks, so that one that throws does not stop the updates.
+  const notify = <A>(listener: (argument: A) => void, argument: A): void => {
+    if (!isClosed && !client.closed.aborted) queueMicrotask(() => listener(argument));
+  };
+  const report = (error: unknown): void => notify(onError, error);
+
+  const loaded = withResolvers<LiveState<T>>();
+  // A schema can be asynchronous, so each update waits for the previous one.
+  let applied: Promise<LiveState<T> | null> | null = null;
+  const onUpdate = (update: CacheUpdate): void => {
+    if (applied === null) {
+      load(update, report).then(loaded.resolve, loaded.reject);
+      applied = loaded.promise.catch(() => null);
+      return;
+    }
+    applied = applied.then(async (state) => {
+      if (state === null || isClosed) return null;
+      if ((await state.apply(update)) && onChange !== undefined) notify(onChange, state.snapshot());
+      return state;
+    });
+  };
+  const options: ObservedCacheOptions = { signal, onStatus, onUpdate };
+  const cache = await Cache.open(client, key, options);
   const close = (): Promise<void> => {
     isClosed = true;
     return cache.close();
   };
-  // Listeners run in microtasks, so that one that throws does not stop the updates.
-  const notify = (listener: () => void): void => {
-    if (!isClosed && !closed.aborted) queueMicrotask(listener);
-  };
-  const report = (error: unknown): void => notify(() => onError(error));
-
-  const loaded = load(new Map(cache.files), report);
-  // A schema can be asynchronous, so each change waits for the previous one.
-  let applied: Promise<LiveState<T> | null> = loaded.catch(() => null);
-  cache.onChange(({ key, file }) => {
-    applied = applied.then(async (state) => {
-      if (state === null || isClosed) return null;
-      const outcome = await state.apply(key, file?.value ?? null);
-      const { value } = state;
-      if (outcome === "changed") notify(() => onChange?.(value));
-      else if (outcome !== "unchanged") report(outcome);
-      return state;
-    });
-  });
   if (cache.stopped.aborted) report(cache.stopped.reason);
   cache.stopped.addEventListener("abort", () => report(cache.stopped.reason));
   try {
-    const state = await loaded;
+    const state = await loaded.promise;
     return {
       get value() {
         return state.value;
+      },
+      get connected() {
+        return cache.connected;
       },
       stopped: cache.stopped,
       close,

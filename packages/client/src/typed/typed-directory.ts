@@ -4,7 +4,7 @@ import type { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 import type { GetOptions } from "../keys.ts";
 import { cleanKey } from "../percent-encoding.ts";
-import { Cache } from "../recipes/cache.ts";
+import type { CacheUpdate } from "../recipes/cache.ts";
 import type { WatchOptions } from "../watch.ts";
 import { Codec } from "./codec.ts";
 import type { StandardSchema, TypedOptions } from "./codec.ts";
@@ -85,24 +85,26 @@ export class TypedDirectory<Input, Output = Input> {
     options: LiveOptions<ReadonlyMap<string, Output>> = {},
   ): Promise<Live<ReadonlyMap<string, Output>>> {
     const values = new Map<string, Output>();
-    const state: LiveState<ReadonlyMap<string, Output>> = {
-      value: values,
-      apply: async (key, text) => {
-        if (text === null) return values.delete(key) ? "changed" : "unchanged";
-        const decoded = await this.#codec.decode(key, text);
-        if ("error" in decoded) return decoded.error;
-        values.set(key, decoded.value);
-        return "changed";
-      },
+    const load = async (
+      first: CacheUpdate,
+      report: (error: unknown) => void,
+    ): Promise<LiveState<ReadonlyMap<string, Output>>> => {
+      const apply = async ({ changes }: CacheUpdate): Promise<boolean> => {
+        const valid = new Map<string, Output>();
+        for (const { key, file } of changes) {
+          if (file === null) continue;
+          const decoded = await this.#codec.decode(key, file.value);
+          if ("error" in decoded) report(decoded.error);
+          else valid.set(key, decoded.value);
+        }
+        let isChanged = valid.size > 0;
+        for (const { key, file } of changes) if (file === null && values.delete(key)) isChanged = true;
+        for (const [key, value] of valid) values.set(key, value);
+        return isChanged;
+      };
+      await apply(first);
+      return { value: values, snapshot: () => new Map(values), apply };
     };
-    const load = async (files: Cache["files"], report: (error: unknown) => void): Promise<typeof state> => {
-      for (const [key, { value }] of files) {
-        const outcome = await state.apply(key, value);
-        if (outcome instanceof ClientError) report(outcome);
-      }
-      return state;
-    };
-    const cache = await Cache.open(this.#client, this.key, options);
-    return startLive({ cache, closed: this.#client.closed }, load, options);
+    return startLive(this.#client, this.key, load, options);
   }
 }

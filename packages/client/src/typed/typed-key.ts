@@ -3,7 +3,7 @@
 import type { Client } from "../client.ts";
 import type { GetOptions, SetOptions } from "../keys.ts";
 import { cleanKey } from "../percent-encoding.ts";
-import { Cache } from "../recipes/cache.ts";
+import type { CacheUpdate } from "../recipes/cache.ts";
 import type { Node } from "../schemas.ts";
 import type { WatchOptions } from "../watch.ts";
 import { Codec } from "./codec.ts";
@@ -60,6 +60,11 @@ export class TypedKey<Input, Output = Input> {
     return typedNode((await this.#client.keys.set(this.key, text, options)).node, value);
   }
 
+  /** Returns the text that {@link set} would store. Throws E_INVALID_VALUE if the value is invalid. */
+  async encode(input: Input): Promise<string> {
+    return (await this.#codec.encode(this.key, input)).text;
+  }
+
   /** Like {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
   watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
     return typedWatch(this.#client, this.key, this.#codec, options);
@@ -69,29 +74,37 @@ export class TypedKey<Input, Output = Input> {
    * Reads the value and keeps it current. After an invalid change, it keeps the last valid value and calls
    * `onError`. The schema receives undefined for a missing key, so it can supply a default.
    *
-   * @throws {ClientError} E_INVALID_VALUE if the initial value is invalid
+   * @throws {ClientError} E_INVALID_VALUE if the initial value is invalid, or the key is a directory
    * @throws {EtcdError} if the server rejects the read
    */
   async live(options: LiveOptions<Output> = {}): Promise<Live<Output>> {
-    const decode = (text: string | null): Promise<Decoded<Output>> =>
-      text === null ? this.#codec.decodeMissing(this.key) : this.#codec.decode(this.key, text);
-    const load = async (files: Cache["files"]): Promise<LiveState<Output>> => {
-      const first = await decode(files.get(this.key)?.value ?? null);
-      if ("error" in first) throw first.error;
+    const load = async (first: CacheUpdate, report: (error: unknown) => void): Promise<LiveState<Output>> => {
+      const initial = await this.#decodeUpdate(first);
+      if ("error" in initial) throw initial.error;
+      let wasDirectory = false;
       const state: LiveState<Output> & { value: Output } = {
-        value: first.value,
-        apply: async (key, text) => {
-          if (key !== this.key) return "unchanged";
-          const decoded = await decode(text);
-          if ("error" in decoded) return decoded.error;
-          state.value = decoded.value;
-          return "changed";
+        value: initial.value,
+        snapshot: () => state.value,
+        apply: async (update) => {
+          if (update.isDirectory === wasDirectory && !update.changes.some(({ key }) => key === this.key))
+            return false;
+          wasDirectory = update.isDirectory;
+          const decoded = await this.#decodeUpdate(update);
+          if ("error" in decoded) report(decoded.error);
+          else state.value = decoded.value;
+          return "value" in decoded;
         },
       };
       return state;
     };
-    const cache = await Cache.open(this.#client, this.key, options);
-    return startLive({ cache, closed: this.#client.closed }, load, options);
+    return startLive(this.#client, this.key, load, options);
+  }
+
+  #decodeUpdate({ changes, isDirectory }: CacheUpdate): Promise<Decoded<Output>> {
+    const text = changes.find(({ key }) => key === this.key)?.file?.value ?? null;
+    return text === null && !isDirectory
+      ? this.#codec.decodeMissing(this.key)
+      : this.#codec.decode(this.key, text);
   }
 
   async #validated(node: Node): Promise<TypedNode<Output>> {

@@ -1,0 +1,111 @@
+import { expect, test, vi } from "vitest";
+import { z } from "zod";
+import { Cache, Client, TypedDirectory, TypedKey } from "../index.ts";
+import type { CacheChange } from "../index.ts";
+import { ScriptedServer, cut, instantClock, json, setEvent, text } from "../scripted-server.test.support.ts";
+import type { Step } from "../scripted-server.test.support.ts";
+import { startTestServer } from "../testing/index.ts";
+
+const until = (assertion: () => void): Promise<void> =>
+  vi.waitFor(assertion, { timeout: 20_000, interval: 5 });
+
+/** Responds as a member whose keys /d/a and /d/b both hold `index`. */
+function pair(index: number): Step {
+  const nodes = ["/d/a", "/d/b"].map((key) => ({ key, value: String(index), modifiedIndex: index }));
+  const step = json({ action: "get", node: { key: "/d", dir: true, nodes } }, 200, index);
+  return (response, request) => step(response.setHeader("x-etcd-cluster-id", "1"), request);
+}
+
+function stream(event: string, data: object): Step {
+  return (response) => void response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
+}
+
+const LEVEL_1 = json({ level: 1, features: ["watch"] });
+const BAD_GATEWAY = text("Bad Gateway", 502);
+
+test("views show only the net effect of a transaction that replaces a directory", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  await client.txn().set("/d/a", "1").set("/d/old", "1").commit();
+  const maps: ReadonlyMap<string, number>[] = [];
+  const values: number[] = [];
+  const changes: CacheChange[] = [];
+  await using directory = await new TypedDirectory(client, "/d", z.number()).live({
+    onChange: (map) => maps.push(map),
+  });
+  await using key = await new TypedKey(client, "/d/a", z.number().default(0)).live({
+    onChange: (value) => values.push(value),
+  });
+  await using cache = await Cache.open(client, "/d");
+  cache.onChange((change) => changes.push(change));
+  const held = directory.value;
+
+  for (const value of ["2", "3"]) {
+    const txn = client.txn().delete("/d", { recursive: true }).set("/d/a", value).set("/d/b", value);
+    await cache.atLeast((await txn.set("/elsewhere", "").commit()).index);
+  }
+
+  await until(() => expect([key.value, ...held.values()]).toEqual([3, 3, 3]));
+  expect(maps.map((map) => [...map.values()].join())).toEqual(["2,2", "3,3"]);
+  expect(values).toEqual([2, 3]);
+  expect(changes.filter(({ file }) => file === null)).toEqual([{ key: "/d/old", file: null }]);
+});
+
+test("a live key reports a directory instead of using its default", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const key = new TypedKey(client, "/a", z.number().default(0));
+  await key.set(1);
+  const onError = vi.fn();
+  await using live = await key.live({ onError });
+
+  await client.keys.setDir("/a");
+  await until(() => expect(onError).toHaveBeenCalledOnce());
+  expect(live.value).toBe(1);
+  await expect(key.live()).rejects.toThrow("the key is a directory");
+  await client.keys.delete("/a", { dir: true });
+  await until(() => expect(live.value).toBe(0));
+});
+
+test("a cache reports outages, also at start, and never polls during them", async () => {
+  const outage = [stream("closed", { reason: "no-leader" }), BAD_GATEWAY];
+  await using server = await ScriptedServer.start(
+    cut,
+    pair(7),
+    LEVEL_1,
+    ...outage,
+    stream("progress", { index: 20 }),
+  );
+  await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
+  const statuses: string[] = [];
+  const cache = await Cache.open(client, "/d", { onStatus: ({ type }) => statuses.push(type) });
+
+  await cache.atLeast(20);
+
+  expect(cache.connected).toBe(true);
+  await cache.close();
+  expect(cache.connected).toBe(false);
+  expect(statuses).toEqual(["disconnected", "connected", "disconnected", "connected"]);
+  expect(server.lines.join()).not.toContain("wait=true");
+});
+
+test.for<[string, Step[]]>([
+  ["a proxy blocks streams", [LEVEL_1, BAD_GATEWAY]],
+  ["feature detection fails", [BAD_GATEWAY]],
+])("a cache reads again instead of applying a polled event if %s", async ([, steps]) => {
+  await using server = await ScriptedServer.start(
+    pair(7),
+    ...steps,
+    json(setEvent("/d/a", "9", 8)),
+    pair(9),
+    () => undefined,
+  );
+  await using client = new Client({ endpoints: [server.url] });
+  const statuses: string[] = [];
+  await using cache = await Cache.open(client, "/d", { onStatus: ({ type }) => statuses.push(type) });
+
+  await cache.atLeast(8);
+
+  expect([cache.get("/d/a"), cache.get("/d/b")]).toEqual(["9", "9"]);
+  expect(statuses.slice(-2)).toEqual(["gap", "connected"]);
+});
