@@ -1,7 +1,7 @@
 // Tests large states: a snapshot transfer during which either side is killed, and a member that is nearly out
 // of memory.
 
-import { readdir } from "node:fs/promises";
+import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { TestCluster } from "../harness/cluster.ts";
@@ -35,6 +35,11 @@ test.each(["the sender", "the receiver"])(
       return leader === late ? null : leader;
     });
     for (let i = 0; i < KEY_COUNT; i++) await put(writer.clientUrl, `/large/${i}`, valueAt(i));
+    // A large store takes snapshots less often, so write until a snapshot contains all the values.
+    for (const one of others) {
+      while ((await snapshotBytes(one)) < KEY_COUNT * VALUE_BYTES)
+        await Promise.all(Array.from({ length: 20 }, () => put(writer.clientUrl, "/small", "1")));
+    }
     // A restart drops the log entries before the last snapshot, which forces a snapshot transfer.
     for (const one of others) await one.crash();
     await Promise.all(others.map((one) => one.start(FREQUENT_SNAPSHOTS)));
@@ -88,6 +93,13 @@ test(
     expect((await put(server.clientUrl, "/again", value)).value).toBe(value);
   },
 );
+
+/** Returns the size of a member's newest snapshot, or 0. */
+async function snapshotBytes({ dataDir }: Member): Promise<number> {
+  const dir = join(dataDir, "member", "snap");
+  const newest = (await readdir(dir)).toSorted().findLast((name) => name.endsWith(".snap"));
+  return newest === undefined ? 0 : (await stat(join(dir, newest))).size;
+}
 
 /** Returns a large value that is unique to the write. */
 function valueAt(write: number): string {
