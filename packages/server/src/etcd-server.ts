@@ -43,6 +43,7 @@ import { MAX_FEATURE_LEVEL } from "./feature-level.ts";
 import { clusterVersionOf } from "./cluster/versions.ts";
 import type { LeaseService, TxnService } from "./propose/txn-api.ts";
 import { TxnProposer } from "./propose/txn-proposer.ts";
+import { applyStallDetector } from "./streams/apply-stall.ts";
 import type { LocalState } from "./streams/local-state.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import type { ServerDeps } from "./server.ts";
@@ -156,12 +157,20 @@ export class EtcdServer implements Server, AsyncDisposable {
     });
     const { store, proposals } = this.#replica;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
+    const isStalled = applyStallDetector({
+      electionMs: config.electionMs,
+      now: () => clock.now(),
+      isHealthy: () => this.isHealthy(),
+      appliedAtMs: () => this.#replica.appliedAtMs,
+    });
     this.localState = {
       store,
       clock,
       outage: () => {
         if (this.#shutdown.isClosing || this.#replica.node.status().isFailed) return "stopping";
-        return this.#replica.leadership.leaderlessMs >= 2 * config.electionMs ? "no-leader" : null;
+        return this.#replica.leadership.leaderlessMs >= 2 * config.electionMs || isStalled()
+          ? "no-leader"
+          : null;
       },
     };
     this.#digest = () => digestLog(started.memory);
