@@ -353,6 +353,17 @@ describe("failover", () => {
     expect(reply).toContain('{"message":"proxy: zero endpoints currently available"}');
   });
 
+  test("sends an EventSource a closed event instead of 502 and 503", async () => {
+    await deadMember();
+    const head = "GET /kv/watch?key=/a HTTP/1.1\r\nHost: h";
+
+    for (let i = 0; i < 2; i++)
+      expect(await exchange(`${head}\r\nAccept: text/event-stream`)).toMatch(
+        /^HTTP\/1\.1 200 .*event: closed/s,
+      );
+    expect(await exchange(head)).toMatch(/^HTTP\/1\.1 503 /);
+  });
+
   test("deprioritizes a member that had not responded when the client disconnected", async () => {
     const received = Promise.withResolvers<void>();
     const silent = await member(() => received.resolve());

@@ -37,6 +37,7 @@ export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
     if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
     // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
+    if (isEventSource(request)) return forward(request, deps).then(keepReconnecting);
     return probeResponse(request, proxyChecks(request, deps)) ?? forward(request, deps);
   };
 }
@@ -105,6 +106,25 @@ async function forward(
     }
   }
   return failure(502, `unable to get response from ${triedCount} endpoint(s)`);
+}
+
+function isEventSource(request: HttpRequest): boolean {
+  const isWatch = request.method === "GET" && request.path === "/kv/watch";
+  return isWatch && request.header("accept") === "text/event-stream";
+}
+
+/** Reports an outage as a `closed` event, because an EventSource never reconnects after an error status. */
+function keepReconnecting(response: HttpResponse): HttpResponse {
+  const isOwnFailure = typeof response.body === "string" && response.status >= 502;
+  if (!isOwnFailure) return response;
+  return {
+    status: 200,
+    headers: [
+      ["Content-Type", "text/event-stream"],
+      ["Cache-Control", "no-store"],
+    ],
+    body: 'event: closed\ndata: {"reason":"unavailable"}\n\n',
+  };
 }
 
 function isRead(request: Pick<HttpRequest, "method" | "path">, body: Uint8Array): boolean {
