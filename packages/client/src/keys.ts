@@ -37,11 +37,6 @@ export interface WriteOptions extends RequestOptions {
    */
   readonly ttl?: number | null | undefined;
   /**
-   * Attaches a file to a {@link Lease}, instead of a `ttl`. The write is then a transaction: it also needs read
-   * permission, and it resets the key's createdIndex.
-   */
-  readonly lease?: TxnWriteOptions["lease"];
-  /**
    * Allows the client to retry a write whose outcome is unknown, which may apply it twice. By default, such a
    * write fails with `outcomeUnknown`.
    *
@@ -53,6 +48,11 @@ export interface WriteOptions extends RequestOptions {
 
 /** Options for {@link Keys.set}. */
 export interface SetOptions extends WriteOptions {
+  /**
+   * Attaches a file to a {@link Lease}, instead of a `ttl`. The write is then a transaction: it also needs read
+   * permission, and it resets the key's createdIndex.
+   */
+  readonly lease?: TxnWriteOptions["lease"];
   /** If true, the key must exist. If false, it must not. */
   readonly prevExist?: boolean | undefined;
   /** Writes only if the key has this value. Must not be empty. */
@@ -68,7 +68,7 @@ export interface SetOptions extends WriteOptions {
 /**
  * Options for {@link Keys.createInOrder}. `idempotent` is excluded because a retry would create a second key.
  */
-export interface InOrderOptions extends Omit<WriteOptions, "idempotent"> {
+export interface InOrderOptions extends Omit<WriteOptions, "idempotent">, Pick<SetOptions, "lease"> {
   /** Creates a directory and ignores the value. */
   readonly dir?: boolean | undefined;
 }
@@ -79,7 +79,7 @@ export type Compare =
   | { readonly prevIndex: number; readonly prevValue?: Value | undefined };
 
 /** Options for {@link Keys.delete}. */
-export interface DeleteOptions extends Omit<WriteOptions, "ttl" | "lease"> {
+export interface DeleteOptions extends Omit<WriteOptions, "ttl"> {
   /** Allows deleting an empty directory. */
   readonly dir?: boolean | undefined;
   /** Allows deleting a directory and all its contents. */
@@ -185,7 +185,11 @@ export class Keys {
   }
 
   /** Creates a file. Throws error 105 if the key exists. */
-  create(key: string, value: Value, options: WriteOptions = {}): Promise<KeyResult> {
+  create(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> = {},
+  ): Promise<KeyResult> {
     return this.set(key, value, { ...options, prevExist: false });
   }
 
@@ -203,17 +207,25 @@ export class Keys {
   }
 
   /** Updates an existing file and keeps its createdIndex. Throws error 100 if the key does not exist. */
-  update(key: string, value: Value, options: WriteOptions = {}): Promise<KeyResult> {
+  update(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> = {},
+  ): Promise<KeyResult> {
     return this.set(key, value, { ...options, prevExist: true });
   }
 
   /** Resets the TTL of an existing file, in seconds, without changing its value or notifying watchers. */
-  refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl" | "lease"> = {}): Promise<KeyResult> {
+  refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl"> = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, ttl, refresh: true, prevExist: true });
   }
 
   /** Writes a file if the conditions hold. Throws error 101 if they do not. */
-  async compareAndSwap(key: string, value: Value, options: WriteOptions & Compare): Promise<KeyResult> {
+  async compareAndSwap(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> & Compare,
+  ): Promise<KeyResult> {
     checkCondition(options);
     return this.set(key, value, options);
   }
@@ -228,10 +240,7 @@ export class Keys {
    * Deletes a file if the conditions hold. `prevValue` is sent in the URL, so use `prevIndex` for long
    * values.
    */
-  async compareAndDelete(
-    key: string,
-    options: Omit<WriteOptions, "ttl" | "lease"> & Compare,
-  ): Promise<KeyResult> {
+  async compareAndDelete(key: string, options: Omit<WriteOptions, "ttl"> & Compare): Promise<KeyResult> {
     checkCondition(options);
     return this.#remove(key, compareQuery(options), options);
   }

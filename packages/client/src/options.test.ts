@@ -30,7 +30,7 @@ test("every write attaches its lease and keeps its conditions", async () => {
   await expect(keys.create("/d/a", "2", { lease })).rejects.toMatchObject({ errorCode: 105 });
   await expect(keys.update("/d/b", "2", { lease })).rejects.toMatchObject({ errorCode: 100 });
   await expect(keys.set("/d/a", "2", { lease, prevValue: "0" })).rejects.toMatchObject({ errorCode: 101 });
-  await expect(keys.mkdir("/d/c", { lease })).rejects.toEqual(E_CONFIG);
+  await expect(keys.set("/d/c", "", { lease, dir: true })).rejects.toEqual(E_CONFIG);
   await expect(keys.set("/d/c", "", { lease: Promise.resolve(lease) as never })).rejects.toEqual(E_CONFIG);
   expect(await keys.set("/d/a", "2", { lease, prevIndex: node.modifiedIndex })).toMatchObject({
     prevNode: node,

@@ -9,7 +9,7 @@ import type { Requester } from "../transport/requester.ts";
 import { absoluteKey } from "./coding.ts";
 import { Txn } from "./txn.ts";
 
-/** See {@link WriteOptions.lease}. */
+/** See {@link SetOptions.lease}. */
 export async function writeLeased(
   requester: Requester,
   prefix: string,
