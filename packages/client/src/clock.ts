@@ -6,6 +6,8 @@ import { withResolvers } from "./with-resolvers.ts";
 export interface Clock {
   /** Calls `callback` once after `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void;
+  /** Returns monotonic time. Without it, a lock or lease notices its deadline only when a timer fires. */
+  monotonicMs?(): number;
 }
 
 /** The maximum setTimeout delay (24.8 days). Node.js fires longer timers immediately. */
@@ -13,6 +15,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 /** The real clock. It accepts any delay, and a delay of Infinity never fires. */
 export const systemClock: Clock = {
+  monotonicMs: () => performance.now(),
   after(delayMs, callback) {
     let timer: ReturnType<typeof setTimeout>;
     const wait = (leftMs: number): void => {

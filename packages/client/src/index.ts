@@ -44,7 +44,7 @@ export { Counter } from "./recipes/counter.ts";
 export { campaign, leader, leaders } from "./recipes/election.ts";
 export type { Leader } from "./recipes/election.ts";
 export type { WithLease } from "./recipes/leased-key.ts";
-export { lock } from "./recipes/lock.ts";
+export { lock, tryLock } from "./recipes/lock.ts";
 export type { Lock, LockOptions } from "./recipes/lock.ts";
 export { Queue } from "./recipes/queue.ts";
 export type { QueueItem, QueueOptions } from "./recipes/queue.ts";

@@ -1,10 +1,13 @@
 // `lease grant|renew|revoke|list`, and the write for `set --lease`.
 
 import { EtcdErrorCode } from "@kv/client";
-import type { Client, KeyResult, Value } from "@kv/client";
+import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
 import { argumentError, failure } from "../errors.ts";
 import type { Call, Command, CommandGroup } from "../commands/command.ts";
 import { createRetrier } from "../dump/bulk.ts";
+
+/** The fraction of the TTL after which an unrenewed lease is presumed lost, as in @kv/client. */
+const DEADLINE_FRACTION = 0.8;
 
 const grant: Command = {
   name: "grant",
@@ -34,17 +37,32 @@ const renew: Command = {
     const id = idArgument(call);
     const isForever = call.flags.has("forever");
     await using session = await call.connect({ writes: true, failsOver: isForever });
-    const send = (signal?: AbortSignal): Promise<unknown> =>
-      session.client.request("POST", `/kv/leases/${id}/renew`, { idempotent: true, signal });
+    let sentAtMs = 0;
+    const send = (limits: RequestOptions): Promise<unknown> => {
+      sentAtMs = performance.now();
+      return session.client.request("POST", `/kv/leases/${id}/renew`, { idempotent: true, ...limits });
+    };
     // Leases do not expire without a leader, so keep trying for as long as an outage lasts.
     const retry = createRetrier(Infinity);
-    const lease = await retry(() => send(session.signal));
+    const lease = await retry(() => send({ signal: session.signal }));
     print(call, lease, `lease ${id} renewed for ${cell(lease, "ttl")} s`);
     if (!isForever) return;
     const { setTimeout: delay } = await import("node:timers/promises");
+    const ttlMs = Number(cell(lease, "ttl")) * 1_000;
+    const msUntil = (fraction: number): number =>
+      Math.max(0, sentAtMs + ttlMs * fraction - performance.now());
     for (;;) {
-      await delay((Number(cell(lease, "ttl")) * 1_000) / 3);
-      await retry(send);
+      let hasWarned = false;
+      const deadline = setTimeout(() => {
+        hasWarned = true;
+        call.printer.error(`warning: lease ${id} was not renewed in time and may expire; retrying`);
+      }, msUntil(DEADLINE_FRACTION));
+      await delay(msUntil(1 / 3));
+      // Extend the timeout with each attempt, so that a slow cluster's renewals are acknowledged.
+      let attempts = 0;
+      const renewed = retry(() => send({ timeoutMs: Math.min(call.globals.timeoutMs * ++attempts, ttlMs) }));
+      await renewed.finally(() => clearTimeout(deadline));
+      if (hasWarned) call.printer.error(`lease ${id} is being renewed again`);
     }
   },
 };

@@ -6,6 +6,8 @@ import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
 import { KeepAlive, checkTtl } from "../recipes/keep-alive.ts";
+import { lazyAbortController } from "../recipes/lazy-abort.ts";
+import { rethrowAsOutage } from "../recipes/leased-key.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import { sendJson } from "./request.ts";
 
@@ -24,7 +26,7 @@ export class Lease implements AsyncDisposable {
   /** The TTL in seconds. */
   readonly ttl: number;
   readonly #keepAlive: KeepAlive;
-  readonly #ended = new AbortController();
+  readonly #ended = lazyAbortController(() => this.signal.aborted);
 
   /** Use {@link Client.lease} to create a lease. */
   constructor(id: string, ttl: number, keepAlive: KeepAlive) {
@@ -35,7 +37,7 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with the ClientError E_LOST if the server no longer has the lease, or if no renewal
+   * A signal that aborts with the ClientError E_LOST if the server rejects a renewal, or if no renewal
    * succeeds for 80% of the TTL. Renewals then stop. Your own call to `revoke` does not abort it.
    */
   get signal(): AbortSignal {
@@ -48,7 +50,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Stops renewing the lease and deletes its keys. If the lease is lost, they are left to expire. Idempotent.
+   * Stops renewing the lease and deletes its keys. If the lease is lost, this tries for 5 s and then leaves
+   * them to expire. Idempotent.
    *
    * @throws signal.reason, in which case the keys expire with the TTL
    * @throws {EtcdError} if the server rejects the request
@@ -56,6 +59,11 @@ export class Lease implements AsyncDisposable {
   async revoke(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#ended.abort(new ClientError("E_LOST", `lease ${this.id} is lost: it was revoked`));
     await this.#keepAlive.remove(options);
+  }
+
+  /** An alias for `revoke`, for consistency with the recipes. */
+  close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
+    return this.revoke(options);
   }
 
   /** Calls `revoke`, for `await using`. */
@@ -80,9 +88,7 @@ export async function grantLease(
       await sendJson(requester, method, path, { ...limits, idempotent: true });
     } catch (cause) {
       if (method === "DELETE" && isCode(cause, EtcdErrorCode.LeaseNotFound)) return;
-      // The cluster has granted a lease, so these come from a proxy without a backend or a lagging member.
-      if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
-      throw new ClientError("E_UNREACHABLE", cause.etcdCause, { cause, attempts: cause.attempts });
+      rethrowAsOutage(cause);
     }
   };
   const heartbeat = {

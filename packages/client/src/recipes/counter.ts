@@ -12,6 +12,7 @@ import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
+import { randomUuid } from "./uuid.ts";
 
 const LONGEST_PAUSE_MS = 5_000;
 
@@ -57,7 +58,7 @@ export class Counter {
       const base = await this.#readOrCreate(signal);
       const sum = numberOf(base) + amount;
       if (!Number.isSafeInteger(sum)) throw new ClientError("E_CONFIG", `${sum} is not an exact integer`);
-      const value = `${sum} ${globalThis.crypto.randomUUID()}`;
+      const value = `${sum} ${randomUuid()}`;
       if (await this.#swap(base, value, signal)) return sum;
     }
   }

@@ -1,7 +1,8 @@
 // The heartbeat for the recipes. It refreshes a lease, or the TTL of a key that this client owns, and signals
 // if it is lost.
 //
-//   refresh ─┬─ success ──► restart the local lease from the send time; repeat after a third of the TTL
+//   refresh ─┬─ success ──► restart the local lease from the send time
+//            ├─ slow ──► keep waiting, and send a hedged request that can fail over
 //            ├─ transient failure ──► retry with backoff; lost when the local lease expires
 //            └─ rejected (key missing or value changed) ──► lost
 //
@@ -16,6 +17,7 @@ import { fitsUrl } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import { linkSignals } from "../link-signals.ts";
+import { lazyAbortController } from "./lazy-abort.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** A key and the value that marks it as owned by this client. */
@@ -49,22 +51,31 @@ export type HeldKey = Pick<KeepAlive, "lost" | "stop" | "remove">;
 // keys every 500 ms.
 const LEASE_FRACTION = 0.8;
 const REFRESH_EVERY = 1 / 3;
-// The heartbeat timeout as a fraction of the TTL. It leaves time to try several endpoints before the lease
-// expires.
-const REQUEST_TIMEOUT = 1 / 6;
+// The delay and the timeout of a hedged request, as fractions of the TTL. They leave time to try several
+// endpoints before the local lease expires.
+const HEDGE_AFTER = 1 / 12;
+const HEDGE_TIMEOUT = 1 / 6;
+// How long to try deleting a key that is presumed lost. An outage must not block the holder's shutdown.
+const LOST_REMOVAL_TIMEOUT_MS = 5_000;
 // The timeout for cleanup after an abort. Aborting should be quick, and a leftover key expires anyway.
 const CLEANUP_TIMEOUT_MS = 1_000;
 
-/** Keeps one key or lease alive, with at most one request in flight. */
+/** Keeps one key or lease alive. */
 export class KeepAlive {
   readonly #client: Client;
   readonly #heartbeat: Heartbeat;
-  readonly #lost = new AbortController();
+  readonly #lost = lazyAbortController(() => {
+    if ((this.#client.clock.monotonicMs?.() ?? 0) >= this.#deadlineMs) this.#lose(null);
+  });
   readonly #ended = new AbortController();
   readonly #confirmed = withResolvers<void>();
   readonly #running: Promise<void>;
+  /** The refresh rounds that have not succeeded yet, oldest first. The local lease spans at most three. */
+  readonly #rounds: AbortController[] = [];
   #cancelLease: () => void;
+  #deadlineMs = Infinity;
   #isRemoved = false;
+  #isStopped = false;
 
   private constructor(client: Client, heartbeat: Heartbeat) {
     this.#client = client;
@@ -108,14 +119,15 @@ export class KeepAlive {
 
   /** Stops the heartbeat and lets the key expire. Idempotent. */
   async stop(): Promise<void> {
+    this.#isStopped = true;
     this.#ended.abort();
-    await this.#running;
     this.#endLease();
+    await this.#running;
   }
 
   /**
-   * Stops the heartbeat and deletes the key. Resolves when the key is deleted or the lease has expired. It is
-   * safe to call again after a failure.
+   * Stops the heartbeat and deletes the key. Resolves when the key is deleted or the lease has expired. It also
+   * tries to delete a lost key, which the server may still have. It is safe to call again after a failure.
    *
    * @throws any server error other than one that shows the key is gone
    * @throws signal.reason
@@ -123,6 +135,14 @@ export class KeepAlive {
   async remove({ signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     if (this.#isRemoved) return;
     const lost = this.#lost.signal;
+    if (lost.aborted || this.#isStopped) {
+      if (isClosed(lost.reason)) this.#client.closed.throwIfAborted();
+      // If the server has reported the key or lease as gone, there is nothing to delete.
+      const cause: unknown = lost.reason?.cause;
+      if (isGone(cause) || isCode(cause, EtcdErrorCode.LeaseNotFound)) return;
+      this.#isRemoved = await removeLost(this.#client, this.#heartbeat.remove, signal);
+      return;
+    }
     const scope = new AbortController();
     const release = linkSignals(scope, lost, signal);
     this.#ended.abort();
@@ -134,46 +154,52 @@ export class KeepAlive {
     } catch (error) {
       // If the key was lost because the client closed, it still exists on the server, so report the failure.
       if (isClosed(lost.reason)) this.#client.closed.throwIfAborted();
-      // Once the lease has expired, there is nothing to delete. Until then its timer keeps running, which
-      // bounds any later call.
+      // The lease timer keeps running after a failure, which bounds any later call.
       if (!lost.aborted) throw error;
     } finally {
       release();
     }
   }
 
+  /** Starts rounds at a fixed rate, so that a slow response does not delay the next refresh. */
   async #run(): Promise<void> {
-    const { clock, random } = this.#client;
-    const intervalMs = this.#heartbeat.ttl * 1_000 * REFRESH_EVERY;
-    for (let failures = 0; !this.#ended.signal.aborted;) {
-      const cancelNextLease = this.#startLease();
-      const failure = await this.#refresh();
-      if (failure === null) {
-        this.#cancelLease();
-        this.#cancelLease = cancelNextLease;
-        this.#confirmed.resolve();
-        failures = 0;
-      } else {
-        cancelNextLease();
-        if (!isRetryable(failure) && !this.#ended.signal.aborted) this.#lose(failure);
-        failures++;
-      }
-      const delayMs = failures === 0 ? intervalMs : Math.min(backoffMs(failures, random), intervalMs);
+    const { clock } = this.#client;
+    const ttlMs = this.#heartbeat.ttl * 1_000;
+    while (!this.#ended.signal.aborted) {
+      const round = new AbortController();
+      this.#rounds.push(round);
+      const hedge = (): void => void this.#refresh(round, ttlMs * HEDGE_TIMEOUT);
+      round.signal.addEventListener("abort", clock.after(ttlMs * HEDGE_AFTER, hedge));
+      void this.#refresh(round, 0);
       // The pause rejects when the heartbeat stops, and the loop then exits.
-      await pause(clock, delayMs, this.#ended.signal).catch(() => undefined);
+      await pause(clock, ttlMs * REFRESH_EVERY, this.#ended.signal).catch(() => undefined);
     }
-    // A refresh that succeeded after the loss has started a new lease timer.
-    if (this.#lost.signal.aborted) this.#cancelLease();
+    for (const round of this.#rounds.splice(0)) round.abort();
   }
 
-  /** Refreshes the key once. Returns the error, or null on success. */
-  async #refresh(): Promise<unknown> {
-    const timeoutMs = this.#heartbeat.ttl * 1_000 * REQUEST_TIMEOUT;
-    try {
-      await this.#heartbeat.refresh({ timeoutMs, signal: this.#ended.signal });
-      return null;
-    } catch (error) {
-      return error;
+  /** Sends a refresh, and retries it until the round succeeds or the next one starts. Never rejects. */
+  async #refresh(round: AbortController, timeoutMs: number): Promise<void> {
+    const { clock, random } = this.#client;
+    const { signal } = round;
+    for (let failures = 1; this.#rounds.at(-1) === round; failures++) {
+      const deadlineMs = (clock.monotonicMs?.() ?? Infinity) + this.#leaseMs;
+      const cancelLease = this.#startLease();
+      try {
+        await this.#heartbeat.refresh({ timeoutMs, signal });
+        signal.throwIfAborted();
+        this.#ended.signal.throwIfAborted();
+        this.#cancelLease();
+        this.#cancelLease = cancelLease;
+        this.#deadlineMs = deadlineMs;
+        for (const done of this.#rounds.splice(0, this.#rounds.indexOf(round) + 1)) done.abort();
+        this.#confirmed.resolve();
+        return;
+      } catch (error) {
+        cancelLease();
+        if (signal.aborted || this.#ended.signal.aborted) return;
+        if (!isRetryable(error)) return this.#lose(error);
+      }
+      await pause(clock, backoffMs(failures, random), signal).catch(() => undefined);
     }
   }
 
@@ -184,21 +210,25 @@ export class KeepAlive {
   readonly #onClosed = (): void => this.#lose(this.#client.closed.reason);
 
   #endLease(): void {
+    this.#deadlineMs = Infinity;
     this.#cancelLease();
     this.#client.closed.removeEventListener("abort", this.#onClosed);
   }
 
+  get #leaseMs(): number {
+    return this.#heartbeat.ttl * 1_000 * LEASE_FRACTION;
+  }
+
   #startLease(): () => void {
-    const leaseMs = this.#heartbeat.ttl * 1_000 * LEASE_FRACTION;
-    return this.#client.clock.after(leaseMs, () => this.#lose(null));
+    return this.#client.clock.after(this.#leaseMs, () => this.#lose(null));
   }
 
   #lose(cause: unknown): void {
+    this.#endLease(); // Clear the deadline first, because reading the signal checks it.
     if (this.#lost.signal.aborted) return;
     const { name, ttl } = this.#heartbeat;
     const reason = cause instanceof Error ? cause.message : `not refreshed within its TTL of ${ttl} s`;
     const error = new ClientError("E_LOST", `${name} is lost: ${reason}`, { cause });
-    this.#endLease();
     this.#lost.abort(error);
     this.#ended.abort();
     this.#confirmed.reject(error);
@@ -218,6 +248,26 @@ function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
     throw new ClientError("E_BAD_RESPONSE", message);
   };
   return { name: key, ttl, refresh, remove: (limits) => removeOwn(client, own, limits) };
+}
+
+/** Tries to delete a key or lease that is presumed lost, and returns whether that succeeded. */
+export async function removeLost(
+  client: Client,
+  remove: Heartbeat["remove"],
+  signal?: AbortSignal,
+): Promise<boolean> {
+  const scope = new AbortController();
+  const release = linkSignals(scope, signal);
+  const cancel = client.clock.after(LOST_REMOVAL_TIMEOUT_MS, () => scope.abort());
+  try {
+    await retry(client, scope.signal, () => remove({ signal: scope.signal }));
+    return true;
+  } catch {
+    return false; // The holder's signal has reported the loss, and the key expires without a heartbeat.
+  } finally {
+    cancel();
+    release();
+  }
 }
 
 /** Runs a best-effort cleanup, limited to {@link CLEANUP_TIMEOUT_MS}. */
@@ -286,7 +336,7 @@ function isClosed(reason: unknown): boolean {
 }
 
 /** Returns whether a conditional write failed because the key is missing or has another value. */
-function isGone(error: unknown): boolean {
+export function isGone(error: unknown): boolean {
   return isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.CompareFailed);
 }
 

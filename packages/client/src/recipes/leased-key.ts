@@ -1,4 +1,5 @@
-// A recipe's key that a lease keeps alive, in place of its own heartbeat.
+// A recipe's key that a lease keeps alive, in place of its own heartbeat. Renewing the lease does not show
+// that the key still exists, so the holder also reads the key three times per TTL.
 //
 // The key lives as long as the lease, so a failed deletion cannot be left to a TTL. Deletion therefore
 // continues in the background until it succeeds or the lease is gone.
@@ -11,7 +12,8 @@ import type { TxnResult } from "../kv/txn.ts";
 import { linkSignals } from "../link-signals.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
-import { checkTtl, removeOwn } from "./keep-alive.ts";
+import { lazyAbortController } from "./lazy-abort.ts";
+import { KeepAlive, checkTtl, removeLost, removeOwn } from "./keep-alive.ts";
 import type { HeldKey, OwnKey } from "./keep-alive.ts";
 
 /** A recipe's options with a lease in place of `ttl`. The lease's renewals then keep the recipe's key alive. */
@@ -40,15 +42,19 @@ export function lifetimeOf(options: { readonly ttl?: number; readonly lease?: Le
 export class LeasedKey implements HeldKey {
   readonly #client: Client;
   readonly #lease: Lease;
-  readonly #lost = new AbortController();
+  readonly #lost = lazyAbortController(() => this.#lease.ended.aborted || this.#monitor?.lost.aborted);
   readonly #unlink: () => void;
   #own: Omit<OwnKey, "ttl">;
+  #monitor: KeepAlive | null = null;
+  /** The value that an update in progress may have written. */
+  #nextValue: string | null = null;
 
   private constructor(client: Client, lease: Lease, own: Omit<OwnKey, "ttl">) {
     this.#client = client;
     this.#lease = lease;
     this.#own = own;
     this.#unlink = linkSignals(this.#lost, lease.ended);
+    this.#lost.signal.addEventListener("abort", () => void this.#monitor?.stop());
   }
 
   /**
@@ -75,6 +81,11 @@ export class LeasedKey implements HeldKey {
       if (createdIndex === null) throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
       // Another process may register the same value, so only the index identifies this write.
       if (!mustExist) held.#own = { key, value, createdIndex };
+      const refresh = (limits: RequestOptions): Promise<void> => held.#verify(limits);
+      const monitor = { name: key, ttl: lease.ttl, refresh, remove: () => held.#remove() };
+      held.#monitor = await KeepAlive.start(client, monitor, scope.signal);
+      linkSignals(held.#lost, held.#monitor.lost);
+      lease.ended.throwIfAborted();
       return held;
     } catch (cause) {
       // After a rejection nothing was written, and a key with the same value belongs to another process.
@@ -99,18 +110,77 @@ export class LeasedKey implements HeldKey {
 
   async remove({ signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#unlink();
+    await this.#monitor?.stop();
     const removed = this.#remove();
     await pause(this.#client.clock, Infinity, signal ?? [], removed);
     await removed;
   }
 
-  async #remove(): Promise<void> {
-    const { ended } = this.#lease;
+  /** Replaces the value if this holder still owns the key. Otherwise marks the key as lost and throws E_LOST. */
+  async update(value: string, options: RequestOptions): Promise<void> {
+    const { key } = this.#own;
+    const txn = this.#client.txn().check({ key, value: this.#own.value }).get(key);
+    txn.set(key, value, { lease: this.#lease });
+    this.#nextValue = value;
+    const { ok, index, reads } = await retry(this.#client, options.signal, () =>
+      txn.commit({ ...options, idempotent: true }),
+    );
+    // The check also fails if an attempt with a lost response has written the value.
+    if (ok) this.#own = { key, value, createdIndex: index };
+    else if (reads[0]?.value === value.toWellFormed())
+      this.#own = { key, value, createdIndex: reads[0].createdIndex };
+    else this.#lost.abort(new ClientError("E_LOST", `${key} is lost: the key was deleted or overwritten`));
+    this.#nextValue = null;
+    this.lost.throwIfAborted();
+  }
+
+  /** Throws if the key was deleted or overwritten. */
+  async #verify(limits: RequestOptions): Promise<void> {
+    const own = this.#own;
+    const { keys } = this.#client;
     try {
-      await retry(this.#client, ended, () => removeOwn(this.#client, this.#own, { signal: ended }));
+      const [node] = await keys.getMany([own.key], { ...limits, stale: false }).catch(rethrowAsOutage);
+      const values = [own.value.toWellFormed(), this.#nextValue?.toWellFormed()];
+      // If an update completed during the read, it has verified ownership.
+      if (own !== this.#own || values.includes(node?.value ?? "")) return;
+      throw new Error("the key was deleted or overwritten");
+    } catch (error) {
+      if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+    }
+    try {
+      // Without read permission, a comparison that cannot match still shows whether the key exists.
+      await keys.compareAndDelete(own.key, {
+        prevIndex: Number.MAX_SAFE_INTEGER,
+        idempotent: true,
+        ...limits,
+      });
+    } catch (error) {
+      if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
+    }
+  }
+
+  async #remove(): Promise<void> {
+    const { ended, signal: lost } = this.#lease;
+    const remove = async (limits: RequestOptions): Promise<void> => {
+      await removeOwn(this.#client, this.#own, limits);
+      if (this.#nextValue !== null)
+        await removeOwn(this.#client, { key: this.#own.key, value: this.#nextValue }, limits);
+    };
+    if (lost.aborted && (await removeLost(this.#client, remove))) return;
+    try {
+      await retry(this.#client, ended, () => remove({ signal: ended }));
     } catch (error) {
       this.#client.closed.throwIfAborted();
       if (!ended.aborted) throw error;
     }
   }
+}
+
+/**
+ * Rethrows an error of a cluster that has granted a lease. A missing feature becomes retryable, because it comes
+ * from a proxy without a backend or from a lagging member.
+ */
+export function rethrowAsOutage(cause: unknown): never {
+  if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
+  throw new ClientError("E_UNREACHABLE", cause.etcdCause, { cause, attempts: cause.attempts });
 }

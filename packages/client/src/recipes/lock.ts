@@ -26,6 +26,7 @@ import type { WithLease } from "./leased-key.ts";
 import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
+import { randomUuid } from "./uuid.ts";
 
 /** Options for {@link lock}. */
 export interface LockOptions {
@@ -37,7 +38,7 @@ export interface LockOptions {
   readonly label?: string | undefined;
   /**
    * The timeout for each attempt of a request. For a watch, it covers only the wait for the response headers.
-   * 0 disables it. Default: the client's timeout. Heartbeats always time out after a sixth of the TTL.
+   * 0 disables it. Default: the client's timeout. It does not apply to heartbeats.
    */
   readonly timeoutMs?: number | undefined;
   /**
@@ -50,8 +51,8 @@ export interface LockOptions {
 /**
  * A held lock. A heartbeat keeps it held until you release it, directly or with `await using`.
  *
- * Blocking the event loop for half the TTL or longer, for example with `execSync`, can lose the lock
- * unnoticed.
+ * Blocking the event loop for half the TTL or longer, for example with `execSync`, can lose the lock.
+ * Check `signal` afterwards.
  */
 export class Lock implements AsyncDisposable {
   /** The holder's in-order key. */
@@ -125,10 +126,53 @@ export async function lock(
   directory: string,
   options: LockOptions | WithLease<LockOptions>,
 ): Promise<Lock> {
+  return acquire(client, directory, options, nextChange);
+}
+
+/**
+ * Acquires the lock at `directory` if it is free. Returns null if another caller holds it or is first in line.
+ *
+ * @throws {ClientError} if the cluster is unreachable. An outage during the acquisition is retried for one TTL.
+ * @throws {EtcdError} if the server rejects a request
+ * @throws signal.reason
+ */
+export async function tryLock(
+  client: Client,
+  directory: string,
+  options: LockOptions | WithLease<LockOptions>,
+): Promise<Lock | null> {
+  const { ttl } = lifetimeOf(options);
+  const scope = new AbortController();
+  const { signal } = scope;
+  const taken = new ClientError("E_TAKEN", `${directory} is held`);
+  const release = linkSignals(scope, options.signal);
+  const cancel = client.clock.after(ttl * 1_000, () =>
+    scope.abort(new ClientError("E_TIMEOUT", `could not acquire ${directory} within its TTL of ${ttl} s`)),
+  );
+  try {
+    const { node } = await readState(client, directory, { timeoutMs: options.timeoutMs, signal });
+    if (oldestFirst(node).length > 0) return null;
+    return await acquire(client, directory, { ...options, signal }, () => Promise.reject(taken));
+  } catch (error) {
+    if (error === taken) return null;
+    throw error;
+  } finally {
+    cancel();
+    release();
+  }
+}
+
+/** Joins the line for a lock, and calls `wait` with the preceding key until there is none. */
+async function acquire(
+  client: Client,
+  directory: string,
+  options: LockOptions | WithLease<LockOptions>,
+  wait: typeof nextChange,
+): Promise<Lock> {
   const { label = "", signal, timeoutMs } = options;
   const { lease, ttl } = lifetimeOf(options);
   // Servers return well-formed strings, so a label with a lone surrogate would never match the stored value.
-  const value = `${globalThis.crypto.randomUUID()}/${label.toWellFormed()}`;
+  const value = `${randomUuid()}/${label.toWellFormed()}`;
   for (;;) {
     signal?.throwIfAborted();
     lease?.ended.throwIfAborted();
@@ -143,7 +187,8 @@ export async function lock(
           : await LeasedKey.start(client, { key, value, lease, mustExist: true }, { timeoutMs, signal });
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);
-      await waitUntilFirst(client, directory, { key, value }, { signal: scope.signal, timeoutMs });
+      await waitUntilFirst(client, directory, { key, value }, { signal: scope.signal, timeoutMs }, wait);
+      keepAlive.lost.throwIfAborted();
       return new Lock(entry, keepAlive);
     } catch (error) {
       const isLeaseGone =
@@ -241,6 +286,7 @@ async function waitUntilFirst(
   directory: string,
   own: Pick<OwnKey, "key" | "value">,
   options: RequestOptions,
+  wait: typeof nextChange,
 ): Promise<void> {
   for (;;) {
     const { entries, etcdIndex } = await readEntries(client, directory, options);
@@ -250,7 +296,7 @@ async function waitUntilFirst(
     const before = entries[position - 1];
     if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: the key no longer exists`);
     // Check again after any event on the preceding key, or after a gap.
-    await nextChange(client, before.key, { from: etcdIndex + 1, ...options });
+    await wait(client, before.key, { from: etcdIndex + 1, ...options });
   }
 }
 

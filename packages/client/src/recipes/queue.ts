@@ -21,6 +21,7 @@ import { byAge } from "./lock.ts";
 import { nextChange } from "./next-change.ts";
 import { nameOf, readHead } from "./queue-page.ts";
 import type { QueueHead } from "./queue-page.ts";
+import { randomUuid } from "./uuid.ts";
 
 /** Options for {@link Queue}. */
 export interface QueueOptions {
@@ -175,7 +176,7 @@ export class Queue {
   async #claim(node: Node, signal: AbortSignal | undefined): Promise<QueueItem | null> {
     const own = {
       key: `${this.#claims}/${nameOf(node.key)}`,
-      value: globalThis.crypto.randomUUID(),
+      value: randomUuid(),
       ttl: this.#ttl,
     };
     let claim: KeepAlive;

@@ -11,11 +11,13 @@ import type { KeyResult } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, tryCleanup, isLost, removeOwn } from "./keep-alive.ts";
+import { KeepAlive, tryCleanup, isGone, isLost, removeOwn } from "./keep-alive.ts";
+import { lazyAbortController } from "./lazy-abort.ts";
+import { linkSignals } from "../link-signals.ts";
+import { cleanKey } from "../percent-encoding.ts";
 import type { HeldKey, OwnKey } from "./keep-alive.ts";
 import { LeasedKey, lifetimeOf } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
-import { withResolvers } from "../with-resolvers.ts";
 
 /** How many times the key may be lost before its first heartbeat succeeds. */
 const MAX_START_ATTEMPTS = 3;
@@ -31,8 +33,7 @@ export interface RegisterOptions {
   /** The number of seconds after which the key expires if its process crashes. An integer of at least 1. */
   readonly ttl: number;
   /**
-   * The timeout per write and endpoint. 0 disables it. Default: the client's. Heartbeats always time out
-   * after a sixth of the TTL.
+   * The timeout per write and endpoint. 0 disables it. Default: the client's. It does not apply to heartbeats.
    */
   readonly timeoutMs?: number | undefined;
   /** Cancels the initial registration. */
@@ -43,14 +44,15 @@ export interface RegisterOptions {
 export class Registration implements AsyncDisposable {
   /** The key that was passed to {@link register}. */
   readonly key: string;
-  /** The value that was passed to {@link register}. */
+  /** The value that was passed to {@link register}, or to the last successful {@link update}. */
   readonly value: string;
   readonly #client: Client;
-  readonly #ttl: number;
   readonly #timeoutMs: number | undefined;
-  readonly #taken = new AbortController();
+  readonly #taken = lazyAbortController(() => this.#keepAlive.lost.aborted);
   readonly #closed = new AbortController();
-  readonly #running: Promise<void>;
+  /** The last queued write. Updates and recreations run one at a time. */
+  #running: Promise<unknown> = Promise.resolve();
+  #own: OwnKey;
   #keepAlive: HeldKey;
 
   /** Use {@link register} to create a registration. */
@@ -58,18 +60,39 @@ export class Registration implements AsyncDisposable {
     this.#client = client;
     this.key = own.key;
     this.value = own.value;
-    this.#ttl = own.ttl;
+    this.#own = own;
     this.#timeoutMs = timeoutMs;
     this.#keepAlive = keepAlive;
-    this.#running = this.#run();
+    // A leased key is never recreated.
+    if (keepAlive instanceof LeasedKey) linkSignals(this.#taken, keepAlive.lost);
+    else this.#recreateOnLoss();
   }
 
   /**
    * A signal that aborts if the registration fails, with the ClientError E_TAKEN or with the server's error. With
-   * a lease, it aborts only when the lease is lost or revoked, with E_LOST.
+   * a lease, it aborts with E_LOST if the lease or the key is lost.
    */
   get signal(): AbortSignal {
     return this.#taken.signal;
+  }
+
+  /**
+   * Replaces the value without deregistering. Updates apply in call order and are retried through outages.
+   *
+   * @throws {EtcdError} if the server rejects the write, in which case the previous value stays registered
+   * @throws {ClientError} E_CONFIG, E_CLOSED, or the reason why the registration failed
+   * @throws signal.reason, in which case the update continues in the background
+   */
+  async update(value: string, { signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
+    if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
+    signal?.throwIfAborted();
+    const updated = this.#enqueue(async (options) => {
+      if (this.#keepAlive instanceof LeasedKey) await this.#keepAlive.update(value, options);
+      else await this.#swap(value, options);
+      Object.assign(this, { value }); // The property is read-only for callers.
+    });
+    await pause(this.#client.clock, Infinity, signal ?? [], updated);
+    await updated;
   }
 
   /**
@@ -82,7 +105,7 @@ export class Registration implements AsyncDisposable {
    * @throws {EtcdError} if the server rejects the deletion
    */
   async close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
-    this.#closed.abort();
+    this.#closed.abort(new ClientError("E_CLOSED", "the registration is closed"));
     await this.#running;
     await this.#keepAlive.remove(options);
   }
@@ -92,23 +115,65 @@ export class Registration implements AsyncDisposable {
     return this.close();
   }
 
-  /** Recreates the key each time it is lost. */
-  async #run(): Promise<void> {
-    const own = { key: this.key, value: this.value, ttl: this.#ttl };
-    const options = { timeoutMs: this.#timeoutMs, signal: this.#closed.signal };
-    try {
-      for (;;) {
-        await aborted(AbortSignal.any([this.#keepAlive.lost, this.#closed.signal]));
-        if (this.#closed.signal.aborted) return;
-        // The key cannot be recreated without its lease.
-        if (this.#keepAlive instanceof LeasedKey) this.#keepAlive.lost.throwIfAborted();
-        const written = await createAgain(this.#client, own, options);
-        this.#keepAlive = (await startAgain(this.#client, written, this.#closed.signal)) ?? this.#keepAlive;
+  #enqueue(write: (options: RequestOptions) => Promise<void>): Promise<void> {
+    const result = this.#running.then(async () => {
+      const scope = new AbortController();
+      const release = linkSignals(scope, this.#closed.signal, this.signal);
+      try {
+        scope.signal.throwIfAborted();
+        await write({ timeoutMs: this.#timeoutMs, signal: scope.signal });
+      } finally {
+        release();
       }
+    });
+    this.#running = result.catch(() => undefined); // `update` or `signal` reports the error.
+    return result;
+  }
+
+  #recreateOnLoss(): void {
+    const held = this.#keepAlive;
+    const recreate = (): void =>
+      void this.#enqueue(async (options) => {
+        if (held === this.#keepAlive) await this.#restart(this.#own, null, options);
+      });
+    if (held.lost.aborted) recreate();
+    else held.lost.addEventListener("abort", recreate, { once: true });
+  }
+
+  /** Replaces the value of a key with a TTL. The previous heartbeat runs until the write is acknowledged. */
+  async #swap(value: string, options: RequestOptions): Promise<void> {
+    const { key, ttl, value: prevValue } = this.#own;
+    const own = { key, value, ttl };
+    const swap = { ttl, prevValue, idempotent: true, ...options };
+    let written: OwnKey | null = null;
+    try {
+      const { node } = await retry(this.#client, options.signal, () =>
+        this.#client.keys.set(key, value, swap),
+      );
+      written = { ...own, createdIndex: node.createdIndex };
     } catch (error) {
-      if (!this.#closed.signal.aborted) this.#taken.abort(error);
+      if (this.#closed.signal.aborted) await tryCleanup((limit) => removeOwn(this.#client, own, limit));
+      if (!isGone(error)) throw error;
+    }
+    await this.#keepAlive.stop();
+    await this.#restart(own, written, options);
+  }
+
+  /** Starts a new heartbeat, after recreating the key unless it was just `written`. */
+  async #restart(own: OwnKey, written: OwnKey | null, options: RequestOptions): Promise<void> {
+    const client = this.#client;
+    const closed = this.#closed.signal;
+    try {
+      let held = written === null ? null : await startAgain(client, written, closed);
+      while (held === null) held = await startAgain(client, await createAgain(client, own, options), closed);
+      this.#own = own;
+      this.#keepAlive = held;
+      this.#recreateOnLoss();
+    } catch (error) {
+      if (!closed.aborted) this.#taken.abort(error);
       // The key may have been recreated without a heartbeat yet, so `close` would not delete it.
-      else await tryCleanup((limit) => removeOwn(this.#client, own, limit));
+      else await tryCleanup((limit) => removeOwn(client, own, limit));
+      throw error;
     }
   }
 }
@@ -135,6 +200,11 @@ export async function register(
 ): Promise<Registration> {
   const { lease, ttl } = lifetimeOf(lifetime);
   if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
+  if (/\/_[^/]*$/.test(cleanKey(key)))
+    // oxlint-disable-next-line no-console -- the client has no logger
+    console.warn(
+      `registration ${JSON.stringify(key)} is hidden from listings and watches: its name starts with "_"`,
+    );
   const options = { ttl, idempotent: true, timeoutMs, signal };
   const own = { key, value, ttl };
   signal?.throwIfAborted(); // Check before the cleanup scope: any existing key belongs to another process.
@@ -254,10 +324,4 @@ async function startAgain(client: Client, own: OwnKey, signal: AbortSignal): Pro
     if (isLost(error)) return null;
     throw error;
   }
-}
-
-async function aborted(signal: AbortSignal): Promise<void> {
-  const { promise, resolve } = withResolvers<void>();
-  signal.addEventListener("abort", () => resolve(), { once: true });
-  if (!signal.aborted) await promise;
 }

@@ -1,0 +1,113 @@
+// Checks that a holder notices every loss, and suffers none that it could avoid.
+
+import { describe, expect, test, vi } from "vitest";
+import { Client } from "../client.ts";
+import { pause } from "../clock.ts";
+import { FAULTY, SimulatedTime, simulate } from "../simulation.test.support.ts";
+import { startTestServer } from "../testing/index.ts";
+import type { RequestOptions } from "../transport/requester.ts";
+import { KeepAlive } from "./keep-alive.ts";
+import { lock, tryLock } from "./lock.ts";
+import { register } from "./register.ts";
+
+/** Starts a server, and a client whose timers fire only during `time.run`. */
+async function start(kind = "lease") {
+  const server = await startTestServer();
+  const time = new SimulatedTime();
+  const clock = { after: time.after.bind(time), monotonicMs: () => time.nowMs };
+  const client = new Client({ endpoints: [server.url], clock, timeoutMs: 0, rounds: 1 });
+  const lease = await client.lease({ ttl: 60 });
+  const options = kind === "ttl" ? { ttl: 60 } : { lease };
+  return {
+    server,
+    time,
+    client,
+    lease,
+    options,
+    [Symbol.asyncDispose]: () => client.close().then(() => server.close()),
+  };
+}
+
+describe.each(["ttl", "lease"])("with a %s", (kind) => {
+  test("holders notice a deleted or overwritten key", async () => {
+    await using setup = await start(kind);
+    const { client, time, options } = setup;
+    const held = await lock(client, "/lock", options);
+    const instance = await register(client, "/web/a", "1", options);
+    await client.txn().delete(held.key).set("/web/a", "other").commit();
+    await time.run(time.delay(20_001));
+    await expect.poll(() => held.signal.aborted && instance.signal.aborted, { timeout: 10_000 }).toBe(true);
+    await expect(instance.update("2")).rejects.toBe(instance.signal.reason);
+    await instance.close();
+    expect(await client.keys.getMany(["/web/a"])).toMatchObject([{ value: "other" }]);
+  });
+
+  test("a signal shows the deadline before any timer fires, and release still deletes the key", async () => {
+    await using setup = await start(kind);
+    const { client, time, lease, options } = setup;
+    await client.txn().set("/leased", "1", { lease }).commit();
+    const held = await lock(client, "/lock", options);
+    const { signal } = held;
+    time.nowMs = 47_999;
+    expect(signal.aborted).toBe(false);
+    time.nowMs = 48_000;
+    expect(() => signal.throwIfAborted()).toThrow("is lost");
+    await held.release();
+    expect(await client.keys.find(held.key)).toBeNull();
+    await lease.close();
+    expect(await client.keys.find("/leased")).toBeNull();
+  });
+
+  test("tryLock has one winner, and tells held from unreachable", async () => {
+    await using setup = await start(kind);
+    const { server, client, options } = setup;
+    const results = await Promise.all([1, 2, 3].map(() => tryLock(client, "/lock", options)));
+    expect(results.filter((held) => held !== null)).toHaveLength(1);
+    expect(await tryLock(client, "/lock", options)).toBeNull();
+    await server.close();
+    await expect(tryLock(client, "/lock", options)).rejects.toMatchObject({ name: "ClientError" });
+  });
+
+  test("a registration applies updates in order, and closing deletes the last value", async () => {
+    await using setup = await start(kind);
+    const { client, options } = setup;
+    const instance = await register(client, "/web/a", "1", options);
+    await Promise.all([instance.update("2"), instance.update("3")]);
+    expect([instance, ...(await client.keys.getMany(["/web/a"]))]).toMatchObject([
+      { value: "3" },
+      { value: "3" },
+    ]);
+    await instance.close();
+    await expect(instance.update("4")).rejects.toMatchObject({ code: "E_CLOSED" });
+    expect(await client.keys.find("/web/a")).toBeNull();
+  });
+});
+
+test.each([1, 2, 3, 4, 5, 6, 7, 8])("updates survive network faults (seed %i)", async (seed) => {
+  const { time, server, connect } = simulate(seed, FAULTY);
+  const instance = await time.run(register(connect(), "/web/a", "0", { ttl: 30 }));
+  await time.run(time.delay(20_000)); // A delayed first write is unconditional.
+  for (const value of "12345") {
+    await time.run(instance.update(value));
+    expect(server.files.get("/web/a")?.value).toBe(value);
+  }
+});
+
+test("renewals that take 45% of the TTL count", async () => {
+  const time = new SimulatedTime();
+  await using client = new Client({ endpoints: ["http://kv.invalid"], clock: time });
+  const refresh = ({ timeoutMs, signal }: RequestOptions): Promise<void> =>
+    pause(time, timeoutMs === 0 ? 4_500 : Infinity, signal ?? []);
+  const held = await time.run(
+    KeepAlive.start(client, { name: "slow", ttl: 10, refresh, remove: refresh }, undefined),
+  );
+  await time.run(time.delay(100_000));
+  expect(held.lost.aborted).toBe(false);
+});
+
+test("a hidden registration logs a warning", async () => {
+  await using server = await startTestServer();
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  for (const key of ["/web/a_b", "/web/_a"]) await register(server.client, key, "1", { ttl: 60 });
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('"/web/_a" is hidden')]]);
+});
