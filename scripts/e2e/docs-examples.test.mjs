@@ -2,6 +2,7 @@
 // programs they call.
 
 import { spawnSync } from "node:child_process";
+import { delimiter, join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
 import { documentPaths, readDocument } from "../checks/documents.mjs";
@@ -55,6 +56,13 @@ if (!isRequired && pages.some(isSkipped)) {
 }
 const tried = pages.filter((page) => isRequired || !isSkipped(page));
 
+/** Runs each page's first program, as plain JavaScript. In CI, it follows the toolchain's Node.js in PATH. */
+const node20 = process.env.PATH.split(delimiter)
+  .map((folder) => join(folder, "node"))
+  .find((node) => spawnSync(node, ["--version"], { encoding: "utf8" }).stdout?.startsWith("v20."));
+if (node20 === undefined)
+  process.stderr.write("No Node.js 20 in PATH: all examples run on the current version\n");
+
 // Limits concurrency. Starting every cluster at the same time causes leader elections and is no faster.
 let freeSlots = 3;
 const waiting = [];
@@ -90,8 +98,11 @@ async function tryExamples({ path: page, blocks }) {
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
     await terminal.run(NEEDS_LEVEL_1.test(page) ? `${SERVER} --feature-level=1` : SERVER);
   }
-  for (const { path, language, content, line } of blocks) {
-    const run = language === "ts" ? terminal.runProgram(content) : terminal.run(content);
+  const firstProgram = blocks.find(({ language }) => language !== "console");
+  for (const block of blocks) {
+    const { path, language, content, line } = block;
+    const runtime = block === firstProgram ? { node: node20, extension: "mjs" } : {};
+    const run = language === "console" ? terminal.run(content) : terminal.runProgram(content, runtime);
     await run.catch((error) => {
       throw new Error(`${path}:${line}: ${error.message}`, { cause: error });
     });
@@ -106,6 +117,7 @@ function examplesOf(path) {
 }
 
 /** Selects the blocks to run. TypeScript examples in package READMEs have their own tests. */
-function isExample(path, { language }) {
-  return language === "console" || (language === "ts" && /^(README|docs\/)/.test(path));
+function isExample(path, { language, content }) {
+  const isProgram = language === "ts" || (language === "js" && content.includes('from "@kv/'));
+  return language === "console" || (isProgram && /^(README|docs\/)/.test(path));
 }

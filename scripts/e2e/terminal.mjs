@@ -66,14 +66,14 @@ export class Terminal {
    * Runs a program that imports `@kv/client`, or `kv/client` as a git install names it.
    * @throws {Error} with the program's output, if it fails.
    */
-  async runProgram(source) {
+  async runProgram(source, { node = "node", extension = "ts" } = {}) {
     // Inside the package, the import of its own name resolves.
     const folder = join(ROOT, "packages/client/test-results");
-    const path = join(folder, `${basename(this.#directory)}.ts`);
+    const path = join(folder, `${basename(this.#directory)}.${extension}`);
     mkdirSync(folder, { recursive: true });
     writeFileSync(path, this.#asRun(source.replaceAll('"kv/client', '"@kv/client'), ""));
     try {
-      await this.#execute({ machine: "", command: `node ${path}`, output: [] });
+      await this.#execute({ machine: "", command: `${node} ${path}`, output: [] });
     } finally {
       rmSync(path);
     }
