@@ -27,6 +27,15 @@ test("logs with equal terms differ exactly where their payloads differ", () => {
   expect(firstDifference(own, {})).toBeNull();
 });
 
+test("short logs that start at a high index, as after a restore, differ after an equal first entry", () => {
+  const own = logOf(720, 720, String);
+  const other = logOf(720, 720, (index) => (index < 703 ? String(index) : "another"));
+  own.compact(700);
+  other.compact(700);
+
+  expect(firstDifference(digestLog(own), digestLog(other))).toBe(703);
+});
+
 /** The log of a member of a new cluster. */
 function startedWith(names: string): MemoryStorage {
   const log = new MemoryStorage();
@@ -63,7 +72,7 @@ test("logs compacted at different indexes are sampled at the same indexes", () =
   const [short, long] = [logOf(3_000, 3_000, String), logOf(3_000, 3_000, String)];
   short.compact(700);
 
-  expect(Object.keys(digestLog(short))).toStrictEqual(["701", "1024", "1536", "2048", "2560"]);
+  expect(Object.keys(digestLog(short)).slice(63)).toStrictEqual(["764", "1024", "1536", "2048", "2560"]);
   expect(Object.keys(digestLog(long)).slice(62)).toStrictEqual([
     "63",
     "64",

@@ -16,7 +16,10 @@ import { pollPeers, probePeers, type ProbeContext } from "../../cluster/probe-pe
 /** Maps a raft index to the entry's term and a hash of its first bytes. */
 export type LogDigest = Readonly<Record<string, string>>;
 
-/** Every early entry is sampled, because a young cluster has no others; after that, one per interval. */
+/**
+ * The log's first entries are all sampled, because a new or restored cluster has no others; after that, one per
+ * interval. A restored log can start at any index.
+ */
 const DENSE_SAMPLE_COUNT = 64;
 const SAMPLE_INTERVAL = 512;
 const HASH_LENGTH = 16;
@@ -34,6 +37,7 @@ export function digestLog(log: MemoryStorage): LogDigest {
   const digest: Record<string, string> = {};
   const last = Math.min(log.initialState().hardState.commit, log.lastIndex());
   let index = log.firstIndex();
+  const denseEnd = index + DENSE_SAMPLE_COUNT - 1;
   while (index <= last) {
     const entries = log.entries(index, index + 1, Number.POSITIVE_INFINITY);
     const entry = typeof entries === "object" && "length" in entries ? entries[0] : undefined;
@@ -41,8 +45,7 @@ export function digestLog(log: MemoryStorage): LogDigest {
       const hash = createHash("sha256").update(entry.data?.subarray(0, HEAD_BYTES) ?? "");
       digest[index] = `${entry.term}:${hash.digest("hex").slice(0, HASH_LENGTH)}`;
     }
-    index =
-      index < DENSE_SAMPLE_COUNT ? index + 1 : (Math.floor(index / SAMPLE_INTERVAL) + 1) * SAMPLE_INTERVAL;
+    index = index < denseEnd ? index + 1 : (Math.floor(index / SAMPLE_INTERVAL) + 1) * SAMPLE_INTERVAL;
   }
   return digest;
 }
