@@ -1,7 +1,7 @@
 // The members according to the whole raft log. After a restart, the entry that shows that a member has run may
 // be neither applied nor known to be committed.
 
-import type { MemoryStorage } from "@kv/raft";
+import { EntryType, type Entry, type MemoryStorage } from "@kv/raft";
 import type { Member } from "../server-api.ts";
 import { mentionsPath, v2RequestIn } from "../entries/summary.ts";
 import { attributesPath, MEMBERS } from "./cluster.ts";
@@ -18,9 +18,8 @@ export function loggedMembers(
   log: MemoryStorage,
 ): readonly Member[] | null {
   if (appliedIndex >= log.lastIndex()) return applied;
-  if (appliedIndex + 1 < log.firstIndex()) return null;
-  const entries = log.entries(appliedIndex + 1, log.lastIndex() + 1, Number.POSITIVE_INFINITY);
-  if (typeof entries !== "object" || !("length" in entries)) return null;
+  const entries = entriesAfter(appliedIndex, log);
+  if (entries === null) return null;
   const added = new ConfChangeFold().applyEntries(entries).members.values();
   const members = new Map([...added, ...applied].map((member) => [attributesPath(member.id), member]));
   for (const entry of entries) {
@@ -31,4 +30,16 @@ export function loggedMembers(
     if (member !== undefined) members.set(path, { ...member, ...parseAttributes(val) });
   }
   return [...members.values()];
+}
+
+/** Whether an entry after `appliedIndex`, or a snapshot that is being restored, may change the membership. */
+export function hasUnappliedConfChange(appliedIndex: number, log: MemoryStorage): boolean {
+  if (appliedIndex >= log.lastIndex()) return false;
+  return entriesAfter(appliedIndex, log)?.some(({ type }) => type !== EntryType.Normal) ?? true;
+}
+
+function entriesAfter(index: number, log: MemoryStorage): readonly Entry[] | null {
+  if (index + 1 < log.firstIndex()) return null;
+  const entries = log.entries(index + 1, log.lastIndex() + 1, Number.POSITIVE_INFINITY);
+  return typeof entries === "object" && "length" in entries ? entries : null;
 }

@@ -3,6 +3,7 @@
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import type { Clock } from "../clock.ts";
 import type { ServerConfig } from "../config.ts";
+import type { Recheck } from "../propose/conf-change-proposer.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberError, type Member, type MemberProbeResult, type Server } from "../server-api.ts";
 import { probePeer } from "./probe-peers.ts";
@@ -37,7 +38,7 @@ export interface ReconfigurerDeps {
     Pick<Server, "members"> & { learners(): readonly NodeId[]; readBarrier(): Promise<void> };
   readonly config: ServerConfig;
   readonly clock: Clock;
-  readonly replica: Pick<Replica, "cluster" | "membership" | "transport">;
+  readonly replica: Pick<Replica, "cluster" | "hasUnappliedConfChange" | "membership" | "transport">;
   readonly readiness: StartReadiness;
   readonly isClosing: () => boolean;
   /** Whether this member has learned of its own removal. */
@@ -90,8 +91,9 @@ export class Reconfigurer {
     const earlier = [...this.#removals].map((one) => one.id);
     this.#removals.add(removal);
     try {
-      if (isChecked) await this.#checkRemoval(id, earlier);
-      await replica.membership.change(ConfChangeType.RemoveNode, id, null);
+      const recheck = isChecked ? this.#removalCheck(id, earlier) : undefined;
+      await recheck?.();
+      await replica.membership.change(ConfChangeType.RemoveNode, id, null, recheck);
     } catch (error) {
       // A member usually learns of its own removal from its peers, before it can apply the entry.
       if (id !== server.id || !isRemoved()) throw error;
@@ -119,10 +121,31 @@ export class Reconfigurer {
     await this.#deps.replica.membership.change(ConfChangeType.UpdateNode, id, encodeMemberContext(member));
   }
 
+  #voters(): Member[] {
+    const { server } = this.#deps;
+    return server.members().filter((member) => !server.learners().includes(member.id));
+  }
+
+  /** Checks a removal once per set of voters, which a request to another member can change before a retry. */
+  #removalCheck(id: NodeId, earlier: readonly NodeId[]): Recheck {
+    let checkedVoters: string | null = null;
+    const check = async (voters: string): Promise<void> => {
+      await this.#checkRemoval(id, earlier);
+      checkedVoters = voters;
+    };
+    return () => {
+      // Wait for a logged change: the leader may have applied it already, and would then accept this removal.
+      if (this.#deps.replica.hasUnappliedConfChange()) return Promise.resolve();
+      const voters = this.#voters()
+        .map((member) => member.id)
+        .join();
+      return voters === checkedVoters ? null : check(voters);
+    };
+  }
+
   /** Checks that a connected quorum remains, whether or not the `earlier` removals in progress succeed. */
   async #checkRemoval(id: NodeId, earlier: readonly NodeId[]): Promise<void> {
-    const { server } = this.#deps;
-    const voters = server.members().filter((member) => !server.learners().includes(member.id));
+    const voters = this.#voters();
     const remaining = voters.filter((member) => member.id !== id);
     if (remaining.length === voters.length) return;
     const enough = quorumOf(remaining.length) + earlier.length;

@@ -133,3 +133,30 @@ test("a queued change is not proposed after it has timed out", async () => {
 
   expect(new Set(submitted.map(({ id }) => id)).size).toBe(1);
 });
+
+test("a change that the leader dropped is not repeated if its recheck fails", async () => {
+  const error = new Error("quorum loss");
+  const recheck = (): Promise<void> | null => (submitted.length === 0 ? null : Promise.reject(error));
+  const outcome = membership.change(ConfChangeType.RemoveNode, parseNodeId("a"), null, recheck);
+  clock.advance(2_000);
+
+  expect(submitted).toHaveLength(1);
+  await expect(outcome).rejects.toBe(error);
+});
+
+test("a change is proposed only after its recheck passes", async () => {
+  const checks = [Promise.resolve()];
+  const outcome = membership.change(
+    ConfChangeType.RemoveNode,
+    parseNodeId("a"),
+    null,
+    () => checks.pop() ?? null,
+  );
+  await Promise.resolve();
+  expect(submitted).toHaveLength(0);
+
+  clock.advance(1_000);
+  expect(submitted).toHaveLength(1);
+  settleLast();
+  await outcome;
+});

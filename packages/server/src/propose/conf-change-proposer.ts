@@ -28,7 +28,14 @@ export interface ConfChangeProposerDeps {
   readonly after: (delayMs: number, callback: () => void) => () => void;
 }
 
+/**
+ * Runs before each proposal of a change. Returns null if the caller's checks still hold. Otherwise the change
+ * is retried after the promise resolves, or fails if it rejects.
+ */
+export type Recheck = () => Promise<void> | null;
+
 interface PendingChange {
+  readonly recheck: Recheck | undefined;
   readonly change: ConfChange;
   readonly settle: (outcome: ConfChangeOutcome) => void;
   sentIn: number;
@@ -50,7 +57,7 @@ export class ConfChangeProposer {
    *
    * @throws {MemberError} if the change is rejected; `E_TIMEOUT` if its outcome is unknown.
    */
-  change(type: ConfChangeType, nodeId: NodeId, context: Uint8Array | null): Promise<void> {
+  change(type: ConfChangeType, nodeId: NodeId, context: Uint8Array | null, recheck?: Recheck): Promise<void> {
     if (this.#stopped) return Promise.reject(stoppedError());
     const suffix = this.#deps.ids.nextSuffix();
     const id = idToHex(this.#deps.ids.high(suffix), suffix % 2 ** 32);
@@ -64,7 +71,7 @@ export class ConfChangeProposer {
         if (outcome === null) resolve();
         else reject(outcome);
       };
-      const pending = { change, settle, sentIn: NOT_SENT };
+      const pending = { change, recheck, settle, sentIn: NOT_SENT };
       this.#pending.set(id, pending);
       if (this.#pending.size === 1) this.#submit(pending);
     });
@@ -111,6 +118,14 @@ export class ConfChangeProposer {
   }
 
   #submit(pending: PendingChange): void {
+    const rechecked = pending.recheck?.();
+    if (rechecked) {
+      rechecked.then(
+        () => this.#submitLater(pending),
+        (error: MemberError) => this.settle(pending.change.id, error),
+      );
+      return;
+    }
     if (this.#deps.submit(pending.change) !== "ok") {
       this.#submitLater(pending);
       return;

@@ -16,7 +16,7 @@ import type { Store } from "@kv/store";
 import { Applier } from "../apply/applier.ts";
 import type { Bootstrapped } from "../start/bootstrap.ts";
 import type { FirstContact } from "../start/checks/first-contact.ts";
-import { loggedMembers } from "../cluster/logged-members.ts";
+import { hasUnappliedConfChange, loggedMembers } from "../cluster/logged-members.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import {
   dialOptions,
@@ -273,6 +273,10 @@ export class Replica {
   /** Returns the members according to the whole raft log, or null while a snapshot is being restored. */
   loggedMembers(): readonly Member[] | null {
     return loggedMembers(this.cluster.members(), this.applier.index, this.#started.memory);
+  }
+
+  hasUnappliedConfChange(): boolean {
+    return hasUnappliedConfChange(this.applier.index, this.#started.memory);
   }
 
   /** Serves the transport's routes on the peer port. */
