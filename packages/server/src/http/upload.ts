@@ -3,6 +3,7 @@
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
+import { parseCredentials } from "../auth/credentials.ts";
 import { uploadBudget, type Uploader } from "../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./engine/abort-check.ts";
 import { joinLatin1 } from "./engine/kv/body-text.ts";
@@ -25,12 +26,20 @@ export class Upload implements Uploader {
   readonly #limitBytes: number;
   readonly #chunks: Uint8Array[] = [];
   #reject: ((error: EtcdError) => void) | null = null;
+  #caller: string | undefined;
   #isReleased = false;
   #reservedBytes = 0;
 
   constructor(request: HttpRequest, limitBytes: number) {
     this.#request = request;
     this.#limitBytes = limitBytes;
+  }
+
+  /** The user name, or the address of a guest. */
+  get caller(): string {
+    const request = this.#request;
+    return (this.#caller ??=
+      parseCredentials(request.header("authorization") ?? "")?.name ?? request.remote.address);
   }
 
   /**

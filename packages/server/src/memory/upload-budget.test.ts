@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { ManualClock } from "../server.test.support.ts";
 import { UploadBudget } from "./upload-budget.ts";
 
-const newUpload = () => ({ evict: vi.fn<() => void>() });
+const newUpload = (caller = "ann") => ({ caller, evict: vi.fn<() => void>() });
 
 function setUp() {
   const clock = new ManualClock();
@@ -45,4 +45,18 @@ test("evicts an upload only if it is slow and keeps another waiting", () => {
   clock.advance(5_000);
 
   expect(a.evict).toHaveBeenCalledOnce();
+});
+
+test("an upload waits for only one of another caller's stalled uploads", async () => {
+  const { budget, a } = setUp();
+  void budget.reserve(a, 11);
+  void budget.reserve(newUpload(), 10);
+  for (let i = 0; i < 20; i++) void budget.reserve(newUpload(), 1);
+  const other = newUpload("bob");
+  const admitted = budget.reserve(other, 1);
+
+  budget.release(a);
+
+  expect(await Promise.race([admitted, Promise.resolve("waiting")])).toBeUndefined();
+  expect(budget.reserve(other, 50)).toBeNull();
 });

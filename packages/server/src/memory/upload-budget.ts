@@ -15,6 +15,8 @@ const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
 
 /** An upload, as the budget sees it. */
 export interface Uploader {
+  /** Identifies the client. Callers get the overdraft in round-robin order. */
+  readonly caller: string;
   /** Fails the upload unless its body is complete. */
   evict(): void;
 }
@@ -56,6 +58,7 @@ export class UploadBudget {
     if (upload === this.#overdraft) {
       this.#overdraft = null;
       this.#cancelProgressCheck?.();
+      this.#passOverdraft(upload.caller);
     } else this.#usedBytes -= this.#bytesOf(upload);
     this.#pacer.allocated(this.#bytesOf(upload));
     this.#heldBytes.delete(upload);
@@ -69,14 +72,28 @@ export class UploadBudget {
   #tryReserve(upload: Uploader, sizeBytes: number): boolean {
     if (upload !== this.#overdraft) {
       if (this.#usedBytes + sizeBytes <= this.#capacityBytes) this.#usedBytes += sizeBytes;
-      else if (this.#overdraft === null) {
-        this.#overdraft = upload;
-        this.#usedBytes -= this.#bytesOf(upload);
-        this.#watchProgress(upload);
-      } else return false;
+      else if (this.#overdraft === null) this.#grantOverdraft(upload);
+      else return false;
     }
     this.#heldBytes.set(upload, this.#bytesOf(upload) + sizeBytes);
     return true;
+  }
+
+  /** Moves the previous caller's uploads to the end of the queue, and grants the overdraft to the first upload. */
+  #passOverdraft(previousCaller: string): void {
+    const requeued = [...this.#waiting].filter(([{ caller }]) => caller === previousCaller);
+    for (const [upload, waiter] of requeued) {
+      this.#waiting.delete(upload);
+      this.#waiting.set(upload, waiter);
+    }
+    const [next] = this.#waiting.keys();
+    if (next !== undefined) this.#grantOverdraft(next);
+  }
+
+  #grantOverdraft(upload: Uploader): void {
+    this.#overdraft = upload;
+    this.#usedBytes -= this.#bytesOf(upload);
+    this.#watchProgress(upload);
   }
 
   #watchProgress(upload: Uploader): void {
