@@ -5,6 +5,7 @@ import { EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { Authorizer } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
+import { NotRootError, requireRoot } from "./require-root.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "./responses.ts";
 import type { AdminHooks } from "./admin-hooks.ts";
 
@@ -27,15 +28,16 @@ export function logLevelHandler(
 ): HttpHandler {
   return async (request) => {
     if (request.method !== "PUT") return methodNotAllowed("PUT");
-    let isRoot: boolean;
+    let word: string | null;
     try {
-      isRoot = await deps.authorizer.isRoot(request.header("authorization"), request);
+      await requireRoot(deps.authorizer, request);
+      word = await readLevel(request);
+      await requireRoot(deps.authorizer, request);
     } catch (error) {
+      if (error instanceof NotRootError) return noRootResponse();
       if (error instanceof EtcdError) return internalError(); // the password check queue is full
       throw error;
     }
-    if (!isRoot) return noRootResponse();
-    const word = await readLevel(request);
     if (word === null) return messageResponse(400, "Invalid json body");
     const level = view.setLogLevel(word);
     if (level === null) return messageResponse(400, `Invalid log level ${word}`);

@@ -266,3 +266,34 @@ describe("a request delayed by its password check", () => {
     expect((await sendAndWait(method, "/v2/keys/a?value=1", signal, waitMs)).status).toBe(200);
   });
 });
+
+test.each([
+  ["PUT", "/v2/auth/users/new", '{"user":"new","password":"pw","roles":["root"]}'],
+  ["PUT", "/v2/auth/roles/new", '{"role":"new"}'],
+  ["DELETE", "/v2/auth/roles/guest", "{}"],
+  ["DELETE", "/v2/auth/enable", "{}"],
+  ["POST", "/v2/members", '{"peerURLs":["http://127.0.0.1:1"]}'],
+  ["PUT", "/v2/members/1", '{"peerURLs":["http://127.0.0.1:1"]}'],
+  ["DELETE", "/v2/members/1", "{}"],
+  ["PUT", "/config/local/log", '{"Level":"DEBUG"}'],
+])("%s %s is denied if its user is removed before the body arrives", async (method, url, text) => {
+  await enable();
+  await send("PUT", "/v2/auth/users/admin", '{"user":"admin","password":"pw","roles":["root"]}', ROOT);
+  const headers = {
+    authorization: as("admin", "pw"),
+    "content-type": "application/json",
+    "content-length": String(text.length),
+  };
+  const body = vi.fn<() => Promise<Uint8Array>>(async () => {
+    await send("DELETE", "/v2/auth/users/admin", "", ROOT);
+    return Buffer.from(text);
+  });
+  const chunks = (async function* () {
+    yield await body();
+  })();
+
+  const response = await handler({ ...fakeRequest(method, url, { headers }), body, chunks });
+
+  expect(body).toHaveBeenCalledOnce();
+  expect([response.status, await bodyOf(response)]).toEqual([401, DENIED]);
+});

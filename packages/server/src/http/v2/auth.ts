@@ -26,6 +26,7 @@ import {
 } from "../responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
 import { drainBody } from "../drain-body.ts";
+import { NotRootError, requireRoot } from "../require-root.ts";
 
 /** The first cluster version in which all members support auth. */
 const FIRST_VERSION = "2.1.0";
@@ -87,6 +88,7 @@ export class AuthHandler {
       if (request.method === "PUT")
         return isUser ? this.#putUser(request, name) : this.#putRole(request, name);
       await drainBody(request);
+      await requireRoot(this.#authorizer, request);
       await (isUser ? this.#store.deleteUser(name) : this.#store.deleteRole(name));
       return this.#empty();
     });
@@ -96,6 +98,7 @@ export class AuthHandler {
     if (request.method === "GET") return this.#json(200, `{"enabled":${this.#store.isEnabled}}`);
     return this.#asRoot(request, ITEM_METHODS, async () => {
       await drainBody(request);
+      await requireRoot(this.#authorizer, request);
       if (request.method === "PUT") await this.#store.enable();
       else await this.#store.disable();
       return this.#empty();
@@ -106,7 +109,7 @@ export class AuthHandler {
   async #asRoot(request: HttpRequest, methods: readonly string[], handler: Handler): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return methodNotAllowed(methods.join(","));
     try {
-      if (!(await this.#authorizer.isRoot(request.header("authorization"), request))) return noRootResponse();
+      await requireRoot(this.#authorizer, request);
       const response = await handler();
       if (request.method !== "GET" && response.status < 300) logChange(request, this.#logger);
       return response;
@@ -138,6 +141,7 @@ export class AuthHandler {
 
   async #putUser(request: HttpRequest, name: string): Promise<HttpResponse> {
     const change = await readBody(request, userChangeSchema);
+    await requireRoot(this.#authorizer, request);
     if (change === null) return this.#message(400, INVALID_JSON);
     if (change.name !== name) return this.#message(400, "User JSON name does not match the name in the URL");
     const hasRoles = (change.roles ?? []).length > 0;
@@ -159,6 +163,7 @@ export class AuthHandler {
 
   async #putRole(request: HttpRequest, name: string): Promise<HttpResponse> {
     const role = await readBody(request, roleSchema);
+    await requireRoot(this.#authorizer, request);
     if (role === null) return this.#message(400, INVALID_JSON);
     if (role.name !== name) return this.#message(400, "Role JSON name does not match the name in the URL");
     const isNew =
@@ -197,6 +202,7 @@ export class AuthHandler {
   }
 
   #fail(error: unknown): HttpResponse {
+    if (error instanceof NotRootError) return noRootResponse();
     if (error instanceof AuthError) return this.#message(STATUS[error.code], error.message);
     // the client has disconnected
     if (error instanceof HttpBodyError && error.code === "aborted") throw error;

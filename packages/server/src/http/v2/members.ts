@@ -20,6 +20,7 @@ import {
 import { logChange } from "../audit-log.ts";
 import { MemberRequestError, readPeerUrls } from "../member-request.ts";
 import { drainBody } from "../drain-body.ts";
+import { NotRootError, requireRoot } from "../require-root.ts";
 
 /** The errors whose message is returned to the client. */
 const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {
@@ -78,7 +79,7 @@ export class MembersHandler {
 
   async #asRoot(request: HttpRequest, change: () => Promise<HttpResponse>): Promise<HttpResponse> {
     try {
-      if (!(await this.#authorizer.isRoot(request.header("authorization"), request))) return noRootResponse();
+      await requireRoot(this.#authorizer, request);
       const response = await change();
       if (response.status < 300) logChange(request, this.#logger);
       return response;
@@ -88,7 +89,7 @@ export class MembersHandler {
   }
 
   async #add(request: HttpRequest): Promise<HttpResponse> {
-    return this.#json(201, memberJson(await this.#server.addMember(await readPeerUrls(request))));
+    return this.#json(201, memberJson(await this.#server.addMember(await this.#readPeerUrls(request))));
   }
 
   async #removeOrUpdate(request: HttpRequest, name: string): Promise<HttpResponse> {
@@ -98,8 +99,9 @@ export class MembersHandler {
     try {
       if (request.method === "DELETE") {
         await drainBody(request);
+        await requireRoot(this.#authorizer, request);
         await this.#server.removeMember(id);
-      } else await this.#server.updateMember(id, await readPeerUrls(request));
+      } else await this.#server.updateMember(id, await this.#readPeerUrls(request));
       return { status: 204, headers: this.#headers, body: null };
     } catch (error) {
       const code = error instanceof MemberError ? error.code : null;
@@ -108,6 +110,12 @@ export class MembersHandler {
       if (code !== "E_ID_REMOVED" || request.method !== "DELETE") throw error;
       return messageResponse(410, `Member permanently removed: ${id}`, this.#headers);
     }
+  }
+
+  async #readPeerUrls(request: HttpRequest): Promise<readonly string[]> {
+    const urls = await readPeerUrls(request);
+    await requireRoot(this.#authorizer, request);
+    return urls;
   }
 
   #json(status: number, json: string): HttpResponse {
@@ -120,6 +128,7 @@ export class MembersHandler {
 
   /** Converts an error to a response. etcd has none but 500 for timeouts and shutdown. */
   #fail(error: unknown): HttpResponse {
+    if (error instanceof NotRootError) return noRootResponse();
     if (error instanceof MemberRequestError)
       return messageResponse(error.status, error.message, this.#headers);
     if (error instanceof HttpBodyError) {
