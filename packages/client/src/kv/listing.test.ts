@@ -49,14 +49,40 @@ describe("Queue.take with listings", () => {
     }
     await using item = await queue.take();
     expect(item.value).toBe("item 40");
-    expect(paths.filter((path) => path.includes("recursive=true"))).toEqual([]);
+    expect(paths.filter((path) => path.includes("recursive=true") && !path.includes("limit="))).toEqual([]);
+  });
+
+  it("delivers each item once to competing consumers, and wakes one for a returned item", async () => {
+    await using server = await startTestServer();
+    const open = (): Queue => new Queue(server.client, "/q", { ttl: 60 });
+    const taking = Promise.all([open().take(), open().take(), open().take()]);
+    for (const value of "abc") await open().put(value);
+    const items = await taking;
+    expect(items.map(({ value }) => value).toSorted()).toEqual(["a", "b", "c"]);
+    const waiting = open().take();
+    await items[0].done();
+    await items[1].close();
+    expect((await waiting).value).toBe(items[1].value);
+  });
+
+  it("needs four requests to put, take and complete an item", async () => {
+    await using server = await startTestServer();
+    const paths: string[] = [];
+    await using client = new Client({ endpoints: [server.url], onRequest: ({ path }) => paths.push(path) });
+    const queue = new Queue(client, "/q", { ttl: 600 });
+    await queue.put("a");
+    const item = await queue.take();
+    await item.done();
+    await item.close();
+    expect(paths.filter((path) => path !== "/kv/features")).toHaveLength(4);
+    for (const key of ["/q/items", "/q/claims"]) expect(await collect(client.keys.list(key))).toEqual([]);
   });
 
   it("takes an imported item first although its key is on a later page", async () => {
     await using server = await startTestServer();
     const queue = new Queue(server.client, "/q", { ttl: 60 });
     await server.client.keys.set("/q/items/00000000000000900000", "imported");
-    for (let i = 0; i < 40; i++) await queue.put("local");
+    for (let i = 0; i < 70; i++) await queue.put("local");
     await using item = await queue.take();
     expect(item.value).toBe("imported");
   });

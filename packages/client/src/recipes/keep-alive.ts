@@ -75,6 +75,7 @@ export class KeepAlive {
   #cancelLease: () => void;
   #deadlineMs = Infinity;
   #isRemoved = false;
+  #isRemoving = false;
   #isStopped = false;
 
   private constructor(client: Client, heartbeat: Heartbeat) {
@@ -161,6 +162,19 @@ export class KeepAlive {
     }
   }
 
+  /** Runs `remove`, which returns true if it has deleted the key. A heartbeat that races with it is no loss. */
+  async removeWith(remove: () => Promise<boolean>): Promise<boolean> {
+    this.#isRemoving = true;
+    try {
+      if (!(await remove())) return false;
+      this.#isRemoved = true;
+      await this.stop();
+      return true;
+    } finally {
+      this.#isRemoving = false;
+    }
+  }
+
   /** Starts rounds at a fixed rate, so that a slow response does not delay the next refresh. */
   async #run(): Promise<void> {
     const { clock } = this.#client;
@@ -197,7 +211,7 @@ export class KeepAlive {
       } catch (error) {
         cancelLease();
         if (signal.aborted || this.#ended.signal.aborted) return;
-        if (!isRetryable(error)) return this.#lose(error);
+        if (!isRetryable(error) && !this.#isRemoving) return this.#lose(error);
       }
       await pause(clock, backoffMs(failures, random), signal).catch(() => undefined);
     }
@@ -235,7 +249,8 @@ export class KeepAlive {
   }
 }
 
-function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
+/** Returns the requests that refresh and delete a key with a TTL. */
+export function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
   const { key, value, ttl } = own;
   const refresh = async (limits: RequestOptions): Promise<void> => {
     // A refresh is idempotent, so it can fail over immediately after an unknown outcome.

@@ -6,7 +6,8 @@ import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import type { WatchOptions } from "../watch.ts";
 
-const POLL_INTERVAL_MS = 30_000;
+/** How often a waiter reads again without an event. */
+export const POLL_INTERVAL_MS = 30_000;
 
 /**
  * Resolves after an event, a gap or 30 seconds, whichever comes first.

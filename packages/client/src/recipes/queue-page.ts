@@ -3,6 +3,7 @@
 import type { Client } from "../client.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import type { ListOptions } from "../kv/listing.ts";
+import { cleanKey } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
 
 /** The unclaimed items at the head of a queue, and a store index up to which all changes are included. */
@@ -11,8 +12,8 @@ export interface QueueHead {
   readonly etcdIndex: number;
 }
 
-/** How many unclaimed items to read. Competing consumers claim some of them first. */
-const PAGE_ITEMS = 32;
+/** How many claims and items to read at first. */
+const PAGE_KEYS = 64;
 const NAME_DIGITS = 20;
 
 /**
@@ -24,19 +25,25 @@ export async function readHead(
   directory: string,
   signal: AbortSignal | undefined,
 ): Promise<QueueHead | null> {
-  const items = `${directory}/items`;
+  const items = cleanKey(`${directory}/items`);
+  const claims = cleanKey(`${directory}/claims`);
   try {
-    const claims = await readPage(client, `${directory}/claims`, { signal });
-    const page = await readPage(client, items, { limit: claims.nodes.length + PAGE_ITEMS, signal });
-    const claimed = new Set(claims.nodes.filter(({ dir }) => !dir).map(({ key }) => nameOf(key)));
-    const free = page.nodes.filter(({ key, dir }) => !dir && !claimed.has(nameOf(key)));
-    if (page.more) {
-      // Items imported from another cluster are the oldest, but can be named after higher indexes.
-      const after = `${items}/${String(page.index).padStart(NAME_DIGITS, "0")}`;
-      const { nodes } = await readPage(client, items, { after, limit: 1, signal });
-      if (free.length === 0 || nodes.some(({ createdIndex }) => createdIndex <= page.index)) return null;
+    for (let limit = PAGE_KEYS; ; limit *= 4) {
+      // Claims sort before items, so a page that has an item has all claims.
+      const page = await readPage(client, directory, { recursive: true, limit, signal });
+      const filesIn = (parent: string): Node[] =>
+        page.nodes.filter(({ key, dir }) => !dir && key === `${parent}/${nameOf(key)}`);
+      const claimed = new Set(filesIn(claims).map(({ key }) => nameOf(key)));
+      const free = filesIn(items).filter(({ key }) => !claimed.has(nameOf(key)));
+      if (page.more) {
+        if (free.length === 0) continue;
+        // Items imported from another cluster are the oldest, but can be named after higher indexes.
+        const after = `${items}/${String(page.index).padStart(NAME_DIGITS, "0")}`;
+        const { nodes } = await readPage(client, items, { after, limit: 1, signal });
+        if (nodes.some(({ createdIndex }) => createdIndex <= page.index)) return null;
+      }
+      return { free, etcdIndex: page.index };
     }
-    return { free, etcdIndex: claims.index };
   } catch (error) {
     const { NotImplemented, NotDirectory, Unauthorized } = EtcdErrorCode;
     if (isCode(error, NotImplemented, NotDirectory, Unauthorized)) return null;
@@ -54,7 +61,7 @@ async function readPage(
   directory: string,
   options: ListOptions,
 ): Promise<{ readonly nodes: readonly Node[]; readonly index: number; readonly more: boolean }> {
-  const listing = client.keys.list(directory, { ...options, values: false });
+  const listing = client.keys.list(directory, { ...options, values: false, stale: false });
   const nodes: Node[] = [];
   try {
     for await (const node of listing) nodes.push(node);

@@ -9,19 +9,43 @@
 //
 // Only `done` deletes an item, so every item is delivered at least once. Delivery requires both a claim and
 // an existing item, so an item is redelivered only after its claim is released or lost.
+//
+// At feature level 1, claiming and completing are one transaction each. All consumers want the oldest item, so
+// one that loses a race backs off.
 
 import type { Client } from "../client.ts";
+import { pause } from "../clock.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { isRetryable, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, checkTtl, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
+import {
+  KeepAlive,
+  checkTtl,
+  tryCleanup,
+  isLost,
+  keyHeartbeat,
+  permanentCause,
+  removeOwn,
+} from "./keep-alive.ts";
+import type { Heartbeat, OwnKey } from "./keep-alive.ts";
+import { rethrowAsOutage } from "./leased-key.ts";
+import { waitForItem } from "./queue-wait.ts";
 import { byAge } from "./lock.ts";
 import { nextChange } from "./next-change.ts";
 import { nameOf, readHead } from "./queue-page.ts";
 import type { QueueHead } from "./queue-page.ts";
 import { randomUuid } from "./uuid.ts";
+
+/** The largest contention window, which bounds the delay of an item while a consumer is idle. */
+const MAX_WINDOW_MS = 1_000;
+const MIN_WINDOW_MS = 250;
+/** The share of the window that applies with a backlog, where waiting costs throughput. */
+const BACKLOG_SHARE = 0.3;
+/** The factors by which a lost race widens the window and a won race narrows it. */
+const WINDOW_GROWTH = 4;
+const WINDOW_DECAY = 0.8;
 
 /** Options for {@link Queue}. */
 export interface QueueOptions {
@@ -44,9 +68,12 @@ export class QueueItem implements AsyncDisposable {
   readonly #client: Client;
   readonly #key: string;
   readonly #claim: KeepAlive;
+  /** The claim's key, if the server supports transactions. */
+  readonly #own: OwnKey | undefined;
 
   /** Use {@link Queue.take} to claim an item. */
-  constructor(client: Client, item: Node, claim: KeepAlive) {
+  constructor(client: Client, item: Node, claim: KeepAlive, own?: OwnKey) {
+    this.#own = own;
     this.value = item.value ?? "";
     this.index = item.createdIndex;
     this.#client = client;
@@ -69,9 +96,17 @@ export class QueueItem implements AsyncDisposable {
    */
   async done(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     const { signal } = options;
+    if (this.#own !== undefined) {
+      const { key, value } = this.#own;
+      const txn = this.#client.txn().check({ key, value }).delete(key).delete(this.#key);
+      const commit = async (): Promise<boolean> =>
+        (await txn.commit({ idempotent: true, signal }).catch(rethrowAsOutage)).ok;
+      if (await this.#claim.removeWith(() => retry(this.#client, signal, commit))) return;
+    }
     try {
       await retry(this.#client, signal, async () => {
-        if (this.signal.aborted && !(await this.#isStillThere(signal))) return;
+        const mayBeLost = this.signal.aborted || this.#own !== undefined;
+        if (mayBeLost && !(await this.#isStillThere(signal))) return;
         await this.#client.keys.delete(this.#key, { idempotent: true, signal });
       });
     } catch (error) {
@@ -108,6 +143,9 @@ export class Queue {
   readonly #directory: string;
   readonly #ttl: number;
   #isPaged: boolean | null = null;
+  #hasTransactions = false;
+  /** The contention window, from which each backoff is drawn. */
+  #windowMs = 0;
 
   /** @throws {ClientError} E_CONFIG if `ttl` is not a positive integer */
   constructor(client: Client, directory: string, { ttl }: QueueOptions) {
@@ -138,8 +176,32 @@ export class Queue {
    */
   async take(options: Pick<RequestOptions, "signal"> = {}): Promise<QueueItem> {
     const { signal } = options;
-    for (;;) {
+    for (let sawItem = false; ;) {
       const { free, etcdIndex } = await this.#readFree(signal);
+      if (this.#hasTransactions) {
+        const item = free[0] === undefined ? null : await this.#claim(free[0], signal);
+        const delayMs = (): number => this.#windowMs * this.#client.random();
+        if (item !== null) {
+          this.#windowMs *= WINDOW_DECAY;
+          return item;
+        }
+        if (free.length > 0 || sawItem)
+          this.#windowMs = Math.min(MAX_WINDOW_MS, Math.max(MIN_WINDOW_MS, this.#windowMs * WINDOW_GROWTH));
+        sawItem = false;
+        if (free.length > 0)
+          await pause(
+            this.#client.clock,
+            delayMs() * BACKLOG_SHARE,
+            [signal ?? [], this.#client.closed].flat(),
+          );
+        else
+          sawItem = await waitForItem(this.#client, this.#directory, {
+            from: etcdIndex + 1,
+            delayMs,
+            signal,
+          });
+        continue;
+      }
       for (const node of free) {
         const item = await this.#claim(node, signal);
         if (item !== null) return item;
@@ -165,7 +227,10 @@ export class Queue {
   /** Probes the server's features once. If the probe fails, the v2 read that follows reports the problem. */
   async #hasListings(signal: AbortSignal | undefined): Promise<boolean> {
     try {
-      return (this.#isPaged ??= (await this.#client.features({ signal })).features.includes("list"));
+      if (this.#isPaged !== null) return this.#isPaged;
+      const { level, features } = await this.#client.features({ signal });
+      this.#hasTransactions = level >= 1;
+      return (this.#isPaged = features.includes("list"));
     } catch (error) {
       if (!isRetryable(error) && signal?.aborted !== true) this.#isPaged = false;
       return false;
@@ -181,6 +246,7 @@ export class Queue {
     };
     let claim: KeepAlive;
     try {
+      if (this.#hasTransactions) return await this.#claimAtomically(node, own, signal);
       await this.#createClaim(own, signal);
       // Rejects with E_LOST if another consumer owns the claim.
       claim = await KeepAlive.start(this.#client, own, signal);
@@ -208,6 +274,28 @@ export class Queue {
       signal?.throwIfAborted(); // The abort takes precedence if the claim was also lost, as after a VM pause.
       throw error;
     }
+  }
+
+  /** Claims an item with a transaction that doubles as the first heartbeat. Throws E_LOST if the race is lost. */
+  async #claimAtomically(node: Node, own: OwnKey, signal: AbortSignal | undefined): Promise<QueueItem> {
+    const { key, value, ttl } = own;
+    const heartbeat = keyHeartbeat(this.#client, own);
+    const txn = this.#client.txn().check({ key, exists: false }).check({ key: node.key, exists: true });
+    txn.get(node.key).get(key).set(key, value, { ttl });
+    let item = node;
+    const refresh: Heartbeat["refresh"] = async (limits) => {
+      if (item !== node) return heartbeat.refresh(limits);
+      const {
+        ok,
+        reads: [found, claim],
+      } = await txn.commit({ ...limits, idempotent: true }).catch(rethrowAsOutage);
+      if (!found || (!ok && claim?.value !== value)) throw new Error("another consumer has the item");
+      item = found;
+      // If an earlier attempt created the claim, its TTL is already running.
+      if (!ok) await heartbeat.refresh(limits);
+    };
+    const claim = await KeepAlive.start(this.#client, { ...heartbeat, refresh }, signal);
+    return new QueueItem(this.#client, item, claim, own);
   }
 
   async #createClaim(
