@@ -157,6 +157,7 @@ export class KeepAlive {
       if (isClosed(lost.reason)) this.#client.closed.throwIfAborted();
       // The lease timer keeps running after a failure, which bounds any later call.
       if (!lost.aborted) throw error;
+      await this.remove({ signal });
     } finally {
       release();
     }

@@ -166,12 +166,12 @@ export class LeasedKey implements HeldKey {
       if (this.#nextValue !== null)
         await removeOwn(this.#client, { key: this.#own.key, value: this.#nextValue }, limits);
     };
-    if (lost.aborted && (await removeLost(this.#client, remove))) return;
     try {
       await retry(this.#client, ended, () => remove({ signal: ended }));
     } catch (error) {
       this.#client.closed.throwIfAborted();
       if (!ended.aborted) throw error;
+      if (lost.aborted) await removeLost(this.#client, remove);
     }
   }
 }

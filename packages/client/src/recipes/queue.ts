@@ -42,7 +42,7 @@ import { randomUuid } from "./uuid.ts";
 const MAX_WINDOW_MS = 1_000;
 const MIN_WINDOW_MS = 250;
 /** The share of the window that applies with a backlog, where waiting costs throughput. */
-const BACKLOG_SHARE = 0.3;
+const BACKLOG_SHARE = 0.6;
 /** The factors by which a lost race widens the window and a won race narrows it. */
 const WINDOW_GROWTH = 4;
 const WINDOW_DECAY = 0.8;
