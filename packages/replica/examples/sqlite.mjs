@@ -11,8 +11,8 @@ import { CommandError } from "@kv/replica";
 // These result codes depend only on the command and the data: ERROR, TOOBIG, CONSTRAINT, MISMATCH and RANGE.
 // Others, such as FULL and IOERR, are local to one member, which must stop.
 const REJECTED_CODES = new Set([1, 18, 19, 20, 25]);
-// Other statements, such as COMMIT, PRAGMA and CREATE TEMP TABLE, change state that no snapshot contains.
-const ALLOWED = /^\s*(?:insert|replace|update|delete|select|with|alter|drop|create(?!\s+temp))\b/i;
+// Other statements, such as COMMIT and PRAGMA, change state that no snapshot contains.
+const ALLOWED = /^\s*(?:insert|replace|update|delete|select|with|alter|drop|create)\b/i;
 // These functions can depend on the clock, randomness or the connection. Pass their values as parameters.
 const NONDETERMINISTIC = `random randomblob changes total_changes last_insert_rowid current_date current_time
   current_timestamp date time datetime julianday unixepoch strftime timediff`.split(/\s+/);
@@ -43,6 +43,8 @@ export class SqliteMachine {
     this.#db.exec("BEGIN");
     try {
       const rows = statements.map(([sql, ...parameters]) => this.#prepare(sql).all(...parameters));
+      if (this.#db.prepare("SELECT 1 FROM temp.sqlite_schema").get() !== undefined)
+        throw new CommandError("snapshots do not contain temporary tables, views or triggers");
       this.#db.exec("COMMIT");
       return rows;
     } catch (error) {

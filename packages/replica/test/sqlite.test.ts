@@ -50,6 +50,9 @@ test("passes checkMachine", async () => {
 test.for<unknown>([
   null,
   ["COMMIT"],
+  ["CREATE TEMP TABLE u (a)"],
+  ["CREATE TABLE temp.u (a)"],
+  ["CREATE /* comment */ TEMP VIEW u AS SELECT 1"],
   ["SELECT FROM"],
   ["SELECT 1; SELECT 2"],
   ["SELECT ?", 1, 2],
