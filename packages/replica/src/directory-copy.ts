@@ -1,4 +1,5 @@
-// Keeps a copy of a data directory from disturbing the cluster that it was copied from.
+// Keeps a copy of a data directory from disturbing the cluster that it was copied from, and a directory from
+// joining a cluster that was created again under the same ID.
 
 import { ConfChangeType, EntryType, NONE } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
@@ -22,22 +23,30 @@ export function isNewlyForced({ log }: OpenedStorage): boolean {
 
 /**
  * Checks that no other process runs as this member, at its configured URL or at one that it or a peer has stored.
- * The caller must not serve its own status yet.
+ * Also checks that the reachable members share this member's log history. The caller must not serve its own
+ * status yet.
  *
  * @throws {StartError} E_CLUSTER
  */
-export async function checkNotRunning(
+export async function checkRunningMembers(
   settings: Settings,
   { clusterId, id, nodeId }: Identity,
-  { members }: StoredMembership,
+  { members, firstNonce }: StoredMembership,
 ): Promise<void> {
   const options = { tls: settings.tls, timeoutMs: STATUS_TIMEOUT_MS };
   const visited = new Set<string>();
   const visit = async (url: string | undefined): Promise<void> => {
     if (url === undefined || visited.has(url)) return;
     visited.add(url);
-    const status = await fetchStatus(url, NONE, options).catch(() => null); // members may be down
+    const status = await fetchStatus(url, nodeId, options).catch(() => null); // members may be down
     if (status?.clusterId !== clusterId) return;
+    if (firstNonce !== null && status.firstNonce !== null && status.firstNonce !== firstNonce) {
+      throw new StartError(
+        "E_CLUSTER",
+        `${id} and ${status.id} at ${url} have unrelated raft logs, because members with empty directories ` +
+          "created the cluster again: stop all members, and force a new cluster from the directory to keep",
+      );
+    }
     const own = status.members.find((member) => member.id === id);
     if (own !== undefined && own.nodeId !== nodeId) return; // this member was replaced, and stops as removed
     if (status.id !== id) return visit(own?.address);

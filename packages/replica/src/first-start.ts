@@ -1,5 +1,7 @@
 // The checks and requests of a member whose WAL is empty: it either creates the cluster or joins it.
 
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { NONE, type NodeId } from "@kv/raft";
 import { StartError } from "./errors.ts";
@@ -38,6 +40,26 @@ export async function checkBootstrap(settings: Settings, identity: Identity): Pr
       );
     }
   }
+}
+
+/**
+ * Checks that a confirmed initial member still has its WAL. Otherwise it would bootstrap again with an empty state.
+ *
+ * @throws {StartError} E_DIRECTORY
+ */
+export async function checkWalExists(dir: string, { id, bootstrap, isUnconfirmed }: Identity): Promise<void> {
+  if (bootstrap === null || isUnconfirmed === true) return;
+  const walDir = join(dir, "member", "wal");
+  const names = await readdir(walDir).catch((error: unknown) => {
+    if (error instanceof Error && "code" in error && error.code === "ENOENT") return [];
+    throw error;
+  });
+  if (names.some((name) => name.endsWith(".wal"))) return;
+  throw new StartError(
+    "E_DIRECTORY",
+    `${id} has run before, but has no WAL in ${walDir}: restore a backup, or call removeMember("${id}") on ` +
+      "another member, then start with an empty directory and join: true",
+  );
 }
 
 /** Returns an error if a peer's status shows that the member `id` has run before. */

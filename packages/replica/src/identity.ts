@@ -22,7 +22,7 @@ export interface Identity {
   readonly nodeId: NodeId;
   /** The members that the cluster was created with, or null if this member joined or was restored. */
   readonly bootstrap: readonly MemberRecord[] | null;
-  /** Set from an initial member's bootstrap until it first knows a leader. See bootstrap-guard.ts. */
+  /** Set from an initial member's bootstrap until it knows a leader or, if alone, has a WAL. See bootstrap-guard.ts. */
   readonly isUnconfirmed?: boolean | undefined;
   /** The cluster ID in the WAL, if a forced new cluster has changed `clusterId`. */
   readonly walClusterId?: NodeId | undefined;
@@ -61,7 +61,7 @@ export function initialIdentity({ cluster, id, members }: Settings): Identity {
     nodeId: hashedId([clusterId, name]),
     address,
   }));
-  return { cluster, clusterId, id, nodeId: hashedId([clusterId, id]), bootstrap };
+  return { cluster, clusterId, id, nodeId: hashedId([clusterId, id]), bootstrap, isUnconfirmed: true };
 }
 
 /** Returns the identity of a joining member. Its raft ID is random, so that its name can be reused safely. */

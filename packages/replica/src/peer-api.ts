@@ -38,6 +38,8 @@ export interface PeerStatus {
   readonly isRemoved: boolean;
   /** Empty if the peer runs an older version. */
   readonly members: readonly MemberRecord[];
+  /** See `StoredMembership.firstNonce`. Also null if the query has no raft ID. */
+  readonly firstNonce: number | null;
 }
 
 /** A request to join. */
@@ -61,6 +63,7 @@ const STATUS = z.object({
   started: z.array(z.string()),
   isRemoved: z.boolean(),
   members: z.array(MEMBER).default([]),
+  firstNonce: z.number().nullable().default(null),
 });
 const JOIN_REQUEST = z.object({ clusterId: NODE_ID, member: MEMBER, format: z.int().default(1) });
 const JOIN_RESPONSE = z.object({ outcome: z.enum(["added", "rejected", "retry"]), reason: z.string() });
@@ -93,7 +96,7 @@ export function peerHandler({
       .map((member) => member.id);
     const isRemoved =
       caller !== undefined && (replica.isRemoved(caller) || stored?.removed.has(caller) === true);
-    return { cluster, clusterId, id, started, isRemoved, members };
+    return { cluster, clusterId, id, started, isRemoved, members, firstNonce: stored?.firstNonce ?? null };
   };
   const join = async (request: HttpRequest): Promise<JoinResponse> => {
     const body = await readJoinRequest(request);

@@ -8,8 +8,8 @@ import { kvEngine } from "@kv/server";
 import { lockDirectory, nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
 import { writeBackup } from "./backup.ts";
 import { connect } from "./connect.ts";
-import { checkNotRunning, isNewlyForced } from "./directory-copy.ts";
-import { checkBootstrap, discoverClusterId, joinCluster } from "./first-start.ts";
+import { checkRunningMembers, isNewlyForced } from "./directory-copy.ts";
+import { checkBootstrap, checkWalExists, discoverClusterId, joinCluster } from "./first-start.ts";
 import {
   initialIdentity,
   joiningIdentity,
@@ -56,6 +56,7 @@ export async function startReplica<Command, Result>(
     const lock = await lockDirectory(dir, nodeFileSystem, { logger });
     cleanups.push(() => lock.release());
     const found = await readIdentity(settings);
+    if (found !== null) await checkWalExists(dir, found);
 
     // Listen before storing or announcing an address, in case it is wrong.
     let serve = STARTING;
@@ -76,7 +77,7 @@ export async function startReplica<Command, Result>(
     const identity = await prepareIdentity(settings, owner, storage, found !== null);
     if (identity !== owner) await writeIdentity(dir, identity);
     const stored = await readMembership(memory);
-    await checkNotRunning(settings, identity, stored);
+    await checkRunningMembers(settings, identity, stored);
 
     const { replica, handler } = await connect({
       settings,
@@ -123,5 +124,5 @@ async function prepareIdentity(
     return identity;
   }
   if (wasStored) await checkBootstrap(settings, identity);
-  return identity.bootstrap.length > 1 ? { ...identity, isUnconfirmed: true } : identity;
+  return { ...identity, isUnconfirmed: identity.bootstrap.length > 1 ? true : undefined };
 }

@@ -156,6 +156,34 @@ test("a member that lost its disk does not vote, even if it starts and restarts 
   expect(await linesOf(stale)).toContain("only on a and b");
 });
 
+test.for([10, 10_000])(
+  "a member does not start in a cluster that the others created again, with snapshotEntries %i",
+  async (snapshotEntries) => {
+    const site = new Site();
+    const members = await site.addresses(["a", "b", "c"]);
+    const { a } = await site.startAll(members, { snapshotEntries });
+    for (let i = 0; i < 25; i++) await a.replica.propose("first cluster", PATIENT);
+    await site.stopAll();
+    site.wipe("b");
+    site.wipe("c");
+    const b = await site.start("b", members, { snapshotEntries });
+    await site.start("c", members, { snapshotEntries });
+    for (let i = 0; i < 30; i++) await b.replica.propose("second cluster", PATIENT);
+
+    await expect(site.start("a", members)).rejects.toThrow("have unrelated raft logs");
+  },
+);
+
+test("a single member that lost its WAL does not start with an empty state", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a"]);
+  await site.startAll(members);
+  await site.stopAll();
+  site.wipe("a", "member");
+
+  await expect(site.start("a", members)).rejects.toThrow("a has run before, but has no WAL");
+});
+
 test("rejects an older version's request to join once the cluster uses format 2", async () => {
   const site = new Site();
   const { b, ...members } = await site.addresses(["a", "b"]);

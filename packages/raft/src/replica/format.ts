@@ -53,6 +53,7 @@ interface SnapshotHeader {
     format?: number,
   ])[];
   readonly retention?: Retention;
+  readonly firstNonce?: number | undefined;
 }
 
 type SnapshotRecord =
@@ -116,6 +117,7 @@ export async function* encodeSnapshot(
     sessions: open.map(([nodeId, { epoch, nonce, floor, format }]) =>
       format === 1 ? [nodeId, epoch, nonce, floor] : [nodeId, epoch, nonce, floor, format],
     ),
+    firstNonce: sessions.firstNonce ?? undefined,
   };
   const outcomes = open.flatMap(([nodeId, session]) =>
     Array.from(session.outcomes, ([sequence, outcome]): SnapshotRecord => [
@@ -168,6 +170,7 @@ export function decodeHeader(line: Uint8Array): Tables {
   const header = parseHeader(line);
   const sessions = new Sessions();
   sessions.retention = header.retention ?? null;
+  sessions.firstNonce = header.firstNonce ?? null;
   for (const [nodeId, epoch, nonce, floor, format = 1] of header.sessions) {
     sessions.byMember.set(nodeId, { epoch, nonce, floor, outcomes: new Map(), format });
   }

@@ -77,13 +77,13 @@ describe("snapshot format 1", () => {
     '{"version":1,"members":[],"removed":[],"sessions":[["1",1,77,3]]}\n' +
     '["outcome","1",4,"{}"]\n["request","r","{}"]\n\na\n\nb';
 
-  test("is written and read unchanged", async () => {
+  test("is written and read unchanged, apart from the optional firstNonce", async () => {
     const sessions = opened();
     sessions.execute(command({ sequence: 4, floor: 3, requestId: "r" }), OK);
 
     const decoded = decodeSnapshot(utf8(STORED));
 
-    expect(await snapshotOf(sessions)).toEqual(utf8(STORED));
+    expect(await snapshotOf(sessions)).toEqual(utf8(STORED.replace("]]}", ']],"firstNonce":77}')));
     expect(await snapshotOf(decoded.sessions)).toEqual(utf8(STORED));
     expect(decoded.state).toEqual(utf8("a\n\nb"));
   });

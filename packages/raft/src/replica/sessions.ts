@@ -56,6 +56,8 @@ export class Sessions {
   #requestLength = 0;
   /** Null in format 1. */
   retention: Retention | null = null;
+  /** See `StoredMembership.firstNonce`. Undefined before the first session, and null if a snapshot omitted it. */
+  firstNonce: number | null | undefined;
 
   /** The size of the request table, as a fraction of the size at which it evicts. */
   get load(): number {
@@ -65,6 +67,7 @@ export class Sessions {
   /** Opens a session if `epoch` is the member's next one. A delayed or duplicated request therefore fails. */
   open(nodeId: NodeId, epoch: number, nonce: number): boolean {
     if (epoch !== (this.byMember.get(nodeId)?.epoch ?? 0) + 1) return false;
+    if (this.firstNonce === undefined) this.firstNonce = nonce;
     this.byMember.set(nodeId, { epoch, nonce, floor: 0, outcomes: new Map(), format: 1 });
     return true;
   }

@@ -17,6 +17,11 @@ export interface StoredMembership {
   readonly started: ReadonlySet<NodeId>;
   /** The format of entries and snapshots that every member must support. */
   readonly format: number;
+  /**
+   * The random number in the cluster's first committed session, or null if it is unknown. Members with different
+   * numbers have unrelated raft logs, even if their IDs, indexes and terms match.
+   */
+  readonly firstNonce: number | null;
 }
 
 /**
@@ -54,5 +59,6 @@ export async function readMembership(memory: MemoryStorage): Promise<StoredMembe
     }
   }
   const { members, removed } = state.membership;
-  return { members, removed, started, format: state.sessions.retention === null ? 1 : FORMAT };
+  const { retention, firstNonce = null } = state.sessions;
+  return { members, removed, started, format: retention === null ? 1 : FORMAT, firstNonce };
 }
