@@ -90,7 +90,11 @@ export const COVERED = [
   "tokenAfterRecovery",
 ] as const;
 
-export type Covered = (typeof COVERED)[number];
+/** The additional counters of a simulation with applications. */
+export const CLIENT_COVERED = [
+"badGateway","slowResponses","blockEventLoop","isolateClient","evict","badGatewayReturned","viewAdvanced","viewRolledBack","viewDisconnected","lockAcquired","lockAcquiredAfterRecovery","holderLost","evictionNoticed","releasedAfterPresumedLoss"] as const;
+
+export type Covered = (typeof COVERED | typeof CLIENT_COVERED)[number];
 
 /** The counters that a log message increments, by the message's code, or by its text if it has none. */
 export const LOGGED: ReadonlyMap<string, Covered> = new Map([

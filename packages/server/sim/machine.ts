@@ -91,6 +91,10 @@ export class Machine implements Host {
     return `http://${this.address}:2380`;
   }
 
+  get clientUrl(): string {
+    return `http://${this.address}:2379`;
+  }
+
   /** Starts the process after `delayMs`, which may be infinite. Replaces an earlier schedule. */
   startAfter(delayMs: number): void {
     this.#downUntilMs = this.#world.nowMs + delayMs;
@@ -178,7 +182,7 @@ export class Machine implements Host {
         dataDir: DATA_DIR,
         forceNewCluster: this.isForced,
         initialAdvertisePeerUrls: [this.peerUrl],
-        advertiseClientUrls: [`http://${this.address}:2379`],
+        advertiseClientUrls: [this.clientUrl],
         peerNetwork: peerNetwork({ network: this.#deps.network, host: this, process, onPost }),
         ...this.#deps.options(this),
       },

@@ -5,6 +5,7 @@
 //   --seeds N      number of seeds (default 1000)
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
+//   --client       add applications that use @kv/client, and run at feature level 1
 //   --lifecycle    skip the seeds without lost disks, growth or recoveries
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
@@ -13,7 +14,7 @@ import { createHash } from "node:crypto";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { z } from "zod";
-import { COVERED, type Covered } from "./coverage.ts";
+import { CLIENT_COVERED, COVERED, type Covered } from "./coverage.ts";
 import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationResult } from "./simulation.ts";
 
@@ -31,6 +32,7 @@ const argumentsSchema = z.object({
     .pipe(z.array(count))
     .optional(),
   failures: count.default(5),
+  client: z.boolean().default(false),
   lifecycle: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
@@ -40,7 +42,7 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const text = { type: "string" } as const;
 const flag = { type: "boolean" } as const;
 const { values } = parseArgs({
-  options: { from: text, seeds: text, seed: text, keep: text, failures: text, lifecycle: flag, shrink: flag },
+  options: { from: text, seeds: text, seed: text, keep: text, failures: text, client: flag, lifecycle: flag, shrink: flag },
   allowNegative: true,
 });
 const parsed = argumentsSchema.safeParse(values);
@@ -49,11 +51,12 @@ if (!parsed.success) {
   process.exit(2);
 }
 const options = parsed.data;
+const { client } = options;
 const isGood = options.seed === undefined ? await runMany() : await runOne(options.seed);
 if (!isGood) process.exitCode = 1;
 
 async function runOne(seed: number): Promise<boolean> {
-  const { violation, digest } = await simulate({ seed, keep: options.keep, print });
+  const { violation, digest } = await simulate({ seed, client, keep: options.keep, print });
   if (violation !== null) print(`FAILED ${violation.invariant} at ${violation.timeMs} ms: ${violation.text}`);
   print(`digest ${digest}`);
   print(violation === null ? "1 passed, 0 failed" : "0 passed, 1 failed");
@@ -70,7 +73,7 @@ async function runMany(): Promise<boolean> {
   let [passed, failed, stepCount, simulatedMs] = [0, 0, 0, 0];
   for (let seed = options.from; seed < options.from + options.seeds && failed < options.failures; seed++) {
     if (options.lifecycle && !isLifecycleSeed(seed)) continue;
-    const result = await simulate({ seed });
+    const result = await simulate({ seed, client });
     hash.update(result.digest);
     for (const [kind, times] of result.coverage) coverage.set(kind, (coverage.get(kind) ?? 0) + times);
     if (result.recoveryMs !== null) recoveryTimesMs.push(result.recoveryMs);
@@ -83,14 +86,15 @@ async function runMany(): Promise<boolean> {
     }
     if ((passed + failed) % 1_000 === 0) print(`${passed + failed} seeds after ${cpuSeconds()} s of CPU`);
   }
-  print(COVERED.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
+  const counters = client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
+  print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
   print(
     `${passed + failed} seeds, ${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${stepCount} steps, ${cpuSeconds()} s of CPU`,
   );
   if (recoveryTimesMs.length > 0) print(`first write after the faults: ${spreadOf(recoveryTimesMs)}`);
   print(`digest ${hash.digest("hex")}`);
   // A join is retried only if no peer has a current member list, which is too rare to require of every run.
-  const required = COVERED.filter((kind) => kind !== "joinRetried");
+  const required = client ? CLIENT_COVERED : COVERED.filter((kind) => kind !== "joinRetried");
   const missing =
     passed >= COVERAGE_SEEDS && !options.lifecycle ? required.filter((kind) => !coverage.has(kind)) : [];
   for (const kind of missing) print(`FAILED: ${kind} never happened`);
@@ -101,9 +105,9 @@ async function runMany(): Promise<boolean> {
 async function report(seed: number, result: SimulationResult): Promise<void> {
   print(`FAILED seed ${seed}: ${result.violation?.invariant}: ${result.violation?.text}`);
   if (!options.shrink) return;
-  const keep = await shrink(seed, result);
+  const keep = await shrink({ seed, client }, result);
   for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
-  print(`  reproduce: pnpm --filter @kv/server run sim --seed ${seed} --keep ${keep.join(",") || ","}`);
+  print(`  reproduce: pnpm --filter @kv/server run sim${client ? " --client" : ""} --seed ${seed} --keep ${keep.join(",") || ","}`);
 }
 
 function cpuSeconds(): number {

@@ -6,8 +6,10 @@ export interface Mutation {
   /** The commit that fixed it. */
   readonly commit: string;
   readonly name: string;
-  /** Each edit is a file below `src`, a text that occurs once in it, and the replacement. */
+  /** Each edit is a path relative to `src`, a text that occurs once in it, and the replacement. */
   readonly edits: readonly (readonly [file: string, find: string, replace: string])[];
+  /** Whether only a simulation with applications finds it. */
+  readonly client?: true;
   /**
    * The first seed that found it. The search starts there, and continues if other changes have moved it. Null
    * marks a known miss, which is searched for but does not fail the run.

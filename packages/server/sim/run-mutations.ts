@@ -14,6 +14,7 @@ import { MUTATIONS, type Mutation } from "./mutations.ts";
 
 interface Search {
   readonly edits: Mutation["edits"];
+  readonly client: Mutation["client"];
   readonly from: number;
   readonly count: number;
 }
@@ -32,9 +33,9 @@ async function main(): Promise<void> {
   const chosen = MUTATIONS.filter(({ commit }) => positionals.length === 0 || positionals.includes(commit));
   let passed = 0;
   let missed = 0;
-  for (const { commit, name, edits, seed } of chosen) {
-    const found = await inWorker({ edits, from: seed ?? 1, count: Number(values.seeds) });
-    const isCaught = found !== null && (await inWorker({ edits: [], from: found.seed, count: 1 })) === null;
+  for (const { commit, name, edits, client, seed } of chosen) {
+    const found = await inWorker({ edits, client, from: seed ?? 1, count: Number(values.seeds) });
+    const isCaught = found !== null && (await inWorker({ edits: [], client, from: found.seed, count: 1 })) === null;
     const result = found === null ? "not found" : `seed ${found.seed}, ${found.invariant}`;
     const caveat = found !== null && !isCaught ? ", which also fails without the bug" : "";
     const isKnownMiss = found === null && seed === null;
@@ -54,7 +55,7 @@ async function inWorker(data: Search): Promise<Found> {
   return found;
 }
 
-async function search({ edits, from, count }: Search): Promise<Found> {
+async function search({ edits, client, from, count }: Search): Promise<Found> {
   const sources = new Map<string, string>();
   for (const [file, find, replace] of edits) {
     const url = new URL(`../src/${file}`, import.meta.url);
@@ -72,7 +73,7 @@ async function search({ edits, from, count }: Search): Promise<Found> {
   });
   const { simulate } = await import("./simulation.ts");
   for (let seed = from; seed < from + count; seed++) {
-    const { violation } = await simulate({ seed });
+    const { violation } = await simulate({ seed, client });
     if (violation !== null) return { seed, invariant: violation.invariant };
   }
   return null;

@@ -3,13 +3,16 @@
 //   faults and operations ─► heal ─► a quorum serves writes ─► all members converge ─► final checks
 
 import type { Violation } from "@kv/raft/sim";
+import { Applications } from "./applications/applications.ts";
+import { withClientFaults, type ClientAction } from "./applications/plan.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Covered } from "./coverage.ts";
+import { virtualizeGlobals } from "./environment/globals.ts";
 import { World } from "./environment/world.ts";
 import { Faults } from "./faults.ts";
 import { drawLifecycle, isLifecycleSeed } from "./lifecycle-plan.ts";
 import type { Machine } from "./machine.ts";
-import { drawPlan, drawShape, withLevelActions, type Action } from "./plan.ts";
+import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
 import { minimize } from "./shared.ts";
 import { Generations } from "./workloads/generations.ts";
@@ -25,6 +28,8 @@ const SHRINK_RUN_LIMIT = 300;
 
 export interface SimulationOptions {
   readonly seed: number;
+  /** Adds applications that use @kv/client, and runs at feature level 1. Default: false. */
+  readonly client?: boolean | undefined;
   /** The numbers of the plan's actions to execute. Default: all. */
   readonly keep?: readonly number[] | undefined;
   /** Receives the trace: faults, events, responses and the members' log output. */
@@ -36,7 +41,7 @@ export interface SimulationResult {
   /** A hash of the faults, starts and store events with their exact times. */
   readonly digest: string;
   readonly coverage: ReadonlyMap<Covered, number>;
-  readonly actions: readonly Action[];
+  readonly actions: readonly ClientAction[];
   readonly stepCount: number;
   readonly simulatedMs: number;
   /** The time from the end of the faults to the first write, or null after an earlier violation. */
@@ -44,24 +49,37 @@ export interface SimulationResult {
 }
 
 /** Runs a simulation until it completes or violates an invariant. */
-export async function simulate({ seed, keep, print }: SimulationOptions): Promise<SimulationResult> {
-  const world = new World(seed, print ?? null);
-  const usual = drawShape(world.random("shape"), seed);
-  const { shape, plan } = isLifecycleSeed(seed)
+export async function simulate(options: SimulationOptions): Promise<SimulationResult> {
+  const world = new World(options.seed, options.print ?? null);
+  const restoreGlobals = options.client === true ? virtualizeGlobals(world) : null;
+  return run(world, options).finally(restoreGlobals);
+}
+
+function draw(world: World, { seed, client = false }: SimulationOptions): { shape: Shape; plan: ClientAction[] } {
+  const drawn = drawShape(world.random("shape"), seed);
+  const usual: Shape = client ? { ...drawn, options: { ...drawn.options, featureLevel: 1 } } : drawn;
+  const { shape, plan: base } = isLifecycleSeed(seed)
     ? drawLifecycle(world.random("lifecycle"), usual)
     : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
-  const isRaising = [0, 2, 5].includes(seed % 7);
-  const actions = (isRaising ? withLevelActions(plan, world.random("level")) : plan).filter(
-    ({ number }) => keep?.includes(number) ?? true,
-  );
+  const plan = [0, 2, 5].includes(seed % 7) ? withLevelActions(base, world.random("level")) : base;
+  return client ? withClientFaults(world.random("client"), shape, plan) : { shape, plan };
+}
+
+async function run(world: World, options: SimulationOptions): Promise<SimulationResult> {
+  const { seed, keep, client = false } = options;
+  const { shape, plan } = draw(world, options);
+  const actions = plan.filter(({ number }) => keep?.includes(number) ?? true);
   const recoveries = new Recoveries(world, shape);
   const faults = new Faults(recoveries);
   const generations = new Generations(recoveries, isLifecycleSeed(seed));
+  const applications = client ? new Applications(recoveries, actions) : null;
   world.record(JSON.stringify(shape));
   for (const action of actions)
-    world.at(action.atMs, () =>
-      "fault" in action ? faults.inject(action.fault) : void generations.workload?.run(action.operation),
-    );
+    world.at(action.atMs, () => {
+      if ("fault" in action) faults.inject(action.fault);
+      else if ("clientFault" in action) applications?.inject(action.clientFault);
+      else void generations.workload?.run(action.operation);
+    });
 
   let recoveryMs: number | null = null;
   await world.run(async () => {
@@ -72,6 +90,10 @@ export async function simulate({ seed, keep, print }: SimulationOptions): Promis
     recoveryMs = world.nowMs - shape.planEndMs;
     if (faults.lost?.isRemoved === false) faults.lost.startAfter(0);
     await awaitConvergence(cluster, workload);
+    if (applications !== null) {
+      await applications.settle();
+      await awaitConvergence(cluster, workload);
+    }
     workload.check();
     generations.check();
     cluster.operator.checkFeatureLevel();
@@ -81,10 +103,10 @@ export async function simulate({ seed, keep, print }: SimulationOptions): Promis
 }
 
 /** Returns the numbers of a short subset of a failed plan that violates the same invariant. */
-export function shrink(seed: number, { actions, violation }: SimulationResult): Promise<readonly number[]> {
+export function shrink(options: SimulationOptions, { actions, violation }: SimulationResult): Promise<readonly number[]> {
   const numbers = actions.filter(({ atMs }) => atMs <= (violation?.timeMs ?? 0)).map(({ number }) => number);
   const stillFails = async (keep: readonly number[]): Promise<boolean> =>
-    (await simulate({ seed, keep })).violation?.invariant === violation?.invariant;
+    (await simulate({ ...options, keep })).violation?.invariant === violation?.invariant;
   return minimize(numbers, stillFails, SHRINK_RUN_LIMIT);
 }
 

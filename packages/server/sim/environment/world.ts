@@ -3,6 +3,7 @@
 
 import { createHash } from "node:crypto";
 import process from "node:process";
+import { setImmediate } from "node:timers";
 import type { Violation } from "@kv/raft/sim";
 import type { Covered } from "../coverage.ts";
 import { EventQueue, RandomStream } from "../shared.ts";

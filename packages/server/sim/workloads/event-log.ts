@@ -4,6 +4,9 @@
 import type { StoreEvent } from "@kv/store";
 import type { World } from "../environment/world.ts";
 
+/** The namespace of the real client. Its values are not unique, because recipes write a value more than once. */
+export const APPLICATION_PREFIX = "/app";
+
 /** The state from which a history starts. It is empty except after a recovery. */
 export interface Baseline {
   readonly index: number;
@@ -65,7 +68,8 @@ export class EventLog {
     this.#events[modifiedIndex - this.firstIndex] = event;
     this.lastIndex = Math.max(this.lastIndex, modifiedIndex);
     this.#world.record(describe(event));
-    if (value !== null && key.startsWith("/1/") && !event.refresh) {
+    const isUnique = key.startsWith("/1/") && !key.startsWith(`/1${APPLICATION_PREFIX}/`);
+    if (value !== null && isUnique && !event.refresh) {
       if (this.#indexByValue.has(value)) this.#world.violate("applied-twice", describe(event));
       if (this.#dropped.has(value)) this.#appliedAfterDrop(value);
       this.#indexByValue.set(value, modifiedIndex);
@@ -107,6 +111,7 @@ export class EventLog {
   filesAt(directory: string, index: number): Map<string, string> {
     const files = new Map([...this.#baseline.files].filter(([key]) => key.startsWith(directory)));
     for (const { node } of this.between(directory, 1, index)) {
+      if (node.dir) for (const key of files.keys()) if (key.startsWith(`${node.key}/`)) files.delete(key);
       if (node.value === null) files.delete(node.key);
       else files.set(node.key, node.value);
     }
