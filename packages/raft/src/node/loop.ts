@@ -215,7 +215,10 @@ export class Loop {
       this.droppedMessageCount++;
       return;
     }
-    const { raft, apply, sender, reporter } = this.#options;
+    const { raft, apply, sender, reporter, proposals } = this.#options;
+    // Append the leader's held proposals before a forwarded one. If a lease renewal overtook entries that measure
+    // earlier time, the lease would expire early.
+    if (message.type === MessageType.Prop && raft.role === Role.Leader) proposals.flush(raft);
     // Earlier entries must not be applied on top of the snapshot's configuration.
     if (message.type === MessageType.Snap && !apply.isIdle) {
       this.#heldSnapshot = message;

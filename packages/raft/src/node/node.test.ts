@@ -458,6 +458,22 @@ describe("a cluster", () => {
     for (const { machine } of three.members.values()) expect(machine.values).toEqual(["a"]);
   });
 
+  test("a forwarded submission does not overtake those that the leader holds during a save", async () => {
+    const three = await cluster(3);
+    const leader = await three.elect();
+    leader.disk.hold();
+    submitAll(leader, "saving");
+    await three.settle();
+
+    submitAll(leader, "held");
+    submitAll(three.member("2"), "forwarded");
+    await three.settle();
+    leader.disk.release();
+    await three.tick(1);
+
+    expect(leader.machine.values).toEqual(["saving", "held", "forwarded"]);
+  });
+
   test("transfers leadership, and times out if the transferee is unreachable", async () => {
     const three = await cluster(3);
     const leader = await three.elect();
