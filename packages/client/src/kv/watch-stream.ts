@@ -38,16 +38,16 @@ export class StreamSupport {
 
   /** Returns whether the current endpoint offers streams. Only an endpoint known to be a member is probed. */
   async isOffered(): Promise<boolean> {
-    return (await this.#probe()) === true;
+    return (await this.probe()) === true;
   }
 
   /** Returns false if the current endpoint is known to be etcd or a kvd without transactions. */
   async mayHaveTransactions(): Promise<boolean> {
-    return (await this.#probe()) !== false;
+    return (await this.probe()) !== false;
   }
 
   /** Returns whether the current endpoint offers streams, or null if that is not known yet. */
-  async #probe(): Promise<boolean | null> {
+  async probe(): Promise<boolean | null> {
     const { currentMember: endpoint, clusterId } = this.#requester;
     if (clusterId === null) return false;
     if (clusterId === this.#upgradedClusterId) return true;
@@ -91,15 +91,24 @@ export class WatchStream {
 
   /** Calls `onOffered` as soon as the watch should switch from a pending long poll, unless `polling` aborts. */
   whenOffered(polling: AbortSignal, onOffered: () => void): void {
-    const check = (): void => void this.isOffered().then((isOffered) => isOffered && onOffered());
+    const { clock, streamSupport } = this.#deps;
+    let cancel: (() => void) | undefined;
+    const check = async (): Promise<void> => {
+      const isOffered = await streamSupport.probe();
+      if (polling.aborted) return;
+      if (isOffered === true) onOffered();
+      // A view repeats a failed probe, because a long poll on a dead member would leave it stale without an error.
+      else if (isOffered === null && this.#options.view !== undefined)
+        cancel = clock.after(RETRY_MS, () => void check());
+    };
     const pauseMs = this.#fallback.pausedUntilMs - performance.now();
-    if (pauseMs <= 0) return check();
     if (pauseMs === Infinity) return;
-    const cancel = this.#deps.clock.after(pauseMs, () => {
+    polling.addEventListener("abort", () => cancel?.(), { once: true });
+    if (pauseMs <= 0) return void check();
+    cancel = clock.after(pauseMs, () => {
       this.#fallback.pausedUntilMs = 0;
-      check();
+      void check();
     });
-    polling.addEventListener("abort", cancel, { once: true });
   }
 
   /** Yields events and advances `cursor`. Returns if the watch must continue with long polls. */

@@ -111,6 +111,19 @@ class Members implements Transport {
 
 const [A = "", B = "", C = ""] = ENDPOINTS;
 
+test("stops holding writes when a slow endpoint responds, although all probes time out", async () => {
+  const members = new Members();
+  const { time } = members;
+  const send: Transport["send"] = (request) => time.delay(700).then(() => members.send(request));
+  await using client = members.client({ transport: { send, close: () => members.close() } });
+  await time.run(client.keys.get("/a", { quorum: true }));
+  const startMs = time.nowMs;
+
+  await time.run(client.keys.set("/a", "v"));
+
+  expect(time.nowMs - startMs).toBe(702);
+});
+
 describe("with a hung endpoint", () => {
   test("fails only the writes sent before detection, and sends none twice", async () => {
     const members = new Members();

@@ -103,6 +103,8 @@ export class Failover {
   /** True until the first search, or the first response that required a leader. */
   #isNew = true;
   #search: Promise<void> | null = null;
+  /** Set during a search. Receives the endpoint of each response that required a leader. */
+  #onLeaderResponse: ((endpoint: string) => void) | null = null;
   #cancelWatchCheck: (() => void) | null = null;
 
   constructor(options: FailoverOptions) {
@@ -164,6 +166,7 @@ export class Failover {
     responses.all++;
     if (inflight.needsLeader && status < 500) {
       responses.viaLeader++;
+      this.#onLeaderResponse?.(inflight.endpoint);
       this.#isNew = false;
     }
     if (inflight.isLongPoll) this.#startWatchCheck();
@@ -246,13 +249,21 @@ export class Failover {
     const { clock, closed, probeAfterMs, random } = this.#options;
     const limit = new AbortController();
     const cancelLimit = clock.after(SEARCH_LIMIT_MS, () => limit.abort());
+    // A late response also clears the suspect. On a slow link the probes time out, and would hold up heartbeats.
+    const cleared = withResolvers<Health>();
+    this.#onLeaderResponse = (endpoint) => {
+      if (endpoint === suspect) cleared.resolve("healthy");
+    };
     try {
       for (let round = 1; !limit.signal.aborted; round++) {
         const { healthy, leaderless } = await this.#probeAll(
           suspect,
           round === 1 ? probeAfterMs : 0,
           closed,
-          (endpoint, ended) => this.#probeQuorum(endpoint, round * PROBE_TIMEOUT_MS, ended),
+          (endpoint, ended) => {
+            const probed = this.#probeQuorum(endpoint, round * PROBE_TIMEOUT_MS, ended);
+            return endpoint === suspect ? Promise.race([probed, cleared.promise]) : probed;
+          },
         );
         if (healthy === suspect) {
           this.#steps = Math.min(this.#steps * 2, MAX_STEPS);
@@ -267,6 +278,7 @@ export class Failover {
         await pause(clock, backoffMs(round, random), closed);
       }
     } finally {
+      this.#onLeaderResponse = null;
       cancelLimit();
     }
   }
