@@ -10,6 +10,7 @@ import process from "node:process";
 
 const SIMULATOR_SEEDS = 100_000;
 const MEMBER_SEEDS = 20_000;
+const CLIENT_SEEDS = 5_000;
 const seeds = (count) => `--from ${1 + count * Number(process.env.KV_SEED ?? 0)} --seeds ${count}`;
 const vitest = (target) => `pnpm exec vitest run ${target}`;
 
@@ -20,6 +21,7 @@ const RUNS = {
   simulator: `pnpm --filter @kv/raft run sim ${seeds(SIMULATOR_SEEDS)}`,
   mutations: "pnpm --filter @kv/raft run test:mutations",
   "member-simulator": `pnpm --filter @kv/server run sim ${seeds(MEMBER_SEEDS)}`,
+  "client-simulator": `pnpm --filter @kv/server run sim --client ${seeds(CLIENT_SEEDS)}`,
   "member-mutations": "pnpm --filter @kv/server run test:mutations",
   "http-fuzz": "pnpm --filter @kv/server run fuzz:http",
 };

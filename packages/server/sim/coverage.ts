@@ -92,7 +92,22 @@ export const COVERED = [
 
 /** The additional counters of a simulation with applications. */
 export const CLIENT_COVERED = [
-"badGateway","slowResponses","blockEventLoop","isolateClient","evict","badGatewayReturned","viewAdvanced","viewRolledBack","viewDisconnected","lockAcquired","lockAcquiredAfterRecovery","holderLost","evictionNoticed","releasedAfterPresumedLoss"] as const;
+  "badGateway",
+  "hungStreamDisk",
+  "slowResponses",
+  "blockEventLoop",
+  "isolateClient",
+  "evict",
+  "badGatewayReturned",
+  "viewAdvanced",
+  "viewRolledBack",
+  "viewDisconnected",
+  "lockAcquired",
+  "lockAcquiredAfterRecovery",
+  "holderLost",
+  "evictionNoticed",
+  "releasedAfterPresumedLoss",
+] as const;
 
 export type Covered = (typeof COVERED | typeof CLIENT_COVERED)[number];
 

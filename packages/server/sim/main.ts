@@ -42,7 +42,16 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const text = { type: "string" } as const;
 const flag = { type: "boolean" } as const;
 const { values } = parseArgs({
-  options: { from: text, seeds: text, seed: text, keep: text, failures: text, client: flag, lifecycle: flag, shrink: flag },
+  options: {
+    from: text,
+    seeds: text,
+    seed: text,
+    keep: text,
+    failures: text,
+    client: flag,
+    lifecycle: flag,
+    shrink: flag,
+  },
   allowNegative: true,
 });
 const parsed = argumentsSchema.safeParse(values);
@@ -107,7 +116,9 @@ async function report(seed: number, result: SimulationResult): Promise<void> {
   if (!options.shrink) return;
   const keep = await shrink({ seed, client }, result);
   for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
-  print(`  reproduce: pnpm --filter @kv/server run sim${client ? " --client" : ""} --seed ${seed} --keep ${keep.join(",") || ","}`);
+  print(
+    `  reproduce: pnpm --filter @kv/server run sim${client ? " --client" : ""} --seed ${seed} --keep ${keep.join(",") || ","}`,
+  );
 }
 
 function cpuSeconds(): number {

@@ -100,4 +100,58 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [["start/force-new-cluster.ts", "store.skipTo(recoveredIndex(", "void (recoveredIndex("]],
     seed: 144,
   },
+  {
+    commit: "21cf9dec",
+    name: "a view shows half of a transaction",
+    edits: [["../../client/src/recipes/cache.ts", "if (isGroupIncomplete(change)) continue;", ""]],
+    client: true,
+    seed: 2,
+  },
+  {
+    commit: "21cf9dec",
+    name: "an outage downgrades a view to long polls",
+    edits: [["../../client/src/kv/changes.ts", "(view.hasStreamed || isDeclined)", "false"]],
+    client: true,
+    seed: 3,
+  },
+  {
+    commit: "9ec80813",
+    name: "a member with a hung disk keeps its streams open",
+    edits: [["etcd-server.ts", " || isStalled()", ""]],
+    client: true,
+    seed: 86,
+  },
+  {
+    commit: "0cff997c",
+    name: "a holder with a lease does not notice that its key is gone",
+    edits: [["../../client/src/recipes/leased-key.ts", "held.#verify(limits)", "Promise.resolve()"]],
+    client: true,
+    seed: 23,
+  },
+  {
+    commit: "0cff997c",
+    name: "the client abandons a slow renewal",
+    edits: [
+      [
+        "../../client/src/recipes/keep-alive.ts",
+        "this.#refresh(round, 0)",
+        "this.#refresh(round, ttlMs / 6)",
+      ],
+    ],
+    client: true,
+    seed: 12,
+  },
+  {
+    commit: "0cff997c",
+    name: "a release after a presumed loss leaves the key",
+    edits: [
+      [
+        "../../client/src/recipes/keep-alive.ts",
+        "await retry(client, scope.signal, () => remove({ signal: scope.signal }));",
+        "",
+      ],
+    ],
+    client: true,
+    seed: 4,
+  },
 ];

@@ -35,7 +35,8 @@ async function main(): Promise<void> {
   let missed = 0;
   for (const { commit, name, edits, client, seed } of chosen) {
     const found = await inWorker({ edits, client, from: seed ?? 1, count: Number(values.seeds) });
-    const isCaught = found !== null && (await inWorker({ edits: [], client, from: found.seed, count: 1 })) === null;
+    const isCaught =
+      found !== null && (await inWorker({ edits: [], client, from: found.seed, count: 1 })) === null;
     const result = found === null ? "not found" : `seed ${found.seed}, ${found.invariant}`;
     const caveat = found !== null && !isCaught ? ", which also fails without the bug" : "";
     const isKnownMiss = found === null && seed === null;

@@ -55,7 +55,10 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
   return run(world, options).finally(restoreGlobals);
 }
 
-function draw(world: World, { seed, client = false }: SimulationOptions): { shape: Shape; plan: ClientAction[] } {
+function draw(
+  world: World,
+  { seed, client = false }: SimulationOptions,
+): { shape: Shape; plan: ClientAction[] } {
   const drawn = drawShape(world.random("shape"), seed);
   const usual: Shape = client ? { ...drawn, options: { ...drawn.options, featureLevel: 1 } } : drawn;
   const { shape, plan: base } = isLifecycleSeed(seed)
@@ -103,7 +106,10 @@ async function run(world: World, options: SimulationOptions): Promise<Simulation
 }
 
 /** Returns the numbers of a short subset of a failed plan that violates the same invariant. */
-export function shrink(options: SimulationOptions, { actions, violation }: SimulationResult): Promise<readonly number[]> {
+export function shrink(
+  options: SimulationOptions,
+  { actions, violation }: SimulationResult,
+): Promise<readonly number[]> {
   const numbers = actions.filter(({ atMs }) => atMs <= (violation?.timeMs ?? 0)).map(({ number }) => number);
   const stillFails = async (keep: readonly number[]): Promise<boolean> =>
     (await simulate({ ...options, keep })).violation?.invariant === violation?.invariant;

@@ -9,8 +9,16 @@ test.each([
   { seed: 20, bug: "a slow probe extended TTLs" },
   { seed: 178, bug: "a member that had not published ignored peers that were added while it was down" },
   { seed: 18_393, bug: "a member could not join if the first peer had an outdated member list" },
-])("seed $seed passes: $bug", async ({ seed }) => {
-  const { violation } = await simulate({ seed });
+  {
+    seed: 41,
+    client: true,
+    bug: "a forwarded renewal overtook the leader's ticks, so its lease expired early",
+  },
+  { seed: 118, client: true, bug: "a view kept a long poll on a dead member after a failed probe" },
+  { seed: 139, client: true, bug: "the local deadline cancelled a release" },
+  { seed: 169, client: true, bug: "failover probes on a slow link held up renewals" },
+])("seed $seed passes: $bug", async ({ seed, client }) => {
+  const { violation } = await simulate({ seed, client });
 
   expect(violation).toBeNull();
 });
@@ -21,6 +29,13 @@ test("a seed always has the same digest, and different seeds have different ones
 
   expect(digests).toStrictEqual(digests.toReversed());
   expect(new Set(digests).size).toBe(4);
+});
+
+test("a seed with applications always has the same digest", async () => {
+  const digests: string[] = [];
+  for (const seed of [2, 39, 39, 2]) digests.push((await simulate({ seed, client: true })).digest);
+
+  expect(digests).toStrictEqual(digests.toReversed());
 });
 
 test("each mutation matches exactly one location in the sources", () => {

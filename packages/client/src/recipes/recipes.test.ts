@@ -6,7 +6,6 @@ import { FAULTY, simulate } from "../simulation.test.support.ts";
 import type { Simulation } from "../simulation.test.support.ts";
 import { Cache } from "./cache.ts";
 import { Counter } from "./counter.ts";
-import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
 
@@ -19,33 +18,6 @@ async function withFaults(
   const run = (seed: number): Promise<void> => check(simulate(seed, FAULTY, { historyLimit }));
   await fc.assert(fc.asyncProperty(fc.nat(), run), RUNS);
 }
-
-test("a lock has one holder at a time, with increasing fencing indexes", async () => {
-  let grantCount = 0;
-  await withFaults(async ({ time, random, connect }) => {
-    const holders = new Set<number>();
-    let lastFencingIndex = 0;
-    const contend = async (): Promise<void> => {
-      const client = connect();
-      for (let i = 0; i < 4; i++) {
-        await using held = await lock(client, "/lock", { ttl: 5 });
-        // A holder's signal aborts before another client can acquire the lock.
-        const isAlone = [...holders].every((fencingIndex) => fencingIndex === held.fencingIndex);
-        expect(isAlone).toBe(true);
-        expect(held.fencingIndex).toBeGreaterThan(lastFencingIndex);
-        lastFencingIndex = held.fencingIndex;
-        grantCount++;
-        holders.add(held.fencingIndex);
-        held.signal.addEventListener("abort", () => holders.delete(held.fencingIndex), { once: true });
-        await time.delay(random() * 6_000);
-        holders.delete(held.fencingIndex);
-      }
-    };
-
-    await time.run(Promise.all([contend(), contend(), contend()]));
-  });
-  expect(grantCount).toBe(RUNS.numRuns * 12);
-});
 
 test("a counter applies each addition exactly once", async () => {
   await withFaults(async ({ time, connect }) => {

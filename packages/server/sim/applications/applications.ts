@@ -26,12 +26,15 @@ export class Applications {
 
   inject(fault: ClientFault): void {
     const { world, cluster, http, applications } = this.#fleet;
-    const { host, process, name } = applications[("target" in fault ? fault.target : 0) % applications.length]!;
+    const { host, process, name } =
+      applications[("target" in fault ? fault.target : 0) % applications.length]!;
     world.count(fault.kind);
     world.record(JSON.stringify(fault));
     switch (fault.kind) {
       case "badGateway":
         return http.failBalancer(fault.durationMs);
+      case "hungStreamDisk":
+        return http.streaming?.disk.hang(fault.durationMs);
       case "slowResponses":
         return http.slowDown(fault.durationMs, fault.delayMs);
       case "evict":
@@ -41,7 +44,8 @@ export class Applications {
         return process.pause(fault.durationMs);
       case "isolateClient":
         world.trace(`${name} is isolated`);
-        for (const to of cluster.machines) cluster.network.block({ kind: "dials", from: host, to }, fault.durationMs);
+        for (const to of cluster.machines)
+          cluster.network.block({ kind: "dials", from: host, to }, fault.durationMs);
     }
   }
 
@@ -51,7 +55,8 @@ export class Applications {
     const deadlineMs = world.nowMs + SETTLED_WITHIN_MS;
     const unsettled = (): string[] => [...this.#views.unsettled, ...this.#holders.unsettled];
     while (unsettled().length > 0) {
-      if (world.nowMs > deadlineMs) world.violate("client-liveness", `${unsettled().join(", ")} did not recover`);
+      if (world.nowMs > deadlineMs)
+        world.violate("client-liveness", `${unsettled().join(", ")} did not recover`);
       await world.sleep(SAMPLE_INTERVAL_MS);
     }
     this.#isStopped = true;

@@ -34,6 +34,8 @@ interface Receiver {
 
 /** The client ports of all members, and the load balancer. */
 export class ClientHttp {
+  /** The member that last streamed a chunk through the load balancer. */
+  streaming: Machine | null = null;
   readonly #recoveries: Recoveries;
   readonly #world: World;
   readonly #random: RandomStream;
@@ -103,7 +105,8 @@ export class ClientHttp {
     };
     const receiver: Receiver = {
       head: isFailing ? badGateway : respond,
-      chunk(bytes) {
+      chunk: (bytes) => {
+        if (isBalanced) this.streaming = machine;
         caller.onChunk(path);
         body.write(bytes);
       },

@@ -60,7 +60,10 @@ export class Fleet {
       endpoints: [BALANCER_URL, ...direct],
       prefix: APPLICATION_PREFIX,
       probeAfterMs: 250, // the default with the system clock
-      clock: { after: (delayMs, callback) => process.after(delayMs, callback), monotonicMs: () => process.now() },
+      clock: {
+        after: (delayMs, callback) => process.after(delayMs, callback),
+        monotonicMs: () => process.now(),
+      },
       random: () => random.below(1_000_000) / 1_000_000,
       transport: {
         send: (request) => {

@@ -105,7 +105,9 @@ export class Holders {
   async #contend(application: Application): Promise<void> {
     const { client, random, name } = application;
     if (random.chance(0.5)) return this.#hold(application, null, lock(client, LOCK, { ttl: TTL }));
-    return withLease(application, (lease) => this.#hold(application, lease, campaign(client, LOCK, name, { lease })));
+    return withLease(application, (lease) =>
+      this.#hold(application, lease, campaign(client, LOCK, name, { lease })),
+    );
   }
 
   #registerLeased(application: Application): Promise<void> {
@@ -136,7 +138,9 @@ export class Holders {
     if (!held.signal.aborted) return held.close();
     world.count(this.#evicted.has(held.key) ? "evictionNoticed" : "holderLost");
     if (!this.#isLossExpected) world.violate("needless-loss", `${name}: ${held.signal.reason}`);
-    return this.#releaseLost(tenure, () => (lease !== null && random.chance(0.5) ? lease.revoke() : held.close()));
+    return this.#releaseLost(tenure, () =>
+      lease !== null && random.chance(0.5) ? lease.revoke() : held.close(),
+    );
   }
 
   #checkFencing({ key, fencingIndex }: Held): void {
@@ -162,5 +166,9 @@ export class Holders {
 
 async function withLease({ client }: Application, work: (lease: Lease) => Promise<void>): Promise<void> {
   const lease = await client.lease({ ttl: TTL });
-  await work(lease).finally(() => lease.revoke());
+  try {
+    await work(lease);
+  } finally {
+    await lease.revoke();
+  }
 }

@@ -1,7 +1,15 @@
 // @kv/client, imported by path. It depends on this package for its test server, so a dependency would be a cycle.
 
 export { EtcdErrorCode, isCode } from "../../../client/src/errors.ts";
-export { Cache, campaign, Client, lock, register, TypedDirectory, TypedKey } from "../../../client/src/index.ts";
+export {
+  Cache,
+  campaign,
+  Client,
+  lock,
+  register,
+  TypedDirectory,
+  TypedKey,
+} from "../../../client/src/index.ts";
 export type { Lease, TransportRequest, TransportResponse, ViewStatus } from "../../../client/src/index.ts";
 export { isLost } from "../../../client/src/recipes/keep-alive.ts";
 export { isRetryable } from "../../../client/src/transport/retry.ts";

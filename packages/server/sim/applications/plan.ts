@@ -10,8 +10,14 @@ import { SILENT_LIMIT_MS } from "./views.ts";
 export type ClientFault =
   /** The load balancer closes its connections and returns 502, for half of the requests after forwarding them. */
   | { readonly kind: "badGateway"; readonly durationMs: number }
+  /** Hangs the disk of a member that streams through the load balancer, which a random target seldom is. */
+  | { readonly kind: "hungStreamDisk"; readonly durationMs: number }
   | { readonly kind: "slowResponses"; readonly durationMs: number; readonly delayMs: number }
-  | { readonly kind: "blockEventLoop" | "isolateClient"; readonly target: number; readonly durationMs: number }
+  | {
+      readonly kind: "blockEventLoop" | "isolateClient";
+      readonly target: number;
+      readonly durationMs: number;
+    }
   /** An operator deletes a holder's key. */
   | { readonly kind: "evict"; readonly target: number };
 
@@ -33,18 +39,27 @@ export function withClientFaults(
   const steps: Step[] = [];
   if (scenario === "quorumLoss") {
     for (let target = 1; target < shape.memberCount; target++)
-      steps.push({ atMs: planEndMs, fault: { kind: "restart", target, exit: "kill", downMs: QUORUM_LOSS_MS } });
+      steps.push({
+        atMs: planEndMs,
+        fault: { kind: "restart", target, exit: "kill", downMs: QUORUM_LOSS_MS },
+      });
     planEndMs += QUORUM_LOSS_MS + 3_000;
   } else if (scenario === "stall") {
     const kind = random.pick(["hungDisk", "hungDisk", "isolate", "pause"] as const);
-    steps.push({ atMs: planEndMs, fault: { kind, target: drawTarget(random), durationMs: STALL_MS } });
+    const fault = { kind, target: drawTarget(random), durationMs: STALL_MS };
+    const clientFault = { kind: "hungStreamDisk", durationMs: STALL_MS } as const;
+    steps.push({ atMs: planEndMs, ...(kind === "hungDisk" ? { clientFault } : { fault }) });
     planEndMs += STALL_MS;
   }
   for (let i = random.between(1, 6); i > 0; i--) {
     const atMs = random.below(planEndMs);
     const durationMs = Math.min(planEndMs - atMs, random.between(100, 2 * TTL_MS));
     const target = random.below(60);
-    const slow = { kind: "slowResponses", durationMs, delayMs: random.between(TTL_MS / 6, TTL_MS / 4) } as const;
+    const slow = {
+      kind: "slowResponses",
+      durationMs,
+      delayMs: random.between(TTL_MS / 6, TTL_MS / 4),
+    } as const;
     const clientFault = random.pick<ClientFault>([
       slow,
       { kind: "badGateway", durationMs },

@@ -131,7 +131,8 @@ class View {
   sample(): void {
     const { nowMs } = this.#fleet.world;
     this.#inspect();
-    if (this.#isCurrent || this.#status === "disconnected" || this.#status === "gap") this.#honestAtMs = nowMs;
+    if (this.#isCurrent || this.#status === "disconnected" || this.#status === "gap")
+      this.#honestAtMs = nowMs;
     if (nowMs - Math.max(this.#honestAtMs, this.application.process.pausedUntilMs) > SILENT_LIMIT_MS)
       this.#violate("silent-staleness", `has been stale since ${this.#honestAtMs} ms without a report`);
   }
