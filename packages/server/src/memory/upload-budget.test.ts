@@ -47,13 +47,28 @@ test("evicts an upload only if it is slow and keeps another waiting", () => {
   expect(a.evict).toHaveBeenCalledOnce();
 });
 
+test("callers within their share pass another caller's stalled uploads, up to a total limit", () => {
+  const { budget, a, b } = setUp();
+  void budget.reserve(a, 11);
+  void budget.reserve(b, 10);
+  const first = newUpload("bob");
+  expect(budget.reserve(first, 2)).toBeNull();
+  budget.release(first);
+
+  const waits = ["ann", "bob", "bob", "cat", "dan"].map(
+    (name) => budget.reserve(newUpload(name), 2) !== null,
+  );
+
+  expect(waits).toEqual([true, false, true, false, true]);
+});
+
 test("an upload waits for only one of another caller's stalled uploads", async () => {
   const { budget, a } = setUp();
   void budget.reserve(a, 11);
   void budget.reserve(newUpload(), 10);
   for (let i = 0; i < 20; i++) void budget.reserve(newUpload(), 1);
   const other = newUpload("bob");
-  const admitted = budget.reserve(other, 1);
+  const admitted = budget.reserve(other, 3);
 
   budget.release(a);
 

@@ -10,6 +10,9 @@ import { processLimits } from "./process-limits.ts";
 /** Small, because a request holds about five copies of its body, from socket chunks to the raft entry. */
 const BUDGET_RATIO = 1 / 10;
 
+/** A caller that holds at most `share` of the capacity may fill the budget to `limit`, so it waits for no single caller. */
+const FAIR_SHARE = { share: 1 / 4, limit: 3 / 2 };
+
 /** While it keeps others waiting, an upload must receive this much per interval. */
 const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
 
@@ -30,6 +33,7 @@ export class UploadBudget {
   readonly #pacer: Pick<GcPacer, "allocated">;
   readonly #clock: Pick<Clock, "after">;
   readonly #heldBytes = new ChurnMap<Uploader, number>();
+  readonly #callerBytes = new ChurnMap<string, number>();
   readonly #waiting = new Map<Uploader, { readonly sizeBytes: number; readonly admit: () => void }>();
   /** Excludes the overdraft. */
   #usedBytes = 0;
@@ -61,6 +65,9 @@ export class UploadBudget {
       this.#passOverdraft(upload.caller);
     } else this.#usedBytes -= this.#bytesOf(upload);
     this.#pacer.allocated(this.#bytesOf(upload));
+    const callerBytes = (this.#callerBytes.get(upload.caller) ?? 0) - this.#bytesOf(upload);
+    if (callerBytes > 0) this.#callerBytes.set(upload.caller, callerBytes);
+    else this.#callerBytes.delete(upload.caller);
     this.#heldBytes.delete(upload);
     for (const [next, { sizeBytes, admit }] of this.#waiting) {
       if (!this.#tryReserve(next, sizeBytes)) return;
@@ -70,12 +77,15 @@ export class UploadBudget {
   }
 
   #tryReserve(upload: Uploader, sizeBytes: number): boolean {
+    const callerBytes = (this.#callerBytes.get(upload.caller) ?? 0) + sizeBytes;
     if (upload !== this.#overdraft) {
-      if (this.#usedBytes + sizeBytes <= this.#capacityBytes) this.#usedBytes += sizeBytes;
+      const ratio = callerBytes <= this.#capacityBytes * FAIR_SHARE.share ? FAIR_SHARE.limit : 1;
+      if (this.#usedBytes + sizeBytes <= this.#capacityBytes * ratio) this.#usedBytes += sizeBytes;
       else if (this.#overdraft === null) this.#grantOverdraft(upload);
       else return false;
     }
     this.#heldBytes.set(upload, this.#bytesOf(upload) + sizeBytes);
+    this.#callerBytes.set(upload.caller, callerBytes);
     return true;
   }
 
