@@ -130,6 +130,32 @@ describe("/kv/leases", () => {
     expect(api.lines).toEqual([": deleted"]);
   });
 
+  it("lets a user share an ownerless lease only with keys that the user may write", async () => {
+    await using api = await TestApi.start();
+    const [taken, free] = [await api.grant(10), await api.grant(10)];
+    await api.txn({ writes: [set("/secret", { lease: taken })] });
+    await api.enableAuth();
+    const attach = async (lease: string) =>
+      (await api.txn({ writes: [set("/alice/a", { lease })] }, "alice"))[0];
+    expect([await attach(taken), await attach(free), await attach(free), await attach(UNKNOWN)]).toEqual([
+      401, 200, 200, 404,
+    ]);
+  });
+
+  it("renews an appended key while the owner may append to its directory", async () => {
+    await using api = await TestApi.start();
+    await api.enableAuth();
+    const role = { role: "producer", permissions: { kv: { write: ["/jobs"] } } };
+    await api.send("PUT /v2/auth/roles/producer", role, "root");
+    await api.send("PUT /v2/auth/users/alice", { user: "alice", grant: ["producer"] }, "root");
+    const lease = await api.grant(10, "alice");
+    await api.txn({ writes: [{ op: "append", key: "/jobs", value: "v", lease }] }, "alice");
+    const renew = async () => (await api.send(`POST /kv/leases/${lease}/renew`, undefined, "alice"))[0];
+    expect(await renew()).toBe(200);
+    await api.send("PUT /v2/auth/users/alice", { user: "alice", revoke: ["producer"] }, "root");
+    expect(await renew()).toBe(401);
+  });
+
   it("never revokes a protected key that is attached concurrently", async () => {
     await using api = await TestApi.start();
     const leases = await Promise.all(Array.from({ length: 8 }, () => api.grant(60)));

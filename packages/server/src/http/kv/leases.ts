@@ -17,6 +17,9 @@ import { route, type KvDeps, type Route } from "./route.ts";
 /** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
 const SLICE_LEASES = 2_048;
 
+/** The last component of a key that `append` created. */
+const IN_ORDER_NAME = /\/\d{20}$/;
+
 const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds, at most 24 hours.") });
 const readQuery = z.strictObject({ stale: staleFlag });
 
@@ -96,6 +99,25 @@ export function leaseUserOf({ isRoot, name }: Identity): string | null {
   return isRoot ? null : (name ?? "");
 }
 
+/**
+ * Checks that the caller may attach keys to these leases. A key that the holder of an ownerless lease may not write
+ * stops its renewals, so attaching one needs permission for the keys that would then expire.
+ */
+export async function authorizeAttach(
+  call: KvCall,
+  { local }: LeaseService,
+  ids: ReadonlySet<string>,
+): Promise<void> {
+  // A lagging member may not know a lease yet.
+  const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
+  if (shared.length === 0) return;
+  const caller = await call.prepareRead(false, () => undefined);
+  for (const id of shared) {
+    const lease = local.get(id, null);
+    if (lease?.owner === null) requireWrite(caller, lease, local.keysOf(id));
+  }
+}
+
 async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
   call.caller.requireAny("write");
   const { id } = await leases.grant(ttl, call.caller.identity.name, call.request);
@@ -105,8 +127,9 @@ async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<H
 async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
   const user = leaseUserOf(call.caller.identity);
   // No read barrier is needed: a lagging member catches up by applying this renewal, and denies the next one.
-  if (user !== null && leases.local.get(call.param, user) !== null) {
-    requireWrite(call.caller, leases.local.keysOf(call.param));
+  const lease = user === null ? null : leases.local.get(call.param, user);
+  if (lease !== null) {
+    requireWrite(call.caller, lease, leases.local.keysOf(call.param));
     call.caller.requireAny("write");
   }
   const { id, ttl } = await leases.renew(call.param, user);
@@ -116,17 +139,25 @@ async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> 
 async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise<HttpResponse> {
   const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false, () => undefined);
   const user = leaseUserOf(caller.identity);
-  const authorize = user === null ? undefined : (paths: readonly string[]) => requireWrite(caller, paths);
+  const held = user === null ? null : usableLease(call, leases.local, deps);
+  const authorize =
+    held === null ? undefined : (paths: readonly string[]) => requireWrite(caller, held, paths);
   // Check before proposing too, so that a caller without permission cannot fence the lease.
-  authorize?.(leases.local.keysOf(usableLease(call, leases.local, deps).id));
+  authorize?.(leases.local.keysOf(call.param));
   const { lease, index } = await leases.revoke(call.param, user, call.request, authorize);
   call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
 }
 
 /** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
-function requireWrite(caller: Caller, paths: readonly string[]): void {
-  for (const path of paths) caller.require({ key: clientKey(path), isWrite: true, recursive: false });
+function requireWrite(caller: Caller, { owner }: Lease, paths: readonly string[]): void {
+  for (const path of paths) {
+    const access = { key: clientKey(path), isWrite: true, recursive: false };
+    if (isPermitted(caller.identity, access)) continue;
+    // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
+    if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
+    caller.require(access);
+  }
 }
 
 /** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */

@@ -8,13 +8,13 @@ import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { overwrittenBytes, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
-import type { TxnService } from "../../propose/txn-api.ts";
+import type { LeaseService, TxnService } from "../../propose/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../entries/txn/txn-limits.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
-import { leaseUserOf } from "./leases.ts";
+import { authorizeAttach, leaseUserOf } from "./leases.ts";
 import { invalidField, jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 import { txnBody } from "./txn-body.ts";
@@ -22,7 +22,7 @@ import { txnBody } from "./txn-body.ts";
 type Txn = Omit<Transaction, "time">;
 
 /** Returns the route of transactions. */
-export function txnRoutes({ server: { txn } }: KvDeps): Route[] {
+export function txnRoutes({ server: { txn, leases } }: KvDeps): Route[] {
   return [
     route({
       method: "POST",
@@ -35,12 +35,18 @@ export function txnRoutes({ server: { txn } }: KvDeps): Route[] {
       query: z.strictObject({ stale: staleFlag }),
       body: jsonBody(txnBody, TXN_MAX_BYTES),
       responses: (schemas) => ({ 200: schemas.TxnResult, default: schemas.TxnError }),
-      handle: txn ? (call, { query, body }) => serve(call, txn, body, query.stale) : null,
+      handle: txn ? (call, { query, body }) => serve(call, txn, leases, body, query.stale) : null,
     }),
   ];
 }
 
-async function serve(call: KvCall, service: TxnService, txn: Txn, stale: boolean): Promise<HttpResponse> {
+async function serve(
+  call: KvCall,
+  service: TxnService,
+  leases: LeaseService | undefined,
+  txn: Txn,
+  stale: boolean,
+): Promise<HttpResponse> {
   if (txn.writes.length === 0) {
     await call.prepareRead(stale, (caller) => authorize(caller, txn));
     return respond(call, txn, service.read(txn));
@@ -50,6 +56,10 @@ async function serve(call: KvCall, service: TxnService, txn: Txn, stale: boolean
   if (stale) throw invalidField("stale is only for transactions without writes");
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
   const owner = leaseUserOf(caller.identity);
+  if (owner !== null && leases !== undefined && txn.writes.some(({ lease }) => lease !== null)) {
+    await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
+    authorize(call.caller, txn); // permissions may have changed during a read barrier
+  }
   const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
   return respond(
     call,
