@@ -15,6 +15,7 @@ import {
 import type { OpenedStorage } from "@kv/wal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
 import type { Identity } from "./identity.ts";
+import { checkEachLeader } from "./log-divergence.ts";
 import type { Settings } from "./options.ts";
 import { peerHandler } from "./peer-api.ts";
 import { PeerDirectory } from "./peer-directory.ts";
@@ -62,6 +63,8 @@ export async function connect<Command, Result>(
   const peers = new PeerDirectory(transport, settings, identity, stored);
   const step = (message: Message): void => replica.node.step(message);
   const guard = identity.isUnconfirmed === true ? new BootstrapGuard({ dir, identity, peers, step }) : null;
+  const failure = new AbortController();
+  let isStopped = false;
   let isRestored = storage.snapshot === null;
   let onRestored: (() => void) | undefined;
   try {
@@ -69,6 +72,7 @@ export async function connect<Command, Result>(
       self: { id, nodeId, address },
       ...(storage.isNew && bootstrap !== null ? { bootstrap } : {}),
       ...(guard === null ? {} : { confirmed: guard.confirmed }),
+      failure: failure.signal,
       ...settings.driver,
       machine,
       memory: storage.memory,
@@ -96,6 +100,7 @@ export async function connect<Command, Result>(
         onRestored?.();
       },
       async onStop() {
+        isStopped = true;
         try {
           await guard?.close();
           await transport.close();
@@ -110,6 +115,15 @@ export async function connect<Command, Result>(
   }
   replica.node.on("leader", ({ lead }) => {
     if (lead !== NONE) guard?.onLeader();
+  });
+  checkEachLeader({
+    id,
+    firstNonce: stored.firstNonce,
+    node: replica.node,
+    memory: storage.memory,
+    peers,
+    isStopped: () => isStopped,
+    onFatal: (error) => failure.abort(error),
   });
   if (!isRestored) {
     // Listen for the error instead of `stopped`, whose later rejection must stay unhandled.

@@ -7,6 +7,7 @@ import type { StoredMembership } from "@kv/raft/replica";
 import type { OpenedStorage } from "@kv/wal";
 import { StartError } from "./errors.ts";
 import type { Identity } from "./identity.ts";
+import { divergenceError } from "./log-divergence.ts";
 import type { Settings } from "./options.ts";
 import { fetchStatus, STATUS_TIMEOUT_MS } from "./peer-api.ts";
 
@@ -40,13 +41,8 @@ export async function checkRunningMembers(
     visited.add(url);
     const status = await fetchStatus(url, nodeId, options).catch(() => null); // members may be down
     if (status?.clusterId !== clusterId) return;
-    if (firstNonce !== null && status.firstNonce !== null && status.firstNonce !== firstNonce) {
-      throw new StartError(
-        "E_CLUSTER",
-        `${id} and ${status.id} at ${url} have unrelated raft logs, because members with empty directories ` +
-          "created the cluster again: stop all members, and force a new cluster from the directory to keep",
-      );
-    }
+    const divergence = divergenceError(id, firstNonce, status);
+    if (divergence !== null) throw divergence;
     const own = status.members.find((member) => member.id === id);
     if (own !== undefined && own.nodeId !== nodeId) return; // this member was replaced, and stops as removed
     if (status.id !== id) return visit(own?.address);

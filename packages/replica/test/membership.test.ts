@@ -2,6 +2,8 @@
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
+import { connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { expect, test } from "vitest";
 import { linesOf, PATIENT, Site, type Member } from "./cluster.test.support.ts";
 
@@ -173,6 +175,31 @@ test.for([10, 10_000])(
     await expect(site.start("a", members)).rejects.toThrow("have unrelated raft logs");
   },
 );
+
+test("a running member stops if its leader belongs to a cluster that was created again", async () => {
+  const site = new Site();
+  const { hidden, ...members } = await site.addresses(["a", "b", "c", "hidden"]);
+  const options = { snapshotEntries: 10_000 };
+  await site.startAll(members, options);
+  await site.stopAll();
+  site.wipe("b");
+  site.wipe("c");
+  // The others cannot query the survivor until the relay listens at its address.
+  const listen = { host: "127.0.0.1", port: Number(new URL(hidden).port) };
+  const a = await site.start("a", members, { ...options, listen });
+  const failures = [a.replica.stopped.catch(String)];
+  const b = await site.start("b", members, options);
+  const c = await site.start("c", members, options);
+  failures.push(b.replica.stopped.catch(String), c.replica.stopped.catch(String));
+  for (let i = 0; i < 30; i++) await b.replica.propose("second cluster", PATIENT);
+
+  const relay = createServer((socket) => pipeline(socket, connect(listen), socket, () => {}));
+  relay.listen(Number(new URL(members.a).port), listen.host);
+  const failure = await Promise.race(failures);
+  relay.close();
+
+  expect(failure).toContain("have unrelated raft logs");
+});
 
 test("a single member that lost its WAL does not start with an empty state", async () => {
   const site = new Site();

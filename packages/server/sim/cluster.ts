@@ -97,7 +97,7 @@ export class SimCluster {
     this.skew.maxMs = Math.max(this.skew.maxMs, offsetMs);
   }
 
-  /** Powers all machines off for good. */
+  /** Powers all machines off permanently. */
   destroy(): void {
     this.#isDestroyed = true;
     for (const machine of this.machines) {

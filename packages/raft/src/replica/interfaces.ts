@@ -157,6 +157,8 @@ export interface ReplicaOptions<Command, Result, Machine = ReplicatedMachine<Com
    * A rejection is fatal.
    */
   readonly confirmed?: Promise<void>;
+  /** If this aborts, the replica stops, and `stopped` rejects with E_FATAL and the reason as its cause. */
+  readonly failure?: AbortSignal;
   /** The contents of `stable` at startup. */
   readonly memory: MemoryStorage;
   readonly stable: StableStorage;

@@ -121,6 +121,9 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       if (lead !== NONE) this.onLeaderReconnected();
     });
     if (options.confirmed !== undefined) void this.#awaitConfirmation(options.confirmed);
+    const { failure } = options;
+    if (failure?.aborted === true) this.#fail(failure.reason);
+    else failure?.addEventListener("abort", () => this.#fail(failure.reason), { once: true });
     this.#tick();
   }
 
@@ -231,9 +234,14 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     try {
       await confirmed;
       this.#isConfirmed = true;
+      this.#schedule();
     } catch (cause) {
-      this.#failure ??= fatal(messageOf(cause), { cause });
+      this.#fail(cause);
     }
+  }
+
+  #fail(cause: unknown): void {
+    this.#failure ??= fatal(messageOf(cause), { cause });
     this.#schedule();
   }
 
