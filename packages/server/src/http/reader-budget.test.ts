@@ -1,5 +1,6 @@
 import { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { Store } from "@kv/store";
 import { beforeEach, expect, test } from "vitest";
 import { fakeRequest } from "./testing/fake-request.ts";
 import { silentLogger } from "./testing/silent-logger.ts";
@@ -60,6 +61,29 @@ test("lets several clients read one shared body that is larger than the budget",
   const chunk = new Uint8Array(20 * MB);
   const sockets = [send(["a", chunk], "reading"), send(["b", chunk], "reading")];
   expect(droppedAfter(5_000, sockets)).toEqual([false, false]);
+});
+
+test("charges an overwritten value once, and frees it by dropping all its readers", () => {
+  const store = new Store({ namespaces: [], now: () => 0n });
+  const readersOf = (sizeBytes: number) => {
+    const { node } = store.set("/a", {
+      dir: false,
+      value: "v".repeat(sizeBytes),
+      expiration: null,
+      refresh: false,
+    });
+    return [1, 2, 3].map(() => send(stream({ retainedFiles: [node] }), "stalled"));
+  };
+  const sockets = readersOf(5 * MB);
+  expect(droppedAfter(2_000, sockets)).toEqual([false, false, false]);
+  sockets.push(...readersOf(6 * MB));
+  expect(droppedAfter(2_000, sockets)).toEqual([true, true, true, false, false, false]);
+});
+
+test("lets clients finish reading buffered bodies, up to twice the budget", () => {
+  const sockets = [7, 6, 6, 6].map((size) => send(new Uint8Array(size * MB), "reading"));
+  sockets.push(send(stream({ retainedBytes: MB }), "reading"));
+  expect(droppedAfter(5_000, sockets)).toEqual([true, false, false, false, false]);
 });
 
 test("rejects large reads while it is full, but no small read and no write", () => {

@@ -8,6 +8,7 @@
 
 import { Socket } from "node:net";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import { stringBytes, type NodeExtern } from "@kv/store";
 import type { Clock } from "../clock.ts";
 import { isStream, type WholeBody } from "./engine/response-body.ts";
 import type { Logger } from "../logger.ts";
@@ -37,6 +38,9 @@ const RESERVED_RATIO = 0.5;
 
 /** A buffer counts for at most this fraction of the unreserved budget, so that one response of any size fits. */
 const BUFFER_RATIO = 0.75;
+
+/** A buffered response does not grow, so a client that keeps reading one may finish up to this multiple of the budget. */
+const DRAINING_RATIO = 2;
 
 /** A watch keeps its URL in the request head, the parsed query, its store paths and the ID of its feed. */
 const URL_COPIES = 5;
@@ -71,6 +75,8 @@ export class ReaderBudget {
   /** The rest of the current pass, and the buffers that the pass has counted. */
   #unsampled: Reader[] = [];
   readonly #counted = new Set<Uint8Array>();
+  /** The number of readers of each overwritten file, by modified index, in the current and the previous pass. */
+  #sharers = { current: new Map<number, number>(), previous: new Map<number, number>() };
   #reservedBytes = 0;
   #heldBytes = 0;
   /** Advances with each sample, so that a pause of the process does not make clients look slow. */
@@ -155,7 +161,10 @@ export class ReaderBudget {
     if (this.#unsampled.length === 0) this.#unsampled = [...this.#readers.values()];
     for (const reader of this.#unsampled.splice(-SAMPLE_READERS))
       if (this.#readers.get(reader.socket) === reader) this.#sample(reader);
-    if (this.#unsampled.length === 0) this.#counted.clear();
+    if (this.#unsampled.length === 0) {
+      this.#counted.clear();
+      this.#sharers = { current: new Map(), previous: this.#sharers.current };
+    }
     if (this.#heldBytes > this.#unreservedBytes) this.#shed();
     this.#isSampling = this.#readers.size + this.#unsampled.length > 0;
     if (this.#isSampling) this.#deps.clock.after(SAMPLE_INTERVAL_MS, this.#tick);
@@ -165,7 +174,7 @@ export class ReaderBudget {
     const { socket, holder } = reader;
     const pendingBytes = socket.writableLength;
     if (socket.destroyed || (reader.isWhole && pendingBytes === 0)) return this.#remove(reader);
-    const retainedBytes = holder.retainedBytes ?? 0;
+    const retainedBytes = (holder.retainedBytes ?? 0) + this.#shareOf(holder.retainedFiles ?? []);
     const outputBytes = Math.max(pendingBytes, this.#bufferBytes(holder.buffer ?? null));
     this.#charge(reader, reservationOf(reader), Math.ceil(retainedBytes + outputBytes));
     // Engines write only after the socket has drained, so more written bytes mean that the client has read.
@@ -175,6 +184,19 @@ export class ReaderBudget {
     if (reader.heldBytes === 0) reader.holdingSinceMs = this.#nowMs;
     if (this.#nowMs - reader.unreadSinceMs >= UNREAD_MAX_MS) this.#drop(reader, "timed-out");
     else if (retainedBytes > this.#unreservedBytes) this.#drop(reader, "dropped");
+  }
+
+  /** Returns one reader's share of these files. Until a pass has counted the readers, the first one pays for all. */
+  #shareOf(files: readonly NodeExtern[]): number {
+    const { current, previous } = this.#sharers;
+    let sizeBytes = 0;
+    for (const { modifiedIndex, value } of files) {
+      const position = (current.get(modifiedIndex) ?? 0) + 1;
+      const count = previous.get(modifiedIndex) ?? 1;
+      current.set(modifiedIndex, position);
+      if (position <= count) sizeBytes += stringBytes(value ?? "") / count;
+    }
+    return sizeBytes;
   }
 
   #bufferBytes(buffer: WholeBody | null): number {
@@ -195,8 +217,14 @@ export class ReaderBudget {
     const slow = [...this.#readers.values()].filter(
       (reader) => reader.heldBytes > 0 && reader.holdingSinceMs <= graceStartMs,
     );
-    for (const reader of slow.toSorted((a, b) => rank(b) - rank(a)))
-      if (this.#heldBytes > this.#unreservedBytes) this.#drop(reader, "dropped");
+    let limitBytes = this.#unreservedBytes;
+    for (const reader of slow.toSorted((a, b) => rank(b) - rank(a))) {
+      if (this.#heldBytes <= limitBytes) return;
+      const isDraining = reader.isWhole && reader.unreadSinceMs > graceStartMs;
+      if (isDraining && this.#heldBytes <= this.#unreservedBytes * DRAINING_RATIO)
+        limitBytes += reader.heldBytes;
+      else this.#drop(reader, "dropped");
+    }
   }
 
   #drop(reader: Reader, action: "dropped" | "timed-out"): void {

@@ -1,6 +1,6 @@
 // How a response reports its memory to `ReaderBudget`.
 
-import { stringBytes, type NodeExtern, type Store } from "@kv/store";
+import type { NodeExtern, Store } from "@kv/store";
 
 /** The cost of watching one key: a store watcher, its queue, its callback and its index entries. An estimate. */
 export const WATCHER_BYTES = 800;
@@ -9,20 +9,21 @@ export const WATCHER_BYTES = 800;
 export interface MemoryHolder {
   /** The cost of staying open, even if the client keeps up. It decides whether the request is admitted. */
   readonly reservedBytes?: number;
-  /** Data that is alive because the client has not read it yet, such as overwritten values. */
+  /** Data that is alive because the client has not read it yet, such as queued events. */
   readonly retainedBytes?: number;
+  /** Overwritten files that `retainedBytes` omits. The readers of one version share its cost. */
+  readonly retainedFiles?: readonly NodeExtern[] | undefined;
   /** Serialized output. If several readers share its chunks, it counts once. */
   readonly buffer?: string | Uint8Array | readonly (string | Uint8Array)[] | null;
 }
 
-/** Returns the size of the values that the store no longer has. Without a store, all values count. */
-export function overwrittenBytes(
+/** Returns the files whose values the store no longer has. Without a store, all files count. */
+export function overwrittenFiles(
   store: Pick<Store, "peekNode"> | undefined,
   nodes: readonly (NodeExtern | null)[],
-): number {
-  let sizeBytes = 0;
-  for (const node of nodes)
-    if (node?.value && store?.peekNode(node.key)?.modifiedIndex !== node.modifiedIndex)
-      sizeBytes += stringBytes(node.value);
-  return sizeBytes;
+): NodeExtern[] {
+  return nodes.filter(
+    (node): node is NodeExtern =>
+      node !== null && node.value !== null && store?.peekNode(node.key)?.modifiedIndex !== node.modifiedIndex,
+  );
 }

@@ -1,7 +1,7 @@
 // Reads the state of a watch's keys at one index, for a stream with `initial=true`.
 
 import { EtcdError, FILE_BYTES, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
-import { overwrittenBytes } from "../memory/memory-holder.ts";
+import { overwrittenFiles } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
 import type { LocalState } from "./local-state.ts";
 import { walkNodes } from "./node-walk.ts";
@@ -53,8 +53,12 @@ export class InitialState {
 
   /** See `MemoryHolder`. */
   get retainedBytes(): number {
-    const copiedBytes = this.#copies.length * FILE_BYTES + overwrittenBytes(this.#store, this.#copies);
+    const copiedBytes = this.#copies.length * FILE_BYTES;
     return this.#listings.reduce((sum, listing) => sum + listing.retainedBytes, copiedBytes);
+  }
+
+  get retainedFiles(): NodeExtern[] {
+    return overwrittenFiles(this.#store, this.#copies);
   }
 
   /** Yields each node once, as `walkNodes` does. */

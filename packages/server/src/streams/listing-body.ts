@@ -1,7 +1,7 @@
 // The body of a large listing: JSON lines at one index, produced at the reader's pace.
 
 import { Listing, type StoreEvent } from "@kv/store";
-import { overwrittenBytes } from "../memory/memory-holder.ts";
+import { overwrittenFiles, type MemoryHolder } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { chunksOf } from "./chunks.ts";
 import { cacheKey, type ListingCache } from "./listing-cache.ts";
@@ -54,9 +54,12 @@ export class ListingBody implements AsyncIterableIterator<string, undefined>, Sl
 
   /** See `MemoryHolder`. */
   get retainedBytes(): number {
+    return this.#read instanceof Listing ? this.#read.retainedBytes : 0;
+  }
+
+  get retainedFiles(): MemoryHolder["retainedFiles"] {
     const read = this.#read;
-    if (read === null) return 0;
-    return read instanceof Listing ? read.retainedBytes : overwrittenBytes(this.#store, [read.node]);
+    return read === null || read instanceof Listing ? undefined : overwrittenFiles(this.#store, [read.node]);
   }
 
   [Symbol.asyncIterator](): this {

@@ -101,6 +101,10 @@ export class WatchStream
     return this.#state?.retainedBytes ?? (isEvicted ? this.#groupBytes : 0);
   }
 
+  get retainedFiles(): MemoryHolder["retainedFiles"] {
+    return this.#state?.retainedFiles;
+  }
+
   [Symbol.asyncIterator](): this {
     return this;
   }

@@ -5,7 +5,7 @@ import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../assert.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
-import { overwrittenBytes, type MemoryHolder } from "../../memory/memory-holder.ts";
+import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, TxnService } from "../../propose/txn-api.ts";
@@ -126,8 +126,8 @@ function streamed(
 ): AsyncIterable<string> & MemoryHolder {
   let chunks: Iterable<string> = chunksOf(parts);
   return {
-    get retainedBytes() {
-      return overwrittenBytes(store, held);
+    get retainedFiles() {
+      return overwrittenFiles(store, held);
     },
     async *[Symbol.asyncIterator]() {
       for (const chunk of chunks) {

@@ -51,6 +51,7 @@ export class LargeValues {
   readonly lines: EventLines = new EventLines();
   readonly #kept = new ResponseCache<Kept>();
   readonly #inflight = new Map<string, InflightQuote>();
+  readonly #sharedBodies = new WeakMap<StoreEvent, WeakRef<Promise<string | Chunks>>>();
 
   /**
    * Returns the body for an event: a string or, for a large value, chunks that must not be modified. Returns
@@ -65,6 +66,18 @@ export class LargeValues {
     return quoted instanceof Promise || prevQuoted instanceof Promise
       ? bodyLater(event, quoted, prevQuoted)
       : keyEventChunks(event, quoted, prevQuoted);
+  }
+
+  /**
+   * Returns one body for all watchers of an event, for as long as any of them keeps the promise. `body` would
+   * quote the previous value for each watcher.
+   */
+  sharedBody(event: StoreEvent): Promise<string | Chunks> {
+    const known = this.#sharedBodies.get(event)?.deref();
+    if (known !== undefined) return known;
+    const body = Promise.resolve(this.body(event));
+    this.#sharedBodies.set(event, new WeakRef(body));
+    return body;
   }
 
   #quoted(node: LongNode, isCacheable: boolean): Chunks | Promise<Quoted> {

@@ -45,6 +45,18 @@ function laterSnapshot(): Uint8Array {
 }
 
 describe("a watch body", () => {
+  test("shares a very long value and its previous value with other watchers", async () => {
+    const [store, fanOut, values] = [newStore(), new FanOut(), new LargeValues()];
+    set(store, "/a", LARGE_VALUE.repeat(4));
+    const bodies = [1, 2, 3].map(() => new WatchBody(watch(store, { stream: false }), fanOut, values));
+    set(store, "/a", LARGE_VALUE.repeat(4));
+
+    for (const body of bodies) await body.next();
+
+    const chunks = [...new Set(bodies.flatMap(({ buffer }) => buffer ?? []))];
+    expect(chunks.reduce((sum, { length }) => sum + length, 0) / LARGE_VALUE.length).toBeCloseTo(8, 1);
+  });
+
   test("of a one-shot watch ends after one event", async () => {
     const store = newStore();
     const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LargeValues());

@@ -35,6 +35,8 @@ export class WatchBody
   #isWakeDue = false;
   /** The remaining chunks of the current line, in reverse order. */
   #rest: (string | Uint8Array)[] | null = null;
+  /** Keeps the current line available to other watchers. */
+  #shared: ReturnType<LargeValues["sharedBody"]> | null = null;
   #resolve: ((line: Line | Promise<Line>) => void) | null = null;
   #hasSentError = false;
   readonly #isPoll: boolean;
@@ -106,7 +108,7 @@ export class WatchBody
   #take(): Line | Promise<Line> | null {
     const chunk = this.#rest?.pop();
     if (chunk !== undefined) return { done: false, value: chunk };
-    this.#rest = null;
+    this.#rest = this.#shared = null;
     if (this.#quota === 0) {
       this.#requestWake();
       return null;
@@ -126,7 +128,8 @@ export class WatchBody
 
   /** Starts a very long line. Its chunks are shared by all watchers of the event. */
   async #begin(event: StoreEvent): Promise<Line> {
-    const body = await this.#largeValues.body(event);
+    this.#shared = this.#largeValues.sharedBody(event);
+    const body = await this.#shared;
     if (typeof body === "string") return { done: false, value: body };
     this.#rest = body.toReversed();
     return { done: false, value: this.#rest.pop() ?? "" };
