@@ -58,6 +58,23 @@ test.for([{ bumpIndex: INDEX_BUMP }, { level: 0 }])("a restore with %o sets no f
   expect((await run(directory.path, NOW_MS)).index).toBeLessThan(index + 10);
 });
 
+test.for([false, true])(
+  "level 0 data gets the floor if it is recovered with auto (forced: %s)",
+  async (forceNewCluster) => {
+    await using directory = await temporaryDirectory();
+    await restoreBackup(createReadStream(BACKUP), { dataDir: directory.path, level: 0 });
+    const auto = { ...memberConfig(directory.path), initialClusterState: "auto", featureLevel: 1 } as const;
+    const clock = new ManualClock();
+    vi.spyOn(clock, "unixNanos").mockReturnValue(BigInt(NOW_MS) * 1_000_000n);
+
+    await (
+      await createServer({ ...auto, forceNewCluster }, { clock, logger: silentLogger, onWaiting() {} })
+    ).close();
+
+    expect((await run(directory.path, NOW_MS + 60_000)).index).toBeCloseTo(FLOOR, -1);
+  },
+);
+
 test("members that are restored with different clocks get the same index and cluster ID", async () => {
   await using directory = await temporaryDirectory();
   const initialCluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";

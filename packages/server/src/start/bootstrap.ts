@@ -38,7 +38,7 @@ import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
-import { forceNewCluster } from "./force-new-cluster.ts";
+import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { diskStorage, type MemberStorage } from "./storage.ts";
@@ -160,12 +160,13 @@ async function restart(
       checkClusterVersion(store.peek(VERSION_PATH));
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
-    if (!config.forceNewCluster) await checkRestored(opened, store, context);
+    const isRestored = !config.forceNewCluster && (await checkRestored(opened, store, context));
+    const raised = isRestored ? await maybeRaiseRestored(opened, store, context) : null;
     const forced = config.forceNewCluster ? await forceNewCluster(opened, store, context) : null;
     await updateForceMarker(context);
     return {
       ...(plan ?? { id: metadata.nodeId, clusterId: metadata.clusterId, peers: null, known: [] }),
-      ...(forced ?? { memory }),
+      ...(forced ?? raised ?? { memory }),
       storage: diskStorage(stable, fsyncDurations, await watchWalDir(context)),
       store,
       isRestart: plan === null,

@@ -65,7 +65,8 @@ export async function forceNewCluster(
   );
   const versions = [store.peek(VERSION_PATH), ...entries.map(clusterVersionIn)];
   // A member that is already alone needs the floor too, because its directory may be an old copy.
-  const hasFloor = versions.some((version) => featureLevelOf(version) > 0);
+  const hasFloor =
+    config.initialClusterState === "auto" || versions.some((version) => featureLevelOf(version) > 0);
   const memory = new MemoryStorage();
   if (hasFloor) {
     const raised = await saveRaisedSnapshot(opened, { hardState, entries }, store, context);
@@ -87,6 +88,26 @@ export async function forceNewCluster(
     logger.notice("forced a single-member cluster: remove --force-new-cluster before the next start", fields);
   }
   return { memory, previousPeers: previousPeers(id, members, config) };
+}
+
+/**
+ * Raises the index of a single member that was restored at level 0 and starts with `auto`, which moves it to level 1.
+ * Returns null in any other case.
+ */
+export async function maybeRaiseRestored(
+  opened: OpenedStorage,
+  store: Store,
+  context: StartContext,
+): Promise<Pick<Bootstrapped, "memory"> | null> {
+  if (context.config.initialClusterState !== "auto") return null;
+  if (featureLevelOf(store.peek(VERSION_PATH)) > 0 || storedMembers(store).length > 1) return null;
+  const raised = await saveRaisedSnapshot(opened, opened.log, store, context);
+  const hardState = { ...opened.log.hardState, commit: raised.meta.index };
+  await opened.stable.save({ hardState, entries: [], snapshot: null, mustSync: true, isLone: false });
+  const memory = new MemoryStorage();
+  memory.applySnapshot(raised);
+  memory.setHardState(hardState);
+  return { memory };
 }
 
 /**

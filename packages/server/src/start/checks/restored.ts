@@ -15,16 +15,16 @@ import { waitingHandler } from "../waiting.ts";
 import { decideStart, enforce, hasStarted } from "./decide-start.ts";
 import { firstStartFile } from "./first-contact.ts";
 
-/** Does nothing unless the directory is unchanged since a restore. @throws {StartError} */
+/** Returns false, without any check, unless the directory is unchanged since a restore. @throws {StartError} */
 export async function checkRestored(
   { metadata: { nodeId: id, clusterId }, log, snapshot }: OpenedStorage,
   store: Store,
   context: StartContext,
-): Promise<void> {
+): Promise<boolean> {
   const { config, logger } = context;
-  if (log.entries.length > 0 || log.hardState.term !== snapshot?.meta.term) return;
+  if (log.entries.length > 0 || log.hardState.term !== snapshot?.meta.term) return false;
   const members = storedMembers(store);
-  if (store.peek(LAST_BACKUP_PATH) === null || members.some(hasStarted)) return;
+  if (store.peek(LAST_BACKUP_PATH) === null || members.some(hasStarted)) return false;
   if (
     members[0]?.peerUrls[0] === NO_PEER_URLS[0] ||
     (members.length === 1 && config.initialClusterState === "auto")
@@ -35,6 +35,7 @@ export async function checkRestored(
   const probes = await probePeers(peers, "logged", config);
   enforce(decideStart("restored", { id, clusterId, members }, probes), logger);
   if (peers.length > 0) await firstStartFile(context).write({ mode: "restored", initialMembers: [] });
+  return true;
 }
 
 /** Prevents each machine that was restored as a single member from running as a cluster of its own. */
