@@ -6,7 +6,7 @@
 //        └──────────────────── gap ◄─────────────────────┘
 
 import type { Client } from "./client.ts";
-import { EtcdErrorCode, isCode } from "./errors.ts";
+import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
 import type { KeyResult } from "./keys.ts";
 import type { RequestOptions } from "./transport/requester.ts";
 import { isRetryable, retry } from "./transport/retry.ts";
@@ -40,6 +40,9 @@ export interface FollowOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** A view reports a read that takes this long. Timing out on every endpoint in every round can take minutes. */
+const SLOW_READ_MS = 15_000;
+
 /** See {@link Client.follow}. */
 export async function* follow(
   client: Client,
@@ -47,11 +50,21 @@ export async function* follow(
   { recursive, timeoutMs, signal, view }: WithView<FollowOptions>,
 ): AsyncGenerator<FollowEvent, never, void> {
   const options = { recursive, timeoutMs, signal, view };
-  const read = (): Promise<KeyState> =>
-    readState(client, key, options).catch((error: unknown) => {
+  const reportDelay = (): void => {
+    const error = new ClientError("E_TIMEOUT", `the read has not finished in ${SLOW_READ_MS} ms`, { key });
+    view?.report({ type: "disconnected", error });
+  };
+  const read = async (): Promise<KeyState> => {
+    const cancel = view && client.clock.after(SLOW_READ_MS, reportDelay);
+    try {
+      return await readState(client, key, options);
+    } catch (error) {
       if (isRetryable(error)) view?.report({ type: "disconnected", error });
       throw error;
-    });
+    } finally {
+      cancel?.();
+    }
+  };
   for (;;) {
     const state = await retry(client, signal, read);
     // Create the watch before yielding, which ties it to the cluster that served the read.

@@ -17,6 +17,7 @@ test.each([
   { seed: 118, client: true, bug: "a view kept a long poll on a dead member after a failed probe" },
   { seed: 139, client: true, bug: "the local deadline cancelled a release" },
   { seed: 169, client: true, bug: "failover probes on a slow link held up renewals" },
+  { seed: 238, client: true, bug: "a view did not report that its first read kept timing out" },
 ])("seed $seed passes: $bug", async ({ seed, client }) => {
   const { violation } = await simulate({ seed, client });
 
