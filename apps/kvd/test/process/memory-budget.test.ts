@@ -92,6 +92,27 @@ test("concurrent large uploads stay within the container limit", { timeout: 120_
   await expectResidentWithin("256 MiB container", member);
 });
 
+test("hundreds of streams of one large value fit a small heap", { timeout: 120_000 }, async () => {
+  await using member = await newMember("single");
+  member.env = { NODE_OPTIONS: LIMITS["64 MiB heap"] };
+  await member.start(initialCluster([member]));
+  const streams = await Promise.all(
+    Array.from({ length: 400 }, () => fetch(`${member.clientUrl}/kv/watch?key=/large`)),
+  );
+  const read = async ({ body }: Response): Promise<void> => {
+    let sizeBytes = 0;
+    for await (const chunk of body ?? []) if ((sizeBytes += (chunk as Uint8Array).length) >= MIB / 2) return;
+    throw new Error("the stream ended early");
+  };
+
+  await put(member.clientUrl, "/large", "x".repeat(MIB / 2));
+  // The member may drop the streams that this process reads too slowly.
+  const outcomes = await Promise.allSettled(streams.map(read));
+
+  expect(outcomes.map(({ status }) => status)).toContain("fulfilled");
+  expect((await put(member.clientUrl, "/small", "1")).value).toBe("1");
+});
+
 test(
   "members with large heaps reject writes that a smaller peer cannot hold",
   { timeout: 120_000 },

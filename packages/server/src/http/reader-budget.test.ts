@@ -86,6 +86,12 @@ test("lets clients finish reading buffered bodies, up to twice the budget", () =
   expect(droppedAfter(5_000, sockets)).toEqual([true, false, false, false, false]);
 });
 
+test("shortens the grace period of stalled readers above twice the budget", () => {
+  const clients = ["reading", "stalled", "stalled", "stalled"] as const;
+  const sockets = clients.map((client) => send(stream({ retainedBytes: 8 * MB }), client));
+  expect(droppedAfter(300, sockets)).toEqual([false, true, true, false]);
+});
+
 test("rejects large reads while it is full, but no small read and no write", () => {
   for (let i = 0; i < 3; i++) send(new Uint8Array(4 * MB), "stalled");
   clock.advance(100);

@@ -23,6 +23,9 @@ const SAMPLE_READERS = 4_096;
 /** A reader that holds memory for less time is not dropped, unless it alone exceeds the budget. */
 const GRACE_MS = 1_000;
 
+/** Far above the budget, a client that has read nothing for this long loses the rest of its grace period. */
+const OVERLOAD = { ratio: 2, unreadMs: 200 };
+
 /** A connection that accepts none of its pending output for this long is closed. */
 const UNREAD_MAX_MS = 60_000;
 
@@ -211,6 +214,11 @@ export class ReaderBudget {
 
   /** Drops readers until the others fit: stalled ones before those that still read, and the most expensive first. */
   #shed(): void {
+    for (const reader of this.#readers.values()) {
+      if (this.#heldBytes <= this.#unreservedBytes * OVERLOAD.ratio) break;
+      if (this.#nowMs - reader.unreadSinceMs >= OVERLOAD.unreadMs && isUnread(reader))
+        this.#drop(reader, "dropped");
+    }
     const graceStartMs = this.#nowMs - GRACE_MS;
     const rank = (reader: Reader): number =>
       reader.heldBytes + (reader.unreadSinceMs <= graceStartMs ? this.#heldBytes : 0);
@@ -247,6 +255,11 @@ export class ReaderBudget {
       limitBytes,
     });
   }
+}
+
+/** Whether the client has read none of its pending output since the last sample. */
+function isUnread({ socket, writtenBytes }: Reader): boolean {
+  return socket.writableLength > 0 && socket.bytesWritten === writtenBytes;
 }
 
 function reservationOf({ holder: { reservedBytes = 0 }, urlBytes }: Reader): number {

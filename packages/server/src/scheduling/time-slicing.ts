@@ -7,8 +7,8 @@ import { scheduler } from "./scheduler.ts";
 export const SLICE_UNITS = 131_072;
 
 /** Returns the end of the slice at `start`, without splitting a surrogate pair. */
-export function sliceEnd(text: string, start: number): number {
-  const end = start + SLICE_UNITS;
+export function sliceEnd(text: string, start: number, units: number = SLICE_UNITS): number {
+  const end = start + units;
   if (end >= text.length) return text.length;
   return (text.charCodeAt(end - 1) & 0xfc00) === 0xd800 ? end - 1 : end;
 }

@@ -2,16 +2,19 @@
 // loop or is held in memory twice.
 
 import { textToBytes, type NodeExtern } from "@kv/store";
-import { sliceEnd, SLICE_UNITS } from "../scheduling/time-slicing.ts";
+import { sliceEnd } from "../scheduling/time-slicing.ts";
 import { nodeJson } from "./node-json.ts";
 
 /** A chunk is sent once it has this many UTF-16 units. */
 export const CHUNK_UNITS = 65_536;
 
+/** Longer values are split, because each of thousands of paused readers may keep its latest part alive. */
+const PART_UNITS = 4_096;
+
 /** Yields `nodeJson(node)` in parts. */
 export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
   const { value } = node;
-  if (value === null || value.length <= SLICE_UNITS) {
+  if (value === null || value.length <= PART_UNITS) {
     yield nodeJson(node);
     return;
   }
@@ -21,7 +24,7 @@ export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
   yield `${head},"${isText ? "value" : "valueBase64"}":"`;
   let carry: Buffer = Buffer.alloc(0);
   for (let start = 0; start < value.length;) {
-    const slice = value.slice(start, sliceEnd(value, start));
+    const slice = value.slice(start, sliceEnd(value, start, PART_UNITS));
     start += slice.length;
     if (isText) {
       yield JSON.stringify(slice).slice(1, -1);
@@ -35,14 +38,24 @@ export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
   yield `${carry.toString("base64")}"${tail}`;
 }
 
-/** Joins parts into chunks. A null part ends a slice of work, and may yield an empty chunk. */
-export function* chunksOf(parts: Iterable<string | null>): Generator<string, void, void> {
-  let chunk = "";
-  for (const part of parts) {
-    chunk += part ?? "";
-    if (part !== null && chunk.length < CHUNK_UNITS) continue;
-    yield chunk;
-    chunk = "";
-  }
-  if (chunk !== "") yield chunk;
+/**
+ * Joins parts into chunks. A null part ends a slice of work, and may yield an empty chunk. This is not a generator,
+ * which would keep the latest chunk alive while it is suspended.
+ */
+export function chunksOf(parts: Iterator<string | null>): IterableIterator<string, undefined> {
+  return {
+    [Symbol.iterator]() {
+      return this;
+    },
+    next() {
+      let chunk = "";
+      while (chunk.length < CHUNK_UNITS) {
+        const part = parts.next();
+        if (part.done === true && chunk === "") return { done: true, value: undefined };
+        if (part.done === true || part.value === null) break;
+        chunk += part.value;
+      }
+      return { done: false, value: chunk };
+    },
+  };
 }

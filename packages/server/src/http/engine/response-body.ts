@@ -11,6 +11,14 @@ export function isOver(source: AsyncIterator<Uint8Array | string>): boolean {
   return "isOver" in source && source.isOver === true;
 }
 
+/** Strings of this length are worth a buffer of their own. */
+const OFF_HEAP_MIN_UNITS = 8_192;
+
+/** Encodes a long chunk. A socket keeps an unsent string on the heap in addition to its bytes. */
+export function offHeap(chunk: string | Uint8Array): string | Uint8Array {
+  return typeof chunk === "string" && chunk.length >= OFF_HEAP_MIN_UNITS ? Buffer.from(chunk) : chunk;
+}
+
 /** A body that is completely in memory. */
 export type WholeBody = string | Uint8Array | Chunks;
 

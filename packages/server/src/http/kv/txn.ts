@@ -102,7 +102,7 @@ function withReads(
   assert(typeof response.body === "string", "a JSON response has a text body");
   const head = `${response.body.slice(0, -"}\n".length)},"reads":[`;
   const parts = bodyParts(head, reads);
-  return { ...response, body: isLarge(reads) ? streamed(call, parts, [...reads]) : [...parts].join("") };
+  return { ...response, body: isLarge(reads) ? streamed(call, chunksOf(parts), reads) : [...parts].join("") };
 }
 
 function isLarge(reads: readonly (NodeExtern | null)[]): boolean {
@@ -118,24 +118,23 @@ function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Genera
   yield "]}\n";
 }
 
-/** Streams `parts`, and then empties `held`, the nodes that they come from. */
+/** Streams `chunks`, which come from the nodes in `reads`, and releases both at the end. */
 function streamed(
   { store }: KvCall,
-  parts: Iterable<string>,
-  held: (NodeExtern | null)[],
+  chunks: Iterator<string, undefined>,
+  reads: readonly (NodeExtern | null)[],
 ): AsyncIterable<string> & MemoryHolder {
-  let chunks: Iterable<string> = chunksOf(parts);
+  let held: { readonly chunks: typeof chunks; readonly reads: typeof reads } | null = { chunks, reads };
+  const next = async (): Promise<IteratorResult<string, undefined>> => {
+    await nextIteration();
+    const step = held?.chunks.next() ?? { done: true, value: undefined };
+    if (step.done === true) held = null;
+    return step;
+  };
   return {
     get retainedFiles() {
-      return overwrittenFiles(store, held);
+      return overwrittenFiles(store, held?.reads ?? []);
     },
-    async *[Symbol.asyncIterator]() {
-      for (const chunk of chunks) {
-        yield chunk;
-        await nextIteration();
-      }
-      chunks = []; // a finished generator still references its arguments
-      held.length = 0;
-    },
+    [Symbol.asyncIterator]: () => ({ next }),
   };
 }

@@ -8,7 +8,7 @@ import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
 import { isFieldValue } from "./characters.ts";
 import type { Output } from "./output.ts";
-import { isOver, chunksOf, sizeOf, type Chunks, type WholeBody } from "../response-body.ts";
+import { isOver, chunksOf, offHeap, sizeOf, type Chunks, type WholeBody } from "../response-body.ts";
 
 /** Properties of the request and connection that affect response framing. */
 export interface ResponseFormat {
@@ -153,21 +153,22 @@ export async function writeStream(
   form: ResponseFormat,
   iterator: AsyncIterator<Uint8Array | string>,
 ): Promise<void> {
-  for (;;) {
-    const { done, value } = await iterator.next();
-    if (output.isGone) return;
+  const write = ({ done, value }: IteratorResult<Uint8Array | string>): boolean => {
+    if (output.isGone) return false;
     if (done !== true && !form.isHttp10 && typeof value === "string" && isOver(iterator)) {
       writeLastChunk(output, value);
-      return;
+      return false;
     }
     output.corkUntilIdle();
     if (done === true) {
       if (!form.isHttp10) output.writeLatin1(LAST_CHUNK);
-      return;
+      return false;
     }
-    writeChunk(output, form, value);
-    if (output.isStuck) await output.drained();
-  }
+    writeChunk(output, form, offHeap(value));
+    return true;
+  };
+  // The chunks bypass this function's variables, which would keep each one alive until the next.
+  while (await iterator.next().then(write)) if (output.isStuck) await output.drained();
 }
 
 let lastChunk = "";

@@ -5,7 +5,7 @@ import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
-import { chunksOf, sizeOf, type WholeBody } from "../response-body.ts";
+import { chunksOf, offHeap, sizeOf, type WholeBody } from "../response-body.ts";
 
 /**
  * Writes a non-streaming response. Returns null if everything was written, or else a promise that resolves
@@ -46,18 +46,20 @@ export async function writeStream(
   }
   outgoing.flushHeaders();
   const drained = drainsOf(outgoing);
-  while (!isOver(outgoing)) {
-    const { done, value } = await iterator.next();
-    if (isOver(outgoing)) return;
+  // Returns whether to continue, once the socket has capacity.
+  const write = ({ done, value }: IteratorResult<Uint8Array | string>): boolean | Promise<boolean> => {
+    if (isOver(outgoing)) return false;
     if (done === true) {
       outgoing.end();
-      return;
+      return false;
     }
-    const hasCapacity = outgoing.write(value);
+    const hasCapacity = outgoing.write(offHeap(value));
     // Compression middleware buffers small chunks until it is flushed.
     if ("flush" in outgoing && typeof outgoing.flush === "function") outgoing.flush();
-    if (!hasCapacity) await drained();
-  }
+    return hasCapacity || drained().then(() => true);
+  };
+  // The chunks bypass this function's variables, which would keep each one alive until the next.
+  while (!isOver(outgoing)) if (!(await iterator.next().then(write))) return;
 }
 
 /** Whether the client has disconnected or the host application has ended the response. */
