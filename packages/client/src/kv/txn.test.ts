@@ -35,6 +35,19 @@ describe("Client.txn", () => {
     ]);
   });
 
+  it.each([{ prevExist: false }, { prevValue: "a" }, { prevIndex: 1 }])(
+    "rejects the v2 condition %o",
+    async (condition) => {
+      await using client = new Client({ endpoints: ["http://kv.invalid"] });
+      const options = { ttl: 60, recursive: false, ...condition };
+      expect(() => client.txn().set("/a", "1", options)).toThrow("does not support prev");
+      expect(() => client.txn().delete("/a", options)).toThrow("does not support prev");
+      expect(() => client.txn().check({ key: "/a", exists: true, ...condition })).toThrow(
+        "does not support prev",
+      );
+    },
+  );
+
   it("throws if a write is rejected or a limit is exceeded", async () => {
     await using server = await startTestServer();
     const { client } = server;

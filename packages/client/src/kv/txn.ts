@@ -103,6 +103,7 @@ export class Txn {
    * @throws {ClientError} E_CONFIG if there is no condition
    */
   check(check: TxnCheck | Node | TypedNode<unknown>): this {
+    rejectV2Conditions(check.key, check);
     const conditions: TxnCheck =
       "dir" in check || "expiration" in check
         ? { key: check.key, modifiedIndex: check.modifiedIndex }
@@ -150,6 +151,7 @@ export class Txn {
 
   /** Deletes a file, or with `recursive` a directory and its contents. A missing key is not an error. */
   delete(key: string, options: { readonly recursive?: boolean | undefined } = {}): this {
+    rejectV2Conditions(key, options);
     this.#writes.push({ op: "delete", ...this.#key(key), recursive: options.recursive });
     return this;
   }
@@ -187,7 +189,9 @@ export class Txn {
     };
   }
 
-  #write(op: "set" | "append", key: string, value: Value, { ttl, lease }: TxnWriteOptions): this {
+  #write(op: "set" | "append", key: string, value: Value, options: TxnWriteOptions): this {
+    rejectV2Conditions(key, options);
+    const { ttl, lease } = options;
     const id = typeof lease === "object" ? lease?.id : lease;
     // A promise that was not awaited has no ID, and would make the key permanent.
     if (lease !== undefined && typeof id !== "string")
@@ -198,6 +202,15 @@ export class Txn {
 
   #key(key: string): object {
     return field("key", absoluteKey(this.#prefix, key));
+  }
+}
+
+/** Rejects the conditions of `keys.set` and `keys.delete`. Ignoring one would make a write unconditional. */
+function rejectV2Conditions(key: string, options: object): void {
+  for (const name of ["prevExist", "prevValue", "prevIndex"]) {
+    if (Reflect.get(options, name) === undefined) continue;
+    const message = `a transaction does not support ${name}; use check() with exists, value or modifiedIndex`;
+    throw new ClientError("E_CONFIG", message, { key });
   }
 }
 

@@ -8,6 +8,7 @@ import { startTestServer } from "../testing/index.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { lock, tryLock } from "./lock.ts";
+import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
 
 /** Starts a server, and a client whose timers fire only during `time.run`. */
@@ -103,6 +104,23 @@ test("renewals that take 45% of the TTL count", async () => {
   );
   await time.run(time.delay(100_000));
   expect(held.lost.aborted).toBe(false);
+});
+
+test("a leased registration recognizes its value if that is invalid UTF-8", async () => {
+  await using setup = await start();
+  const instance = await register(setup.client, "/web/a", "\udcff", setup.options);
+  expect(instance.signal.aborted).toBe(false);
+});
+
+test("a queue claims with v2 requests if advertised transactions are unavailable", async () => {
+  await using server = await startTestServer({ featureLevel: 0 });
+  const { client } = server;
+  vi.spyOn(client, "features").mockResolvedValue({ ...(await client.features()), level: 1 });
+  const queue = new Queue(client, "/q", { ttl: 60 });
+  await queue.put("one");
+  const item = await queue.take();
+  expect(item.value).toBe("one");
+  await item.done();
 });
 
 test("a hidden registration logs a warning", async () => {

@@ -127,7 +127,7 @@ export class LeasedKey implements HeldKey {
     );
     // The check also fails if an attempt with a lost response has written the value.
     if (ok) this.#own = { key, value, createdIndex: index };
-    else if (reads[0]?.value === value.toWellFormed())
+    else if (reads[0]?.value?.toWellFormed() === value.toWellFormed())
       this.#own = { key, value, createdIndex: reads[0].createdIndex };
     else this.#lost.abort(new ClientError("E_LOST", `${key} is lost: the key was deleted or overwritten`));
     this.#nextValue = null;
@@ -142,7 +142,7 @@ export class LeasedKey implements HeldKey {
       const [node] = await keys.getMany([own.key], { ...limits, stale: false }).catch(rethrowAsOutage);
       const values = [own.value.toWellFormed(), this.#nextValue?.toWellFormed()];
       // If an update completed during the read, it has verified ownership.
-      if (own !== this.#own || values.includes(node?.value ?? "")) return;
+      if (own !== this.#own || values.includes(node?.value?.toWellFormed() ?? "")) return;
       throw new Error("the key was deleted or overwritten");
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;

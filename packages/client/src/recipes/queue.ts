@@ -288,7 +288,12 @@ export class Queue {
       const {
         ok,
         reads: [found, claim],
-      } = await txn.commit({ ...limits, idempotent: true }).catch(rethrowAsOutage);
+      } = await txn.commit({ ...limits, idempotent: true }).catch((cause: unknown) => {
+        if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
+        // Fall back to v2 claims, which give the same guarantees. A proxy may never forward /kv/txn.
+        this.#hasTransactions = false;
+        throw new Error("transactions are unavailable", { cause });
+      });
       if (!found || (!ok && claim?.value !== value)) throw new Error("another consumer has the item");
       item = found;
       // If an earlier attempt created the claim, its TTL is already running.
