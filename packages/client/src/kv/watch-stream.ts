@@ -61,8 +61,8 @@ export class StreamSupport {
       },
       (error: unknown) => {
         // The long poll reports any error that is not specific to /kv/.
-        if (!isRetryable(error)) return false;
-        probe.expiresAtMs = performance.now() + RETRY_MS;
+        // etcd responds with 404, so any error leaves open whether the server has transactions.
+        if (isRetryable(error)) probe.expiresAtMs = performance.now() + RETRY_MS;
         return null;
       },
     );

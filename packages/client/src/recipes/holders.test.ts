@@ -123,6 +123,49 @@ test("a queue claims with v2 requests if advertised transactions are unavailable
   await item.done();
 });
 
+test("a write-only holder notices a deleted key and a revoked permission", async () => {
+  await using setup = await start();
+  const { server, time } = setup;
+  const { auth } = server.client;
+  await auth.setPassword("root", "secret");
+  await auth.createRole("writer", { read: [], write: ["/web/*"] });
+  await auth.createUser("writer", { password: "secret", roles: ["writer"] });
+  await auth.enable();
+  const connect = (username: string): Client =>
+    new Client({
+      endpoints: [server.url],
+      clock: setup.client.clock,
+      timeoutMs: 0,
+      credentials: { username, password: "secret" },
+    });
+  await using root = connect("root");
+  await using writer = connect("writer");
+  const instance = await register(writer, "/web/a", "1", { lease: await writer.lease({ ttl: 60 }) });
+  const lease = await writer.lease({ ttl: 600 });
+  await writer.txn().set("/web/b", "1", { lease }).commit();
+
+  await root.keys.delete("/web/a");
+  await time.run(time.delay(20_001));
+  await expect.poll(() => instance.signal.aborted, { timeout: 10_000 }).toBe(true);
+  expect(lease.signal.aborted).toBe(false);
+
+  await root.auth.revokePermissions("writer", { read: [], write: ["/web/*"] });
+  await time.run(time.delay(180_000));
+  await expect
+    .poll(() => lease.signal.reason, { timeout: 10_000 })
+    .toMatchObject({ code: "E_LOST", cause: { errorCode: 110 } });
+});
+
+test("locks and queues do not call crypto.randomUUID, which insecure origins lack", async () => {
+  await using server = await startTestServer();
+  using randomUUID = vi.spyOn(globalThis.crypto, "randomUUID");
+  await lock(server.client, "/lock", { ttl: 60 });
+  const queue = new Queue(server.client, "/q", { ttl: 60 });
+  await queue.put("one");
+  await queue.take();
+  expect(randomUUID).not.toHaveBeenCalled();
+});
+
 test("a hidden registration logs a warning", async () => {
   await using server = await startTestServer();
   using warn = vi.spyOn(console, "warn").mockReturnValue();

@@ -91,6 +91,7 @@ test("a cache reports outages, also at start, and never polls during them", asyn
 
 test.for<[string, Step[]]>([
   ["a proxy blocks streams", [LEVEL_1, BAD_GATEWAY]],
+  ["a proxy denies feature detection", [text("Forbidden", 403)]],
   ["feature detection fails", [BAD_GATEWAY]],
 ])("a cache reads again instead of applying a polled event if %s", async ([, steps]) => {
   await using server = await ScriptedServer.start(
