@@ -22,7 +22,7 @@ export type ViewStatus =
 
 /** The state and callbacks that the consecutive watches of one view share. */
 export interface ViewLink {
-  /** True once a stream has delivered an event, which proves that no proxy blocks streams. */
+  /** True once a stream has delivered an event or a comment, which proves that no proxy blocks streams. */
   hasStreamed: boolean;
   /** The time until which the view uses long polls, because its stream failed. */
   pausedUntilMs: number;

@@ -68,6 +68,8 @@ const IDLE_TIMEOUT_MS = 15_000;
  * keep the process alive.
  */
 const HOLD_LIMIT_MS = 1_000;
+/** Starts a comment line. A member sends only comments until it has caught up with the watch. */
+const COMMENT = ":";
 
 const changesDecoder = decoder(() =>
   z.object({
@@ -174,6 +176,8 @@ async function* readStream(
       readLines(chunks, requester.options.responseLimitBytes),
     )) {
       if (found.rollback !== null) throw found.rollback; // Drops the events that arrived with the headers.
+      if (view !== undefined) view.hasStreamed = true;
+      if (event === COMMENT) continue;
       // The member is stopping or has no leader, so fail over. The next read then throws.
       if (event === "closed") found.open?.abandon();
       else state.received++;
@@ -184,7 +188,6 @@ async function* readStream(
         { endpoint: found.open?.endpoint ?? "", body: data },
         { key, prefix },
       );
-      if (view !== undefined) view.hasStreamed = true;
       if (event === "progress") {
         view?.advance((cursor.next ?? 0) - 1);
         view?.report({ type: "connected" });
@@ -245,7 +248,7 @@ function advance(
   return { type: "gap", from, through, error };
 }
 
-/** Parses the subset of Server-Sent Events that kvd sends: one `event` and one `data` line per event. */
+/** Parses the subset of Server-Sent Events that kvd sends: comments, and events with one `data` line. */
 async function* serverSentEvents(
   batches: AsyncIterable<readonly string[]>,
 ): AsyncGenerator<{ readonly event: string; readonly data: string }, void, void> {
@@ -254,6 +257,7 @@ async function* serverSentEvents(
     for (const line of lines) {
       if (line.startsWith("event: ")) event = line.slice("event: ".length);
       else if (line.startsWith("data: ")) yield { event, data: line.slice("data: ".length) };
+      else if (line.startsWith(COMMENT)) yield { event: COMMENT, data: "" };
     }
   }
 }

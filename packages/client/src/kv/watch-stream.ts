@@ -86,7 +86,9 @@ export class WatchStream {
 
   /** Returns whether the watch should use a stream now. */
   async isOffered(): Promise<boolean> {
-    return performance.now() >= this.#fallback.pausedUntilMs && this.#deps.streamSupport.isOffered();
+    if (performance.now() < this.#fallback.pausedUntilMs) return false;
+    // A view that has used a stream skips the probe, which fails during an outage.
+    return this.#options.view?.hasStreamed === true || this.#deps.streamSupport.isOffered();
   }
 
   /** Calls `onOffered` as soon as the watch should switch from a pending long poll, unless `polling` aborts. */

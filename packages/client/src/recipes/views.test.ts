@@ -89,6 +89,17 @@ test("a cache reports outages, also at start, and never polls during them", asyn
   expect(server.lines.join()).not.toContain("wait=true");
 });
 
+test("a cache does not poll during an outage if its stream has delivered only a comment", async () => {
+  const outage = [BAD_GATEWAY, stream("progress", { index: 20 })];
+  await using server = await ScriptedServer.start(pair(7), LEVEL_1, text(": waiting\n\n", 200), ...outage);
+  await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
+  await using cache = await Cache.open(client, "/d");
+
+  await cache.atLeast(20);
+
+  expect(server.lines.join()).not.toContain("wait=true");
+});
+
 test.for<[string, Step[]]>([
   ["a proxy blocks streams", [LEVEL_1, BAD_GATEWAY]],
   ["a proxy denies feature detection", [text("Forbidden", 403)]],
