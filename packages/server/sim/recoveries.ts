@@ -27,6 +27,8 @@ interface Backup extends Source {
 /** Holds the current cluster, and replaces it after each disaster. */
 export class Recoveries {
   cluster: SimCluster;
+  /** The latest generation that was recovered from level 0 data, and may therefore reuse indexes. */
+  indexEpoch = 0;
   /** Called with each recovered cluster before any of its members starts. */
   onRecovery: (cluster: SimCluster, source: Source) => void = () => {};
   readonly #world: World;
@@ -94,6 +96,7 @@ export class Recoveries {
     this.cluster.destroy();
     this.cluster = new SimCluster(this.#world, this.cluster.shape, this.cluster);
     for (const machine of this.cluster.founders) machine.isDisabled = true;
+    if (source.level === 0) this.indexEpoch = this.cluster.generation;
     this.onRecovery(this.cluster, source);
     return this.cluster;
   }

@@ -43,6 +43,25 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
     expect(await client.keys.getMany(["/web/a"])).toMatchObject([{ value: "other" }]);
   });
 
+  test.for([1e9, -1e9])("a holder yields to a restored key if the index moves by %i", async (jump) => {
+    await using setup = await start(kind);
+    const { client, time, options } = setup;
+    const previous = await lock(client, "/lock", options);
+    await previous.release();
+    // Shift the indexes that the holder sees before the restore.
+    const get = client.keys.get.bind(client.keys);
+    const shifted = vi.spyOn(client.keys, "get").mockImplementation(async (...args) => {
+      const result = await get(...args);
+      return { ...result, etcdIndex: result.etcdIndex - jump };
+    });
+    const held = await lock(client, "/lock", options);
+    shifted.mockRestore();
+    await client.keys.set(previous.key, "restored");
+    await time.run(time.delay(20_001));
+    await expect.poll(() => client.keys.find(held.key), { timeout: 10_000 }).toBeNull();
+    expect(() => held.signal.throwIfAborted()).toThrow("no longer first");
+  });
+
   test("a signal shows the deadline before any timer fires, and release still deletes the key", async () => {
     await using setup = await start(kind);
     const { client, time, lease, options } = setup;

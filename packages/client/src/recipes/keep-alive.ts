@@ -44,6 +44,9 @@ export interface Heartbeat {
   readonly remove: (options: RequestOptions) => Promise<void>;
 }
 
+/** An additional check in each heartbeat, which found the key at `etcdIndex`. If it throws, the heartbeat fails. */
+export type Confirm = (etcdIndex: number, options: RequestOptions) => Promise<void>;
+
 /** A key that is kept alive by its own heartbeat or by a lease. */
 export type HeldKey = Pick<KeepAlive, "lost" | "stop" | "remove">;
 
@@ -251,7 +254,7 @@ export class KeepAlive {
 }
 
 /** Returns the requests that refresh and delete a key with a TTL. */
-export function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
+export function keyHeartbeat(client: Client, own: OwnKey, confirm?: Confirm): Heartbeat {
   const { key, value, ttl } = own;
   const refresh = async (limits: RequestOptions): Promise<void> => {
     // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
@@ -259,7 +262,7 @@ export function keyHeartbeat(client: Client, own: OwnKey): Heartbeat {
     const { node } = await client.keys.set(key, "", options);
     // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison would
     // fail.
-    if (node.value !== "") return;
+    if (node.value !== "") return confirm?.(node.modifiedIndex, limits);
     const message = "the server empties keys that are refreshed: it is older than etcd 2.3.7";
     throw new ClientError("E_BAD_RESPONSE", message);
   };

@@ -14,7 +14,7 @@ import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
 import { KeepAlive, checkTtl, removeLost, removeOwn } from "./keep-alive.ts";
-import type { HeldKey, OwnKey } from "./keep-alive.ts";
+import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
 
 /** A recipe's options with a lease in place of `ttl`. The lease's renewals then keep the recipe's key alive. */
 export type WithLease<Options> = Omit<Options, "ttl"> & {
@@ -67,6 +67,7 @@ export class LeasedKey implements HeldKey {
     client: Client,
     { key, value, lease, mustExist }: Pick<OwnKey, "key" | "value"> & { lease: Lease; mustExist: boolean },
     { timeoutMs, signal }: RequestOptions,
+    confirm?: Confirm,
   ): Promise<LeasedKey> {
     lease.ended.throwIfAborted();
     const txn = client.txn().set(key, value, { lease });
@@ -81,7 +82,7 @@ export class LeasedKey implements HeldKey {
       if (createdIndex === null) throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
       // Another process may register the same value, so only the index identifies this write.
       if (!mustExist) held.#own = { key, value, createdIndex };
-      const refresh = (limits: RequestOptions): Promise<void> => held.#verify(limits);
+      const refresh = (limits: RequestOptions): Promise<void> => held.#verify(limits, confirm);
       const monitor = { name: key, ttl: lease.ttl, refresh, remove: () => held.#remove() };
       held.#monitor = await KeepAlive.start(client, monitor, scope.signal);
       linkSignals(held.#lost, held.#monitor.lost);
@@ -135,14 +136,16 @@ export class LeasedKey implements HeldKey {
   }
 
   /** Throws if the key was deleted or overwritten. */
-  async #verify(limits: RequestOptions): Promise<void> {
+  async #verify(limits: RequestOptions, confirm: Confirm | undefined): Promise<void> {
     const own = this.#own;
     const { keys } = this.#client;
     try {
-      const [node] = await keys.getMany([own.key], { ...limits, stale: false }).catch(rethrowAsOutage);
+      const read = this.#client.txn().get(own.key);
+      const { index, reads } = await read.commit({ ...limits, stale: false }).catch(rethrowAsOutage);
       const values = [own.value.toWellFormed(), this.#nextValue?.toWellFormed()];
       // If an update completed during the read, it has verified ownership.
-      if (own !== this.#own || values.includes(node?.value?.toWellFormed() ?? "")) return;
+      if (own !== this.#own) return;
+      if (values.includes(reads[0]?.value?.toWellFormed() ?? "")) return await confirm?.(index, limits);
       throw new Error("the key was deleted or overwritten");
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;

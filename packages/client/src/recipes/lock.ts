@@ -7,7 +7,7 @@
 // Mutual exclusion holds because the creation index totally orders the keys, and a new key never sorts before
 // an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
 // that key is deleted. The same order makes the creation index a fencing token, which increases with each
-// holder.
+// holder. Only a disaster recovery can bring a lower key back, so a holder checks its position again after one.
 //
 // With a lease, the key is still created with a TTL and attached afterwards. A create request that is applied
 // late then leaves a key that expires, instead of one that blocks the lock for as long as the lease lives.
@@ -19,14 +19,28 @@ import { readState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
-import type { HeldKey, OwnKey } from "./keep-alive.ts";
+import {
+  KeepAlive,
+  tryCleanup,
+  isLost,
+  keyHeartbeat,
+  permanentCause,
+  removeLost,
+  removeOwn,
+} from "./keep-alive.ts";
+import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
 import { LeasedKey, lifetimeOf } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
 import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
 import { randomUuid } from "./uuid.ts";
+
+/**
+ * A holder suspects a recovery if the store index goes back or advances this far. A recovery at level 1 adds a
+ * million per second since the previous one. If ordinary writes add as much, the holder only sends one more read.
+ */
+const RECOVERY_INDEX_JUMP = 100_000;
 
 /** Options for {@link lock}. */
 export interface LockOptions {
@@ -180,14 +194,19 @@ async function acquire(
     let release: (() => void) | null = null;
     try {
       const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
-      const { key } = entry;
+      const own = { key: entry.key, value };
+      let firstAtIndex: number | null = null;
+      const confirm: Confirm = async (index, limits) => {
+        if (firstAtIndex !== null && (index < firstAtIndex || index >= firstAtIndex + RECOVERY_INDEX_JUMP))
+          firstAtIndex = await checkStillFirst(client, directory, own, limits);
+      };
       keepAlive =
         lease === null
-          ? await KeepAlive.start(client, { key, value, ttl }, signal)
-          : await LeasedKey.start(client, { key, value, lease, mustExist: true }, { timeoutMs, signal });
+          ? await KeepAlive.start(client, keyHeartbeat(client, { ...own, ttl }, confirm), signal)
+          : await LeasedKey.start(client, { ...own, lease, mustExist: true }, { timeoutMs, signal }, confirm);
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);
-      await waitUntilFirst(client, directory, { key, value }, { signal: scope.signal, timeoutMs }, wait);
+      firstAtIndex = await waitUntilFirst(client, directory, own, { signal: scope.signal, timeoutMs }, wait);
       keepAlive.lost.throwIfAborted();
       return new Lock(entry, keepAlive);
     } catch (error) {
@@ -277,7 +296,7 @@ async function createEntry(
 }
 
 /**
- * Waits until `own` is the lowest key.
+ * Waits until `own` is the lowest key, and returns the store index of the read that shows it.
  *
  * @throws {ClientError} E_LOST if the key is gone
  */
@@ -287,17 +306,31 @@ async function waitUntilFirst(
   own: Pick<OwnKey, "key" | "value">,
   options: RequestOptions,
   wait: typeof nextChange,
-): Promise<void> {
+): Promise<number> {
   for (;;) {
     const { entries, etcdIndex } = await readEntries(client, directory, options);
     // Compare the value too, because a cluster restored from backup reuses in-order keys.
     const position = entries.findIndex(({ key, value }) => key === own.key && value === own.value);
-    if (position === 0) return;
+    if (position === 0) return etcdIndex;
     const before = entries[position - 1];
     if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: the key no longer exists`);
     // Check again after any event on the preceding key, or after a gap.
     await wait(client, before.key, { from: etcdIndex + 1, ...options });
   }
+}
+
+/** Returns the current store index if `own` is still the lowest key. Otherwise starts deleting it, and throws. */
+async function checkStillFirst(
+  client: Client,
+  directory: string,
+  own: Pick<OwnKey, "key" | "value">,
+  options: RequestOptions,
+): Promise<number> {
+  const { node, etcdIndex } = await readState(client, directory, options);
+  if (oldestFirst(node)[0]?.key === own.key) return etcdIndex;
+  // Delete the key, because the lock's transaction check passes for as long as it exists.
+  void removeLost(client, (limits) => removeOwn(client, own, limits));
+  throw new Error("the key is no longer first in line");
 }
 
 /**

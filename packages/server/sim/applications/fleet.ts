@@ -46,6 +46,11 @@ export class Fleet {
     return this.#recoveries.cluster;
   }
 
+  /** See {@link Recoveries.indexEpoch}. */
+  get indexEpoch(): number {
+    return this.#recoveries.indexEpoch;
+  }
+
   /** Whether the plan has ended, after which applications start no new work. */
   get isDraining(): boolean {
     return this.world.nowMs > this.cluster.shape.planEndMs;

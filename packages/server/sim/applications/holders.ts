@@ -41,7 +41,10 @@ export class Holders {
   readonly #working = new Set<string>();
   readonly #tenures = new Set<Tenure>();
   readonly #evicted = new Set<string>();
-  #fencingIndex = 0;
+  /** The highest token of each index epoch. */
+  readonly #fencingIndexes = new Map<number, number>();
+  /** The last time at which the lock had at most one holder. */
+  #exclusiveAtMs = 0;
   #registrationCount = 0;
 
   constructor(fleet: Fleet, isLossExpected: boolean) {
@@ -67,18 +70,22 @@ export class Holders {
 
   /** Reads each signal, also while its process is blocked, as the code that blocks the event loop would. */
   sample(): void {
-    const { world } = this.#fleet;
-    const owners: string[] = [];
+    const { world, cluster } = this.#fleet;
+    const owners: Tenure[] = [];
     for (const tenure of this.#tenures) {
       const { name, held } = tenure;
       if (held.signal.aborted) continue;
       if (this.#exists(held.key)) {
         tenure.existedAtMs = world.nowMs;
-        if (held.fencingIndex !== undefined) owners.push(name);
+        if (held.fencingIndex !== undefined) owners.push(tenure);
       } else if (!this.#mayLoseKeyEarly(tenure) || world.nowMs - tenure.existedAtMs > TTL_MS)
         world.violate("one-holder", `${name} holds ${held.key}, last seen at ${tenure.existedAtMs} ms`);
     }
-    if (owners.length > 1) world.violate("one-holder", `${owners.join(" and ")} hold the lock`);
+    // A recovery can bring back the key of an evicted holder. Its successor then has one TTL to notice.
+    const mayOverlap = owners.every(({ generation }) => generation !== cluster.generation);
+    if (owners.length <= 1) this.#exclusiveAtMs = world.nowMs;
+    else if (!mayOverlap || world.nowMs - this.#exclusiveAtMs > TTL_MS)
+      world.violate("one-holder", `${owners.map(({ name }) => name).join(" and ")} hold the lock`);
   }
 
   /** Whether the key can vanish before the holder's deadline. The holder then has one TTL to notice. */
@@ -145,12 +152,13 @@ export class Holders {
 
   #checkFencing({ key, fencingIndex }: Held): void {
     if (fencingIndex === undefined) return;
-    const { world, cluster } = this.#fleet;
+    const { world, cluster, indexEpoch } = this.#fleet;
+    const highest = this.#fencingIndexes.get(indexEpoch) ?? 0;
     world.count(cluster.generation === 0 ? "lockAcquired" : "lockAcquiredAfterRecovery");
     // If the key is already gone, the response was delayed, and the holder with the higher token is its successor.
-    if (fencingIndex <= this.#fencingIndex && this.#exists(key))
-      world.violate("fencing", `token ${fencingIndex} follows ${this.#fencingIndex}`);
-    this.#fencingIndex = Math.max(this.#fencingIndex, fencingIndex);
+    if (fencingIndex <= highest && this.#exists(key))
+      world.violate("fencing", `token ${fencingIndex} follows ${highest}`);
+    this.#fencingIndexes.set(indexEpoch, Math.max(highest, fencingIndex));
   }
 
   async #releaseLost({ name, held, generation }: Tenure, release: () => Promise<void>): Promise<void> {
