@@ -24,6 +24,8 @@ export type ViewStatus =
 export interface ViewLink {
   /** True once a stream has delivered an event or a comment, which proves that no proxy blocks streams. */
   hasStreamed: boolean;
+  /** The number of streams that timed out before they delivered anything. */
+  streamTimeouts: number;
   /** The time until which the view uses long polls, because its stream failed. */
   pausedUntilMs: number;
   /** Called with each observation, including repeats. */

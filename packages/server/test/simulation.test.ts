@@ -20,6 +20,7 @@ test.each([
   { seed: 238, client: true, bug: "a view did not report that its first read kept timing out" },
   { seed: 791, client: true, bug: "a failed probe after a recovery downgraded a view to long polls" },
   { seed: 880, client: true, bug: "an outage downgraded a view whose stream was on a lagging member" },
+  { seed: 1_528, client: true, bug: "a failover during a view's first stream left it on long polls" },
 ])("seed $seed passes: $bug", async ({ seed, client }) => {
   const { violation } = await simulate({ seed, client });
 

@@ -139,8 +139,10 @@ export class WatchStream {
     } catch (error) {
       const isKnown = error instanceof ClientError || error instanceof EtcdError;
       if (!isKnown || cursor.failures > reconnectLimit) throw error;
-      // A view retries early, unless each attempt would delay its updates by a timeout.
-      const isBrief = state.isDeclined || (view !== undefined && !isTimeout(error));
+      // A view retries early, unless each attempt would delay its updates by a timeout. One timeout does not show
+      // that, because a failover also causes one.
+      const isBrief =
+        state.isDeclined || (view !== undefined && (!isTimeout(error) || ++view.streamTimeouts === 1));
       // If the error is not specific to streams, such as an abort, the long poll reports it.
       this.#fallback.pausedUntilMs = performance.now() + (isBrief ? RETRY_MS : RECHECK_MS);
     }

@@ -166,6 +166,7 @@ export class Cache implements AsyncDisposable {
       signal: this.#closed.signal,
       view: {
         hasStreamed: false,
+        streamTimeouts: 0,
         pausedUntilMs: 0,
         report: (status) => this.#report(status),
         advance: (etcdIndex) => {
