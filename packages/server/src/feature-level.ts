@@ -11,7 +11,11 @@ const LEVELS = [
   { level: 1, clusterVersion: "100.1.0", walFormat: 2 },
 ] as const;
 
-/** A feature level that this release supports. */
+/**
+ * A feature level that this release supports.
+ *
+ * @useDeclaredType
+ */
 export type FeatureLevel = (typeof LEVELS)[number]["level"];
 
 /** The feature levels that this release supports, in ascending order. */

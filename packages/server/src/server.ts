@@ -5,7 +5,8 @@ import { nodeFileSystem, type FileSystem } from "@kv/wal";
 import { bootstrap } from "./start/bootstrap.ts";
 import { bootstrapInMemory, memoryServerConfig, type MemoryServerConfig } from "./start/in-memory.ts";
 import { systemClock, type Clock } from "./clock.ts";
-import { withDefaults, type ServerOptions } from "./config.ts";
+import { withDefaults } from "./config.ts";
+import type { ServerOptions } from "./public-config.ts";
 import type { MemberState } from "./diagnostics/checks.ts";
 import type { Check } from "./diagnostics/runner.ts";
 import { warningsOnly, type Logger } from "./logger.ts";
@@ -50,7 +51,7 @@ export interface ServerDeps {
  * @throws {StartError} If the member cannot start. Nothing is left running.
  */
 export async function createServer(
-  options: ServerOptions,
+  options: ServerOptions<"auto">,
   deps: Partial<ServerDeps> = {},
 ): Promise<EtcdServer> {
   const { clock = systemClock, fileSystem = nodeFileSystem, logger = warningsOnly } = deps;

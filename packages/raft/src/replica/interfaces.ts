@@ -43,8 +43,11 @@ export interface StreamingMachine<Command, Result> extends Pick<ReplicatedMachin
 export type AnyMachine<Command, Result> =
   | StreamingMachine<Command, Result>
   | {
+      /** See {@link ReplicatedMachine.apply}. */
       apply(command: Command): Result;
+      /** See {@link StreamingMachine.snapshot}. */
       snapshot(): ReturnType<StreamingMachine<Command, Result>["snapshot"]>;
+      /** See {@link ReplicatedMachine.restore}. */
       restore(data: Uint8Array): unknown;
     };
 

@@ -11,7 +11,8 @@ import {
   sameUrls,
   UrlError,
 } from "../cluster/urls.ts";
-import { requestTimeoutMs, type ServerConfig } from "../config.ts";
+import { requestTimeoutMs } from "../config.ts";
+import type { ServerConfig } from "../public-config.ts";
 import { StartError, type ErrorFields } from "../errors.ts";
 import type { Member } from "../server-api.ts";
 import type { StartContext, StartPlan } from "./bootstrap.ts";
@@ -53,13 +54,13 @@ export function bootstrapPlan(id: NodeId, members: readonly Member[]): StartPlan
  *
  * @throws {StartError} `E_CLUSTER_CONFIG`
  */
-export async function validateInitialCluster(config: ServerConfig): Promise<void> {
+export async function validateInitialCluster(config: ServerConfig<"auto">): Promise<void> {
   const listed = readInitialCluster(config);
   const ownUrls = listed.get(config.name);
   if (ownUrls !== undefined && config.initialClusterState !== "existing") await checkOwnUrls(config, ownUrls);
 }
 
-async function checkOwnUrls(config: ServerConfig, ownUrls: readonly string[]): Promise<void> {
+async function checkOwnUrls(config: ServerConfig<"auto">, ownUrls: readonly string[]): Promise<void> {
   const { name, initialAdvertisePeerUrls: advertised } = config;
   if (!(await sameUrls(ownUrls, advertised))) {
     // Cloned or unnamed machines share a name, which merges their URLs into one member.
@@ -79,7 +80,7 @@ export function readInitialCluster({
   initialCluster,
   initialClusterState,
   initialAdvertisePeerUrls,
-}: ServerConfig): ReadonlyMap<string, readonly string[]> {
+}: ServerConfig<"auto">): ReadonlyMap<string, readonly string[]> {
   let cluster: ReadonlyMap<string, readonly string[]>;
   try {
     cluster = parseInitialCluster(initialCluster);
@@ -122,7 +123,11 @@ async function checkPeers(local: LocalState, context: StartContext): Promise<voi
   }
 }
 
-async function probeMembers(url: string, config: ServerConfig, memberCount: number): Promise<PeerProbe> {
+async function probeMembers(
+  url: string,
+  config: ServerConfig<"auto">,
+  memberCount: number,
+): Promise<PeerProbe> {
   const peer = { peerUrls: [url] };
   const status = probePeer(peer, "status", config);
   const probe = await probePeer(peer, "logged", config);
