@@ -114,7 +114,7 @@ export class Faults {
     this.#cluster.network.heal();
     for (const machine of this.#cluster.machines) {
       machine.disk.heal();
-      if (machine !== this.lost && !machine.isRemoved) machine.startAfter(0);
+      if (machine !== this.lost && !machine.isRetired) machine.startAfter(0);
     }
   }
 

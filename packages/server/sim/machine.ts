@@ -50,6 +50,8 @@ export class Machine implements Host {
   id: NodeId | null = null;
   /** Whether the operator has requested the member's removal. */
   isRemoved = false;
+  /** Whether the removal has been applied. Until then the member restarts, because the quorum may need it. */
+  isRetired = false;
   /** Whether the member has been a ready voter on its current disk. */
   hasData = false;
   /** The latest process that was seen to be ready. Its store stays readable after it has exited. */
@@ -207,7 +209,7 @@ export class Machine implements Host {
     else if (isJoin || isReplacedId) this.#world.count("joinRetried");
     else if (!this.isRemoved)
       this.#world.violate("healthy-member-stopped", `${this.name}: ${describe(error)}`);
-    this.#exit(`failed: ${reasonOf(error)}`, this.isRemoved ? Number.POSITIVE_INFINITY : RESTART_MS);
+    this.#exit(`failed: ${reasonOf(error)}`, this.isRetired ? Number.POSITIVE_INFINITY : RESTART_MS);
   }
 
   #exit(reason: string, downMs: number): void {

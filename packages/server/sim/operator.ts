@@ -106,6 +106,7 @@ export class Operator {
       if (isAuto && (founders.includes(machine) || !members.every(({ hasData }) => hasData))) return;
       machine.isRemoved = true;
       await this.#removeMember(id);
+      machine.isRetired = true;
     });
   }
 

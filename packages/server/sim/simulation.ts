@@ -91,7 +91,7 @@ async function run(world: World, options: SimulationOptions): Promise<Simulation
     const { cluster } = recoveries;
     const workload = await awaitWritable(cluster, generations, faults.lost);
     recoveryMs = world.nowMs - shape.planEndMs;
-    if (faults.lost?.isRemoved === false) faults.lost.startAfter(0);
+    if (faults.lost?.isRetired === false) faults.lost.startAfter(0);
     await awaitConvergence(cluster, workload);
     if (applications !== null) {
       await applications.settle();
