@@ -45,10 +45,30 @@ export class NameRange {
     return !isHiddenName(name) && compareText(name, this.first) >= 0;
   }
 
+  /** Returns the text by which a child is sorted. */
+  sortKey(child: StoreNode): string {
+    return child.name;
+  }
+
   /** Lowers the upper bound, given sorted nodes that passed `mayInclude`. */
   narrow(run: readonly StoreNode[]): void {
     this.#last = run[this.count - 1]?.name ?? this.#last;
     this.#isAscii &&= !NON_ASCII.test(this.#last ?? "");
+  }
+}
+
+/** Selects all names that start with `first`, and sorts a directory as if its name ended in a slash. */
+export class FlatRange extends NameRange {
+  constructor(prefix: string) {
+    super(prefix, Number.POSITIVE_INFINITY);
+  }
+
+  override mayInclude(name: string): boolean {
+    return name.startsWith(this.first);
+  }
+
+  override sortKey({ name, children }: StoreNode): string {
+    return children === null ? name : `${name}/`;
   }
 }
 
@@ -93,7 +113,8 @@ export function* childrenAt(
  * Merges sorted runs and drops duplicates: a child removed after it was collected also appears as a ghost.
  */
 class SortedChildren implements Children {
-  readonly #runs = new SortedRuns<StoreNode>((a, b) => compareText(a.name, b.name));
+  readonly #keyOf = (child: StoreNode): string => this.#range?.sortKey(child) ?? child.name;
+  readonly #runs = new SortedRuns<StoreNode>((a, b) => compareText(this.#keyOf(a), this.#keyOf(b)));
   readonly #range: NameRange | null;
   #last: StoreNode | null = null;
 
@@ -103,7 +124,7 @@ class SortedChildren implements Children {
 
   add(run: readonly StoreNode[]): void {
     // Names are unique, because a ghost and its replacement cannot be in the same view.
-    const sorted = sortByText([...run], ({ name }) => name);
+    const sorted = sortByText([...run], this.#keyOf);
     this.#range?.narrow(sorted);
     this.#runs.add(this.#range === null ? sorted : sorted.slice(0, this.#range.count));
   }

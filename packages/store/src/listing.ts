@@ -3,7 +3,7 @@
 
 import { assert } from "./assert.ts";
 import type { ChildMap } from "./child-map.ts";
-import { childrenAt, NameRange, type Children } from "./cow-children.ts";
+import { childrenAt, FlatRange, NameRange, type Children } from "./cow-children.ts";
 import { secondsUntil, type Now } from "./node-extern.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
@@ -37,6 +37,11 @@ export interface Page {
   readonly count: number;
   /** Returns even a small directory as a `Listing`, which copies nothing until it is walked. Default: false. */
   readonly lazy?: boolean;
+  /**
+   * Lists a flat key space: only the children whose names start with this text, and with all files in the byte order
+   * of their full paths, so that `/a-b` precedes `/a/b`. It requires `lazy`, and no `after` or finite `count`.
+   */
+  readonly flatPrefix?: string;
 }
 
 /** Selects the nodes of a listing. */
@@ -111,6 +116,7 @@ export class Listing {
   *#walk(sink: ListingSink): Generator<void, void, void> {
     const { recursive, sorted, path, page = null } = this.#options;
     const after = page?.after ?? path;
+    const flatPrefix = page?.flatPrefix;
     const afterNames = isBelow(after, path) ? after.slice(path.length).split("/").filter(Boolean) : [];
     // The child that leads to `after` does not count towards the page.
     const count = (page?.count ?? Number.POSITIVE_INFINITY) + 1;
@@ -124,7 +130,9 @@ export class Listing {
         if (recursive || frames.length === 0) {
           const first = name === (frames.at(-1)?.first ?? "") ? (afterNames[frames.length] ?? "") : "";
           const range = sorted && page !== null ? new NameRange(first, count) : null;
-          const children = yield* childrenAt(this.#view, entered, sorted, range);
+          const children = yield* flatPrefix === undefined
+            ? childrenAt(this.#view, entered, sorted, range)
+            : childrenAt(this.#view, entered, true, new FlatRange(frames.length === 0 ? flatPrefix : ""));
           frames.push({ first, directory: entered, children });
         } else sink.leave(fields);
         entered = null;

@@ -59,7 +59,7 @@ export function* decodeFormTextInSlices(raw: string): Generator<void, DecodedTex
 }
 
 /** Like `bytesToText`, but yields after each slice. */
-function* textInSlices(bytes: Uint8Array): Generator<void, string, void> {
+export function* textInSlices(bytes: Uint8Array): Generator<void, string, void> {
   // Join in a buffer. Concatenation would build a rope of thousands of parts that V8 flattens on first use.
   const units = Buffer.allocUnsafeSlow(bytes.length * 2);
   let size = 0;
