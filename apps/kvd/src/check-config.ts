@@ -2,7 +2,7 @@
 // therefore safe to run while the member is running.
 
 import { systemClock, validateInitialCluster } from "@kv/server";
-import { checkInitialCluster } from "./config/config.ts";
+import { checkInitialCluster, checkProxyConfig } from "./config/config.ts";
 import type { KvdConfig } from "./config/config.ts";
 import { readPassword } from "./config/password-file.ts";
 import type { TlsFiles } from "./config/types.ts";
@@ -31,7 +31,7 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   const isProxy = kind === "proxy" || (kind === "empty" && config.proxy.mode !== "off");
   await checkListeners("peer", config.peerTls, isProxy ? [] : config.listenPeerUrls, logger);
   if (kind !== "proxy") checkInitialCluster(server.initialCluster);
-  if (isProxy) return;
+  if (isProxy) return checkProxyConfig(config);
   await readPassword(config.rootPasswordFile, "root-password-file");
   const usesDiscovery = config.discovery.url !== "" || config.discoverySrv !== "";
   if (!usesDiscovery && !(await hasWal(server))) await validateInitialCluster(server);

@@ -56,6 +56,10 @@ export interface KvdConfig {
   readonly hostWhitelist: readonly string[];
   readonly ui: ConsoleMode;
   readonly clientTls: TlsFiles;
+  /** Whether a client certificate's CN names the user. */
+  readonly clientCertUser: boolean;
+  /** The audit log's file, `-` for stdout or "" for none, and the key prefixes that limit it. */
+  readonly auditLog: { readonly path: string; readonly prefixes: readonly string[] };
   readonly peerTls: TlsFiles;
   readonly httpEngine: EngineName;
   readonly discovery: DiscoveryConfig;
@@ -168,6 +172,8 @@ export function configFrom(flags: FlagSet): KvdConfig {
     hostWhitelist: flags.get("host-whitelist"),
     ui: flags.get("ui"),
     clientTls: tlsFilesOf(flags, ""),
+    clientCertUser: clientCertUserOf(flags, listenClientUrls),
+    auditLog: auditLogOf(flags),
     peerTls: tlsFilesOf(flags, "peer-"),
     httpEngine: flags.get("http-engine"),
     discovery: {
@@ -229,6 +235,8 @@ const NON_GATEWAY_FLAGS: readonly FlagName[] = [
   "etcd3-peers",
   "feature-level",
   "root-password-file",
+  "audit-log",
+  "client-cert-user",
 ];
 
 const GATEWAY_FLAGS: readonly FlagName[] = [
@@ -265,6 +273,36 @@ function gatewayOf(flags: FlagSet): GatewayConfig | null {
       `-gateway-user and -gateway-password-file must be set together${flags.locate(["gateway-user", "gateway-password-file"])}`,
     );
   return { endpoints, prefix, isPrefixUnnamed: !flags.isSet("gateway-prefix"), tls, user, passwordFile };
+}
+
+function auditLogOf(flags: FlagSet): KvdConfig["auditLog"] {
+  const [path, prefixes] = [flags.get("audit-log"), flags.get("audit-log-prefixes")];
+  if (path === "" && prefixes.length > 0)
+    throw verifyError(`--audit-log-prefixes requires --audit-log${flags.locate(["audit-log-prefixes"])}`);
+  return { path, prefixes };
+}
+
+/** Requires an explicit CA, because with the system trust store any public CA could name a user. */
+function clientCertUserOf(flags: FlagSet, listenUrls: readonly string[]): boolean {
+  if (!flags.get("client-cert-user")) return false;
+  const { caFile, clientCertAuth, trustedCaFile } = tlsFilesOf(flags, "");
+  const hasMtls = caFile !== "" || (clientCertAuth && trustedCaFile !== "");
+  if (hasMtls && listenUrls.some((url) => /^https:/i.test(url))) return true;
+  throw verifyError(
+    `--client-cert-user requires --client-cert-auth, --trusted-ca-file and an https client URL${flags.locate(["client-cert-user"])}`,
+  );
+}
+
+/**
+ * Rejects the settings that need the users' records, which a proxy lacks. The data directory or discovery can
+ * select proxy mode, so `configFrom` cannot check this.
+ *
+ * @throws {KvdError} `E_VERIFY`
+ */
+export function checkProxyConfig({ auditLog, clientCertUser }: KvdConfig): void {
+  if (auditLog.path === "" && !clientCertUser) return;
+  const flag = clientCertUser ? "--client-cert-user" : "--audit-log";
+  throw verifyError(`${flag} cannot be used in proxy mode; set it on the members`);
 }
 
 /**

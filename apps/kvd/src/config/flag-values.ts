@@ -101,6 +101,17 @@ function hostNameIn(name: string): string {
   return isIP(name) === 0 ? name.replace(/^https?:\/\//i, "").replace(/\.?(?::\d*)?\/?$/, "") : name;
 }
 
+/** A comma-separated list of key prefixes. A prefix that no clean key can start with is rejected. */
+export const keyPrefixes = z
+  .string()
+  .transform((list): readonly string[] => (list === "" ? [] : list.split(",")))
+  .refine(
+    (prefixes) => prefixes.every((prefix) => prefix.startsWith("/") && !/\/\.{0,2}\/|\*$/.test(prefix)),
+    {
+      error: "expected key prefixes such as /app/, without wildcards",
+    },
+  );
+
 /** `IP:port`, the address format of etcd 0.4. The default is "", but an explicit empty value is rejected. */
 export const ipAddress = z.string().transform((address, context) => {
   const match = /^(?:\[([^\]]*)\]|([^:]*)):(.*)$/.exec(address);
@@ -115,5 +126,5 @@ export const ipAddress = z.string().transform((address, context) => {
 
 /** Whether the schema parses a comma-separated list. */
 export function isListSchema(schema: unknown): boolean {
-  return [urlList, optionalUrlList, origins, hostNames].some((one) => one === schema);
+  return [urlList, optionalUrlList, origins, hostNames, keyPrefixes].some((one) => one === schema);
 }

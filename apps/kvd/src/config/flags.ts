@@ -11,6 +11,7 @@ import {
   integer,
   optionalUrlList,
   ipAddress,
+  keyPrefixes,
   memberCount,
   origins,
   positive,
@@ -189,6 +190,11 @@ const TABLE = {
     "false",
     "require client certificates (mTLS); implied by --trusted-ca-file with --take-over-v3-data or --etcd3-peers",
   ),
+  "client-cert-user": security(
+    boolean,
+    "false",
+    "authenticate a request without a password as the user in its client certificate's CN; requires mTLS",
+  ),
   "trusted-ca-file": security(text, "", "path to the CA bundle that verifies client certificates"),
   "ca-file": security(text, "", "deprecated: equivalent to --trusted-ca-file with --client-cert-auth"),
   "peer-cert-file": security(
@@ -219,6 +225,16 @@ const TABLE = {
     word(["etcd", "json"]),
     "etcd",
     "log format: etcd (text) or json (one object per line)",
+  ),
+  "audit-log": logging(
+    text,
+    "",
+    "append a JSON line for each write, denial and administrative action to this file; - for stdout",
+  ),
+  "audit-log-prefixes": logging(
+    keyPrefixes,
+    "",
+    "comma-separated key prefixes whose writes --audit-log records; all keys if empty",
   ),
 
   "force-new-cluster": unsafe(

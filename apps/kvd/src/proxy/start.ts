@@ -5,7 +5,7 @@ import { fetchMembers } from "@kv/rafthttp";
 import type { FetchOptions } from "@kv/rafthttp";
 import { systemClock } from "@kv/server";
 import { Certificates } from "../tls/reloader.ts";
-import { checkInitialCluster } from "../config/config.ts";
+import { checkInitialCluster, checkProxyConfig } from "../config/config.ts";
 import type { KvdConfig } from "../config/config.ts";
 import { KvdError } from "../errors.ts";
 import { openConnectionLimits } from "../process/fd-limit.ts";
@@ -29,6 +29,7 @@ const MEMBERS_TIMEOUT_MS = 10_000;
  * @throws {KvdError} if it cannot start. The process must then exit to release its resources.
  */
 export async function startProxy(config: KvdConfig, logger: Logger): Promise<Running> {
+  checkProxyConfig(config);
   const { proxy } = config;
   const file = new ClusterFile(config.server.dataDir);
   const peerUrls = await peerUrlsOf(file, config, logger);
