@@ -24,6 +24,8 @@ export interface Command {
   readonly takesFiles?: true;
   /** How many leading arguments may be arbitrary text, even the name of a global flag. Default: 1. */
   readonly literalCount?: number;
+  /** Whether a program follows `--`. Flags then count anywhere before it, and `words` includes it. */
+  readonly takesProgram?: true;
   /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */
   readonly run: (call: Call) => Promise<ExitCode> | Promise<void>;
 }

@@ -8,6 +8,8 @@ import { escapeControls, unicodeEscape } from "./escape.ts";
 /** An output stream. Its properties are functions so that they are probed only when needed. */
 export interface TextSink {
   readonly write: (text: string) => void;
+  /** Writes bytes that need not be UTF-8. Default: they are decoded and passed to `write`. */
+  readonly writeBytes?: (bytes: Uint8Array) => void;
   /** Makes later writes non-blocking, so that a stalled reader does not stall the program. */
   readonly neverBlock?: () => void;
   /** Keeps the program running if the reader closes the stream. */
@@ -82,6 +84,13 @@ export class Printer {
   /** Writes text to stdout without escaping. */
   text(text: string): void {
     this.#stdout.write(text);
+  }
+
+  /** Writes exact bytes to stdout. A terminal gets them as text, with control characters escaped. */
+  bytes(bytes: Buffer): void {
+    const { writeBytes, isTerminal } = this.#stdout;
+    if (writeBytes !== undefined && isTerminal?.() !== true) writeBytes(bytes);
+    else this.text(visible(bytes.toString(), this.#stdout));
   }
 
   /** Keeps prompts off stdout, for commands whose output is saved and parsed later. */

@@ -26,9 +26,9 @@ export class StandardStream {
     this.#options = options;
   }
 
-  write(text: string): void {
-    if (this.#stream === null) this.#writeNow(Buffer.from(text, "utf8"));
-    else this.#stream.write(text);
+  write(data: string | Uint8Array): void {
+    if (this.#stream === null) this.#writeNow(Buffer.from(data));
+    else this.#stream.write(data);
   }
 
   /** Makes later writes non-blocking, so that a stalled reader does not stall the program. */
