@@ -3,6 +3,7 @@
 // member, and a misplaced `client-cert-auth` would leave the cluster open.
 
 import { z } from "zod";
+import { applyBaseDir } from "./base-dir.ts";
 import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FlagSet, quote } from "./flag-set.ts";
 import { isListSchema } from "./flag-values.ts";
@@ -53,7 +54,7 @@ const list = z
  * @throws {KvdError} `E_CONFIG_FILE`, with the file, line and key of the first error.
  */
 export async function readConfigFile(path: string): Promise<FlagSet> {
-  const entries = await readYamlFile(path);
+  const entries = applyBaseDir(await readYamlFile(path), path);
   // A template that rendered nothing must not start an empty member with the defaults.
   if (entries.length === 0) throw invalidConfigFile(`${path}: file has no settings`);
   const flags = new FlagSet();
