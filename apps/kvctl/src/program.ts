@@ -135,7 +135,7 @@ async function runCommand(
           style,
           sync,
           onChange: () => (hasSentWrite = true),
-          credentials: await credentials(),
+          credentials: options.credentials ?? (await credentials()),
         });
         hasSynced = session.isAdvertised;
         if (options.lists === true) await selectResponsiveEndpoint(session, globals.timeoutMs);

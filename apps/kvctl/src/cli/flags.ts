@@ -96,7 +96,8 @@ export interface ParsedCommandFlags extends ParsedFlags {
  * Like {@link parseFlags}, for a command: arguments may also precede the flags, and `--` may appear anywhere.
  *
  * As in etcdctl, the command's flags end at the first argument that follows one. Global flags are still
- * accepted after that, except in the first `literalCount` arguments, which may be arbitrary text.
+ * accepted after that, except in the first `literalCount` arguments, which may be arbitrary text. If
+ * `literalCount` is 0, the command's own flags are accepted there too.
  */
 export function parseCommandFlags(
   argv: readonly string[],
@@ -116,12 +117,14 @@ export function parseCommandFlags(
   });
   const words = [...before];
   const globalArgv = [...parsed.globalArgv];
+  const ownArgv = open.slice(before.length, open.length - parsed.words.length);
   let ignoredFlag: string | null = null;
   for (let at = 0; at < parsed.words.length; at++) {
     const global = words.length < literalCount ? [] : globalFlagAt(parsed.words, at, level);
     // An ignored flag of the command keeps its value, which must not be read as a global flag.
     const own = flagAt(parsed.words, at, level.flags);
     if (global.length > 0) globalArgv.push(...global);
+    else if (literalCount === 0 && own.length > 0) ownArgv.push(...own);
     else {
       const word = parsed.words[at] ?? "";
       if (own.length > 0 || flagAt([word], 0, level.above?.flags ?? []).length > 0) ignoredFlag ??= word;
@@ -129,7 +132,8 @@ export function parseCommandFlags(
     }
     at += Math.max(global.length, own.length, 1) - 1;
   }
-  return { flags: parsed.flags, words: [...words, ...closed], globalArgv, ignoredFlag };
+  const { flags } = literalCount === 0 ? parseFlags(ownArgv, level) : parsed;
+  return { flags, words: [...words, ...closed], globalArgv, ignoredFlag };
 }
 
 /** Returns the global flag at `at` with its value, or nothing. The level's own flags take precedence. */

@@ -22,7 +22,10 @@ export interface Command {
   readonly hasTable?: true;
   /** Whether shell completion offers file names as arguments. Default: false. */
   readonly takesFiles?: true;
-  /** How many leading arguments may be arbitrary text, even the name of a global flag. Default: 1. */
+  /**
+   * How many leading arguments may be arbitrary text, even the name of a global flag. With 0, flags are accepted
+   * in any position. Default: 1.
+   */
   readonly literalCount?: number;
   /** Whether a program follows `--`. Flags then count anywhere before it, and `words` includes it. */
   readonly takesProgram?: true;
@@ -43,6 +46,8 @@ export interface CommandTree {
 
 /** Connection options that deviate from etcdctl's behavior. */
 export interface ConnectOptions {
+  /** Replaces the credentials from the global flags. */
+  readonly credentials?: Credentials | undefined;
   /** Fail over from an unresponsive endpoint instead of waiting for it, and periodically discover new members. */
   readonly failsOver?: boolean;
   /** Apply --timeout only to connecting, because a watch may wait indefinitely for a response. */
