@@ -73,7 +73,9 @@ export function allows(role: Role, access: KeyAccess): boolean {
   const patterns = access.isWrite ? role.permissions.write : role.permissions.read;
   if (patterns === null) return false;
   for (const pattern of patterns) if (covers(pattern, access.key, access)) return true;
-  return false;
+  // `/dir` and `/dir/*` together cover a whole subtree. etcd allows this request only if it is sent as `/dir/`.
+  const { key, recursive } = access;
+  return recursive && key !== "" && patterns.includes(key) && patterns.includes(`${key}/*`);
 }
 
 /**
