@@ -14,7 +14,7 @@ import type { Upstream, UpstreamRequest } from "./upstream.ts";
 export interface ProxyHandlerDeps {
   readonly endpoints: Pick<ProxyEndpoints, "available" | "markFailed" | "putLast">;
   readonly upstream: Pick<Upstream, "send" | "hasSent">;
-  /** Rejects all requests except GETs and transactions without writes. */
+  /** Rejects all requests except GETs, HEADs of raw values and transactions without writes. */
   readonly isReadonly: boolean;
   readonly logger: Logger;
 }
@@ -33,7 +33,8 @@ export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
   return (request) => {
     // If a member advertises localhost, the proxy ends up sending requests to itself.
     if (deps.upstream.hasSent(request)) return failure(LOOP_STATUS, "request loop detected");
-    if (deps.isReadonly && request.method !== "GET" && !isTxn(request)) return WRITE_REJECTED;
+    if (deps.isReadonly && request.method !== "GET" && !isRawHead(request) && !isTxn(request))
+      return WRITE_REJECTED;
     if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
     // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
@@ -106,6 +107,11 @@ async function forward(
     }
   }
   return failure(502, `unable to get response from ${triedCount} endpoint(s)`);
+}
+
+/** A read-only proxy rejects other HEADs, as etcd's does. */
+function isRawHead({ method, path }: HttpRequest): boolean {
+  return method === "HEAD" && path.startsWith("/kv/raw/");
 }
 
 function isEventSource(request: HttpRequest): boolean {

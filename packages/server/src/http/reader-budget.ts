@@ -104,12 +104,18 @@ export class ReaderBudget {
     if (reader === null || request.method !== "GET") return true;
     const isRejected = isWhole
       ? sizeBytes > SMALL_BODY_BYTES && this.#heldBytes > this.#unreservedBytes
-      : reader.reservedBytes > 0 && this.#reservedBytes > this.#deps.limitBytes * RESERVED_RATIO;
-    if (!isRejected) return true;
-    this.#deps.metrics.readersRejected++;
-    this.#warn(reader, "rejected");
-    this.#remove(reader);
-    return false;
+      : this.#exceedsReservations(reader);
+    if (isRejected) this.#reject(reader);
+    return !isRejected;
+  }
+
+  /** Reserves memory for a request that waits. Returns a function that releases it, or null if the budget is full. */
+  reserve(request: HttpRequest, reservedBytes: number): (() => void) | null {
+    const reader = this.#add(request, { reservedBytes }, false);
+    if (reader === null) return () => undefined;
+    if (!this.#exceedsReservations(reader)) return () => this.#remove(reader);
+    this.#reject(reader);
+    return null;
   }
 
   /** Accounts for `holder` while a handler prepares its response. `work` must settle if the request is aborted. */
@@ -120,6 +126,16 @@ export class ReaderBudget {
 
   get #unreservedBytes(): number {
     return this.#deps.limitBytes - Math.min(this.#reservedBytes, this.#deps.limitBytes * RESERVED_RATIO);
+  }
+
+  #exceedsReservations(reader: Reader): boolean {
+    return reader.reservedBytes > 0 && this.#reservedBytes > this.#deps.limitBytes * RESERVED_RATIO;
+  }
+
+  #reject(reader: Reader): void {
+    this.#deps.metrics.readersRejected++;
+    this.#warn(reader, "rejected");
+    this.#remove(reader);
   }
 
   /** Returns null for a request of a custom engine, which exposes no socket. */

@@ -22,20 +22,30 @@ export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
   const [head, tail] = nodeJson({ ...node, value: "" }).split(',"value":""');
   const isText = value.isWellFormed();
   yield `${head},"${isText ? "value" : "valueBase64"}":"`;
+  if (isText) for (const slice of slicesOf(value, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
+  else yield* base64Parts(value);
+  yield `"${tail}`;
+}
+
+/** Yields the base64 of a byte string in parts. */
+export function* base64Parts(value: string): Generator<string, void, void> {
   let carry: Buffer = Buffer.alloc(0);
-  for (let start = 0; start < value.length;) {
-    const slice = value.slice(start, sliceEnd(value, start, PART_UNITS));
-    start += slice.length;
-    if (isText) {
-      yield JSON.stringify(slice).slice(1, -1);
-      continue;
-    }
+  for (const slice of slicesOf(value, PART_UNITS)) {
     // Base64 can be split only after a multiple of three bytes.
     const bytes = Buffer.concat([carry, textToBytes(slice)]);
     carry = bytes.subarray(bytes.length - (bytes.length % 3));
     yield bytes.toString("base64", 0, bytes.length - carry.length);
   }
-  yield `${carry.toString("base64")}"${tail}`;
+  yield carry.toString("base64");
+}
+
+/** Yields the bytes of a byte string in chunks. */
+export function* byteChunks(value: string): Generator<Uint8Array, void, void> {
+  for (const slice of slicesOf(value, CHUNK_UNITS)) yield textToBytes(slice);
+}
+
+function* slicesOf(text: string, units: number): Generator<string, void, void> {
+  for (let start = 0; start < text.length;) yield text.slice(start, (start = sliceEnd(text, start, units)));
 }
 
 /**
@@ -56,6 +66,10 @@ export function chunksOf(parts: Iterator<string | null>): IterableIterator<strin
         chunk += part.value;
       }
       return { done: false, value: chunk };
+    },
+    return() {
+      parts.return?.();
+      return { done: true, value: undefined };
     },
   };
 }

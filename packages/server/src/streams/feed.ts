@@ -12,6 +12,8 @@ export interface WatchFilter {
   /** Clean store paths. */
   readonly paths: readonly string[];
   readonly recursive: boolean;
+  /** Narrows the events of the paths. Default: all of them. */
+  readonly accepts?: (event: StoreEvent) => boolean;
 }
 
 /** A period without matching events. It lets a stream skip unrelated events, even if the log has lost them. */
@@ -52,7 +54,8 @@ export class Feed {
   }
 
   matches(event: StoreEvent): boolean {
-    const { paths, recursive } = this.filter;
+    const { paths, recursive, accepts } = this.filter;
+    if (accepts?.(event) === false) return false;
     for (const path of paths) if (this.#store.changes.matches(event, path, recursive)) return true;
     return false;
   }
@@ -66,7 +69,7 @@ export class Feed {
     this.#watchers.add(watcher);
     watcher.onReady = (): void => {
       for (let event = watcher.take(); event !== null; event = watcher.take())
-        this.#matched(event.groupFrom, event.groupThrough);
+        if (this.filter.accepts?.(event) !== false) this.#matched(event.groupFrom, event.groupThrough);
       if (!watcher.ended) return;
       // A snapshot has replaced the store, and any event since the previous state may have matched.
       this.#watchers.delete(watcher);

@@ -1,37 +1,42 @@
-// The body of a large listing: JSON lines at one index, produced at the reader's pace.
+// The body of a large listing or value. It shows one index, and is produced at the reader's pace.
 
 import { Listing, type StoreEvent } from "@kv/store";
 import { overwrittenFiles, type MemoryHolder } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
-import { chunksOf } from "./chunks.ts";
-import { cacheKey, type ListingCache } from "./listing-cache.ts";
-import { listingParts, readPage, type ListOptions } from "./listing-lines.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
 import type { LocalState } from "./local-state.ts";
 import { closeRead } from "./node-walk.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
+type Chunk = string | Uint8Array;
+
+/** What a `ListingBody` reads, and how it serializes the result. */
+export interface ListingSource {
+  read(): StoreEvent | Listing;
+  /** Called at the index of `read`, as is the first step of the result. An empty string ends a slice of work. */
+  chunks(read: StoreEvent | Listing): Iterator<Chunk, void>;
+}
+
 /** A response body. Call `open` first, and `return` unless it is iterated to its end. */
-export class ListingBody implements AsyncIterableIterator<string, undefined>, SlotHolder {
+export class ListingBody implements AsyncIterableIterator<Chunk, undefined>, SlotHolder {
   readonly #slots: ListingSlots;
-  readonly #cache: ListingCache;
-  readonly #options: ListOptions;
+  readonly #source: ListingSource;
   readonly #slot: PromiseWithResolvers<void> = withResolvers();
   #read: StoreEvent | Listing | null = null;
-  #chunks: Iterator<string, void> | null = null;
+  #chunks: Iterator<Chunk, void> | null = null;
+  /** The first chunk, until it is taken. */
+  #first: Chunk | undefined;
   #store: LocalState["store"] | undefined;
-  #isFirst = true;
   #isTimedOut = false;
 
-  constructor(slots: ListingSlots, cache: ListingCache, options: ListOptions) {
+  constructor(slots: ListingSlots, source: ListingSource) {
     this.#slots = slots;
-    this.#cache = cache;
-    this.#options = options;
+    this.#source = source;
   }
 
   /**
    * Takes over `first`, which was just read. If a large directory has to wait for a slot, it is read again
-   * afterwards. Returns the index of the listing.
+   * afterwards. Returns the index of the listing once its first chunk is ready.
    *
    * @throws {EtcdError} 100 or 104, or the reason of `signal`.
    */
@@ -42,14 +47,22 @@ export class ListingBody implements AsyncIterableIterator<string, undefined>, Sl
       signal.addEventListener("abort", () => this.#slot.resolve(), { once: true });
       if (!signal.aborted) await this.#slot.promise;
       signal.throwIfAborted();
-      result = readPage(store, this.#options);
+      result = this.#source.read();
     }
     this.#read = result;
-    const chunks = chunksOf(listingParts(store.index, result, this.#options));
-    const key = cacheKey(result, this.#options);
-    this.#chunks = key === null ? chunks : this.#cache.record(key, chunks);
+    this.#chunks = this.#source.chunks(result);
     this.#store = store;
-    return store.index;
+    const { index } = store;
+    while ((this.#first = this.#step()) === "") {
+      await nextIteration();
+      signal.throwIfAborted();
+    }
+    return index;
+  }
+
+  /** Whether the body has no chunks. It is valid from `open` until the first `next`. */
+  get isEmpty(): boolean {
+    return this.#first === undefined;
   }
 
   /** See `MemoryHolder`. */
@@ -66,19 +79,25 @@ export class ListingBody implements AsyncIterableIterator<string, undefined>, Sl
     return this;
   }
 
-  async next(): Promise<IteratorResult<string, undefined>> {
-    for (;;) {
-      if (!this.#isFirst) await nextIteration();
-      this.#isFirst = false;
-      if (this.#isTimedOut) throw new Error("the client did not read its listing for 60 s");
-      const step = this.#chunks?.next();
-      if (step === undefined || step.done === true) return this.return();
-      this.#slots.touch(this);
-      if (step.value !== "") return step;
+  async next(): Promise<IteratorResult<Chunk, undefined>> {
+    let value: Chunk | undefined = this.#first ?? "";
+    this.#first = undefined;
+    while (value === "") {
+      await nextIteration();
+      value = this.#step();
     }
+    return value === undefined ? this.return() : { done: false, value };
   }
 
-  return(): Promise<IteratorResult<string, undefined>> {
+  #step(): Chunk | undefined {
+    if (this.#isTimedOut) throw new Error("the client did not read its listing for 60 s");
+    const step = this.#chunks?.next();
+    this.#slots.touch(this);
+    return step === undefined || step.done === true ? undefined : step.value;
+  }
+
+  return(): Promise<IteratorResult<Chunk, undefined>> {
+    this.#first = undefined;
     if (this.#read !== null) closeRead(this.#read);
     this.#read = null;
     this.#chunks?.return?.();

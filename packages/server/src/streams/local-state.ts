@@ -2,6 +2,7 @@
 
 import type { Store } from "@kv/store";
 import type { Clock } from "../clock.ts";
+import { KvError, KvErrorCode } from "../kv-error.ts";
 
 /**
  * Why the local store no longer follows the cluster. With `stopping` or `no-leader` it is merely stale. With
@@ -17,4 +18,10 @@ export interface LocalState {
   readonly clock: Pick<Clock, "after" | "defer">;
   /** Returns the reason why watching clients should fail over, or null if there is none. */
   outage(): Outage | null;
+}
+
+/** @throws {KvError} 605 if the local store must not be read. */
+export function checkReadable(local: LocalState): void {
+  if (local.outage() === "unavailable")
+    throw new KvError(KvErrorCode.Unsupported, "the keys are on another server");
 }

@@ -10,7 +10,7 @@ import type { LocalState } from "../../streams/local-state.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { KvDeps } from "./route.ts";
+import type { Dialect, KvDeps } from "./route.ts";
 
 const JSON_HEADERS = [JSON_TYPE];
 let lastClusterId = clusterIdHeader("");
@@ -23,9 +23,11 @@ export class KvCall {
   /** A handler clears this if the request is routine and needs no audit line. */
   isAudited = true;
   readonly #deps: KvDeps;
+  readonly #dialect: Dialect | undefined;
   #caller: Caller | null;
 
-  constructor(request: HttpRequest, param: string, deps: KvDeps) {
+  constructor(request: HttpRequest, param: string, deps: KvDeps, dialect?: Dialect) {
+    this.#dialect = dialect;
     this.request = request;
     this.param = param;
     this.#deps = deps;
@@ -52,7 +54,10 @@ export class KvCall {
   async authenticate(): Promise<Caller> {
     const { authorizer } = this.#deps;
     const { request } = this;
-    const identity = await authorizer.identify(request.header("authorization"), request);
+    const authorization = this.#dialect
+      ? this.#dialect.authorization(request)
+      : request.header("authorization");
+    const identity = await authorizer.identify(authorization, request);
     this.#caller = new Caller(identity, authorizer, request);
     return this.#caller;
   }
@@ -79,10 +84,14 @@ export class KvCall {
     authorize(this.caller);
     if (!stale) {
       await this.readBarrier();
-      if (this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN)
-        authorize(await this.authenticate());
+      if (this.isAuthenticated) authorize(await this.authenticate());
     }
     return this.caller;
+  }
+
+  /** Whether auth is enabled, or was at the last authentication. If not, `authenticate` changes nothing. */
+  get isAuthenticated(): boolean {
+    return this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN;
   }
 
   /** Returns a JSON response. */
@@ -97,6 +106,7 @@ export class KvCall {
 
   /** Returns an error in the v2 format, followed by the fields of `extra`. */
   error(error: EtcdError | KvError, extra: object = {}): HttpResponse {
+    if (this.#dialect) return this.#dialect.error(error);
     const { errorCode, message, etcdCause, index } = error;
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;

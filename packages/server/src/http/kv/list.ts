@@ -6,12 +6,13 @@ import { EtcdError, Listing } from "@kv/store";
 import { z } from "zod";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
+import { chunksOf } from "../../streams/chunks.ts";
 import { ListingBody } from "../../streams/listing-body.ts";
 import { cacheKey, ListingCache } from "../../streams/listing-cache.ts";
-import { copyText, pageText, readPage, type ListOptions } from "../../streams/listing-lines.ts";
-import type { ListingSlots } from "../../streams/listing-slots.ts";
-import type { LocalState } from "../../streams/local-state.ts";
+import { copyText, listingParts, pageText, readPage, type ListOptions } from "../../streams/listing-lines.ts";
+import { checkReadable, type LocalState } from "../../streams/local-state.ts";
 import { closeRead } from "../../streams/node-walk.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";
 import { streamHeaders, type KvCall } from "./call.ts";
 import { base64, cleanKey, storePath } from "./coding.ts";
@@ -41,14 +42,12 @@ const listQuery = z.strictObject({
     .describe("Return error 603 if the listing has changed after this index."),
 });
 
-interface ListDeps {
-  readonly local: LocalState;
-  readonly slots: ListingSlots;
+interface ListDeps extends LocalReads {
   readonly cache: ListingCache;
 }
 
 /** Creates the route. `shared` is undefined if the server has no local store. */
-export function listRoute(server: KvDeps["server"], shared: Omit<ListDeps, "cache"> | undefined): Route {
+export function listRoute(server: KvDeps["server"], shared: LocalReads | undefined): Route {
   const deps = shared && {
     ...shared,
     cache: new ListingCache(() => `${server.reloadCount} ${shared.local.store.index}`),
@@ -86,8 +85,7 @@ async function list(
   const { store } = local;
   const mayBeStale = stale && (since ?? 0) <= store.index;
   await call.prepareRead(mayBeStale, (caller) => caller.require({ key, isWrite: false, recursive }));
-  if (local.outage() === "unavailable")
-    throw new KvError(KvErrorCode.Unsupported, "the keys are on another server");
+  checkReadable(local);
   let body: HttpResponse["body"] = null;
   try {
     let { index } = store;
@@ -99,7 +97,14 @@ async function list(
       if (body === null) read = readPage(store, options);
     } else body = cache.find(cacheKey(read, options));
     if (body === null) {
-      const stream = new ListingBody(slots, cache, options);
+      const stream = new ListingBody(slots, {
+        read: () => readPage(store, options),
+        chunks(opened) {
+          const chunks = chunksOf(listingParts(store.index, opened, options));
+          const id = cacheKey(opened, options);
+          return id === null ? chunks : cache.record(id, chunks);
+        },
+      });
       body = stream;
       index = await stream.open(store, read, call.request.signal);
     } else closeRead(read);

@@ -11,7 +11,8 @@ const CAUSE_MAX_UNITS = 200;
 /** Enough for any body that carries no values. */
 const SMALL_BODY_BYTES = 65_536;
 
-const NON_ASCII = /[\x80-\xff]/;
+/** Finds a byte above 127 in a body that has one character per byte. */
+export const NON_ASCII: RegExp = /[\x80-\xff]/;
 
 /** How the router reads a request body. */
 export interface BodyFormat<Body> {
@@ -19,6 +20,8 @@ export interface BodyFormat<Body> {
   readonly limitBytes: number;
   /** Describes the body in OpenAPI. */
   readonly schema: z.ZodType;
+  /** The media type. Default: JSON. */
+  readonly type?: string;
   /** Parses a body that has one character per byte. @throws {EtcdError} 209. */
   parse(latin1: string): Body;
 }

@@ -1,13 +1,16 @@
 // The types through which a feature adds routes to the /kv/ API.
 
-import type { HttpResponse } from "@kv/rafthttp/http";
+import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import type { EtcdError } from "@kv/store";
 import type { z } from "zod";
 import type { Authorizer } from "../../auth/authorizer.ts";
+import type { KvError } from "../../kv-error.ts";
 import type { Logger } from "../../logger.ts";
 import type { Server } from "../../server-api.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
 import type { AuditAction } from "../audit-log.ts";
 import type { Responses, Schemas } from "../openapi/schemas.ts";
+import type { ReaderBudget } from "../reader-budget.ts";
 import type { KvCall } from "./call.ts";
 import type { BodyFormat } from "./params.ts";
 
@@ -21,6 +24,8 @@ export interface KvDeps {
   /** Aborted when the process begins a graceful shutdown. */
   readonly shutdown?: AbortSignal | undefined;
   readonly streamMetrics?: StreamMetrics | undefined;
+  /** Enables Consul's read route. Its blocking queries are charged to this budget. */
+  readonly consul?: Pick<ReaderBudget, "reserve"> | undefined;
 }
 
 /** The validated input of a request. */
@@ -31,7 +36,7 @@ interface Input<Query, Body> {
 
 /** One method at one path. The router enforces the declaration, and the OpenAPI description derives from it. */
 export interface Route<Query = unknown, Body = unknown> {
-  readonly method: "GET" | "PUT" | "POST" | "DELETE";
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
   /** The full path. It may have one parameter: `:name` for one component, or a trailing `/*` for the rest. */
   readonly path: string;
   /** The function name in generated clients. */
@@ -44,6 +49,10 @@ export interface Route<Query = unknown, Body = unknown> {
    * handler checks each key with `call.caller`.
    */
   readonly access: "public" | "caller" | "root";
+  /** Throws if the caller lacks a permission for the path. The router calls it before and after reading the body. */
+  readonly authorize?: (call: KvCall) => void;
+  /** The conventions of another product's API. Such a route is omitted from the OpenAPI description. */
+  readonly dialect?: Dialect;
   /** The action that the router logs with the user's name if the handler returns, or null for none. */
   readonly audit: AuditAction | null;
   /** A strict object, so that unknown parameters are rejected. Default: no parameters. */
@@ -56,6 +65,13 @@ export interface Route<Query = unknown, Body = unknown> {
   readonly responses: (schemas: Schemas) => Responses;
   /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the capability. */
   readonly handle: Handler<Query, Body>["handle"] | null;
+}
+
+/** How the clients of a route send credentials and expect errors. */
+export interface Dialect {
+  /** Returns the credentials in the format of an `Authorization` header. */
+  authorization(request: HttpRequest): string | undefined;
+  error(error: EtcdError | KvError): HttpResponse;
 }
 
 /** Declared as a method, whose parameters are bivariant, so that one table can hold routes with different inputs. */

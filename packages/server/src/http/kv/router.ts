@@ -2,7 +2,7 @@
 // handler, writes the audit line and turns errors into responses. Hot path.
 
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
-import { EtcdError } from "@kv/store";
+import { ErrorCode, EtcdError } from "@kv/store";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
@@ -28,7 +28,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
       const match = request.path.startsWith(prefix) ? pattern.exec(request.path) : null;
       if (match === null) continue;
       if (route.method === request.method)
-        return serve(route, parseQuery, new KvCall(request, match[1] ?? "", deps), deps);
+        return serve(route, parseQuery, new KvCall(request, match[1] ?? "", deps, route.dialect), deps);
       allowed.push(route.method);
     }
     return allowed.length === 0 ? notFound() : methodNotAllowed(allowed.join(","));
@@ -71,6 +71,8 @@ async function serve(
   } catch (error) {
     if (error instanceof EtcdError || error instanceof KvError) return call.error(error);
     if (error instanceof HttpBodyError) throw error; // the client has disconnected
+    if (request.signal.aborted && error === request.signal.reason)
+      return call.error(new EtcdError(ErrorCode.RaftInternal, "the connection is closing", 0));
     logger.error("request failed unexpectedly", { code: "request-failed", error: String(error) });
     return internalError([clusterIdHeader(server.clusterId)]);
   } finally {
@@ -79,10 +81,11 @@ async function serve(
 }
 
 /** Rejects a caller that cannot be allowed, whatever keys its request names. */
-async function admit({ access }: Route, call: KvCall): Promise<void> {
+async function admit({ access, authorize }: Route, call: KvCall): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
   if (access === "root") caller.requireRoot();
+  else if (authorize) authorize(call);
   // A small body uses no upload budget. It is left to the handler, which logs the denied key.
   else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
 }

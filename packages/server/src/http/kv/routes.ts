@@ -1,27 +1,40 @@
 // The route table of the /kv/ API.
 
 import { z } from "zod";
+import { ListingSlots } from "../../streams/listing-slots.ts";
+import { StreamMetrics } from "../../streams/metrics.ts";
+import { Pacer } from "../../streams/pacer.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
+import { consulRoutes } from "../consul/routes.ts";
 import { openApiDocument } from "../openapi/document.ts";
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
+import { rawRoutes } from "./raw.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
+import { targetRoutes } from "./targets.ts";
 import { txnRoutes } from "./txn.ts";
 import { streamRoutes } from "./stream-routes.ts";
 
 /** Each entry creates the routes of one feature. `GET /kv/features` lists the features in this order. */
-const FEATURES: readonly ((deps: KvDeps) => readonly Route[])[] = [
+const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => readonly Route[])[] = [
   // One feature per line.
   streamRoutes,
   levelRoutes,
   txnRoutes,
   leaseRoutes,
   maintenanceRoutes,
+  rawRoutes,
+  targetRoutes,
+  consulRoutes,
 ];
 
 /** Creates the routes of all features, and the two routes that describe them. */
 export function routeTable(deps: KvDeps): readonly Route[] {
-  const routes = FEATURES.flatMap((routesOf) => routesOf(deps));
+  const local = deps.server.localState;
+  const metrics = deps.streamMetrics ?? new StreamMetrics();
+  const reads = local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
+  const routes = FEATURES.flatMap((routesOf) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
   let description: string | null = null;
   routes.push(

@@ -5,9 +5,9 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import type { CloseReason } from "../../streams/frames.ts";
-import { ListingSlots } from "../../streams/listing-slots.ts";
 import type { LocalState } from "../../streams/local-state.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
 import { StreamHub } from "../../streams/stream-hub.ts";
 import { streamHeaders, type KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
@@ -28,14 +28,12 @@ const watchQuery = z.strictObject({
   from: integer.default(0).describe("The first index to send. Default: the next one."),
 });
 
-/** Creates the routes of watch streams and listings, which share the listing slots. */
-export function streamRoutes({
-  server,
-  shutdown,
-  streamMetrics: metrics = new StreamMetrics(),
-}: KvDeps): Route[] {
-  const { localState: local, clusterId } = server;
-  const deps = local && { local, clusterId, metrics, slots: new ListingSlots(local.clock, metrics) };
+/** Creates the routes of watch streams and listings. */
+export function streamRoutes(
+  { server, shutdown, streamMetrics: metrics = new StreamMetrics() }: KvDeps,
+  reads: LocalReads | undefined,
+): Route[] {
+  const deps = reads && { ...reads, clusterId: server.clusterId, metrics };
   const hub = deps && new StreamHub(deps);
   shutdown?.addEventListener("abort", () => hub?.stop(), { once: true });
   return [

@@ -12,12 +12,20 @@ const PATH_PARAMETERS: Readonly<Record<string, string>> = {
 
 /** Returns the operations of `routes` and of /v2/keys. */
 export function operations(routes: readonly Route[], schemas: Schemas): Operations {
-  const declared = routes.map(
-    ({ method, path, id, summary, query, headers, body, responses }): [string, Operation] => [
+  const declared = routes
+    .filter(({ dialect }) => !dialect)
+    .map(({ method, path, id, summary, query, headers, body, responses }): [string, Operation] => [
       `${method} ${path.replace("*", "{key}").replace(/:(\w+)/, "{$1}")}`,
-      { id, summary, query: query?.shape, headers, body: body?.schema, responses: responses(schemas) },
-    ],
-  );
+      {
+        id,
+        summary,
+        query: query?.shape,
+        headers,
+        body: body?.schema,
+        bodyType: body?.type,
+        responses: responses(schemas),
+      },
+    ]);
   return { ...Object.fromEntries(declared), ...v2Operations(schemas) };
 }
 
@@ -58,7 +66,7 @@ function uriOf(id: string): string {
 }
 
 function describe(path: string, operation: Operation, named: Schemas, refer: Refer): object {
-  const { id, summary, query = {}, headers = {}, body, form } = operation;
+  const { id, summary, query = {}, headers = {}, body, bodyType, form } = operation;
   const { default: error = named.Error, ...successes } = operation.responses;
   const json = (schema: z.ZodType, name: string): object => ({
     "application/json": { schema: refer(schema, name) },
@@ -70,6 +78,7 @@ function describe(path: string, operation: Operation, named: Schemas, refer: Ref
     return [status, { description: response[1], content: { [response[0]]: { schema: { type: "string" } } } }];
   });
   const content =
+    (bodyType && { [bodyType]: { schema: { type: "string", format: "binary" } } }) ??
     (body && json(body, `${id}Body`)) ??
     (form && { "application/x-www-form-urlencoded": { schema: refer(form, `${id}Form`) } });
   const inPath = [...path.matchAll(/\{(\w+)\}/g)].map(([, name = ""]) => {

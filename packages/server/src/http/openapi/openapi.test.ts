@@ -62,6 +62,8 @@ test("every JSON response matches its schema and has no undescribed field", asyn
   for (const form of ["value=1&ttl=60", "value=2", "prevValue=x"])
     await call("PUT /v2/keys/{key}", "d/b", form);
   await call("POST /v2/keys/{key}", "d", "noValueOnSuccess=true");
+  await call("PUT /v2/keys/{key}", "d/c", "value=host:80");
+  expect(await call("GET /kv/targets/{key}", "d")).toHaveLength(1);
   await call("GET /v2/keys/{key}", "?recursive=true");
   await call("DELETE /v2/keys/{key}", "d/b");
   await call("PUT /kv/level", "", { level: 1 });
@@ -82,6 +84,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
     "GET /kv/list/{key}",
     "GET /kv/backup",
     "POST /kv/members/promote", // succeeds only with a second running member
+    ...["GET", "HEAD", "PUT", "DELETE"].map((method) => `${method} /kv/raw/{key}`),
     "HEAD /v2/keys/{key}",
   ]);
 });

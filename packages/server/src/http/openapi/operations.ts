@@ -11,6 +11,8 @@ export interface Operation {
   readonly query?: z.ZodRawShape | undefined;
   readonly headers?: z.ZodRawShape | undefined;
   readonly body?: z.ZodType | undefined;
+  /** The media type of a body that is not JSON. */
+  readonly bodyType?: string | undefined;
   readonly form?: z.ZodType;
   readonly responses: Responses;
 }

@@ -1,0 +1,212 @@
+// Serves /kv/raw/KEY, where the body is the value. Writes are v2 requests, so they work at feature level 0, unless they
+// name a lease. Hot path.
+
+import { isUtf8 } from "node:buffer";
+import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+import { bytesToText, ErrorCode, EtcdError, Listing, type StoreEvent } from "@kv/store";
+import { z } from "zod";
+import { assert } from "../../assert.ts";
+import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
+import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";
+import { newRequest, type Request } from "../../entries/v2/request.ts";
+import { leaseError } from "../../propose/lease-errors.ts";
+import { runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { checkReadable, type LocalState } from "../../streams/local-state.ts";
+import { valueBody, type LocalReads } from "../../streams/read-body.ts";
+import { textInSlices } from "../percent.ts";
+import { flatCopy } from "../v2/keys/flat-string.ts";
+import type { KvCall } from "./call.ts";
+import { cleanKey, storePath } from "./coding.ts";
+import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
+import { authorizeAttach, leaseUserOf } from "./leases.ts";
+import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+
+const BINARY = "application/octet-stream";
+
+/** Values share the console's origin, so a browser must never render one. */
+export const VALUE_HEADERS: HttpHeaders = [
+  ["Content-Type", BINARY],
+  ["X-Content-Type-Options", "nosniff"],
+  ["Content-Security-Policy", "sandbox"],
+  ["Cache-Control", "private, no-cache"],
+];
+
+/** The limit is that of a v2 form. */
+const RAW_BODY: BodyFormat<string> = {
+  limitBytes: 10_485_760,
+  schema: z.string(),
+  type: BINARY,
+  parse: (latin1) => latin1,
+};
+
+/** Copies nothing of a directory. */
+const NO_CHILDREN = { after: null, count: 0, lazy: true };
+
+const putQuery = z.strictObject({
+  ttl: integer
+    .pipe(z.int().positive("expected at least 1").max(KEY_TTL_MAX, `expected at most ${KEY_TTL_MAX}`))
+    .optional()
+    .describe("In seconds. Default: none."),
+  lease: z
+    .string("expected one value")
+    .regex(LEASE_ID, "expected 16 lower-case hex digits")
+    .optional()
+    .describe("Attach the key to this lease. Requires feature level 1."),
+});
+
+/** Creates the routes of raw values. */
+export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
+  const { server } = deps;
+  const common = { path: "/kv/raw/*", feature: "raw", access: "caller", audit: null } as const;
+  const reading = { ...common, headers: CONDITION_HEADERS, query: z.strictObject({ stale: staleFlag }) };
+  const writing = { ...common, headers: CONDITION_HEADERS, authorize: requireWrite };
+  // A gateway has no writes under /kv/, because they would bypass its cutover gate.
+  const isWritable = server.txn?.commit !== undefined;
+  const handle = (call: KvCall, { query }: { query: { stale: boolean } }) =>
+    get(call, query.stale, server.clusterId, reads!);
+  return [
+    route({
+      ...reading,
+      method: "GET",
+      id: "getValue",
+      summary: "Read a value as bytes",
+      responses: () => ({ 200: [BINARY, "The value."], 304: null }),
+      handle: reads ? handle : null,
+    }),
+    route({
+      ...reading,
+      method: "HEAD",
+      id: "headValue",
+      summary: "Get the ETag of a value",
+      responses: () => ({ 200: null, 304: null }),
+      handle: reads ? handle : null,
+    }),
+    route({
+      ...writing,
+      method: "PUT",
+      id: "putValue",
+      summary: "Store the request body as a value",
+      query: putQuery,
+      body: RAW_BODY,
+      responses: () => ({ 201: null, 204: null }),
+      handle: isWritable ? (call, { query, body }) => put(call, query, body, deps) : null,
+    }),
+    route({
+      ...writing,
+      method: "DELETE",
+      id: "deleteValue",
+      summary: "Delete a value",
+      responses: () => ({ 204: null }),
+      handle: isWritable ? (call) => remove(call, deps) : null,
+    }),
+  ];
+}
+
+/** Reads a file from the local store. @throws {EtcdError} 100, 102 or 104. */
+export function readFile(store: LocalState["store"], path: string): StoreEvent {
+  const read = store.read(path, { recursive: false, sorted: false }, NO_CHILDREN);
+  if (!(read instanceof Listing)) return read;
+  read.close();
+  throw new EtcdError(ErrorCode.NotAFile, path, store.index);
+}
+
+function keyOf({ param }: KvCall): string {
+  // `/kv/raw/config/$NAME` with an unset variable must not write `/config`.
+  if (param.endsWith("/")) throw invalidField("key ends with a slash");
+  return cleanKey(param);
+}
+
+function requireWrite(call: KvCall): void {
+  call.caller.require({ key: keyOf(call), isWrite: true, recursive: false });
+}
+
+async function get(
+  call: KvCall,
+  stale: boolean,
+  clusterId: string,
+  reads: LocalReads,
+): Promise<HttpResponse> {
+  const key = keyOf(call);
+  const conditions = conditionsOf(call.request, clusterId);
+  await call.prepareRead(stale, (caller) => caller.require({ key, isWrite: false, recursive: false }));
+  checkReadable(reads.local);
+  const file = readFile(reads.local.store, storePath(key));
+  const { modifiedIndex } = file.node;
+  if (conditions?.match?.has(modifiedIndex) === false) throw compareFailed(key, file.etcdIndex);
+  const headers = [...call.headers(VALUE_HEADERS, file.etcdIndex), etagOf(clusterId, modifiedIndex)];
+  if (conditions?.noneMatch?.has(modifiedIndex) === true) return { status: 304, headers, body: null };
+  const body = valueBody(reads, file, call.request);
+  return { status: 200, headers, body: body instanceof Promise ? await body : body };
+}
+
+async function put(
+  call: KvCall,
+  { ttl, lease }: z.infer<typeof putQuery>,
+  latin1: string,
+  { server, now }: KvDeps,
+): Promise<HttpResponse> {
+  if (call.request.header("content-range") !== undefined)
+    throw invalidField("Content-Range is not supported");
+  if (ttl !== undefined && lease !== undefined)
+    throw invalidField("a key can have a ttl or a lease, not both");
+  const request = newRequest("PUT", storePath(keyOf(call)));
+  if (NON_ASCII.test(latin1)) await decodeValue(request, Buffer.from(latin1, "latin1"));
+  else request.val = latin1.length > SLICE_UNITS ? latin1 : flatCopy(latin1);
+  if (ttl !== undefined) request.expiration = now() + BigInt(ttl) * 1_000_000_000n;
+  const { isCreated, modifiedIndex } = await writeIf(call, request, server, requireWrite, () =>
+    lease === undefined ? execute(call, request, server) : attach(call, request, lease, server),
+  );
+  const headers = call.headers([etagOf(server.clusterId, modifiedIndex)], modifiedIndex);
+  return { status: isCreated ? 201 : 204, headers, body: null };
+}
+
+async function remove(call: KvCall, { server }: KvDeps): Promise<HttpResponse> {
+  const request = newRequest("DELETE", storePath(keyOf(call)));
+  const done = await writeIf(call, request, server, requireWrite, () => execute(call, request, server));
+  return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
+}
+
+async function decodeValue(request: Request, bytes: Buffer): Promise<void> {
+  const isSlow = bytes.length > SLICE_UNITS && !isUtf8(bytes);
+  request.val = isSlow ? await runSliced(textInSlices(bytes)) : bytesToText(bytes);
+  if (bytes.length > SLICE_UNITS) request.encodedTexts = new Map([[request.val, bytes]]);
+}
+
+interface Written {
+  readonly isCreated: boolean;
+  readonly modifiedIndex: number;
+}
+
+async function execute(call: KvCall, request: Request, server: KvDeps["server"]): Promise<Written> {
+  const { event } = await server.do(request, call.request);
+  assert(event !== null, "a write results in an event");
+  return { isCreated: event.prevNode === null, modifiedIndex: event.node.modifiedIndex };
+}
+
+/** Executes a PUT as a transaction, because a v2 request cannot name a lease. */
+async function attach(
+  call: KvCall,
+  { path, val: value, prevExist: exists, prevIndex }: Request,
+  lease: string,
+  { txn, leases }: KvDeps["server"],
+): Promise<Written> {
+  assert(txn?.commit !== undefined && leases !== undefined, "a writable server has transactions and leases");
+  const owner = leaseUserOf(call.caller.identity);
+  if (owner !== null) {
+    await authorizeAttach(call, leases, new Set([lease]));
+    requireWrite(call);
+  }
+  const modifiedIndex = Number(prevIndex) || null;
+  const check = { path, exists, value: null, modifiedIndex, createdIndex: null };
+  const { index, reads, failure } = await txn.commit(
+    {
+      checks: (exists ?? modifiedIndex) === null ? [] : [check],
+      reads: [path],
+      writes: [{ op: "set", path, value, ttl: 0, lease, owner, recursive: false }],
+    },
+    call.request,
+  );
+  if (failure === null) return { isCreated: reads[0] === null, modifiedIndex: index };
+  throw typeof failure.reason === "string" ? leaseError(failure.reason, lease, index) : failure.reason;
+}

@@ -1,0 +1,97 @@
+// Serves GET /kv/targets/DIR: the `host:port` values below a directory, in the format of Prometheus's HTTP service
+// discovery.
+
+import { isIPv6 } from "node:net";
+import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
+import { z } from "zod";
+import { checkReadable } from "../../streams/local-state.ts";
+import { clientKey } from "../../streams/node-json.ts";
+import { closeRead, walkNodes } from "../../streams/node-walk.ts";
+import { textBody, type LocalReads } from "../../streams/read-body.ts";
+import { streamHeaders, type KvCall } from "./call.ts";
+import { cleanKey, storePath } from "./coding.ts";
+import { staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+
+const HEADERS: HttpHeaders = streamHeaders("application/json");
+
+/** Surrounding white space is allowed, because `echo` and editors end a value with a newline. */
+const ADDRESS = /^\s*((?:[\w.-]+|\[(.+)\]):([1-9]\d{0,4}))\s*$/;
+
+/** A DNS name has at most 253 characters. */
+const ADDRESS_MAX_UNITS = 300;
+
+const ALL = { after: null, count: Number.POSITIVE_INFINITY, lazy: true };
+
+/** Creates the route of Prometheus targets. */
+export function targetRoutes(_: KvDeps, reads: LocalReads | undefined): Route[] {
+  return [
+    route({
+      method: "GET",
+      path: "/kv/targets/*",
+      id: "listTargets",
+      summary: "List the host:port values below a directory for Prometheus",
+      feature: "targets",
+      access: "caller",
+      audit: null,
+      query: z.strictObject({ stale: staleFlag }),
+      responses: () => ({
+        200: z.array(z.object({ targets: z.array(z.string()), labels: z.record(z.string(), z.string()) })),
+      }),
+      handle: reads ? (call, { query }) => targets(call, query.stale, reads) : null,
+    }),
+  ];
+}
+
+async function targets(call: KvCall, stale: boolean, reads: LocalReads): Promise<HttpResponse> {
+  const key = cleanKey(call.param || "/");
+  const { store } = reads.local;
+  await call.prepareRead(stale, (caller) => caller.require({ key, isWrite: false, recursive: true }));
+  checkReadable(reads.local);
+  const read = (): StoreEvent | Listing => store.read(storePath(key), { recursive: true, sorted: true }, ALL);
+  let skippedCount = 0;
+  function* parts(listing: StoreEvent | Listing): Generator<string | null, void, void> {
+    // The count is a header, so it takes a pass of its own over the same index.
+    const counted = read();
+    skippedCount = 0;
+    try {
+      for (const node of walkNodes(counted)) {
+        if (node === null) yield null;
+        else if (node.value !== null && addressOf(node.value) === null) skippedCount++;
+      }
+    } finally {
+      closeRead(counted);
+    }
+    yield* groupParts(listing);
+  }
+  const { index, body } = await textBody(reads, { read, parts }, call.request.signal).catch((error) => {
+    if (error instanceof EtcdError) return { index: error.index, body: "[]\n" }; // the directory does not exist
+    throw error;
+  });
+  const headers = call.headers([...HEADERS, ["X-Kv-Skipped-Values", String(skippedCount)]], index);
+  return { status: 200, headers, body };
+}
+
+/** Yields one group per target, because each has its own labels. */
+function* groupParts(read: StoreEvent | Listing): Generator<string | null, void, void> {
+  yield "[";
+  let separator = "";
+  for (const node of walkNodes(read)) {
+    if (node === null) yield null;
+    const address = addressOf(node?.value ?? "");
+    if (node === null || address === null) continue;
+    const key = clientKey(node.key).toWellFormed();
+    const labels = { __meta_kv_key: key, __meta_kv_parent: key.split("/").at(-2) };
+    yield separator + JSON.stringify({ targets: [address], labels });
+    separator = ",";
+  }
+  yield "]\n";
+}
+
+function addressOf(value: string): string | null {
+  const match = value.length > ADDRESS_MAX_UNITS ? null : ADDRESS.exec(value);
+  if (match === null) return null;
+  const [, address = null, ipv6, port] = match;
+  return Number(port) <= 65_535 && (ipv6 === undefined || isIPv6(ipv6)) ? address : null;
+}
