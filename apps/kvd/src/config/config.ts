@@ -55,6 +55,7 @@ export interface KvdConfig {
   /** Host header values accepted without TLS. `*` or an empty list accepts all. */
   readonly hostWhitelist: readonly string[];
   readonly ui: ConsoleMode;
+  readonly consulApi: boolean;
   readonly clientTls: TlsFiles;
   /** Whether a client certificate's CN names the user. */
   readonly clientCertUser: boolean;
@@ -171,6 +172,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     cors: flags.get("cors"),
     hostWhitelist: flags.get("host-whitelist"),
     ui: flags.get("ui"),
+    consulApi: flags.get("consul-api"),
     clientTls: tlsFilesOf(flags, ""),
     clientCertUser: clientCertUserOf(flags, listenClientUrls),
     auditLog: auditLogOf(flags),

@@ -86,6 +86,7 @@ const TABLE = {
     "comma-separated Host header values accepted from clients without TLS; * accepts all",
   ),
   ui: member(word(["on", "read-only", "off"]), "on", "web console at /ui/: on, read-only or off"),
+  "consul-api": member(boolean, "false", "serve Consul's GET /v1/kv/KEY, read-only"),
 
   "initial-advertise-peer-urls": clustering(
     urlList,

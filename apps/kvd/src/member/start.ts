@@ -145,6 +145,7 @@ export async function startMember(
     const handler = clientHandler(server, {
       shutdown: shutdown.signal,
       getFastPath: true,
+      consulApi: config.consulApi,
       now: () => systemClock.unixNanos(),
       logger: logger.child({ pkg: "etcdhttp" }),
       process: adminHooks(logger, new MetricsPage(sources, metrics)),

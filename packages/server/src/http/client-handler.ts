@@ -16,6 +16,7 @@ import { StreamMetrics } from "../streams/metrics.ts";
 import type { Server } from "../server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./clean-path.ts";
+import { rejectConsulRequest } from "./consul/routes.ts";
 import { debugVarsHandler } from "./debug-vars.ts";
 import { discard } from "./engine/response-body.ts";
 import { clusterIdHeader, keyErrorResponse, messageResponse, notFound, textResponse } from "./responses.ts";
@@ -48,6 +49,8 @@ export interface ClientHandlerDeps {
   readonly shutdown?: AbortSignal;
   /** Enables the web console at `/ui/`. */
   readonly console?: Console;
+  /** Serves Consul's `GET /v1/kv/KEY`. Default: false. */
+  readonly consulApi?: boolean;
   /**
    * Lets `kvEngine` serve repeated plain GETs on a connection, for any key, without calling its handler. Enable it
    * only if no middleware in front of this handler controls read access. Default: false.
@@ -61,7 +64,10 @@ const KEYS = "/v2/keys";
 const MEMBERS = "/v2/members";
 const AUTH = "/v2/auth";
 const KV = "/kv";
+const CONSUL = "/v1";
 const UI = "/ui";
+/** These routes reject a key with dot components instead of redirecting to another key. */
+const KEY_ROUTES = /^\/kv\/(?:list|raw|targets)\//;
 /** The path prefix of peer traffic. */
 const RAFT = "/raft";
 
@@ -105,6 +111,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     now: deps.now,
     shutdown: deps.shutdown,
     streamMetrics: deps.metrics?.streams,
+    consul: deps.consulApi === true ? readers : undefined,
   };
   const kv = kvRouter(routeTable(kvDeps), kvDeps);
   const checks = serverChecks(server);
@@ -137,12 +144,13 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const dispatch: HttpHandler = (request) => {
     if (request.method === "OPTIONS") return OPTIONS_RESPONSE;
     const path = request.path;
-    // A listing rejects a key with dot components instead of redirecting to another key.
-    if (!isCleanPath(path)) return path.startsWith("/kv/list/") ? kv(request) : redirectToCleanPath(request);
+    if (!isCleanPath(path)) return KEY_ROUTES.test(path) ? kv(request) : redirectToCleanPath(request);
     if (isAtOrBelow(path, KEYS)) return keys.handle(request, path.slice(KEYS.length));
     if (isAtOrBelow(path, MEMBERS)) return members.handle(request, path.slice(MEMBERS.length));
     if (isAtOrBelow(path, AUTH)) return auth.handle(request, path.slice(AUTH.length));
     if (isAtOrBelow(path, KV)) return kv(request);
+    if (isAtOrBelow(path, CONSUL))
+      return rejectConsulRequest(request, deps.consulApi === true) ?? kv(request);
     if (isAtOrBelow(path, UI)) return ui(request);
     if (isAtOrBelow(path, RAFT)) return wrongPort;
     return exact.get(path)?.(request) ?? probeResponse(request, checks) ?? notFound();

@@ -4,6 +4,12 @@ import type { HttpHandler, HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 
 const ANY = "*";
 
+/** Lets a page send conditional requests for raw values. */
+const ALLOW_CONDITIONS = [
+  ["Access-Control-Allow-Headers", "if-match, if-none-match"],
+  ["Access-Control-Expose-Headers", "ETag"],
+] as const;
+
 /** Lets a page resume a watch stream. The headers of other paths must stay identical to etcd's. */
 const ALLOW_LAST_EVENT_ID = ["Access-Control-Allow-Headers", "last-event-id"] as const;
 
@@ -33,7 +39,8 @@ export function withCors(handler: HttpHandler, origins: readonly string[]): Http
     const response = handler(request);
     if (allowed === null) return response;
     const exposed = request.header("accept") === ACCEPT_EXPOSED ? [...allowed, EXPOSE] : allowed;
-    const headers = request.path === "/kv/watch" ? [...exposed, ALLOW_LAST_EVENT_ID] : exposed;
+    let headers = request.path === "/kv/watch" ? [...exposed, ALLOW_LAST_EVENT_ID] : exposed;
+    if (request.path.startsWith("/kv/raw/")) headers = [...exposed, ...ALLOW_CONDITIONS];
     return response instanceof Promise
       ? response.then((later) => withHeaders(later, headers))
       : withHeaders(response, headers);
