@@ -25,6 +25,7 @@ const NODE_VERSION = "26.10.0";
 /** The fallback version. Linux builds of Node 25 and later need libatomic, which many systems lack. */
 const NODE_WITHOUT_LIBATOMIC = "24.24.0";
 const PNPM_MAJOR_MIN = 12;
+const NEWEST_FEATURE_LEVEL = 1;
 const { packageManager } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
 const PNPM_VERSION = packageManager.split("@")[1];
 
@@ -51,11 +52,13 @@ if (command === "prepare" && process.env.npm_config_global === "true") {
 }
 
 ensureToolchain();
-process.env.KV_NODE = versionOf("node"); // part of turbo's cache key
+// Both variables are part of turbo's cache key.
+process.env.KV_NODE = versionOf("node");
+process.env.KV_COMMIT ??= currentCommit();
 run("pnpm", ["install", "--frozen-lockfile", "--prefer-offline"]);
 if (command === "serve") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
-  supervise("node", [join(ROOT, "apps", "kvd", "dist", "main.js"), ...args]);
+  supervise("node", [join(ROOT, "apps", "kvd", "dist", "main.js"), ...serverFlags()]);
 } else if (command === "test") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("pnpm", ["--silent", "run", "test:quick", ...args]);
@@ -72,6 +75,23 @@ if (command === "serve") {
   fail(
     `unknown command ${JSON.stringify(command)}; expected "serve", "test", "pack", "executable" or "prepare"`,
   );
+}
+
+/**
+ * Returns kvd's flags. A first start without any settings gets the newest feature level, so that every feature
+ * works. Existing data is never raised, because that cannot be undone.
+ */
+function serverFlags() {
+  const hasSettings = args.length > 0 || Object.keys(process.env).some((name) => name.startsWith("ETCD_"));
+  return hasSettings || existsSync("default.etcd") ? args : [`--feature-level=${NEWEST_FEATURE_LEVEL}`];
+}
+
+/** Returns the commit that `--version` shows, or "" if the source is not a git checkout of its own. */
+function currentCommit() {
+  if (!existsSync(join(ROOT, ".git"))) return "";
+  const words = ["describe", "--always", "--abbrev=8", "--dirty=.dirty", "--exclude=*"];
+  const git = spawnSync("git", words, { cwd: ROOT, encoding: "utf8" });
+  return git.status === 0 ? git.stdout.trim() : "";
 }
 
 /**

@@ -1,11 +1,12 @@
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions } from "rolldown";
+import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
 
 const input: InputOptions = {
   platform: "node",
-  transform: { target: "node20" },
+  transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
   resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
 };
 

@@ -3,6 +3,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions, Plugin } from "rolldown";
+import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 import { OLDER_NODE, OLDER_NODE_FOR_UNDICI } from "../../scripts/release/older-node.mjs";
 
@@ -25,7 +26,7 @@ const GATEWAY = /\/gateway\/start\.ts$/;
 
 const input: InputOptions = {
   platform: "node",
-  transform: { target: "node20" },
+  transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
   resolve: {
     conditionNames: ["@kv/source", "import", "node", "default"],
     // Bundle only kvd's own undici, also for the libraries, which depend on an older major version.

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
+import { FEATURE_LEVELS } from "../../packages/server/src/feature-level.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const AS_NODE_20 =
@@ -17,9 +18,9 @@ const MISSING_LIBRARY =
 /**
  * Runs `bootstrap.mjs test` with a fake npm that copies `fetched` (file contents by path) into node_modules
  * and runs no install scripts. `then` is the fake's last shell command, and `settings` holds the user's
- * environment variables.
+ * environment variables. `words` replaces the command, and `prepare` changes the clone first.
  */
-function firstStart(fetched, then = "", settings = {}) {
+function firstStart(fetched, then = "", settings = {}, { words = ["test"], prepare = () => {} } = {}) {
   const directory = mkdtempSync(join(tmpdir(), "kv first start "));
   try {
     const clone = join(directory, "clone");
@@ -35,8 +36,9 @@ function firstStart(fetched, then = "", settings = {}) {
     for (const [path, text] of Object.entries(fetched)) writeProgram(join(bin, "fetched", path), text);
 
     const env = { ...settings, PATH: `${bin}:/usr/bin:/bin` };
-    const words = ["--import", AS_NODE_20, join(clone, "scripts/bootstrap.mjs"), "test"];
-    return spawnSync("node", words, { env, encoding: "utf8" });
+    prepare(clone);
+    const argv = ["--import", AS_NODE_20, join(clone, "scripts/bootstrap.mjs"), ...words];
+    return spawnSync("node", argv, { env, cwd: clone, encoding: "utf8" });
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -97,5 +99,43 @@ describe.runIf(process.platform === "linux")("bootstrap in a fresh clone", () =>
     });
 
     expect({ status, stderr }).toStrictEqual({ status: 1, stderr: expect.stringContaining("libatomic1") });
+  });
+});
+
+/** Runs `bootstrap.mjs serve`, and returns the flags and the commit that a fake kvd receives. */
+function serve({ flags = [], settings = {}, prepare = () => {} }) {
+  const kvd = "console.log(JSON.stringify([process.argv.slice(2), process.env.KV_COMMIT]));";
+  const { stdout } = firstStart({ "pnpm/install.js": "" }, "", settings, {
+    words: ["serve", ...flags],
+    prepare(clone) {
+      writeProgram(join(clone, "apps/kvd/dist/main.js"), kvd);
+      prepare(clone);
+    },
+  });
+  const [received, commit] = JSON.parse(stdout.trim().split("\n").at(-1));
+  return { flags: received, commit };
+}
+
+function commitAll(cwd) {
+  const script = "git init -q && git add . && git -c user.name=a -c user.email=a@localhost commit -qm a";
+  expect(spawnSync("sh", ["-c", script], { cwd }).status).toBe(0);
+}
+
+describe.runIf(process.platform === "linux")("npm start", () => {
+  test("creates a first member at the newest feature level", () => {
+    expect(serve({}).flags).toStrictEqual([`--feature-level=${FEATURE_LEVELS.at(-1)}`]);
+  });
+
+  test.each([
+    ["flags", { flags: ["--data-dir=old"] }],
+    ["an ETCD_ variable", { settings: { ETCD_DATA_DIR: "old" } }],
+    ["a data directory", { prepare: (clone) => mkdirSync(join(clone, "default.etcd")) }],
+  ])("does not raise the feature level with %s", (_, options) => {
+    expect(serve(options).flags).toStrictEqual(options.flags ?? []);
+  });
+
+  test("builds with the clone's commit, but not with that of an enclosing repository", () => {
+    expect(serve({ prepare: commitAll }).commit).toMatch(/^[\da-f]{8}$/);
+    expect(serve({ prepare: (clone) => commitAll(dirname(clone)) }).commit).toBe("");
   });
 });

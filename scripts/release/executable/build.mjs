@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { build } from "rolldown";
+import { BUILD_METADATA } from "../build-metadata.mjs";
 import { bundledLicences } from "../bundled-licences.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../../..");
@@ -62,7 +63,7 @@ function ownVersion() {
       const app = /apps[\\/](\w+)[\\/]src[\\/]version\.ts$/.exec(id)?.[1];
       if (app === undefined) return null;
       const { version } = JSON.parse(readFileSync(join(ROOT, "apps", app, "package.json"), "utf8"));
-      return `export const ownVersion = () => ${JSON.stringify(version)};`;
+      return `export const ownVersion = () => ${JSON.stringify(version + BUILD_METADATA)};`;
     },
   };
 }
