@@ -115,6 +115,7 @@ test.each([
   [["backup", "--keep", "3"], "--keep requires --to"],
   [["backup", "--to", "x", "--keep", "0"], "--keep must be at least 1"],
   [["backup", "--to", "x", "--data-dir", "y"], "--data-dir cannot be combined with --to"],
+  [["backup", "--to", "-", "--keep", "1"], "--keep cannot be combined with --to -"],
   [["restore", "x"], "--data-dir is required"],
   [["restore", "x", "--data-dir", "y", "--name", "a"], "must be given together"],
 ])("rejects %j", async (words, message) => {

@@ -1,48 +1,53 @@
 // `backup --to` downloads a backup, verifies it, makes it durable, and only then removes old ones. It holds one
 // chunk in memory at a time.
 
+import { fstatSync, fsyncSync } from "node:fs";
 import { mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { BackupDecoder, BackupError, backupFileName } from "@kv/server/stored";
+import { usageError } from "../cli/flags.ts";
 import { bareMessage, isConnectionFailure } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { codeOf, KvctlError, messageOf } from "../errors.ts";
+import type { Printer } from "../io/print.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
+import { openPrivateStream } from "../io/stdout.ts";
+import { isTerminal } from "../io/terminal.ts";
 import { aheadOf, listBackups, partialPath, removeAbandoned, rotate } from "./directory.ts";
 
+const STDOUT = 1;
+
 export interface DownloadOptions {
+  /** `-` selects stdout. */
   readonly directory: string;
   /** The number of backups to keep; undefined keeps all. */
   readonly keep: number | undefined;
   readonly isStale: boolean;
 }
 
-/** Saves a backup in `directory` and prints its path. */
-export async function downloadBackup(
-  call: Call,
-  { directory, keep, isStale }: DownloadOptions,
-): Promise<void> {
+/** Yields a backup's chunks, and returns its file name once the checksum is verified. */
+type Download = AsyncGenerator<Uint8Array, string, void>;
+
+/** Saves a backup in `directory` and prints its path, or writes the backup to stdout. */
+export async function downloadBackup(call: Call, options: DownloadOptions): Promise<void> {
   const { printer, globals } = call;
+  const { directory, isStale } = options;
+  if (directory === "-") {
+    if (isTerminal(STDOUT)) throw usageError("--to - requires a pipe or a redirection", "kvctl backup");
+    printer.keepPromptsOffStdout();
+  }
   await using session = await call.connect({ lists: true, writes: !isStale });
   const { client } = session;
   // A download has no time limit, unless --total-timeout sets one.
   const signal = globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? session.signal : undefined;
+  const chunks = verified(client.download(`/kv/backup?record=false&stale=${isStale}`, { signal }), printer);
   try {
-    await mkdir(directory, { recursive: true, mode: 0o700 });
-    await removeAbandoned(directory);
-    using progress = new Progress(printer);
-    const chunks = client.download(`/kv/backup?record=false&stale=${isStale}`, { signal });
-    const name = await save(chunks, directory, progress);
-    progress.end();
-    printer.line(join(directory, name));
-    const ahead = aheadOf(name, await listBackups(directory)).at(-1);
-    if (ahead !== undefined)
-      printer.warn(`${ahead} has a higher index and is kept: did the cluster lose data?`);
-    for (const old of keep === undefined ? [] : await rotate(directory, name, keep))
-      printer.hint(`removed ${old}`);
+    await (directory === "-" ? writeToStdout(chunks) : saveAndRotate(chunks, options, printer));
   } catch (cause) {
     if (!(cause instanceof BackupError || (cause instanceof Error && "syscall" in cause))) throw cause;
-    const hint = codeOf(cause) === "ENOSPC" ? ". Old backups are removed only after a new one is saved" : "";
+    const isFull = codeOf(cause) === "ENOSPC" && directory !== "-";
+    const hint = isFull ? ". Old backups are removed only after a new one is saved" : "";
     throw new KvctlError("E_FILE", `backup failed: ${messageOf(cause)}${hint}`, { cause });
   }
   if (isStale) return; // its data may be of any age
@@ -52,34 +57,64 @@ export async function downloadBackup(
   });
 }
 
-/** Writes a verified backup under its final name, which it returns. Leaves no file behind on failure. */
-async function save(
-  chunks: AsyncIterable<Uint8Array>,
-  directory: string,
-  progress: Progress,
-): Promise<string> {
-  const partial = partialPath(directory);
+async function* verified(chunks: AsyncIterable<Uint8Array>, printer: Printer): Download {
+  using progress = new Progress(printer);
   const decoder = new BackupDecoder();
   let sizeBytes = 0;
   try {
-    await using file = await open(partial, "wx", 0o600);
     for await (const chunk of chunks) {
       decoder.push(chunk);
-      await file.appendFile(chunk);
+      yield chunk;
       sizeBytes += chunk.length;
       progress.show(`downloaded ${formatMegabytes(sizeBytes)}`);
     }
-    const name = backupFileName(decoder.end());
-    await file.sync();
-    await rename(partial, join(directory, name));
-    await using parent = await open(directory, "r");
-    await parent.sync();
-    return name;
+    return backupFileName(decoder.end());
   } catch (cause) {
     if (sizeBytes === 0 || !isConnectionFailure(cause)) throw cause;
     const message = `backup failed: the download was interrupted after ${formatMegabytes(sizeBytes)}`;
     throw new KvctlError("E_COMMAND", message, { cause });
+  }
+}
+
+/** Bypasses the printer, which applies no backpressure and treats a closed pipe as success. */
+async function writeToStdout(chunks: Download): Promise<void> {
+  const stream = openPrivateStream(STDOUT, () => process.stdout);
+  stream.on("error", () => undefined); // the write's callback gets the same error
+  const write = promisify<Uint8Array, void>(stream.write.bind(stream));
+  for await (const chunk of chunks) await write(chunk);
+  if (fstatSync(STDOUT).isFile()) fsyncSync(STDOUT);
+}
+
+async function saveAndRotate(
+  chunks: Download,
+  { directory, keep }: DownloadOptions,
+  printer: Printer,
+): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await removeAbandoned(directory);
+  const name = await save(chunks, directory);
+  printer.line(join(directory, name));
+  const ahead = aheadOf(name, await listBackups(directory)).at(-1);
+  if (ahead !== undefined)
+    printer.warn(`${ahead} has a higher index and is kept: did the cluster lose data?`);
+  for (const old of keep === undefined ? [] : await rotate(directory, name, keep))
+    printer.hint(`removed ${old}`);
+}
+
+/** Writes a backup under its final name, which it returns. Leaves no file behind on failure. */
+async function save(chunks: Download, directory: string): Promise<string> {
+  const partial = partialPath(directory);
+  try {
+    await using file = await open(partial, "wx", 0o600);
+    let next = await chunks.next();
+    for (; next.done !== true; next = await chunks.next()) await file.appendFile(next.value);
+    await file.sync();
+    await rename(partial, join(directory, next.value));
+    await using parent = await open(directory, "r");
+    await parent.sync();
+    return next.value;
   } finally {
+    await chunks.return("");
     await rm(partial, { force: true });
   }
 }

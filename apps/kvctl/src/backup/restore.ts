@@ -1,22 +1,20 @@
 // `restore` writes a data directory from a backup file, offline.
 
-import { createReadStream } from "node:fs";
 import { lchown, readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { BackupError, restoreBackup, type RestoreOptions } from "@kv/server/stored";
 import { pathsOf, WalError } from "@kv/wal";
 import { KvctlError, messageOf } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
-import { formatMegabytes, Progress } from "../io/progress.ts";
+import { Progress } from "../io/progress.ts";
 import { aheadOf, listBackups } from "./directory.ts";
+import { readBackup, sourceName } from "./source.ts";
 
-const READ_CHUNK_BYTES = 1024 * 1024;
-
-/** Restores `source`, which is a backup file or a directory, whose newest backup is used. */
+/** Restores `source`: a backup file, `-` for stdin, or a directory, whose newest backup is used. */
 export async function restoreFrom(source: string, options: RestoreOptions, printer: Printer): Promise<void> {
   let file = source;
   try {
-    if ((await stat(source)).isDirectory()) file = await newestIn(source);
+    if (source !== "-" && (await stat(source)).isDirectory()) file = await newestIn(source);
     const { member, wal } = pathsOf(options.dataDir, { walDir: options.walDir ?? "" });
     const parents = await Promise.all([member, wal].map(nearestExistingParent));
     using progress = new Progress(printer);
@@ -27,12 +25,12 @@ export async function restoreFrom(source: string, options: RestoreOptions, print
       if (options.walDir !== undefined) await inheritOwner(wal, parents[1] ?? "/");
     }
     progress.end();
-    printer.line(`Restored ${file}, taken at ${backup.time}, into ${options.dataDir}`);
+    printer.line(`Restored ${sourceName(file)}, taken at ${backup.time}, into ${options.dataDir}`);
     printer.line(
       `cluster=${clusterId} member=${memberId} level=${level} index=${index} auth=${restored.isAuthEnabled ? "on" : "off"}`,
     );
   } catch (cause) {
-    throw new KvctlError("E_FILE", `restore failed: ${describe(cause, file)}`, { cause });
+    throw new KvctlError("E_FILE", `restore failed: ${describe(cause, sourceName(file))}`, { cause });
   }
 }
 
@@ -50,13 +48,7 @@ async function newestIn(directory: string): Promise<string> {
 }
 
 async function* read(file: string, progress: Progress): AsyncGenerator<Uint8Array> {
-  const total = formatMegabytes((await stat(file)).size);
-  const stream = createReadStream(file, { highWaterMark: READ_CHUNK_BYTES });
-  for await (const chunk of stream) {
-    progress.show(`read ${formatMegabytes(stream.bytesRead)} of ${total}`);
-    yield chunk;
-  }
-  progress.end();
+  yield* readBackup(file, progress);
   progress.show("writing the data directory");
 }
 

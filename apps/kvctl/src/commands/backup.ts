@@ -8,7 +8,7 @@ import { usageError, type Flag, type FlagValues } from "../cli/flags.ts";
 import type { Call, Command } from "./command.ts";
 
 const DOWNLOAD_FLAGS: readonly Flag[] = [
-  { name: "to", kind: "text", help: "directory to download a backup file to" },
+  { name: "to", kind: "text", help: "directory to download a backup file to, or - for stdout" },
   {
     name: "keep",
     kind: "integer",
@@ -49,6 +49,8 @@ export const backup: Command = {
     const keep = flags.integer("keep");
     if (directory === "") throw usageError("--to must name a directory", "kvctl backup");
     if (keep !== undefined && keep < 1) throw usageError("--keep must be at least 1", "kvctl backup");
+    if (keep !== undefined && directory === "-")
+      throw usageError("--keep cannot be combined with --to -", "kvctl backup");
     if (words.length > 0) throw usageError(`unexpected argument ${words[0]}`, "kvctl backup");
     const { downloadBackup } = await import("../data/lazy.ts");
     return downloadBackup(call, { directory, keep, isStale: flags.has("stale") });
@@ -58,7 +60,7 @@ export const backup: Command = {
 export const restore: Command = {
   name: "restore",
   usage: "FILE",
-  summary: "create a data directory from a backup file, or from the newest one in a directory",
+  summary: "create a data directory from a backup file, a directory's newest backup, or - (stdin)",
   flags: [
     { name: "data-dir", kind: "text", help: "the data directory to create; it must not contain data" },
     { name: "wal-dir", kind: "text", help: "the member's dedicated WAL directory, if any" },

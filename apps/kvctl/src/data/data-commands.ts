@@ -8,8 +8,8 @@ const WAL_DIR: Flag = { name: "wal-dir", kind: "text", help: "the dedicated WAL 
 
 const inspect: Command = {
   name: "inspect",
-  usage: "DIR...",
-  summary: "report the contents and problems of etcd or kvd data directories (read-only)",
+  usage: "DIR|FILE...",
+  summary: "check etcd or kvd data directories, or backup files (read-only)",
   flags: [{ name: "log", kind: "boolean", help: "list the WAL entries instead" }, WAL_DIR],
   style: "keys",
   sync: false,

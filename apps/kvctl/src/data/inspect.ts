@@ -1,11 +1,13 @@
-// `data inspect` reports on each directory and checks that they are consistent with each other.
+// `data inspect` reports on each directory or backup, and checks that the directories are consistent with each other.
 
 import type { Call } from "../commands/command.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
+import { argumentError } from "../errors.ts";
 import { compare, comparisonLines } from "./compare.ts";
 import type { Comparison } from "./compare.ts";
 import { DataError, STATUS_OF } from "./data-error.ts";
 import type { DataErrorKind } from "./data-error.ts";
+import { backupLines, inspectBackup, isBackupSource, type BackupReport } from "./inspect-backup.ts";
 import { findMember } from "./locate.ts";
 import type { MemberPaths } from "./locate.ts";
 import { readMember } from "./read-member.ts";
@@ -22,8 +24,8 @@ interface NoReport {
 
 /** The output of `-o json`. */
 interface Inspection {
-  readonly directories: readonly (Report | NoReport)[];
-  /** Null if only one directory was given. */
+  readonly directories: readonly (Report | BackupReport | NoReport)[];
+  /** Null if only one directory, or only backups, were given. */
   readonly comparison: Comparison | null;
 }
 
@@ -39,26 +41,37 @@ const STATUSES: readonly ExitCode[] = [
 
 /** Inspects the directories in turn, so that only one store is in memory at a time. */
 export async function inspectDirectories({ words, flags, globals, printer }: Call): Promise<ExitCode> {
+  if (flags.has("wal-dir") && words.some(isBackupSource))
+    throw argumentError("--wal-dir requires a data directory");
   printer.outliveReader();
   const isJson = globals.output === "json";
-  const directories: (Report | NoReport)[] = [];
+  const directories: (Report | BackupReport | NoReport)[] = [];
   const members: { readonly place: MemberPaths; readonly report: Report }[] = [];
+  const print = (directory: string, lines: readonly string[]): void => {
+    if (isJson) return;
+    if (words.length > 1) printer.line(`${directories.length === 1 ? "" : "\n"}${directory}`);
+    for (const line of lines) printer.line(line);
+  };
   for (const directory of words) {
     try {
+      if (isBackupSource(directory)) {
+        const report = await inspectBackup(directory, printer);
+        directories.push(report);
+        print(directory, backupLines(report));
+        continue;
+      }
       const place = await findMember(directory, flags.text("wal-dir") ?? "");
       const report = await reportOn(await readMember(place));
       directories.push(report);
       members.push({ place, report });
-      if (isJson) continue;
-      if (words.length > 1) printer.line(`${directories.length === 1 ? "" : "\n"}${directory}`);
-      for (const line of reportLines(report)) printer.line(line);
+      print(directory, reportLines(report));
     } catch (error) {
       if (!(error instanceof DataError)) throw error;
       directories.push({ directory, status: error.kind, reason: error.reason });
       if (!isJson) printer.error(error.message);
     }
   }
-  const comparison = words.length === 1 ? null : await compare(members);
+  const comparison = words.length === 1 || words.every(isBackupSource) ? null : await compare(members);
   if (isJson) printer.line(JSON.stringify({ directories, comparison } satisfies Inspection));
   else if (comparison !== null) for (const line of ["", ...comparisonLines(comparison)]) printer.line(line);
 
@@ -67,9 +80,9 @@ export async function inspectDirectories({ words, flags, globals, printer }: Cal
   return STATUSES.find((status) => found.has(status)) ?? ExitCode.Success;
 }
 
-function statusOf(report: Report | NoReport): ExitCode {
+function statusOf(report: Report | BackupReport | NoReport): ExitCode {
   if ("reason" in report) return STATUS_OF[report.status];
   if (report.status === "damaged") return ExitCode.Unhealthy;
   if (report.status === "incomplete") return ExitCode.Incomplete;
-  return report.etcd36?.starts === false ? ExitCode.NotForEtcd36 : ExitCode.Success;
+  return "etcd36" in report && report.etcd36?.starts === false ? ExitCode.NotForEtcd36 : ExitCode.Success;
 }

@@ -26,9 +26,9 @@ test.each<[string, (path: string) => void, number, RegExp]>([
   ],
   [
     "a file",
-    (path) => (rmSync(path, { recursive: true }), writeFileSync(path, "")),
+    (path) => (rmSync(path, { recursive: true }), writeFileSync(path, "text")),
     NO_DATA,
-    /: not a directory$/,
+    /: not a kv backup$/,
   ],
   [
     "a member without a WAL",
@@ -63,7 +63,8 @@ test.each<[string, (path: string) => void, number, RegExp]>([
   expect(stdout + stderr).toMatch(new RegExp(message, "m"));
   if (stdout === "") {
     expect(stderr).toMatch(/^Error: {2}.*\n$/);
-    expect(exported).toEqual({ exitCode, stdout, stderr });
+    // Only `data inspect` also accepts a backup file.
+    expect(exported).toEqual({ exitCode, stdout, stderr: stderr.replace("a kv backup", "a directory") });
   }
 });
 

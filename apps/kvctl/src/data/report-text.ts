@@ -49,7 +49,8 @@ function logText({ firstIndex, lastIndex, committed, term, segments }: Report["l
   return `${range} in ${pluralize(segments.length, "segment")}, committed up to ${committed}, term ${term}`;
 }
 
-function keysText({ count, directories, hidden, withTtl, etcdIndex }: Report["keys"]): string {
+/** Summarizes the key counts. */
+export function keysText({ count, directories, hidden, withTtl, etcdIndex }: Report["keys"]): string {
   const parts = [
     pluralize(count, "key"),
     pluralize(directories, "directory", "directories"),
@@ -84,6 +85,7 @@ function verdict({ status }: Report): string {
     : "incomplete: files are missing";
 }
 
-function line(subject: string, text: string): string {
+/** Formats one line of a report. */
+export function line(subject: string, text: string): string {
   return `${subject.padEnd(SUBJECT_WIDTH)}${text}`.trimEnd();
 }

@@ -1,6 +1,7 @@
 // Builds the `data inspect` report for one directory. This is the `-o json` schema, so fields may be added
 // but never renamed.
 
+import type { Store } from "@kv/store";
 import type { NodeId } from "@kv/raft";
 import type { WalError } from "@kv/wal";
 import { formatPosition } from "./entry-text.ts";
@@ -149,15 +150,20 @@ function membersOf({ state, v3, log }: MemberData): readonly ReportedMember[] {
 }
 
 function keysOf({ state }: MemberData): Report["keys"] {
+  return { raftIndex: state.index, etcdIndex: state.store.index, ...countKeys(state.store) };
+}
+
+/** Counts the users' keys by kind. */
+export function countKeys(store: Store): Omit<Report["keys"], "raftIndex" | "etcdIndex"> {
   const keys = { count: 0, directories: 0, hidden: 0, withTtl: 0 };
-  for (const { path, value, expiration, isHidden } of state.store.walk("/")) {
+  for (const { path, value, expiration, isHidden } of store.walk("/")) {
     if (!path.startsWith("/1/")) continue;
     if (expiration !== null) keys.withTtl++;
     if (isHidden) keys.hidden++;
     else if (value === null) keys.directories++;
     else keys.count++;
   }
-  return { raftIndex: state.index, etcdIndex: state.store.index, ...keys };
+  return keys;
 }
 
 const COPY_AGAIN = "stop the member and copy the directory again";

@@ -1,0 +1,68 @@
+// `data inspect FILE` verifies a backup's checksum and loads its keys, as a restore would.
+
+import { statSync } from "node:fs";
+import { Readable } from "node:stream";
+import { setImmediate } from "node:timers/promises";
+import { BackupDecoder, BackupError, StoredState, type BackupHeader } from "@kv/server/stored";
+import { StoreDataError } from "@kv/store";
+import { readBackup, sourceName } from "../backup/source.ts";
+import type { Printer } from "../io/print.ts";
+import { Progress } from "../io/progress.ts";
+import { DataError } from "./data-error.ts";
+import { unreadable } from "./locate.ts";
+import { countKeys, type Report } from "./report.ts";
+import { keysText, line } from "./report-text.ts";
+
+/** A backup's entry in the output of `-o json`. `directory` is the argument, as in the other entries. */
+export type BackupReport = { readonly directory: string } & (
+  | { readonly status: "damaged" | "incomplete"; readonly problem: string }
+  | {
+      readonly status: "good";
+      readonly backup: BackupHeader & { readonly sha256: string; readonly isAuthEnabled: boolean };
+      readonly keys: Report["keys"];
+    }
+);
+
+/** Whether `path` is stdin, a file or a pipe. */
+export function isBackupSource(path: string): boolean {
+  try {
+    return path === "-" || !statSync(path).isDirectory();
+  } catch {
+    return false; // `findMember` reports the reason
+  }
+}
+
+/** @throws {DataError} if the file cannot be read or is not a backup */
+export async function inspectBackup(file: string, printer: Printer): Promise<BackupReport> {
+  using progress = new Progress(printer);
+  try {
+    const decoder = new BackupDecoder();
+    const snapshot: Uint8Array[] = [];
+    for await (const chunk of readBackup(file, progress)) snapshot.push(decoder.push(chunk));
+    const header = decoder.end();
+    const { store } = new StoredState(() => 0n);
+    await store.recoverInSlices(Readable.from(snapshot), { pause: setImmediate });
+    const backup = { ...header, isAuthEnabled: store.peek("/2/enabled") === "true" };
+    const keys = { raftIndex: header.raftIndex, etcdIndex: header.index, ...countKeys(store) };
+    return { directory: file, status: "good", backup, keys };
+  } catch (cause) {
+    if (cause instanceof Error && "syscall" in cause) throw unreadable(file, file, cause);
+    if (!(cause instanceof BackupError || cause instanceof StoreDataError)) throw cause;
+    const code = cause instanceof BackupError ? cause.code : null;
+    if (code === "E_FORMAT") throw new DataError("no-data", sourceName(file), cause.message, cause);
+    const status = code === "E_TRUNCATED" ? "incomplete" : "damaged";
+    return { directory: file, status, problem: cause.message };
+  }
+}
+
+/** Returns the lines of the text report. */
+export function backupLines(report: BackupReport): readonly string[] {
+  if (report.status !== "good") return [line("verdict", `${report.status}: ${report.problem}`)];
+  const { clusterId, time, level, isAuthEnabled } = report.backup;
+  return [
+    line("backup", `of cluster ${clusterId}, taken at ${time}`),
+    line("level", `feature level ${level}, authentication ${isAuthEnabled ? "on" : "off"}`),
+    line("keys", keysText(report.keys)),
+    line("verdict", "good"),
+  ];
+}
