@@ -59,7 +59,7 @@ export function isClosedByTlsServer(error: unknown): boolean {
 }
 
 /** Returns the failed attempts if all endpoints failed, and null for other errors. */
-function attemptsOf(error: unknown): readonly Attempt[] | null {
+export function attemptsOf(error: unknown): readonly Attempt[] | null {
   if (error instanceof EtcdError) return error.outcomeUnknown ? error.attempts : null;
   return error instanceof ClientError && isConnectionFailure(error) ? error.attempts : null;
 }

@@ -23,6 +23,9 @@ const ADVERTISED =
 export const CERTIFICATE_HINT =
   "The server closed the connection, probably because it rejected the client certificate (--cert-file). Check the server's log output.";
 
+export const NO_QUORUM_HINT =
+  "No member that responded has a leader. Writes need a majority of the members; see kvctl cluster status.";
+
 /** Matches Node.js's errors for a certificate from an untrusted CA. */
 const UNKNOWN = /self.signed|issuer|unable to verify/i;
 

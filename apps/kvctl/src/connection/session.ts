@@ -26,6 +26,9 @@ import type { ConnectOptions } from "../commands/command.ts";
 /** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
 
+/** Bounds the delay that the leader probe adds to a failed command. */
+const LEADER_PROBE_MS = 500;
+
 /** An open client and the command's deadline. */
 export interface Session extends AsyncDisposable {
   readonly client: Client;
@@ -37,6 +40,8 @@ export interface Session extends AsyncDisposable {
   readonly configured: readonly string[];
   /** The cluster ID that each endpoint reported last. */
   readonly clusterIds: ReadonlyMap<string, string>;
+  /** Whether a member reports that it has no leader, and none reports one. Works after the session is closed. */
+  readonly isLeaderless: () => Promise<boolean>;
 }
 
 export interface SessionOptions extends ConnectOptions {
@@ -59,7 +64,8 @@ export interface SessionOptions extends ConnectOptions {
 export async function openSession(options: SessionOptions): Promise<Session> {
   const { globals, printer, credentials, sync } = options;
   const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
-  const transport = openTransport(globals, limitsDialing || lists ? globals.timeoutMs : 0);
+  const tls = readTlsFiles(globals);
+  const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
   const signal = deadline(totalTimeoutMs);
   const { discoverySrv } = globals;
@@ -109,8 +115,26 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     isAdvertised,
     configured,
     clusterIds: transport.clusterIds,
+    isLeaderless: () => isLeaderless(client.endpoints, new HttpTransport(tls, globals.proxy, 0)),
     [Symbol.asyncDispose]: close,
   };
+}
+
+async function isLeaderless(endpoints: readonly string[], transport: HttpTransport): Promise<boolean> {
+  const client = new Client({ endpoints, transport, probeAfterMs: 0 });
+  const signal = AbortSignal.timeout(LEADER_PROBE_MS);
+  const results = await Promise.allSettled(
+    endpoints.map((endpoint) => client.request("GET", "/v2/members/leader", { endpoint, signal })),
+  );
+  await client.close();
+  const errors = results.flatMap((result): unknown[] =>
+    result.status === "rejected" ? [result.reason] : [],
+  );
+  // A proxy without members also returns 503, and this route has no error codes, so etcd's message decides.
+  return (
+    errors.length === results.length &&
+    errors.some((error) => error instanceof EtcdError && error.message === "During election")
+  );
 }
 
 /**
@@ -118,8 +142,8 @@ export async function openSession(options: SessionOptions): Promise<Session> {
  *
  * @throws {KvctlError} if a TLS file is invalid
  */
-export function openTransport(globals: GlobalOptions, dialTimeoutMs: number = 0): HttpTransport {
-  return new HttpTransport(readTlsFiles(globals), globals.proxy, dialTimeoutMs);
+export function openTransport(globals: GlobalOptions): HttpTransport {
+  return new HttpTransport(readTlsFiles(globals), globals.proxy, 0);
 }
 
 /** Returns a timeout signal, or undefined if `afterMs` is 0 or exceeds Node.js's timer range (24.8 days). */
