@@ -1,17 +1,20 @@
 // Parses the command line, dispatches to a command and reports its errors.
 
 import { COMMANDS } from "./commands.ts";
+import { backup } from "./commands/backup.ts";
 import { execWatch } from "./commands/exec-watch.ts";
 import type { Command, CommandTree, Confirm } from "./commands/command.ts";
 import { credentialsOf } from "./connection/credentials.ts";
 import type { Credentials } from "./connection/credentials.ts";
+import type { Session } from "./connection/session.ts";
+import { diagnose, withDiagnosis } from "./cli/diagnosis.ts";
 import { ExitCode } from "./cli/exit-codes.ts";
-import { describeFailure, isOutcomeUnknown, reasonsOf } from "./cli/format-error.ts";
+import { describeFailure, reasonsOf } from "./cli/format-error.ts";
 import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./cli/flags.ts";
 import type { Flag, Level } from "./cli/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./cli/global-flags.ts";
 import { commandHelp, groupHelp } from "./cli/help.ts";
-import { CERTIFICATE_HINT, hintFor } from "./cli/hints.ts";
+import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
 import { nearest } from "./cli/suggest.ts";
 import type { Printer } from "./io/print.ts";
@@ -106,6 +109,7 @@ async function runCommand(
   }
   let hasSynced = false;
   let hasSentWrite = false;
+  let lastSession: Session | null = null;
   let { overridden } = globals;
   let pendingCredentials: Promise<Credentials | undefined> | null = null;
   const credentials = (): Promise<Credentials | undefined> =>
@@ -138,6 +142,7 @@ async function runCommand(
           credentials: options.credentials ?? (await credentials()),
         });
         hasSynced = session.isAdvertised;
+        lastSession = session;
         if (options.lists === true) await selectResponsiveEndpoint(session, globals.timeoutMs);
         return session;
       },
@@ -145,11 +150,12 @@ async function runCommand(
     return exitCode ?? ExitCode.Success;
   } catch (error) {
     const failure = describeFailure(error, style);
-    printer.errorLines(failure.text);
-    // Scripts get etcdctl 2.3.8's bare message, without the causes, unless --debug is set.
-    if (style === "members" && (printer.isStderrTerminal || globals.debug)) {
-      for (const reason of reasonsOf(error)) printer.error(reason);
-    }
+    // Scripts get etcdctl 2.3.8's bare message from member commands, unless --debug is set. etcdctl's
+    // backup never connects, so no script depends on its message.
+    const isBare = style === "members" && command !== backup && !printer.isStderrTerminal && !globals.debug;
+    const reasons = style === "members" && !isBare ? reasonsOf(error).map((reason) => `${reason}\n`) : [];
+    const labels = isBare ? [] : await diagnose(error, { hasSentWrite, session: lastSession });
+    printer.errorLines(withDiagnosis(failure.text + reasons.join(""), labels));
     // Add a hint for common mistakes. Except for the certificate hint, scripts do not see it.
     const { hasDefaultEndpoints, caFile, certFile, proxy } = globals;
     const hint = hintFor(error, {
@@ -159,9 +165,10 @@ async function runCommand(
       hasCertificate: certFile !== null,
       hasProxy: proxy !== null,
     });
-    if (hint !== null && (printer.isStderrTerminal || hint === CERTIFICATE_HINT)) printer.error(hint);
+    if (labels.includes("no quorum")) printer.hint(NO_QUORUM_HINT);
+    else if (hint !== null && (printer.isStderrTerminal || hint === CERTIFICATE_HINT)) printer.error(hint);
     // Member commands print their own warning.
-    if (hasSentWrite && isOutcomeUnknown(error) && !path.includes(" member "))
+    if (labels.includes("outcome unknown") && !path.includes(" member "))
       printer.hint("The change may have been applied, or may still be applied. Check before you retry.");
     return failure.exitCode;
   }
