@@ -1,9 +1,11 @@
 // Common structure of the user, role and auth commands: validate the arguments, call the server, print the
 // result.
 
+import { EtcdError } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import type { Flag } from "../cli/flags.ts";
 import type { Printer } from "../io/print.ts";
+import { readPassword } from "../io/stdin.ts";
 import type { Session } from "../connection/session.ts";
 import type { Call, Command } from "./command.ts";
 
@@ -38,4 +40,22 @@ export function onlyArgument({ words }: Call, message: string): string {
   const [word] = words;
   if (word === undefined || words.length > 1) throw new KvctlError("E_ARGUMENT", message);
   return word;
+}
+
+/** Awaits the creation of a role, and returns false if the role already exists. */
+export async function isCreated(creation: Promise<unknown>): Promise<boolean> {
+  try {
+    await creation;
+    return true;
+  } catch (error) {
+    if (error instanceof EtcdError && error.status === 409) return false;
+    throw error;
+  }
+}
+
+/** Prompts for a password. Rejects an empty one, which the server would silently treat as no change. */
+export async function promptNewPassword(printer: Printer): Promise<string> {
+  const password = await readPassword("New password: ", printer);
+  if (password === "") throw new KvctlError("E_ARGUMENT", "no password was given");
+  return password;
 }

@@ -1,7 +1,8 @@
-// `auth enable|disable`.
+// `auth init|enable|disable`.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Session } from "../connection/session.ts";
+import { init } from "./auth-init.ts";
 import { authCommand, noArguments } from "./auth-command.ts";
 import type { CommandGroup } from "./command.ts";
 
@@ -37,8 +38,8 @@ const disable = authCommand({
 
 export const auth: CommandGroup = {
   name: "auth",
-  summary: "enable or disable authentication",
-  commands: [enable, disable],
+  summary: "set up, enable or disable authentication",
+  commands: [init, enable, disable],
 };
 
 /** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */

@@ -3,10 +3,11 @@
 import { status } from "../cluster/status.ts";
 import { upgrade } from "../cluster/upgrade.ts";
 import { verify } from "../cluster/verify.ts";
+import { init } from "../pki/commands.ts";
 import type { CommandGroup } from "./command.ts";
 
 export const cluster: CommandGroup = {
   name: "cluster",
   summary: "inspect and manage the cluster as a whole",
-  commands: [status, verify, upgrade],
+  commands: [init, status, verify, upgrade],
 };

@@ -1,12 +1,11 @@
 // `role add|get|list|remove|grant|revoke`.
 
 import { posix } from "node:path";
-import { EtcdError } from "@kv/client";
 import type { Permissions } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import type { Flag } from "../cli/flags.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { authCommand, noArguments, onlyArgument } from "./auth-command.ts";
+import { authCommand, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "./command.ts";
 
 const PERMISSION_FLAGS: readonly Flag[] = [
@@ -23,12 +22,8 @@ const add = authCommand({
   summary: "create a role with no permissions",
   read: roleName,
   run: async ({ client, signal }, name) => {
-    try {
-      await client.auth.createRole(name, { read: [], write: [] }, { signal });
-    } catch (cause) {
-      if (!(cause instanceof EtcdError) || cause.status !== 409) throw cause;
-      throw new KvctlError("E_COMMAND", `Role ${name} already exists`, { cause });
-    }
+    if (!(await isCreated(client.auth.createRole(name, { read: [], write: [] }, { signal }))))
+      throw new KvctlError("E_COMMAND", `Role ${name} already exists`);
     return [`Role ${name} created`];
   },
 });
@@ -106,6 +101,18 @@ export const role: CommandGroup = {
   summary: "manage roles",
   commands: [add, get, list, remove, grant, revoke],
 };
+
+/**
+ * Returns the patterns that cover a directory and its subtree, but no sibling whose name starts the same.
+ *
+ * @throws {KvctlError} E_ARGUMENT if the path is empty, is not canonical or contains a wildcard
+ */
+export function directoryPatterns(path: string): readonly string[] {
+  const directory = path.replace(/\/\*?$/, "").replace(/^(?=[^/])/, "/");
+  if (path === "" || directory.includes("*") || canonical(`${directory}/`) !== `${directory}/`)
+    throw new KvctlError("E_ARGUMENT", `Invalid directory "${path}"; expected a path such as /web`);
+  return directory === "" ? ["/*"] : [directory, `${directory}/*`];
+}
 
 function indented(patterns: readonly string[]): string[] {
   return patterns.map((pattern) => `\t${pattern}`);

@@ -1,13 +1,14 @@
 // `user add|get|list|remove|grant|revoke|passwd`.
 
 import { EtcdError } from "@kv/client";
+import type { Client, Permissions } from "@kv/client";
 import { KvctlError } from "../errors.ts";
 import type { Flag } from "../cli/flags.ts";
-import type { Printer } from "../io/print.ts";
 import type { Session } from "../connection/session.ts";
-import { readPassword } from "../io/stdin.ts";
-import { authCommand, noArguments, onlyArgument } from "./auth-command.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import { authCommand, isCreated, noArguments, onlyArgument, promptNewPassword } from "./auth-command.ts";
 import type { Call, CommandGroup } from "./command.ts";
+import { directoryPatterns } from "./role.ts";
 
 const ROLES_FLAG: Flag = {
   name: "roles",
@@ -19,16 +20,25 @@ const add = authCommand({
   name: "add",
   usage: "NAME[:PASSWORD]",
   summary: "create a user; prompts for the password if it is omitted",
-  read: userName,
-  run: async ({ client, signal }, word, printer) => {
-    const colon = word.indexOf(":");
-    const name = colon < 0 ? word : word.slice(0, colon);
+  flags: [
+    { name: "readwrite", kind: "texts", help: "directory that the user may read and write; may be repeated" },
+    { name: "read", kind: "texts", help: "directory that the user may read; may be repeated" },
+    { name: "no-password", kind: "boolean", help: "set a random password, for a user with a certificate" },
+  ],
+  read: newUser,
+  run: async ({ client, signal }, { name, password: given, permissions }, printer) => {
     // The same request would change the password of an existing user.
     if (await exists(client.auth.user(name, { signal }), name)) {
       throw new KvctlError("E_COMMAND", `User ${name} already exists`);
     }
-    const password = colon < 0 ? await promptNewPassword(printer) : word.slice(colon + 1);
-    await client.auth.setPassword(name, password); // no signal: the prompt may outlast --total-timeout
+    const password = given ?? (await promptNewPassword(printer));
+    // No signal from here on: the prompt may outlast --total-timeout.
+    if (permissions.read.length === 0) await client.auth.setPassword(name, password);
+    else {
+      // The user comes last, with its role in the same request, so that a failed command can be repeated.
+      await ensureRole(client, name, permissions);
+      await client.auth.createUser(name, { password, roles: [name] });
+    }
     return [`User ${name} created`];
   },
 });
@@ -115,6 +125,37 @@ function userName(call: Call): string {
   return onlyArgument(call, "Please provide a username");
 }
 
+/** Parses the arguments of `user add`. */
+function newUser(call: Call): { name: string; password: string | undefined; permissions: Permissions } {
+  const { flags } = call;
+  const [name = "", password] = userName(call).split(/:(.*)/s);
+  const write = [...new Set(flags.texts("readwrite").flatMap(directoryPatterns))];
+  const read = [...new Set([...write, ...flags.texts("read").flatMap(directoryPatterns)])];
+  // A role named guest would open the directory to unauthenticated clients.
+  if (read.length > 0 && (name === "guest" || name === "root"))
+    throw new KvctlError("E_ARGUMENT", `${name} is a built-in role; choose another user name`);
+  if (flags.has("no-password") && password !== undefined)
+    throw new KvctlError("E_ARGUMENT", "--no-password cannot be used with a password");
+  return {
+    name,
+    password: flags.has("no-password") ? crypto.randomUUID() : password,
+    permissions: { read, write },
+  };
+}
+
+/** Creates a user's role. Accepts an existing role only if it has exactly these permissions. */
+async function ensureRole({ auth }: Client, name: string, wanted: Permissions): Promise<void> {
+  if (await isCreated(auth.createRole(name, wanted))) return;
+  const { permissions } = await auth.role(name);
+  if (comparable(permissions) === comparable(wanted)) return;
+  const hint = `Choose another name, or run kvctl role remove ${shellWord(name)}`;
+  throw new KvctlError("E_COMMAND", `Role ${name} already exists with other permissions. ${hint}`);
+}
+
+function comparable({ read, write }: Permissions): string {
+  return JSON.stringify([read.toSorted(), write.toSorted()]);
+}
+
 function rolesOfUser(call: Call): { readonly name: string; readonly roles: readonly string[] } {
   const roles = call.flags.texts("roles").join(",");
   if (/^,*$/.test(roles)) throw new KvctlError("E_ARGUMENT", "No roles specified; please use `-roles`");
@@ -143,11 +184,4 @@ async function exists(lookup: Promise<unknown>, name: string): Promise<boolean> 
     if (error instanceof EtcdError && error.status === 404) return true;
     throw error;
   }
-}
-
-/** Prompts for a password. Rejects an empty one, which the server would silently treat as no change. */
-async function promptNewPassword(printer: Printer): Promise<string> {
-  const password = await readPassword("New password: ", printer);
-  if (password === "") throw new KvctlError("E_ARGUMENT", "no password was given");
-  return password;
 }

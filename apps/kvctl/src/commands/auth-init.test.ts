@@ -1,0 +1,82 @@
+// Runs `auth init`, and `user add` with permissions, against an in-process server.
+
+import { Client, lock, Queue } from "@kv/client";
+import { startTestServer } from "@kv/client/testing";
+import type { TestServer } from "@kv/client/testing";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { kvctl } from "../run-program.test.support.ts";
+
+let server: TestServer;
+
+beforeEach(async () => void (server = await startTestServer()));
+afterEach(() => server.close());
+
+const run = (line: string, environment = {}) =>
+  kvctl(line.split(" "), { ETCDCTL_ENDPOINTS: server.url, ...environment });
+const failure = (message: string) => ({ exitCode: 1, stderr: expect.stringContaining(message) });
+
+test("auth init completes an interrupted run, denies guests and can be repeated", async () => {
+  await server.client.auth.createRole("guest", { read: [], write: [] });
+  await server.client.auth.setPassword("root", "earlier");
+
+  const result = await run("auth init", { ETCDCTL_PASSWORD: "pw" });
+
+  expect(result).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr: "" });
+  await expect(server.client.keys.get("/")).rejects.toMatchObject({ errorCode: 110 });
+  expect(await run("-u root:pw auth init")).toMatchObject({ stdout: "Authentication is already enabled\n" });
+  expect(await run("-u root:earlier auth init")).toMatchObject(failure("Insufficient credentials"));
+});
+
+test("auth init changes nothing if guests would keep access, or for another user", async () => {
+  await server.client.auth.createRole("guest", { read: ["/*"], write: [] });
+
+  expect(await run("-u root:pw auth init")).toMatchObject(failure("already has permissions for /*"));
+  expect(await run("-u ann:pw auth init")).toMatchObject(failure("runs as root"));
+  expect([await server.client.auth.isEnabled(), await server.client.auth.users()]).toEqual([false, []]);
+});
+
+test("user add gives an application its directory and nothing else", async () => {
+  await server.client.keys.set("/shared/a", "1");
+  await run("user add web:pw --readwrite /web --read shared/");
+  await run("-u root:pw auth init");
+  await using web = new Client({ endpoints: [server.url], credentials: { username: "web", password: "pw" } });
+
+  {
+    await using lease = await web.lease({ ttl: 60 });
+    await using held = await lock(web, "/web/lock", { lease });
+    expect(await web.txn().check(held.check).set("/web/a", "1").commit()).toMatchObject({ ok: true });
+  }
+  const queue = new Queue(web, "/web/jobs", { ttl: 60 });
+  await queue.put("job");
+  const item = await queue.take();
+  expect(item.value).toBe("job");
+  await item.done();
+  const { etcdIndex } = await web.keys.set("/web/b", "2");
+  const watch = web.watch("/web", { recursive: true, from: etcdIndex });
+  expect((await watch.next()).value).toMatchObject({ node: { key: "/web/b" } });
+  await watch.return();
+
+  for (const line of ["ls --recursive /web", "ls --recursive /shared", "rm --recursive /web"])
+    expect(await run(`-u web:pw ${line}`)).toMatchObject({ exitCode: 0 });
+  for (const line of ["set /website 1", "set /shared/a 2", "rm --recursive /shared", "ls --recursive /"])
+    expect((await run(`-u web:pw ${line}`)).stderr).toContain("Insufficient credentials");
+});
+
+test("user add reuses the role of an interrupted run, but no role with other permissions", async () => {
+  await server.client.auth.createRole("web", { read: ["/web/*", "/web"], write: [] });
+
+  expect(await run("user add web:pw --readwrite /web")).toMatchObject(failure("with other permissions"));
+  expect(await run("user add web --no-password --read /web/*")).toMatchObject({ exitCode: 0 });
+  expect(await server.client.auth.users()).toEqual([{ name: "web", roles: ["web"] }]);
+});
+
+test.each([
+  ["guest:pw --read /web", "built-in role"],
+  ["web:pw --read=", "Invalid directory"],
+  ["web:pw --read /web/..", "Invalid directory"],
+  ["web:pw --read //", "Invalid directory"],
+  ["web:pw --read /web*", "Invalid directory"],
+  ["web:pw --no-password", "cannot be used with a password"],
+])("user add rejects %s", async (line, message) => {
+  expect(await run(`user add ${line}`)).toMatchObject(failure(message));
+});

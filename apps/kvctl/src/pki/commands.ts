@@ -1,0 +1,42 @@
+// Defines `cluster init` and `tls issue`. Both work offline, and load the X.509 library only when they run.
+
+import type { Flag } from "../cli/flags.ts";
+import type { Command, CommandGroup } from "../commands/command.ts";
+
+const COMMON_FLAGS: readonly Flag[] = [
+  { name: "dir", kind: "text", help: "directory for the CAs, certificates and members' folders (required)" },
+  { name: "days", kind: "integer", help: "validity of member and client certificates (default: 365)" },
+];
+
+export const init: Command = {
+  name: "init",
+  usage: "NAME=HOST[,HOST...]...",
+  summary: "write the certificates and configuration files for a new cluster with mTLS",
+  flags: [
+    ...COMMON_FLAGS,
+    { name: "client-port", kind: "integer", help: "port for clients (default: 2379)" },
+    { name: "peer-port", kind: "integer", help: "port for peers (default: 2380)" },
+    { name: "data-dir", kind: "text", help: "data directory on each host (default: data, in its folder)" },
+  ],
+  literalCount: 0,
+  run: async (call) => (await import("./directory.ts")).initCluster(call),
+};
+
+const issue: Command = {
+  name: "issue",
+  usage: "NAME[=HOST,...]...",
+  summary: "add or renew the certificates of members or clients",
+  flags: [
+    ...COMMON_FLAGS,
+    { name: "client", kind: "boolean", help: "the names are clients instead of members" },
+    { name: "renew", kind: "boolean", help: "replace the key and certificate, keeping the subject and SANs" },
+  ],
+  literalCount: 0,
+  run: async (call) => (await import("./directory.ts")).issueCertificates(call),
+};
+
+export const tls: CommandGroup = {
+  name: "tls",
+  summary: "issue certificates from the CAs that cluster init created",
+  commands: [issue],
+};
