@@ -19,6 +19,7 @@ import { role } from "./commands/role.ts";
 import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
+import { tls } from "./pki/commands.ts";
 import { lease } from "./transactions/lease.ts";
 import { txn } from "./transactions/txn.ts";
 import { data } from "./data/data-commands.ts";
@@ -47,6 +48,7 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   user,
   role,
   auth,
+  tls,
   backup,
   restore,
   data,
