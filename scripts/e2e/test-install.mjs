@@ -73,6 +73,7 @@ async function tryOn(path, kvd, kvctl) {
     return serves(join(prefix, "bin"), env);
   });
   await check(`${version}: a second member joins`, () => isJoined(join(prefix, "bin"), env));
+  await check(`${version}: cluster init`, () => initsCluster(join(prefix, "bin"), env));
 
   const project = mkdtempSync(join(directory, "project-"));
   await check(`${version}: pnpm add`, () => {
@@ -167,6 +168,7 @@ async function tryExecutable() {
       return kvctl("--username", "root:secret", "get", "/hello") === "world\n";
     }),
   );
+  await check("the executable runs cluster init", () => initsCluster(bin, env));
   await check("the executable selects the program by its first argument", () =>
     execFileSync(file, ["kvctl", "--version"], { env, encoding: "utf8" }).startsWith("kvctl version"),
   );
@@ -254,6 +256,14 @@ async function serves(bin, env, use = writesAndReads) {
   } finally {
     await member.stop();
   }
+}
+
+/** Loads the X.509 library, which no other command does, and lets kvd check the result. */
+function initsCluster(bin, env) {
+  const options = { env, cwd: mkdtempSync(join(directory, "pki-")), encoding: "utf8", stdio: "pipe" };
+  execFileSync(join(bin, "kvctl"), ["cluster", "init", "--dir=.", "a=127.0.0.1"], options);
+  const output = execFileSync(join(bin, "kvd"), ["--config-file=a/kvd.yaml", "--check-config"], options);
+  return output === "configuration is valid\n";
 }
 
 /** Adds a second member, to exercise the peer transport. */
