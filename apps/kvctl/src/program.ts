@@ -88,8 +88,10 @@ async function runCommand(
   { path, words: argv, globalArgv, deps }: Rest,
 ): Promise<ExitCode> {
   const { printer, confirm, environment } = deps;
-  const parsed = parseCommandFlags(argv, levelOf(path, command.flags), command.literalCount);
-  const { flags, words, ignoredFlag } = parsed;
+  const end = command.takesProgram === true && argv.includes("--") ? argv.indexOf("--") : argv.length;
+  const parsed = parseCommandFlags(argv.slice(0, end), levelOf(path, command.flags), command.literalCount);
+  const { flags, ignoredFlag } = parsed;
+  const words = [...parsed.words, ...argv.slice(end)];
   if (flags.has("help")) {
     printer.text(commandHelp(path, command));
     return ExitCode.Success;

@@ -14,6 +14,9 @@ const STDOUT = 1;
 const STDERR = 2;
 
 export async function run(): Promise<never> {
+  // `lock` and `register` start this program again, with an IPC channel, to supervise their command.
+  if (process.argv[2] === "--watchdog" && process.send !== undefined)
+    await (await import("./holders/lazy.ts")).runWatchdog();
   if (isHangupIgnored()) process.on("SIGHUP", () => undefined);
   const { env: environment } = process;
   const stderr = new StandardStream({
@@ -38,6 +41,7 @@ export async function run(): Promise<never> {
   const printer = new Printer({
     stdout: {
       write: (text) => stdout.write(text),
+      writeBytes: (bytes) => stdout.write(bytes),
       neverBlock: () => stdout.neverBlock(),
       outliveReader: () => (outlivesReader = true),
       isTerminal: () => isTerminal(STDOUT),

@@ -20,5 +20,21 @@ export const ExitCode = {
   Incomplete: 8,
   /** `data inspect`: the directory is valid, but etcd 3.6 would not start from it. */
   NotForEtcd36: 9,
+  /** `lock`: another holder kept the lock for all of --wait. */
+  Locked: 75,
+  /** `lock`, `register`: the lock or the key was lost, and the command was stopped. */
+  Lost: 76,
+  /** `lock`, `register`: the command cannot be executed. */
+  CannotExecute: 126,
+  /** `lock`, `register`: the command does not exist. */
+  CommandNotFound: 127,
 } as const;
-export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
+export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode] | ProgramStatus;
+
+/** The exit status of another program, which kvctl passes on. */
+type ProgramStatus = number & { readonly isProgramStatus?: true };
+
+/** Converts a program's exit code, or the signal that killed it, to a status as a shell does. */
+export function programStatus(exit: number | NodeJS.Signals): ExitCode {
+  return typeof exit === "number" ? exit : 128 + process.getBuiltinModule("node:os").constants.signals[exit];
+}

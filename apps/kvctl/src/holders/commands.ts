@@ -1,0 +1,35 @@
+// Declares `lock` and `register`. Their code loads on first use, so that other commands do not pay for it.
+
+import type { Command } from "../commands/command.ts";
+
+export const lock: Command = {
+  name: "lock",
+  usage: "DIR -- COMMAND [ARGUMENTS…]",
+  summary: "run a command while holding a lock",
+  flags: [
+    { name: "ttl", kind: "integer", help: "seconds until a crashed holder's lock expires (default: 15)" },
+    {
+      name: "wait",
+      kind: "duration",
+      help: "exit with 75 after this long; 0 tries once (default: no limit)",
+    },
+  ],
+  literalCount: 0,
+  takesProgram: true,
+  run: async (call) => (await import("./lazy.ts")).runLock(call),
+};
+
+export const register: Command = {
+  name: "register",
+  usage: "KEY VALUE [-- COMMAND [ARGUMENTS…]]",
+  summary: "keep a key while a service runs and is healthy",
+  flags: [
+    { name: "ttl", kind: "integer", help: "seconds until the key expires if kvctl crashes (default: 10)" },
+    { name: "check-http", kind: "text", help: "health check: a GET of this URL returns 2xx or 3xx" },
+    { name: "check-tcp", kind: "text", help: "health check: this HOST:PORT accepts a connection" },
+    { name: "check-cmd", kind: "text", help: "health check: this shell command exits with 0" },
+  ],
+  literalCount: 0,
+  takesProgram: true,
+  run: async (call) => (await import("./lazy.ts")).runRegister(call),
+};

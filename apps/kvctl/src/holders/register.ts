@@ -1,0 +1,161 @@
+// `register` keeps a key with the client's registration recipe while a service runs and passes its health check.
+// An outage of the cluster never stops the service.
+
+import { once } from "node:events";
+import { setTimeout as delay } from "node:timers/promises";
+import { ClientError, EtcdError, register } from "@kv/client";
+import type { Registration } from "@kv/client";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { bareMessage } from "../cli/format-error.ts";
+import type { Call } from "../commands/command.ts";
+import type { Session } from "../connection/session.ts";
+import { KvctlError, argumentError } from "../errors.ts";
+import { holderArguments } from "./arguments.ts";
+import { healthChanges, probeOf } from "./health-check.ts";
+import type { Probe } from "./health-check.ts";
+import { Job, isTermination, trapSignals } from "./job.ts";
+
+const DEFAULT_TTL_SECONDS = 10;
+/** The time between SIGTERM and SIGKILL if kvctl is killed or fails. It matches `docker stop`. */
+const GRACE_MS = 10_000;
+/** An outage must not block the service's shutdown. A key that is not deleted expires. */
+const WITHDRAW_TIMEOUT_MS = 3_000;
+const RETRY_INTERVAL_MS = 1_000;
+
+export async function runRegister(call: Call): Promise<ExitCode> {
+  const { key, rest, argv, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
+  const [value = ""] = rest;
+  if (value === "" || rest.length > 1) throw argumentError("expected KEY VALUE [-- COMMAND]");
+  const probe = probeOf(call.flags);
+  call.printer.keepPromptsOffStdout();
+  await using registrar = new Registrar(call, { key, value, ttl });
+  await registrar.connect();
+
+  const interrupt = new AbortController();
+  trapSignals((name) => {
+    const forward = (): void => job?.signal(name);
+    if (!isTermination(name) || (name === "SIGHUP" && job !== null)) forward();
+    else {
+      // Withdraw first, so that clients are not routed to a service that is shutting down.
+      interrupt.abort();
+      void withdrawn.then(forward, forward);
+    }
+  });
+  const options = { variables: {}, graceMs: GRACE_MS, deadlineMs: null };
+  const job = argv === null ? null : new Job({ argv, ...options }, call.printer);
+  const stop = job === null ? interrupt.signal : AbortSignal.any([interrupt.signal, job.exited]);
+  const withdrawn = registrar.run(probe, stop).finally(() => {
+    // Stop the service after a failure, or the processes that a crashed service has left.
+    if (!interrupt.signal.aborted) job?.send({ type: "stop" });
+  });
+  await Promise.allSettled([withdrawn, job?.done]);
+  await withdrawn;
+  return (await job?.done)?.status ?? ExitCode.Success;
+}
+
+interface Entry {
+  readonly key: string;
+  readonly value: string;
+  readonly ttl: number;
+}
+
+/** Registers and withdraws one key as the service's health changes. */
+class Registrar implements AsyncDisposable {
+  readonly #call: Call;
+  readonly #entry: Entry;
+  #session: Session | null = null;
+  #hasRegistered = false;
+  /** The last warning, which is not repeated. */
+  #warning: string | null = null;
+
+  constructor(call: Call, entry: Entry) {
+    this.#call = call;
+    this.#entry = entry;
+  }
+
+  /** Opens the session if necessary. Returns null if the cluster is unreachable. */
+  async connect(): Promise<Session | null> {
+    try {
+      return (this.#session ??= await this.#call.connect({ failsOver: true }));
+    } catch (error) {
+      const isOutage = error instanceof KvctlError && error.code === "E_COMMAND";
+      if (!isOutage && !(error instanceof EtcdError && error.outcomeUnknown)) throw error;
+      this.#warn(`${error.message.replace(/^Error: +/, "").replaceAll("\n", "; ")}; retrying`);
+      return null;
+    }
+  }
+
+  /** Runs until `stop` aborts and the key is withdrawn. Rejects if the registration fails permanently. */
+  async run(probe: Probe, stop: AbortSignal): Promise<void> {
+    const ended = new AbortController();
+    stop.addEventListener("abort", () => ended.abort());
+    let healthy = new AbortController();
+    let holding = Promise.resolve();
+    for await (const problem of healthChanges(probe, (this.#entry.ttl * 1_000) / 3, ended.signal)) {
+      healthy.abort();
+      await holding;
+      if (problem !== null) this.#warn(`the health check failed: ${problem}`);
+      else {
+        healthy = new AbortController();
+        holding = this.#hold(healthy.signal);
+        holding.catch(() => ended.abort()); // the error is thrown below
+      }
+    }
+    healthy.abort();
+    await holding;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#session?.[Symbol.asyncDispose]();
+  }
+
+  /** Keeps the key until `signal` aborts. */
+  async #hold(signal: AbortSignal): Promise<void> {
+    const { key, value, ttl } = this.#entry;
+    while (!signal.aborted) {
+      try {
+        // Do not let a hung connection attempt delay the service's shutdown.
+        const session = await untilAborted(this.connect(), signal);
+        if (session !== null)
+          await this.#keep(await register(session.client, key, value, { ttl, signal }), signal);
+      } catch (error) {
+        if (signal.aborted) return;
+        const code = error instanceof ClientError ? error.code : null;
+        if (code === "E_TAKEN")
+          throw new KvctlError("E_COMMAND", `Error:  ${bareMessage(error)}`, { exitCode: ExitCode.Lost });
+        // A first rejection is a configuration error. A later one, as after a role change, must not stop every
+        // instance of a service.
+        if (!this.#hasRegistered && code !== "E_LOST") throw error;
+        this.#warn(`${bareMessage(error)}; retrying`);
+      }
+      await delay(RETRY_INTERVAL_MS, null, { signal }).catch(() => undefined); // the loop exits after an abort
+    }
+  }
+
+  /** Deletes the key when `signal` aborts. Throws if the registration fails first. */
+  async #keep(registration: Registration, signal: AbortSignal): Promise<void> {
+    const { key, ttl } = this.#entry;
+    this.#hasRegistered = true;
+    if (this.#warning !== null) this.#call.printer.error(`${key} is registered`);
+    this.#warning = null;
+    const ended = AbortSignal.any([signal, registration.signal]);
+    if (!ended.aborted) await once(ended, "abort");
+    registration.signal.throwIfAborted();
+    await registration.close({ signal: AbortSignal.timeout(WITHDRAW_TIMEOUT_MS) }).catch((error: unknown) => {
+      this.#call.printer.warn(`cannot delete ${key}, which expires within ${ttl} s: ${bareMessage(error)}`);
+    });
+  }
+
+  #warn(reason: string): void {
+    if (reason !== this.#warning) this.#call.printer.warn(`${this.#entry.key} is not registered: ${reason}`);
+    this.#warning = reason;
+  }
+}
+
+/** Settles like `promise`, or rejects as soon as `signal` aborts. */
+function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    signal.addEventListener("abort", reject);
+    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", reject));
+  });
+}
