@@ -1,6 +1,8 @@
 // `get` prints the value of a key.
 
-import { KvctlError } from "../errors.ts";
+import { EtcdError, EtcdErrorCode } from "@kv/client";
+import type { Client, ReadOptions } from "@kv/client";
+import { KvctlError, argumentError, failure } from "../errors.ts";
 import { REPLACEMENT_CHARACTER } from "../dump/format.ts";
 import { keyArgument } from "./arguments.ts";
 import type { Command } from "./command.ts";
@@ -12,9 +14,14 @@ export const get: Command = {
   flags: [
     { name: "sort", kind: "boolean", help: "ignored; accepted for compatibility with etcdctl" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    { name: "raw", kind: "boolean", help: "print the value's exact bytes, without a newline" },
   ],
   run: async (call) => {
     const key = keyArgument(call);
+    const isRaw = call.flags.has("raw");
+    if (isRaw && call.globals.output !== "simple")
+      throw argumentError("--raw cannot be combined with --output");
+    if (isRaw) call.printer.keepPromptsOffStdout();
     await using session = await call.connect();
     const result = await session.client.keys.get(key, {
       recursive: false,
@@ -23,12 +30,33 @@ export const get: Command = {
       signal: session.signal,
     });
     if (result.node.dir) throw new KvctlError("E_ARGUMENT", `${result.node.key}: is a directory`);
+    const value = result.node.value ?? "";
+    // The v2 API, which every server has, alters only bytes that are not UTF-8.
+    const isExact = !value.includes(REPLACEMENT_CHARACTER);
+    if (isRaw) {
+      const options = { stale: !call.flags.has("quorum"), signal: session.signal };
+      return call.printer.bytes(isExact ? Buffer.from(value) : await readBytes(session.client, key, options));
+    }
     call.printer.result(result, call.globals.output);
     // Saving this output would produce a corrupt copy, as it does with etcdctl.
-    if (result.node.value?.includes(REPLACEMENT_CHARACTER) === true) {
+    if (!isExact) {
       call.printer.hint(
-        "Warning:  the value may contain non-UTF-8 bytes, which the server replaces with U+FFFD; download the exact bytes from the web console",
+        "Warning:  the value may contain non-UTF-8 bytes, which the server replaces with U+FFFD; use --raw for the exact bytes",
       );
     }
   },
 };
+
+/** Reads a value's exact bytes with a read-only transaction, which works at every feature level. */
+async function readBytes(client: Client, key: string, options: ReadOptions): Promise<Buffer> {
+  const txn = client.txn().get(key);
+  const { reads } = await txn.commit(options).catch((error: unknown) => {
+    if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotImplemented)) throw error;
+    throw failure(`${key} may contain non-UTF-8 bytes, which this server cannot return`, error);
+  });
+  const value = reads[0]?.value ?? null;
+  if (value === null) throw failure(`${key} was deleted while it was read`);
+  // The client represents each such byte as a lone surrogate, whose low byte is all that latin1 keeps.
+  const parts = value.split(/([\udc80-\udcff]+)/u);
+  return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 === 0 ? "utf8" : "latin1")));
+}
