@@ -56,6 +56,11 @@ export default defineConfig([
     external: ["undici"],
     // This build contains all third-party code.
     plugins: [bundledLicences()],
-    output: { ...output, intro: OLDER_NODE },
+    output: {
+      ...output,
+      intro: OLDER_NODE,
+      // Keep everything that run.js imports statically in that file, whichever other chunks share it.
+      codeSplitting: { groups: [{ name: "run", tags: ["$initial"] }] },
+    },
   },
 ]);

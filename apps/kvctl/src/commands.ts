@@ -20,6 +20,7 @@ import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
 import { tls } from "./pki/commands.ts";
+import { lock, register } from "./holders/commands.ts";
 import { lease } from "./transactions/lease.ts";
 import { txn } from "./transactions/txn.ts";
 import { data } from "./data/data-commands.ts";
@@ -39,6 +40,8 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   execWatch,
   txn,
   lease,
+  lock,
+  register,
   exportCommand,
   importCommand,
   diff,

@@ -27,7 +27,7 @@ export interface Command {
    * in any position. Default: 1.
    */
   readonly literalCount?: number;
-  /** Whether a program follows `--`. Flags then count anywhere before it, and `words` includes it. */
+  /** Whether a program follows `--`. `words` then includes the `--`. */
   readonly takesProgram?: true;
   /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */
   readonly run: (call: Call) => Promise<ExitCode> | Promise<void>;
