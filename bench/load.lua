@@ -65,6 +65,9 @@ local operations = {
   ["kv-write"] = { keys = 1000, make = function(n)
     return wrk.format("POST", "/kv/txn", JSON, '{"writes":[{"op":"set","key":"/bench/' .. n .. '","value":"' .. VALUE .. '"}]}')
   end },
+  ["raw-qget"] = { keys = 1000, make = function(n) return wrk.format("GET", "/kv/raw/bench/" .. n) end },
+  ["raw-get"] = { keys = 1000, make = function(n) return wrk.format("GET", "/kv/raw/bench/" .. n .. "?stale=true") end },
+  ["raw-put"] = { keys = 1000, make = function(n) return wrk.format("PUT", "/kv/raw/bench/" .. n, {}, VALUE) end },
   ["consul-get"] = { keys = 1000, make = function(n) return consul("GET", n .. "?stale") end },
   ["consul-qget"] = { keys = 1000, make = function(n) return consul("GET", n .. "?consistent") end },
   ["consul-put"] = { keys = 1000, make = function(n) return consul("PUT", n, VALUE) end },

@@ -100,6 +100,15 @@ const PLANS = {
     others: [],
     featureLevel: 1,
   },
+  "raw-qget": {
+    title: "Linearizable /kv/raw GET",
+    filling: SMALL,
+    isReplicated: true,
+    connections: 64,
+    others: [],
+  },
+  "raw-get": { title: "Stale /kv/raw GET", filling: SMALL, isReplicated: false, connections: 64, others: [] },
+  "raw-put": { title: "/kv/raw PUT", filling: SMALL, isReplicated: true, connections: 64, others: [] },
   "kv-list10": {
     title: "Stale /kv/list of 10 keys",
     filling: SHORT_LIST,

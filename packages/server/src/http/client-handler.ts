@@ -111,6 +111,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     now: deps.now,
     shutdown: deps.shutdown,
     streamMetrics: deps.metrics?.streams,
+    getFastPath: deps.getFastPath,
     consul: deps.consulApi === true ? readers : undefined,
   };
   const kv = kvRouter(routeTable(kvDeps), kvDeps);
