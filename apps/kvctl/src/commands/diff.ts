@@ -78,10 +78,24 @@ function printDifferences(before: readonly Entry[], after: readonly Entry[], pri
       continue;
     }
     isDifferent = true;
-    if (removed !== undefined) printer.text(`${printer.colorize(`- ${describe(removed)}`, "red")}\n`);
-    if (added !== undefined) printer.text(`${printer.colorize(`+ ${describe(added)}`, "green")}\n`);
+    printDifference(removed, added, printer);
   }
   return isDifferent;
+}
+
+/** Prints the previous and the new state of one key. With `marksTtls`, it shows which of them expire. */
+export function printDifference(
+  removed: Entry | undefined,
+  added: Entry | undefined,
+  printer: Printer,
+  { marksTtls = false }: { readonly marksTtls?: boolean } = {},
+): void {
+  const print = (sign: string, entry: Entry, color: "red" | "green"): void => {
+    const mark = marksTtls && entry.ttl !== null ? " (expires)" : "";
+    printer.text(`${printer.colorize(`${sign} ${describe(entry)}${mark}`, color)}\n`);
+  };
+  if (removed !== undefined) print("-", removed, "red");
+  if (added !== undefined) print("+", added, "green");
 }
 
 /** Formats an entry. The root of the subtree is shown as `.`, or as `/` if it is a directory. */

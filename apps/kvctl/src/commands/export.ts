@@ -1,8 +1,9 @@
 // `export` prints a subtree from a server or a data directory as JSON lines, which `import` reads.
+// With --format it prints a file for `apply`.
 
 import { argumentError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
-import { REPLACEMENT_CHARACTER, exportSubtree, formatEntry } from "../dump/format.ts";
+import { REPLACEMENT_CHARACTER, exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
 import type { Command } from "./command.ts";
 
 export const exportCommand: Command = {
@@ -10,6 +11,7 @@ export const exportCommand: Command = {
   usage: "[KEY]",
   summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
   flags: [
+    { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
     { name: "data-dir", kind: "text", help: "read from this data directory instead of a server" },
     { name: "wal-dir", kind: "text", help: "with --data-dir: the dedicated WAL directory, if any" },
@@ -24,7 +26,9 @@ export const exportCommand: Command = {
   run: async (call) => {
     const { words, flags, printer, connect } = call;
     if (words.length > 1) throw argumentError("expected at most one key");
+    const format = fileFormatOf(flags.text("format")) ?? "jsonl";
     if (flags.text("data-dir") !== undefined) {
+      if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
       if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
       return (await import("../data/lazy.ts")).exportDirectory(call);
     }
@@ -38,8 +42,13 @@ export const exportCommand: Command = {
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    for (const entry of await exportSubtree(client, root, { quorum: flags.has("quorum"), signal })) {
-      printer.line(formatEntry(entry));
+    const entries = await exportSubtree(client, root, { quorum: flags.has("quorum"), signal });
+    if (format !== "jsonl") {
+      const { formatFile } = await import("../apply/lazy.ts");
+      for (const line of await formatFile(entries, format, (text) => printer.warn(text))) printer.line(line);
+    }
+    for (const entry of entries) {
+      if (format === "jsonl") printer.line(formatEntry(entry));
       if (`${entry.key}${entry.value ?? ""}`.includes(REPLACEMENT_CHARACTER)) {
         printer.warn(
           `${root.replace(/\/+$/, "")}${entry.key}: may contain non-UTF-8 bytes, which the server replaces with U+FFFD`,

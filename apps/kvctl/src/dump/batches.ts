@@ -4,7 +4,7 @@ import { ClientError, EtcdError, type Client } from "@kv/client";
 import type { Entry } from "./format.ts";
 
 /** The server's limit on the writes of a transaction. */
-const BATCH_KEYS_MAX = 128;
+export const BATCH_KEYS_MAX = 128;
 
 /** JSON takes up to six bytes per UTF-16 unit, and the server accepts 1 MiB. */
 const BATCH_UNITS_MAX = 128 * 1024;

@@ -3,13 +3,25 @@
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
-import { KvctlError } from "../errors.ts";
+import { KvctlError, argumentError } from "../errors.ts";
 import type { JsonPath } from "./json-scanner.ts";
 
 /** The character that servers return in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
 const LISTING_ATTEMPTS = 3;
+
+const FILE_FORMATS = ["yaml", "json", "env", "jsonl"] as const;
+
+/** A format of `export` and `apply`. `jsonl` is the export format. */
+export type FileFormat = (typeof FILE_FORMATS)[number];
+
+/** Validates the value of --format. */
+export function fileFormatOf(name: string | undefined): FileFormat | undefined {
+  const format = FILE_FORMATS.find((known) => known === name);
+  if (format !== name) throw argumentError(`--format must be one of ${FILE_FORMATS.join(", ")}`);
+  return format;
+}
 
 /** A key or directory. A directory precedes its contents. */
 export interface Entry {

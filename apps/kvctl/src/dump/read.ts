@@ -67,20 +67,36 @@ function readData(file: string): Buffer {
  * @throws {KvctlError} E_ARGUMENT with the line number
  */
 export function parseEntries(input: string, warn?: (text: string) => void): readonly Entry[] {
+  const entries = new Map<string, Entry>();
+  for (const { entry } of locatedEntries(input, warn)) entries.set(entry.key, entry);
+  return [...entries.values()];
+}
+
+/** Yields every entry, including duplicates, with a slow function that finds the line of its JSON object. */
+export function* locatedEntries(
+  input: string,
+  warn?: (text: string) => void,
+): Generator<{ readonly entry: Entry; readonly lineOf: () => number }> {
   // Exports from earlier releases may start with the password prompt.
   const exported = input.startsWith(PASSWORD_PROMPT) ? input.slice(PASSWORD_PROMPT.length) : input;
   const text = exported.replaceAll(/\r\n?/g, "\n"); // JSON strings cannot contain raw line breaks
-  const entries = new Map<string, Entry>();
   const onUnknownField = unknownFieldWarner(warn);
   for (const { value, start } of valuesIn(text)) {
     const lineOf = (path: JsonPath): number => positionOf(text, offsetOf(text, start, path)).line;
     const items: readonly unknown[] = Array.isArray(value) ? value : [value];
     for (const [i, item] of items.entries()) {
       const path = Array.isArray(value) ? [i] : [];
-      for (const entry of entriesOf(item, { lineOf, onUnknownField }, path)) entries.set(entry.key, entry);
+      for (const entry of entriesOf(item, { lineOf, onUnknownField }, path))
+        yield { entry, lineOf: () => lineOf(path) };
     }
   }
-  return [...entries.values()];
+}
+
+/** @throws {KvctlError} E_ARGUMENT with the position, unless the text is exactly one JSON value */
+export function checkJson(text: string): void {
+  const { isValid, offset } = scanJson(text, 0);
+  const trailing = isValid ? text.slice(offset).search(/\S/) : 0;
+  if (trailing >= 0) throw syntaxError(text, offset + trailing, offset + trailing);
 }
 
 /** Returns a callback that warns once per field name. A misspelled "ttl" would make a key permanent. */

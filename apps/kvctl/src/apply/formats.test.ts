@@ -1,0 +1,177 @@
+import { execFileSync } from "node:child_process";
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import type { Entry, FileFormat } from "../dump/format.ts";
+import { detectFormat, formatFile, parseFile } from "./formats.ts";
+
+type Keys = Readonly<Record<string, string | null>>;
+
+async function parse(text: string, format: FileFormat): Promise<Keys> {
+  const { entries } = await parseFile(text, format, expect.unreachable);
+  return Object.fromEntries([...entries].map(([key, { value }]) => [key, value]));
+}
+
+async function print(keys: Keys, format: "yaml" | "json" | "env"): Promise<string> {
+  const entries = Object.entries({ "": null, ...keys }).map(([key, value]): Entry => ({
+    key,
+    value,
+    ttl: null,
+  }));
+  return (await formatFile(entries, format, expect.unreachable)).map((line) => `${line}\n`).join("");
+}
+
+test.each<[string, FileFormat, string, Keys]>([
+  [
+    "keeps the text of scalars",
+    "yaml",
+    "a: 1.10\nb: 007\nc: no\nd: 12345678901234567890\ne: null\nf:\n010: !!int 0x1F",
+    {
+      "/a": "1.10",
+      "/b": "007",
+      "/c": "no",
+      "/d": "12345678901234567890",
+      "/e": "null",
+      "/f": "",
+      "/010": "0x1F",
+    },
+  ],
+  [
+    "keeps the text of numbers",
+    "json",
+    '\t{"a":1.10,\r\n\t"b":{"c":12345678901234567890},"d":[1.0, "1"]}',
+    { "/a": "1.10", "/b": null, "/b/c": "12345678901234567890", "/d": '[1.0,"1"]' },
+  ],
+  [
+    "stores a list as JSON",
+    "yaml",
+    "a:\n- 1.10\n- 007\n- '1'\n- no\n- ~\n- {b: [true]}",
+    { "/a": '[1.10,"007","1","no",null,{"b":[true]}]' },
+  ],
+  [
+    "expands aliases, merges and paths",
+    "yaml",
+    "a: &x {p: 1, q: 2}\nb: {q: 3, <<: *x}\nb/c: {}",
+    { "/a": null, "/a/p": "1", "/a/q": "2", "/b": null, "/b/p": "1", "/b/q": "3", "/b/c": null },
+  ],
+  ["accepts CRLF in block scalars", "yaml", "---\r\na: |\r\n  x\r\n  y\r\n", { "/a": "x\ny\n" }],
+  [
+    "accepts export, quotes and comments",
+    "env",
+    `# c\r\nexport\tA = x y # c\r\n  B="a\\n\\"\\$b # c" # c\nC='$x\r\n\\n'\nD=\nE=a#b=c\nF= # c`,
+    { "/A": "x y", "/B": 'a\n"$b # c', "/C": "$x\n\\n", "/D": "", "/E": "a#b=c", "/F": "" },
+  ],
+  ["adds missing directories", "jsonl", '{"key":"/a//b/","value":"1"}', { "/a": null, "/a/b": "1" }],
+])("%s (%s)", async (_name, format, text, keys) => {
+  expect(await parse(text, format)).toEqual(keys);
+});
+
+const ALIAS_BOMB = Array.from({ length: 12 }, (_, i) => `a${i + 1}: &a${i + 1} [${`*a${i},`.repeat(9)}]`);
+
+test.each<[FileFormat, string, string | RegExp]>([
+  ["yaml", "a: 1\nb: 2\na: 3", 'line 3: "a" is a duplicate key'],
+  ["yaml", "a: {b: 1}\na/b: 2", 'line 2: "a/b" is a duplicate key'],
+  ["yaml", "a: 1\na/b: 2", 'line 2: "a/b" is below a key'],
+  ["yaml", "a:\n  ..: {b: 1}", 'line 2: "a/.." has an empty'],
+  ["yaml", "/a: 1", 'line 1: "/a" has an empty'],
+  ["yaml", "a:\n\tb: 1", "line 2: invalid YAML"],
+  ["yaml", "a:\n\u00a0\u00a0b: 1", "line 2: indent with ordinary spaces"],
+  ["yaml", "a: 1\n---\nb: 2", "line 2: invalid YAML: more than one document"],
+  ["yaml", "a: !secret x", "line 1: unsupported tag"],
+  ["yaml", "a: *.example.com", "line 1: unknown alias"],
+  ["yaml", "a: {{ name }}", "line 1: a key must be text"],
+  ["yaml", "- a", "line 1: expected a mapping"],
+  ["yaml", "a: &x {b: *x}", "line 1: nested more than 64"],
+  ["yaml", "a: &x {<<: *x}", "line 1: nested more than 64"],
+  [
+    "yaml",
+    [`a0: &a0 ${"x".repeat(20_000)}`, ...ALIAS_BOMB].join("\n"),
+    /line \d+: too large after expanding/,
+  ],
+  ["json", '{"a":1,\n"a":2}', 'line 2: "a" is a duplicate key'],
+  ["json", '{"a":1,\n}', "line 2, column 1: invalid JSON"],
+  ["json", '{"a":"\\ud800"}', "unpaired surrogate"],
+  ["json", `{"a":${"[".repeat(5_000)}${"]".repeat(5_000)}}`, "line 1: "],
+  ["env", "A=1\n\nA=2", 'line 3: "A" is a duplicate key'],
+  ["env", "A=1\nB", "line 2: expected NAME=value"],
+  ["env", "..=1", 'line 1: ".." has an empty'],
+  ["env", 'A=1\nB="x\nC=2', "line 2: unclosed quote"],
+  ["env", 'A="${B}/x"', "line 1: variables and commands are not expanded"],
+  ["env", "A=$B", "line 1: variables and commands are not expanded"],
+  ["jsonl", '{"key":"/a","value":"1"}\n{"key":"/a","value":"2"}', 'line 2: "a" is a duplicate key'],
+  ["jsonl", '{"key":"/a","dir":true,"ttl":5}', "line 1: apply cannot set the TTL"],
+])("rejects invalid %s (%#)", async (format, text, message) => {
+  await expect(parse(text, format)).rejects.toThrow(message);
+});
+
+test("rejects a file that is too large", async () => {
+  await expect(parse("#".repeat(17 * 1024 * 1024), "yaml")).rejects.toThrow("larger than 16 MiB");
+});
+
+test.each([
+  ["a.YML", "", "yaml"],
+  ["dir/.env.production", "", "env"],
+  ["a.env.json", '{"key":"secret"}', "json"],
+  ["a.json", '{\n  "key": "/etc/tls.key",\n  "value": "1"\n}', "json"],
+  ["a.json", '{"key":"","dir":true}\n', "jsonl"],
+  ["-", '{"key":"/a","value":"1"}\n', "jsonl"],
+])("detects the format of %s (%#)", (file, text, format) => {
+  expect(detectFormat(file, text)).toBe(format);
+});
+
+describe("export", () => {
+  const fragments = [
+    ...Array.from(" \n\r\t'\"\\#:-|>&*!$`{[~=é😀\u0001\u0085\u00a0\u2028\ufeff"),
+    "a",
+    "007",
+    "no",
+    "<<",
+  ];
+  const unit = fc.constantFrom(...fragments, "---", "...", "__proto__", "$(exit 1)", "x".repeat(600));
+  const text = fc.string({ unit, maxLength: 6 });
+  const name = text.filter((candidate) => candidate !== "");
+  const variables = fc.dictionary(fc.stringMatching(/^\/v\w{0,4}$/), text, { noNullPrototype: true });
+  const trees = fc
+    .dictionary(name, fc.oneof(text, fc.dictionary(name, text, { maxKeys: 3 })), { maxKeys: 4 })
+    .map((tree) => {
+      const keys: Record<string, string | null> = {};
+      for (const [key, content] of Object.entries(tree)) {
+        keys[`/${key}`] = typeof content === "string" ? content : null;
+        if (typeof content !== "string")
+          for (const [child, value] of Object.entries(content)) keys[`/${key}/${child}`] = value;
+      }
+      return keys;
+    });
+
+  test.each([
+    ["yaml", trees],
+    ["json", trees],
+    ["env", variables],
+  ] as const)("as %s is the inverse of apply", async (format, arbitrary) => {
+    await fc.assert(
+      fc.asyncProperty(arbitrary, async (keys) => {
+        const file = await print(keys, format);
+        expect(await parse(file, detectFormat(`file.${format}`, file))).toEqual(keys);
+      }),
+    );
+  });
+
+  test("as env gives a shell the exact values, whatever the keys", async () => {
+    const samples = fc.sample(fc.tuple(text, text), 100);
+    const file = await print(
+      Object.fromEntries(samples.map(([key, value], i) => [`/${i}/${key}`, value])),
+      "env",
+    );
+    const names = samples.map(([key], i) => `"$_${i}_${key.replaceAll(/\W/gu, "_")}"`);
+    const input = `set -eu\n${file}printf '%s\\0' ${names.join(" ")}`;
+    const output = execFileSync("sh", { input, encoding: "utf8" });
+    expect(output.split("\0").slice(0, -1)).toEqual(samples.map(([, value]) => value));
+  });
+
+  test.each<[Keys, string]>([
+    [{ "/a/b": "1", "/a-b": "2" }, "/a/b and /a-b both map to the variable a_b"],
+    [{ "/OPTIND": "a[$(id)]" }, "controls the shell"],
+    [{ "/a": "\0" }, "NUL byte"],
+  ])("as env rejects %j", async (keys, message) => {
+    await expect(print(keys, "env")).rejects.toThrow(message);
+  });
+});

@@ -1,0 +1,84 @@
+// Computes the writes that make a directory match a file.
+
+import type { Node } from "@kv/client";
+import type { Entry } from "../dump/format.ts";
+import { failure } from "../errors.ts";
+import { parentsOf } from "./tree.ts";
+
+/** One write. It creates, replaces or deletes a file, or creates or deletes an empty directory. */
+export interface Change {
+  /** The path relative to the directory. */
+  readonly key: string;
+  /** The node that the write expects to find, or null if the key must not exist. */
+  readonly before: Node | null;
+  /** Null for a deletion. */
+  readonly after: Entry | null;
+  /** Whether the write deletes a node to make way for one of the other kind, file or directory. */
+  readonly isReplaced?: boolean;
+}
+
+/** Reports whether a node has a TTL or a lease. */
+export function expires(node: Node | undefined): boolean {
+  return node !== undefined && (node.expiration !== null || node.lease !== undefined);
+}
+
+/** Reports whether listings omit a relative key. */
+export function isHidden(key: string): boolean {
+  return key.includes("/_");
+}
+
+/**
+ * Returns the changes in an order in which they can be written one by one. Both maps have relative keys, and
+ * list a directory before its contents.
+ *
+ * @throws {KvctlError} if a key that must be kept is in the way
+ */
+export function planChanges(
+  live: ReadonlyMap<string, Node>,
+  wanted: ReadonlyMap<string, Entry>,
+  { prune }: { readonly prune: boolean },
+): Change[] {
+  const first: Change[] = [];
+  const sets: Change[] = [];
+  const deletions: Change[] = [];
+  const last: Change[] = [];
+  const filled = new Set([...wanted.keys()].flatMap(parentsOf));
+  const isSpared = (key: string): boolean =>
+    isHidden(key) || [...parentsOf(key), key].some((path) => expires(live.get(path)));
+  const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
+  const replacedDirectories = new Set<string>();
+
+  for (const [key, after] of wanted) {
+    let before = live.get(key) ?? null;
+    const isReplaced = before !== null && before.dir !== (after.value === null);
+    if (before !== null && isReplaced) {
+      const problem = `${before.key} is ${before.dir ? "a directory" : "a key"}, but not in the file`;
+      if (!prune) throw failure(`${problem}; pass --prune to replace it`);
+      if (occupied.has(key)) throw failure(`${problem}, and --prune keeps hidden and expiring keys`);
+      if (before.dir) replacedDirectories.add(key);
+      else first.push({ key, before, after: null, isReplaced });
+      before = null;
+    }
+    if (before === null ? filled.has(key) : matches(before, after)) continue;
+    (after.value === null || isReplaced ? last : sets).push({ key, before, after });
+  }
+  if (!prune) return [...sets, ...last];
+
+  for (const [key, before] of live)
+    if (!before.dir && !wanted.has(key) && !occupied.has(key)) deletions.push({ key, before, after: null });
+  // A directory that looks empty may have hidden keys, so it would be reported as a difference on every run.
+  // Remove only those that this run empties.
+  const emptied = new Set(deletions.flatMap(({ key }) => parentsOf(key)));
+  for (const [key, before] of [...live].toReversed()) {
+    if (!before.dir || occupied.has(key)) continue;
+    const isReplaced = [...parentsOf(key), key].some((path) => replacedDirectories.has(path));
+    if (isReplaced || (emptied.has(key) && !wanted.has(key)))
+      deletions.push({ key, before, after: null, isReplaced });
+  }
+  return [...first, ...sets, ...deletions, ...last];
+}
+
+/** An export has U+FFFD in place of non-UTF-8 bytes, which must not overwrite the original value. */
+function matches(node: Node, { value, ttl }: Entry): boolean {
+  return node.dir || (node.value?.toWellFormed() === value && expires(node) === (ttl !== null));
+}
