@@ -36,7 +36,14 @@ export interface HttpRequest {
   latin1(limit: number): string | Promise<string>;
   /** The body as a stream of chunks. It cannot be combined with `body` or `latin1`. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  readonly remote: { readonly address: string; readonly commonName?: string };
+  /** The other end of the connection. */
+  readonly remote: {
+    readonly address: string;
+    /** The CN of the client certificate, if it was verified. */
+    readonly commonName?: string;
+    /** True if that certificate can also identify a server, as a member's can. */
+    readonly isServer?: boolean;
+  };
   /** Whether this connection uses TLS. */
   readonly isSecure?: boolean;
   /**

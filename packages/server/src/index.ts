@@ -60,6 +60,7 @@ export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/v2
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
 export type { AdminHooks } from "./http/admin-hooks.ts";
 export { withBrowserChecks, type BrowserChecks } from "./http/origin-checks.ts";
+export { withAuditLog, type AuditLogOptions } from "./http/audit-log.ts";
 export { withCors } from "./http/cors.ts";
 export type { Bcrypt } from "./auth/passwords.ts";
 export { setRootPassword } from "./auth/root-password.ts";

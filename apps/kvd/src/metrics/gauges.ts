@@ -24,6 +24,7 @@ export interface Observed {
   /** Connections to the client ports. */
   readonly clients: Pick<ConnectionLimit, "open" | "max">;
   readonly certificates: readonly CertificateExpiry[];
+  readonly auditLog?: { readonly droppedCount: number } | null;
 }
 
 /** The values that are collected once per scrape, so that the whole page is consistent. */
@@ -35,6 +36,11 @@ export interface State {
 export function addStateMetrics(registry: MirrorRegistry, observed: Observed, now: () => State): void {
   const { server, clients, certificates } = observed;
   addVersions(registry, server);
+  registry.counter(
+    "kv_audit_records_dropped_total",
+    "Audit records that were dropped because their destination was slow or failed.",
+    () => observed.auditLog?.droppedCount ?? 0,
+  );
   registry.gauge(
     "kv_feature_level",
     "The feature level that this member has applied.",

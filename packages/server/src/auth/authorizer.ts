@@ -1,11 +1,14 @@
 // Authenticates and authorizes requests. Hot path: with auth disabled it checks one flag, and with auth
 // enabled it is synchronous for cached passwords.
 
+import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../server-api.ts";
+import { auditOf, setVerifiedUser } from "./audit-record.ts";
 import type { AuthStore } from "./auth-store.ts";
+import { whyNotCertificateUser } from "./certificate-user.ts";
 import { parseCredentials } from "./credentials.ts";
-import type { AuthFailureLog, Origin } from "./failure-log.ts";
+import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
 import { covers } from "./permissions.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
@@ -23,9 +26,7 @@ export interface Identity {
 }
 
 /** The parts of a request that authorization needs besides the credentials. */
-interface Sender extends Origin, RequestContext {
-  readonly method: string;
-}
+type Sender = Pick<HttpRequest, "method" | "remote" | "header"> & RequestContext;
 
 /** The time of ten password checks. After a restart the cache is empty, so waits can reach seconds. */
 const USUAL_WAIT_MS = 500;
@@ -48,8 +49,16 @@ export class Authorizer {
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
+  readonly #hasCertificateUsers: boolean;
 
-  constructor(store: AuthStore, passwords: Passwords, failures: AuthFailureLog | null = null) {
+  /** With `hasCertificateUsers`, the CN of the client certificate names the user of a request without credentials. */
+  constructor(
+    store: AuthStore,
+    passwords: Passwords,
+    failures: AuthFailureLog | null = null,
+    hasCertificateUsers = false,
+  ) {
+    this.#hasCertificateUsers = hasCertificateUsers;
     this.#failures = failures;
     this.#store = store;
     this.#passwords = passwords;
@@ -67,25 +76,23 @@ export class Authorizer {
     from: Sender | null = null,
   ): boolean | Promise<boolean> {
     if (!this.isEnabled) return true;
-    if (authorization === undefined || authorization === "") {
+    const credentials = this.#credentialsOf(authorization, from);
+    if (credentials === null) {
       const guest = this.#store.role(GUEST_ROLE_NAME);
       // As in etcd 2.3.8, guests need no prefix pattern for a recursive request.
       if (guest !== null && allows(guest, { ...access, recursive: false })) return true;
-      this.#failures?.permissionDenied(null, access, from);
-      return false;
+      return this.#deny(null, access, from);
     }
-    return this.#authenticated(authorization, from, (user) => {
-      const isAllowed = this.#mayAccess(user, access);
-      if (!isAllowed) this.#failures?.permissionDenied(user.name, access, from);
-      return isAllowed;
-    });
+    const isAllowed = (user: User): boolean =>
+      this.#mayAccess(user, access) || this.#deny(user.name, access, from);
+    return this.#authenticated(credentials, from, isAllowed);
   }
 
   /** Checks whether the caller has the role `root`. */
   isRoot(authorization: string | undefined, from: Sender | null = null): boolean | Promise<boolean> {
     if (!this.isEnabled) return true;
     return this.#authenticated(
-      authorization ?? "",
+      this.#credentialsOf(authorization, from) ?? "",
       from,
       (user) => user.roles?.includes(ROOT_ROLE_NAME) === true,
     );
@@ -97,13 +104,17 @@ export class Authorizer {
    */
   async identify(authorization: string | undefined, from: Sender | null = null): Promise<Identity> {
     if (!this.isEnabled) return OPEN;
-    if (authorization === undefined || authorization === "") {
+    const credentials = this.#credentialsOf(authorization, from);
+    if (credentials === null) {
       return { kind: "guest", name: null, isRoot: false, ...this.#patternsOf([GUEST_ROLE_NAME]) };
     }
     const users: User[] = [];
-    const isKnown = await this.#authenticated(authorization, from, (user) => users.push(user) > 0);
+    const isKnown = await this.#authenticated(credentials, from, (user) => users.push(user) > 0);
     const [user] = users;
-    if (!isKnown || user === undefined) return DENIED;
+    if (!isKnown || user === undefined) {
+      auditOf(from)?.deny();
+      return DENIED;
+    }
     const roles = user.roles ?? [];
     return {
       kind: "user",
@@ -118,9 +129,30 @@ export class Authorizer {
    * recursive request. `/dir/*` covers `/dir` itself, as it does in v2 for a key sent as `/dir/`.
    */
   permits(identity: Identity, access: KeyAccess, from: Sender | null = null): boolean {
-    if (isPermitted(identity, access)) return true;
-    this.#failures?.permissionDenied(identity.name, access, from);
+    return isPermitted(identity, access) || this.#deny(identity.name, access, from);
+  }
+
+  #deny(name: string | null, access: KeyAccess, from: Sender | null): false {
+    this.#failures?.permissionDenied(name, access, from);
+    auditOf(from)?.deny(access);
     return false;
+  }
+
+  /**
+   * Returns the Authorization header, or else the user that the certificate names, or null for a guest. As in
+   * etcd 3.4's v2 API, a certificate that names no user belongs to a guest.
+   */
+  #credentialsOf(authorization: string | undefined, from: Sender | null): string | User | null {
+    if (authorization !== undefined && authorization !== "") return authorization;
+    if (!this.#hasCertificateUsers || from === null) return null;
+    const { commonName } = from.remote;
+    // The name becomes a store path, in which `a/../root` would be root.
+    const user = commonName === undefined ? null : this.#store.user(commonName);
+    if (user === null || user.name !== commonName) return null;
+    const reason = whyNotCertificateUser(from);
+    if (reason === null) return user;
+    this.#failures?.ignoredCertificate(user.name, reason, from);
+    return null;
   }
 
   #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write"> {
@@ -132,10 +164,11 @@ export class Authorizer {
   }
 
   #authenticated(
-    authorization: string,
+    authorization: string | User,
     from: Sender | null,
     isAllowed: (user: User) => boolean,
   ): boolean | Promise<boolean> {
+    if (typeof authorization !== "string") return isAllowed(verified(authorization, from));
     const credentials = parseCredentials(authorization);
     if (credentials === null) return false;
     const user = this.#store.user(credentials.name);
@@ -144,7 +177,7 @@ export class Authorizer {
       return false;
     }
     const isValid = this.#passwords.verify(credentials.password, user.password);
-    if (isValid === true) return isAllowed(user);
+    if (isValid === true) return isAllowed(verified(user, from));
     const startMs = performance.now();
     return isValid.then((wasValid) => {
       if (wasValid && from !== null && isAbandoned(from, startMs)) throw cancelledError();
@@ -156,7 +189,7 @@ export class Authorizer {
         this.#failures?.failedLogin(user.name, "wrong password", from);
         return false;
       }
-      return now !== null && isAllowed(now);
+      return now !== null && isAllowed(verified(now, from));
     });
   }
 
@@ -177,6 +210,11 @@ export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   for (const pattern of access.isWrite ? identity.write : identity.read)
     if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
   return false;
+}
+
+function verified(user: User, from: Sender | null): User {
+  setVerifiedUser(from, user.name);
+  return user;
 }
 
 function isAbandoned(sender: Sender, startMs: number): boolean {

@@ -10,7 +10,7 @@ const LINES_PER_MINUTE = 20;
 const NAME_MAX = 100;
 const KEY_MAX = 200;
 /** `@kv/client` reads this key to probe a slow member. Any response will do, so a denial is expected. */
-const PROBE_KEY = "/_";
+export const PROBE_KEY = "/_";
 
 /** The source of a request, as its handler sees it. */
 export interface Origin {
@@ -35,6 +35,13 @@ export class AuthFailureLog {
     const user = name.slice(0, NAME_MAX);
     const from = origin?.remote.address ?? "";
     this.#logLogin(`${from} ${user}`, "login failed", { code: "login-failed", user, reason, from });
+  }
+
+  /** Logs why a certificate did not authenticate the user that it names. */
+  ignoredCertificate(name: string, reason: string, { remote: { address: from } }: Origin): void {
+    const user = name.slice(0, NAME_MAX);
+    const fields = { code: "client-cert-user-ignored", user, reason, from };
+    this.#logDenial(`certificate ${from} ${user}`, "client certificate does not identify the sender", fields);
   }
 
   /** Logs that no role of the user allows `access`. `name` is null for a guest. */

@@ -1,23 +1,140 @@
-// Audit log: records administrative actions, and which user requested them.
+// The audit log: a JSON line for each write, denial and administrative action. Hot path.
+//
+// It wraps the whole client handler and records every request that is not a read, so a new route is covered by
+// default. Handlers only add keys or exempt heartbeats (../auth/audit-record.ts). It reads no body, query or
+// Authorization header, so it cannot record a value or a password.
 
-import type { HttpRequest } from "@kv/rafthttp/http";
-import { parseCredentials } from "../auth/credentials.ts";
+import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
+import { AuditRecord, auditOf, verifiedUser } from "../auth/audit-record.ts";
+import { PROBE_KEY } from "../auth/failure-log.ts";
 import type { Logger } from "../logger.ts";
+
+/** The destination and scope of an audit log. */
+export interface AuditLogOptions {
+  /** Receives each record as a line of JSON with its newline, before the response is sent. It must not block or throw. */
+  readonly write: (line: string) => void;
+  /**
+   * Limits the writes that are recorded to keys that start with one of these, and to their ancestors. Denials and
+   * administrative actions are always recorded. Default: all keys.
+   */
+  readonly prefixes?: readonly string[];
+}
 
 /** What a request did to the resource at its path. */
 export type AuditAction = "changed" | "deleted" | "exported";
 
-/** Logs that `request` changed or deleted the resource at its path. */
-export function logChange(request: HttpRequest, logger: Logger): void {
+type Outcome = "ok" | "denied" | "failed" | "unknown";
+
+/** Longer keys and paths are cut, so that one client cannot fill the destination's queue with a few requests. */
+const TEXT_MAX_UNITS = 1_024;
+const DETAILS_MAX_UNITS = 16_384;
+/** Matched here, so that heartbeats are also exempt while the member is not ready to route them. */
+const LEASE_RENEWAL = /^\/kv\/leases\/[^/]+\/renew$/;
+const NEEDS_ESCAPE = /[^ !#-[\]-~]/;
+
+/** Wraps a member's client handler. Apply it outside other middleware, so that it records their denials too. */
+export function withAuditLog(handler: HttpHandler, { write, prefixes = [] }: AuditLogOptions): HttpHandler {
+  // A write to an ancestor can delete the prefix, directly or by setting a TTL.
+  const isCovered = (key: string): boolean =>
+    key === "/" || prefixes.some((prefix) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
+  const isWanted = ({ isRecorded, keys }: AuditRecord, outcome: Outcome): boolean =>
+    outcome === "denied"
+      ? isRecorded || keys?.length !== 1 || keys[0] !== PROBE_KEY
+      : isRecorded && (prefixes.length === 0 || keys === null || keys.some(isCovered));
+
+  return (request) => {
+    const { method, remote } = request; // a closed socket no longer has an address
+    const isRead = method === "GET" || method === "HEAD" || method === "OPTIONS";
+    const record = new AuditRecord(request, !isRead && !LEASE_RENEWAL.test(request.path));
+    const respond = (response: HttpResponse): HttpResponse => {
+      const outcome = outcomeOf(record, response.status);
+      if (isWanted(record, outcome)) write(lineOf(request, remote, record, outcome, response));
+      return response;
+    };
+    const fail = (error: unknown): never => {
+      const outcome = error instanceof HttpBodyError ? "failed" : "unknown";
+      if (isWanted(record, outcome)) write(lineOf(request, remote, record, outcome, null));
+      throw error;
+    };
+    let response: ReturnType<HttpHandler>;
+    try {
+      response = handler(request);
+    } catch (error) {
+      return fail(error);
+    }
+    return response instanceof Promise ? response.then(respond, fail) : respond(response);
+  };
+}
+
+/** Logs that `request` changed or deleted the resource at its path. `index` is the store index afterwards. */
+export function logChange(request: HttpRequest, logger: Logger, index: number): void {
+  const record = auditOf(request);
+  if (record !== undefined) record.index = index;
   logAction(request.method === "DELETE" ? "deleted" : "changed", request, logger);
 }
 
-/** Logs an action with the request's path, user and address. */
+/** Writes a completed administrative action to the log output, and marks it for the audit log even if it is a GET. */
 export function logAction(action: AuditAction, request: HttpRequest, logger: Logger): void {
-  const credentials = parseCredentials(request.header("authorization") ?? "");
+  const record = auditOf(request);
+  if (record !== undefined) record.isRecorded = true;
   logger.notice(action, {
     what: request.path.slice(0, 200),
-    by: credentials?.name.slice(0, 100) ?? "",
+    by: verifiedUser(request)?.slice(0, 100) ?? "",
     from: request.remote.address,
   });
+}
+
+/** A timeout, a lost leader and a shutdown all return 500, and the proposal may still commit. */
+function outcomeOf({ isDenied }: AuditRecord, status: number): Outcome {
+  if (isDenied || status === 401) return "denied";
+  if (status < 300) return "ok";
+  return status === 500 ? "unknown" : "failed";
+}
+
+function lineOf(
+  request: HttpRequest,
+  { address, commonName }: HttpRequest["remote"],
+  { keys, deletes, index, details }: AuditRecord,
+  outcome: Outcome,
+  response: HttpResponse | null,
+): string {
+  const user = verifiedUser(request);
+  const forwardedFor = request.header("x-forwarded-for");
+  let line = `{"time":"${timestamp()}","user":${user === null ? null : quote(user)},"address":"${address}"`;
+  if (commonName !== undefined) line += `,"certificate":${quote(commonName)}`;
+  // Proxies append to the header, so its end is the most reliable part.
+  if (forwardedFor !== undefined) line += `,"forwardedFor":${quote(forwardedFor.slice(-TEXT_MAX_UNITS))}`;
+  line += `,"operation":${quote(`${request.method} ${request.path}`)},"keys":${listOf(keys)}`;
+  line += `,"deletes":${listOf(deletes ?? (request.method === "DELETE" ? keys : null))}`;
+  if (details !== null) {
+    const json = JSON.stringify(details);
+    line += `,"details":${json.length > DETAILS_MAX_UNITS ? '{"truncated":true}' : json}`;
+  }
+  const applied = outcome === "ok" && response !== null ? (index ?? indexOf(response)) : null;
+  return `${line},"index":${applied},"outcome":"${outcome}","status":${response?.status ?? null}}\n`;
+}
+
+function indexOf({ headers }: HttpResponse): string | null {
+  for (const [name, value] of headers) if (name === "X-Etcd-Index") return value;
+  return null;
+}
+
+function listOf(texts: readonly string[] | null): string {
+  if (texts === null) return "[]";
+  return texts.length === 1 ? `[${quote(texts[0]!)}]` : `[${texts.map(quote).join(",")}]`;
+}
+
+/** Returns a JSON string. Invalid UTF-8 becomes U+FFFD, because many parsers reject lone surrogates. */
+function quote(text: string): string {
+  const cut = text.length > TEXT_MAX_UNITS ? `${text.slice(0, TEXT_MAX_UNITS)}…` : text;
+  return NEEDS_ESCAPE.test(cut) ? JSON.stringify(cut.toWellFormed()) : `"${cut}"`;
+}
+
+let lastTime = { unixMs: 0, text: "" };
+
+/** Formats the time once per millisecond. */
+function timestamp(): string {
+  const unixMs = Date.now();
+  if (unixMs !== lastTime.unixMs) lastTime = { unixMs, text: new Date(unixMs).toISOString() };
+  return lastTime.text;
 }

@@ -49,6 +49,11 @@ export interface ClientHandlerDeps {
   readonly shutdown?: AbortSignal;
   /** Enables the web console at `/ui/`. */
   readonly console?: Console;
+  /**
+   * Authenticates a request without credentials as the user in its verified client certificate's CN. This does not
+   * apply to server certificates, or to requests from proxies or other websites. Default: false.
+   */
+  readonly clientCertUser?: boolean;
   /** Serves Consul's `GET /v1/kv/KEY`. Default: false. */
   readonly consulApi?: boolean;
   /**
@@ -94,6 +99,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     authStore,
     passwords,
     new AuthFailureLog(logger, () => systemClock.now()),
+    deps.clientCertUser,
   );
   const readers = new ReaderBudget({
     limitBytes: readerLimitBytes(processLimits()),

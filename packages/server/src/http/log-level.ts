@@ -3,6 +3,7 @@
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { z } from "zod";
+import { audit } from "../auth/audit-record.ts";
 import type { Authorizer } from "../auth/authorizer.ts";
 import type { Logger } from "../logger.ts";
 import { NotRootError, requireRoot } from "./require-root.ts";
@@ -41,6 +42,7 @@ export function logLevelHandler(
     if (word === null) return messageResponse(400, "Invalid json body");
     const level = view.setLogLevel(word);
     if (level === null) return messageResponse(400, `Invalid log level ${word}`);
+    audit(request, { details: { level } });
     deps.logger.notice(`globalLogLevel set to "${level}"`);
     return NO_CONTENT;
   };

@@ -2,7 +2,8 @@
 // domain at a member makes it same-origin with that domain.
 
 import { isIP } from "node:net";
-import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
+import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import { auditOf } from "../auth/audit-record.ts";
 import { textResponse } from "./responses.ts";
 
 /** The trusted origins and host names. */
@@ -28,11 +29,17 @@ export function withBrowserChecks(handler: HttpHandler, { origins, hosts }: Brow
   const isAnyHost = hosts.length === 0 || hosts.includes(ANY);
   const knownHosts = new Set(["localhost", ...hosts.map((host) => host.toLowerCase())]);
   return (request) => {
-    if (!isAnyHost && !isKnownHost(request, knownHosts)) return UNKNOWN_HOST;
+    if (!isAnyHost && !isKnownHost(request, knownHosts)) return deny(request, UNKNOWN_HOST);
     // Other mutating methods need a CORS preflight, which fails.
-    if (request.method === "POST" && !isAnyOrigin && isForeign(request, origins)) return FOREIGN_ORIGIN;
+    if (request.method === "POST" && !isAnyOrigin && isForeign(request, origins))
+      return deny(request, FOREIGN_ORIGIN);
     return handler(request);
   };
+}
+
+function deny(request: HttpRequest, response: HttpResponse): HttpResponse {
+  auditOf(request)?.deny();
+  return response;
 }
 
 /**

@@ -894,7 +894,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
     expect(secure.url).toMatch(/^https:/);
     expect(JSON.parse(anonymous)).toEqual({ address: "127.0.0.1" });
-    expect(JSON.parse(named)).toEqual({ address: "127.0.0.1", commonName: "alice" });
+    expect(JSON.parse(named)).toEqual({ address: "127.0.0.1", commonName: "alice", isServer: true });
   });
 
   test("reports whether a request came over TLS", async () => {

@@ -1,13 +1,35 @@
 // Identifies the client of a socket.
 
 import type { Socket } from "node:net";
-import { TLSSocket } from "node:tls";
+import { TLSSocket, type PeerCertificate } from "node:tls";
 import type { HttpRequest } from "@kv/rafthttp/http";
+
+/** The extended key usages `serverAuth` and `anyExtendedKeyUsage`. */
+const SERVER_USAGES = new Set(["1.3.6.1.5.5.7.3.1", "2.5.29.37.0"]);
+
+/** Decoding a certificate takes longer than serving a request, so each connection does it once. */
+const remotes = new WeakMap<Socket, HttpRequest["remote"]>();
 
 /** Returns the remote address and, if the client certificate was verified, its common name. */
 export function remoteOf(socket: Socket): HttpRequest["remote"] {
+  let remote = remotes.get(socket);
+  if (remote === undefined) remotes.set(socket, (remote = identify(socket)));
+  return remote;
+}
+
+function identify(socket: Socket): HttpRequest["remote"] {
   const address = socket.remoteAddress ?? "";
-  if (!(socket instanceof TLSSocket) || !socket.authorized) return { address };
-  const commonName = socket.getPeerCertificate().subject?.CN;
-  return typeof commonName === "string" ? { address, commonName } : { address };
+  // A renegotiation with an invalid certificate sets the error but leaves `authorized` true.
+  if (!(socket instanceof TLSSocket) || !socket.authorized || socket.authorizationError) return { address };
+  const certificate: PeerCertificate | null = socket.getPeerCertificate(); // null once the socket has closed
+  const commonName = certificate?.subject?.CN;
+  if (typeof commonName !== "string") return { address };
+  return isForServers(certificate) ? { address, commonName, isServer: true } : { address, commonName };
+}
+
+/** A certificate without extended key usages is valid for any purpose, so its SANs decide. */
+function isForServers({ ext_key_usage: usages, subjectaltname = "" }: PeerCertificate): boolean {
+  return (
+    usages?.some((usage) => SERVER_USAGES.has(usage)) ?? /(?:^|, )(?:DNS|IP Address):/.test(subjectaltname)
+  );
 }

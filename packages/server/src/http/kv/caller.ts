@@ -2,6 +2,7 @@
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
+import { auditOf } from "../../auth/audit-record.ts";
 import type { Authorizer, Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 
@@ -19,8 +20,13 @@ export class Caller {
     this.#request = request;
   }
 
-  /** @throws {EtcdError} 110 unless the caller may access the clean key. */
+  /**
+   * Checks access to a clean key. The audit log lists the key if the access is a write or is denied.
+   *
+   * @throws {EtcdError} 110
+   */
   require(access: KeyAccess): void {
+    if (access.isWrite) auditOf(this.#request)?.addKey(access.key);
     if (!this.#authorizer.permits(this.identity, access, this.#request)) throw unauthorized();
   }
 
@@ -31,7 +37,9 @@ export class Caller {
 
   /** @throws {EtcdError} 110 unless the caller has the role `root` or auth is disabled. */
   requireRoot(): void {
-    if (!this.identity.isRoot) throw unauthorized();
+    if (this.identity.isRoot) return;
+    auditOf(this.#request)?.deny();
+    throw unauthorized();
   }
 }
 

@@ -6,6 +6,7 @@ import { parseNodeId } from "@kv/raft/codec";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
+import { audit } from "../../auth/audit-record.ts";
 import { describeMember } from "../../cluster/reconfig-check.ts";
 import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
@@ -157,6 +158,7 @@ async function transferLeadership(
   deps: KvDeps,
 ): Promise<HttpResponse> {
   const leader = await maintenance.transferLeadership(id);
+  audit(call.request, { details: { leader } });
   return call.json({ leader, term: deps.server.raftStatus().term });
 }
 
@@ -183,6 +185,7 @@ async function addLearner(
 ): Promise<HttpResponse> {
   try {
     const member = await maintenance.addLearner(peerURLs, { autoPromote });
+    audit(call.request, { details: { id: member.id, peerURLs: member.peerUrls } });
     return call.json({ ...memberFields(member, maintenance), behind: null }, 201);
   } catch (error) {
     if (error instanceof UrlError) throw invalidField(`peerURLs: ${error.message}`);
@@ -200,6 +203,7 @@ async function promoteLearner(
   id: NodeId,
   promote: (id: NodeId) => Promise<void>,
 ): Promise<HttpResponse> {
+  audit(call.request, { details: { id } });
   try {
     await promote(id);
   } catch (error) {

@@ -4,6 +4,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../assert.ts";
+import { auditOf } from "../../auth/audit-record.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
@@ -47,6 +48,12 @@ async function serve(
   txn: Txn,
   stale: boolean,
 ): Promise<HttpResponse> {
+  const record = auditOf(call.request);
+  if (record !== undefined) {
+    record.isRecorded = txn.writes.length > 0;
+    record.keys = txn.writes.map(({ path }) => clientKey(path));
+    record.deletes = record.keys.filter((_, at) => txn.writes[at]?.op === "delete");
+  }
   if (txn.writes.length === 0) {
     await call.prepareRead(stale, (caller) => authorize(caller, txn));
     return respond(call, txn, service.read(txn));
@@ -61,11 +68,12 @@ async function serve(
     authorize(call.caller, txn); // permissions may have changed during a read barrier
   }
   const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
-  return respond(
-    call,
-    txn,
-    await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request),
-  );
+  const result = await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request);
+  if (record !== undefined && result.failure === null) {
+    record.index = result.index;
+    record.keys = result.writes.map(({ path }) => clientKey(path)); // an append now has its name
+  }
+  return respond(call, txn, result);
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {

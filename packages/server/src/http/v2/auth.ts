@@ -4,6 +4,7 @@
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText, EtcdError, quoteJson } from "@kv/store";
 import type { z } from "zod";
+import { audit } from "../../auth/audit-record.ts";
 import { AuthError, type AuthErrorCode } from "../../auth/auth-error.ts";
 import { roleNotFound, userNotFound, type AuthStore } from "../../auth/auth-store.ts";
 import { decodeJson } from "../../auth/go-json.ts";
@@ -111,7 +112,8 @@ export class AuthHandler {
     try {
       await requireRoot(this.#authorizer, request);
       const response = await handler();
-      if (request.method !== "GET" && response.status < 300) logChange(request, this.#logger);
+      if (request.method !== "GET" && response.status < 300)
+        logChange(request, this.#logger, this.#server.etcdIndex);
       return response;
     } catch (error) {
       return this.#fail(error);
@@ -144,6 +146,8 @@ export class AuthHandler {
     await requireRoot(this.#authorizer, request);
     if (change === null) return this.#message(400, INVALID_JSON);
     if (change.name !== name) return this.#message(400, "User JSON name does not match the name in the URL");
+    const { roles, grant, revoke } = change;
+    audit(request, { details: { roles, grant, revoke, setsPassword: change.password !== "" } });
     const hasRoles = (change.roles ?? []).length > 0;
     if (change.grant.length > 0 || change.revoke.length > 0) {
       if (hasRoles) return this.#message(400, "User JSON contains both roles and grant/revoke");
@@ -166,6 +170,7 @@ export class AuthHandler {
     await requireRoot(this.#authorizer, request);
     if (role === null) return this.#message(400, INVALID_JSON);
     if (role.name !== name) return this.#message(400, "Role JSON name does not match the name in the URL");
+    audit(request, { details: { permissions: role.permissions, grant: role.grant, revoke: role.revoke } });
     const isNew =
       (role.grant === null || isEmpty(role.grant)) && (role.revoke === null || isEmpty(role.revoke));
     if (isNew) {

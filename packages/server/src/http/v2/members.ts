@@ -4,6 +4,7 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } 
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
+import { audit } from "../../auth/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
 import type { Logger } from "../../logger.ts";
@@ -81,7 +82,7 @@ export class MembersHandler {
     try {
       await requireRoot(this.#authorizer, request);
       const response = await change();
-      if (response.status < 300) logChange(request, this.#logger);
+      if (response.status < 300) logChange(request, this.#logger, this.#server.etcdIndex);
       return response;
     } catch (error) {
       return this.#fail(error);
@@ -114,6 +115,7 @@ export class MembersHandler {
 
   async #readPeerUrls(request: HttpRequest): Promise<readonly string[]> {
     const urls = await readPeerUrls(request);
+    audit(request, { details: { peerURLs: urls } });
     await requireRoot(this.#authorizer, request);
     return urls;
   }

@@ -3,6 +3,7 @@
 
 import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
+import { audit } from "../../../auth/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { ReaderBudget } from "../../reader-budget.ts";
 import type { Result, Server } from "../../../server-api.ts";
@@ -16,6 +17,7 @@ import {
 } from "../../responses.ts";
 import { hasBody, drainBody } from "../../drain-body.ts";
 import { mayBeLarge, Upload } from "../../upload.ts";
+import { auditKey, auditWrite } from "./key-audit.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
 import { Listings } from "./listings.ts";
@@ -39,6 +41,7 @@ import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 const FORM_SIZE_MAX_BYTES = 10_485_760;
 
 const FORM_TYPE = "application/x-www-form-urlencoded";
+const HEARTBEAT = { isRecorded: false };
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
 
 /** Serves `/v2/keys` and all paths under it. */
@@ -77,6 +80,7 @@ export class KeysHandler {
 
   /** Handles a request. `key` is the decoded, clean path after `/v2/keys`. */
   handle(request: HttpRequest, key: string): HttpResponse | Promise<HttpResponse> {
+    auditKey(request, key);
     switch (request.method) {
       case "GET":
       case "HEAD":
@@ -197,6 +201,7 @@ export class KeysHandler {
     key: string,
     parsed: KeyRequest,
   ): HttpResponse | Promise<HttpResponse> {
+    if (parsed.request.refresh === true && method === "PUT") audit(http, HEARTBEAT);
     if (method === "GET" && parsed.request.quorum) return this.#quorumRead(http, parsed, key);
     if (!this.#authorizer.isEnabled) return this.#execute(http, method, parsed);
     return this.#executeIfAllowed(http, method, parsed, key);
@@ -320,6 +325,7 @@ export class KeysHandler {
     }
     if (result.listing !== null) return this.#list(http, parsed, result.listing);
     const event = result.event;
+    auditWrite(http, event);
     const status = event.isCreated() ? 201 : 200;
     const headers = this.#successHeaders(event.etcdIndex);
     const body =

@@ -1,0 +1,24 @@
+// Adds the key of a /v2/keys request to its audit record. Hot path.
+
+import type { HttpRequest } from "@kv/rafthttp/http";
+import type { StoreEvent } from "@kv/store";
+import { auditOf } from "../../../auth/audit-record.ts";
+import { clientKey } from "../../../streams/node-json.ts";
+
+/** Lists the key as sent, so that a request which is rejected early has it too. */
+export function auditKey(request: HttpRequest, key: string): void {
+  const record = auditOf(request);
+  if (record !== undefined) record.keys = [(key.endsWith("/") ? key.slice(0, -1) : key) || "/"];
+}
+
+/** Completes the record of a successful request. */
+export function auditWrite(request: HttpRequest, { node, prevNode }: StoreEvent): void {
+  const record = auditOf(request);
+  if (record === undefined) return;
+  if (request.method === "POST") record.keys = [clientKey(node.key)];
+  // A refresh that makes its key expire earlier is no heartbeat: it can delete the key.
+  else if (request.method === "PUT" && !record.isRecorded) {
+    const before = prevNode?.expiration ?? null;
+    record.isRecorded = before === null || node.expiration === null || node.expiration < before;
+  }
+}
