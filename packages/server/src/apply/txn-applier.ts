@@ -37,14 +37,16 @@ export class TxnApplier {
 
   /** Applies a decoded entry. `reads` are those of the local client that waits for it. */
   apply({ leaseOps, checks, writes, time }: TxnRequest, reads: readonly string[]): TxnOutcome {
+    let revokedPaths: readonly string[] | undefined;
     const leases = leaseOps.map((op) => {
+      if (op.op === "revoke") revokedPaths = this.#store.leases.keysOf(op.lease);
       const result = this.#applyLeaseOp(op);
       if (typeof result !== "string") this.#counts[COUNTERS[op.op]]++;
       return result;
     });
     const txn = this.#store.transact({ checks, reads, writes, time });
     if (writes.length > 0) this.#counts[txn.failure === null ? "committed" : "rejected"]++;
-    return { txn, leases };
+    return { txn, leases, revokedPaths };
   }
 
   /** Applies the lease tick of a SYNC entry. */

@@ -30,7 +30,7 @@ export interface LeaseService {
   /** Restarts a lease's TTL. The renewal may wait a few milliseconds to share a raft entry with others. */
   renew(id: string, user: string | null): Promise<Lease>;
   /**
-   * Removes a lease and its keys. Resolves with the removed lease and the store index afterwards.
+   * Removes a lease and its keys. Resolves with the removed lease, the store index afterwards and the deleted paths.
    *
    * @param authorize Receives the paths to be deleted, and throws to keep the lease. While authentication is
    * enabled, no key can be attached after this call. It costs a second raft entry and two store indexes.
@@ -40,5 +40,5 @@ export interface LeaseService {
     user: string | null,
     context?: RequestContext,
     authorize?: (paths: readonly string[]) => void,
-  ): Promise<{ readonly lease: Lease; readonly index: number }>;
+  ): Promise<{ readonly lease: Lease; readonly index: number; readonly paths?: readonly string[] }>;
 }

@@ -109,7 +109,7 @@ export class TxnProposer implements TxnService, LeaseService {
     const writes = authorize === undefined ? [] : [fenceWrite("delete", id)];
     const request = newTxnRequest({ writes, leaseOps: [{ op: "revoke", lease: id, ttl: 0, owner: user }] });
     const outcome = await this.#propose(request, context);
-    return { lease: leaseIn(outcome, 0, id), index: outcome.txn.index };
+    return { lease: leaseIn(outcome, 0, id), index: outcome.txn.index, paths: outcome.revokedPaths ?? [] };
   }
 
   /** Sets a lease's fence and authorizes its keys. On denial it removes the fence, unless another revocation shares it. */

@@ -32,6 +32,8 @@ export interface TxnOutcome {
   readonly txn: TxnResult;
   /** One element per lease operation. */
   readonly leases: readonly (Lease | LeaseFailure)[];
+  /** The files that a revocation deleted. */
+  readonly revokedPaths?: readonly string[] | undefined;
 }
 
 /** Creates a TXN request. Omitted parts are empty. */

@@ -5,6 +5,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
+import { setVerifiedUser } from "../../auth/audit-record.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -55,7 +56,9 @@ test("every root route that changes state or exports data logs its user", async 
   for (const { body: _, ...route } of routeTable(deps).filter(({ access }) => access === "root")) {
     const router = kvRouter([{ ...route, handle: (call) => call.json({}) }], deps);
     notice.mockClear();
-    await router(fakeRequest(route.method, route.path, { headers: basic("root:secret") }));
+    const request = fakeRequest(route.method, route.path);
+    setVerifiedUser(request, "root");
+    await router(request);
     if (notice.mock.lastCall?.[1]?.["by"] !== "root") unlogged.push(lineOf(route));
   }
   expect(unlogged).toEqual(["GET /kv/leases", "POST /kv/verify"]);

@@ -3,6 +3,7 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { Lease } from "@kv/store";
 import { z } from "zod";
+import { audit, auditOf } from "../../auth/audit-record.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { requireFeatureLevel } from "../../feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
@@ -120,7 +121,9 @@ export async function authorizeAttach(
 
 async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
   call.caller.requireAny("write");
+  audit(call.request, { keys: [] });
   const { id } = await leases.grant(ttl, call.caller.identity.name, call.request);
+  audit(call.request, { details: { lease: id, ttl } });
   return call.json({ id, ttl }, 201);
 }
 
@@ -144,7 +147,11 @@ async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise
     held === null ? undefined : (paths: readonly string[]) => requireWrite(caller, held, paths);
   // Check before proposing too, so that a caller without permission cannot fence the lease.
   authorize?.(leases.local.keysOf(call.param));
-  const { lease, index } = await leases.revoke(call.param, user, call.request, authorize);
+  const record = auditOf(call.request);
+  // If the outcome is unknown, the keys that this member knows of are the best estimate.
+  if (record !== undefined) record.keys = leases.local.keysOf(call.param).map(clientKey);
+  const { lease, index, paths } = await leases.revoke(call.param, user, call.request, authorize);
+  if (record !== undefined) Object.assign(record, { index, keys: paths?.map(clientKey) ?? record.keys });
   call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
 }
@@ -156,7 +163,7 @@ function requireWrite(caller: Caller, { owner }: Lease, paths: readonly string[]
     if (isPermitted(caller.identity, access)) continue;
     // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
     if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
-    caller.require(access);
+    if (!isPermitted(caller.identity, access)) caller.require(access);
   }
 }
 
