@@ -13,6 +13,7 @@ export type KvdErrorCode =
   | "E_LISTEN" // an address cannot be bound
   | "E_TLS" // certificates are unusable, or missing for an https URL
   | "E_PASSWORD_FILE" // a password file is unreadable or empty
+  | "E_LOG_FILE" // the audit log cannot be opened
   | "E_DATA_DIR" // the data directory is unusable
   | "E_CLUSTER_FILE" // a proxy's cluster file lists no member
   | "E_DISCOVERY" // discovery failed for a reason other than the next three

@@ -1,8 +1,8 @@
 // Opens the client listeners of a member, proxy or gateway, with the middleware that all three share.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { systemClock, withBrowserChecks, withCors } from "@kv/server";
-import type { ConnectionLimit } from "@kv/server";
+import { systemClock, withAuditLog, withBrowserChecks, withCors } from "@kv/server";
+import type { AuditLogOptions, ConnectionLimit } from "@kv/server";
 import type { KvdConfig } from "../config/config.ts";
 import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
@@ -25,6 +25,7 @@ interface ServeOptions {
   readonly requestLogger: Logger;
   /** Makes `drain` wait for writes in flight. Needed if closing a connection cancels its request. */
   readonly waitsForWrites: boolean;
+  readonly audit?: AuditLogOptions | null;
 }
 
 export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;
@@ -37,14 +38,15 @@ export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">
 export async function serveClients(
   { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
   handler: HttpHandler,
-  { certificates, onReload, limit, logger, requestLogger, waitsForWrites }: ServeOptions,
+  { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit }: ServeOptions,
 ): Promise<ClientListeners> {
   const listeners = new Listeners("client requests", httpEngine, { limit, logger });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;
   const checked = withBrowserChecks(withCors(tracked, cors), { origins: cors, hosts: hostWhitelist });
+  const audited = audit ? withAuditLog(checked, audit) : checked;
   try {
-    await listeners.listen(listenClientUrls, withRequestLog(checked, requestLogger), certificates.listen);
+    await listeners.listen(listenClientUrls, withRequestLog(audited, requestLogger), certificates.listen);
   } catch (error) {
     listeners.logStopping();
     throw error;

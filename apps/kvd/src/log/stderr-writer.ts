@@ -134,7 +134,7 @@ export class StderrWriter {
  * O_NONBLOCK belongs to the open file description, which the shell and other programs may share. The
  * destination is therefore reopened where the system allows it.
  */
-function nonBlocking(descriptor: number): number {
+export function nonBlocking(descriptor: number): number {
   // Regular files never wait for a reader, and reopening one would lose the shared file offset.
   if (fstatSync(descriptor).isFile()) return descriptor;
   try {
@@ -144,8 +144,8 @@ function nonBlocking(descriptor: number): number {
     );
   } catch {
     // Reopening fails for sockets such as journald's, for another user's pipe, and without /proc. Node.js
-    // makes pipes and sockets non-blocking when process.stderr is first accessed.
-    void process.stderr;
+    // makes pipes and sockets non-blocking when their stream is first accessed.
+    void (descriptor === 1 ? process.stdout : process.stderr);
     return descriptor;
   }
 }

@@ -18,6 +18,7 @@ import { KvdError } from "../errors.ts";
 import { openConnectionLimits } from "../process/fd-limit.ts";
 import { withDiscoveredCluster, withSrvCluster } from "../discovery/initial-cluster.ts";
 import { lateHandler, Listeners } from "../http/listeners.ts";
+import { AuditWriter } from "../log/audit-writer.ts";
 import type { Logger, RootLogger } from "../log/logger.ts";
 import { updateStalePeerUrls } from "./update-peer-urls.ts";
 import { readPassword } from "../config/password-file.ts";
@@ -86,6 +87,7 @@ export async function startMember(
   const log = logger.child({ pkg: "etcdmain" });
   checkInitialCluster(config.server.initialCluster);
   const rootPassword = await readPassword(config.rootPasswordFile, "root-password-file");
+  const auditLog = config.auditLog.path === "" ? null : await AuditWriter.open(config.auditLog.path, log);
   const known = await withSrvCluster(config, logger);
 
   const limits = openConnectionLimits(log);
@@ -113,6 +115,7 @@ export async function startMember(
       logger: log,
       requestLogger: logger.child({ pkg: "etcdhttp" }),
       waitsForWrites: false,
+      audit: auditLog && { write: auditLog.write, prefixes: config.auditLog.prefixes },
     });
     clients = listeners;
     hasNewDirectory = await ensureWritable(config.server.dataDir);
@@ -138,6 +141,7 @@ export async function startMember(
     const sources = {
       server,
       certificates,
+      auditLog,
       clients: limits.clients,
       diskUsage: sharedDiskUsage(config.server),
     };
@@ -145,6 +149,7 @@ export async function startMember(
     const handler = clientHandler(server, {
       shutdown: shutdown.signal,
       getFastPath: true,
+      clientCertUser: config.clientCertUser,
       consulApi: config.consulApi,
       now: () => systemClock.unixNanos(),
       logger: logger.child({ pkg: "etcdhttp" }),
@@ -185,7 +190,7 @@ export async function startMember(
         const closed = listeners.close(CLOSE_GRACE_MS);
         await server.close();
         await Promise.race([closed, delay(FLUSH_MS, undefined, { ref: false })]);
-        await peers.close();
+        await Promise.all([peers.close(), auditLog?.flush()]);
       },
     };
   } catch (error) {
