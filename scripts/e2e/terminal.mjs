@@ -7,8 +7,8 @@
 //   ^C                       interrupts the server on the previous command's machines
 //
 // Example addresses (10.0.0.x and localhost) map to loopback addresses unique to this run, and files go to a
-// temporary directory. The machines share /etc, and each has its own /var. In expected output, `…`
-// matches anything. Indexes and IDs are not compared.
+// temporary directory. Each machine has its own /etc/kvd and /var. In expected output, `…` matches anything.
+// Indexes and IDs are not compared. At a password prompt, the reader types `correct-horse`.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -31,8 +31,18 @@ const MORE_TIME = "--timeout 30s --total-timeout 120s";
  */
 const LOCALHOST = 250;
 
-/** Stands in for scp. The machines share /etc, so it drops each `host:` prefix and copies locally. */
-const LOCAL_SCP = '#!/bin/sh\nfor path; do shift; set -- "$@" "${path#*:}"; done\nexec cp "$@"\n';
+/**
+ * Stands in for `scp FILE… HOST:DIRECTORY` on the admin machine. Paths on the command line and in the files were
+ * mapped to the admin machine, so it maps them to the host.
+ */
+const LOCAL_SCP = `#!/bin/bash
+target=\${!#}
+host=\${target%%:*} names=(- a b c d)
+map="s|/machine-/|/machine-\${names[\${host##*.}]}/|g"
+folder=$(sed "$map" <<<"\${target#*:}")
+mkdir -p "$folder"
+for file in "\${@:1:$#-1}"; do (umask 077; sed "$map" "$file" >"$folder/\${file##*/}") || exit; done
+`;
 
 let terminalCount = 0;
 
@@ -43,7 +53,7 @@ export class Terminal {
   #servers = new Map();
 
   constructor() {
-    for (const folder of ["bin", "etc/kvd"]) mkdirSync(join(this.#directory, folder), { recursive: true });
+    mkdirSync(join(this.#directory, "bin"));
     this.#install("kvd", "");
     this.#install("kvctl", MORE_TIME);
     writeFileSync(join(this.#directory, "bin/scp"), LOCAL_SCP, { mode: 0o755 });
@@ -98,7 +108,8 @@ export class Terminal {
     if (!isSecondTerminal) await this.#prompt(machine, command);
     for (const server of this.#servers.values()) await server.until((log) => IS_READY.test(log), "readiness");
     const keep = `status=$?\nexport -p >"$KV_ENV"; echo "cd '$PWD'" >>"$KV_ENV"\nexit $status`;
-    const child = this.#spawn(machine, `${command}\n${keep}`);
+    const typing = output.some((line) => /password: /i.test(line)) ? "exec <<<correct-horse\n" : "";
+    const child = this.#spawn(machine, `${typing}${command}\n${keep}`);
     let printed = "";
     child.stdout.setEncoding("utf8").on("data", (text) => (printed += text));
     const [status] = await once(child, "close");
@@ -128,7 +139,7 @@ export class Terminal {
 
   #spawn(machine, command) {
     const home = join(this.#directory, `machine-${machine}`);
-    mkdirSync(join(home, "var/lib"), { recursive: true });
+    for (const folder of ["var/lib", "etc/kvd"]) mkdirSync(join(home, folder), { recursive: true });
     const own = Object.entries(process.env).filter(([name]) => !/^ETCD|_proxy$/i.test(name));
     const env = {
       ...Object.fromEntries(own),
@@ -145,8 +156,11 @@ export class Terminal {
     return text
       .replaceAll("10.0.0.", this.#network)
       .replaceAll(/localhost|127\.0\.0\.1/g, this.#network + LOCALHOST)
-      .replaceAll(/(?<![\w.])\/var\/(lib|backups)\//g, `${this.#directory}/machine-${machine}/var/$1/`)
-      .replaceAll(/(?<![\w.])\/(etc\/kvd|mnt\/backups)/g, `${this.#directory}/$1`);
+      .replaceAll(
+        /(?<![\w.])\/(var\/lib\/|var\/backups\/|etc\/kvd)/g,
+        `${this.#directory}/machine-${machine}/$1`,
+      )
+      .replaceAll(/(?<![\w.])\/mnt\/backups/g, `${this.#directory}/mnt/backups`);
   }
 
   #asWritten(text, machine) {
