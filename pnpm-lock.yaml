@@ -127,6 +127,9 @@ importers:
       string-width:
         specifier: 4.2.3
         version: 4.2.3
+      yaml:
+        specifier: 2.9.1
+        version: 2.9.1
       zod:
         specifier: 'catalog:'
         version: 4.6.7

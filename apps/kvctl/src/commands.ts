@@ -1,5 +1,6 @@
 // The command table, in help order.
 
+import { apply } from "./commands/apply.ts";
 import { auth } from "./commands/auth.ts";
 import { backup, restore } from "./commands/backup.ts";
 import { cluster } from "./commands/cluster.ts";
@@ -45,6 +46,7 @@ const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
   exportCommand,
   importCommand,
   diff,
+  apply,
   cluster,
   clusterHealth,
   member,

@@ -21,6 +21,6 @@ export const apply: Command = {
     if (directory === "" || rest.length > 0 || file === undefined)
       throw argumentError("expected one directory and --file");
     const format = fileFormatOf(call.flags.text("format"));
-    await (await import("../apply/lazy.ts")).applyFile(call, { directory, file, format });
+    await (await import("../data/lazy.ts")).applyFile(call, { directory, file, format });
   },
 };

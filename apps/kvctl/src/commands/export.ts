@@ -44,7 +44,7 @@ export const exportCommand: Command = {
     const { client, signal } = session;
     const entries = await exportSubtree(client, root, { quorum: flags.has("quorum"), signal });
     if (format !== "jsonl") {
-      const { formatFile } = await import("../apply/lazy.ts");
+      const { formatFile } = await import("../data/lazy.ts");
       for (const line of await formatFile(entries, format, (text) => printer.warn(text))) printer.line(line);
     }
     for (const entry of entries) {

@@ -2,6 +2,8 @@
 // the bundler would split the code that they share with run.js into two more chunks to load on every run. For
 // the same reason, these modules import session.ts only with `import()`.
 
+export { applyFile } from "../apply/apply.ts";
+export { formatFile } from "../apply/formats.ts";
 export { downloadBackup } from "../backup/download.ts";
 export { restoreFrom } from "../backup/restore.ts";
 export { cutDirectory } from "./cut.ts";
