@@ -57,6 +57,7 @@ async function main(args: readonly string[]): Promise<void> {
     }
     if (flags.get("version")) return print(`${versionLines().join("\n")}\n`);
     if (flags.get("dev") > 0) {
+      flags.checkUnsupported();
       await runDevCluster(flags, print);
       exit(0);
     }

@@ -45,7 +45,9 @@ const EQUIVALENT = `--name=007 --data-dir=/var/lib/größe --snapshot-count=500 
   --listen-client-urls=https://10.0.0.1:2379 --advertise-client-urls=https://10.0.0.1:2379
   --listen-peer-urls=http://10.0.0.1:2380,http://10.0.0.1:7001
   --initial-cluster=007=http://10.0.0.1:2380,b=http://10.0.0.2:2380
-  --cert-file=a.crt --key-file=a.key --client-cert-auth --peer-trusted-ca-file=ca.crt`.split(/\s+/);
+  --cert-file=a.crt --key-file=a.key --client-cert-auth --peer-trusted-ca-file=ca.crt --peer-client-cert-auth`.split(
+  /\s+/,
+);
 
 test.each([
   ["UTF-8", FILE],
@@ -81,6 +83,53 @@ test("the initial cluster defaults to this member at its advertised URLs", async
   expect(configFrom(flags).server.initialCluster).toBe("a=http://10.0.0.1:2380");
 });
 
+test.each([
+  ["{ trusted-ca-file: ca.crt }", true],
+  ["{ trusted-ca-file: ca.crt, client-cert-auth: }", true],
+  ["{ trusted-ca-file: ca.crt, client-cert-auth: false }", false],
+  ["{ cert-file: a.crt }", false],
+])("with the section %s, requiring certificates is %s", async (section, isRequired) => {
+  const { clientTls, peerTls } = configFrom(
+    await read(`client-transport-security: ${section}\npeer-transport-security: ${section}`),
+  );
+
+  expect([clientTls.clientCertAuth, peerTls.clientCertAuth]).toStrictEqual([isRequired, isRequired]);
+});
+
+test("own keys override merged ones, and the first merged mapping overrides the second", async () => {
+  const flags = await read(`x-first: &first { key-file: first }
+client-transport-security: &tls { cert-file: client, key-file: client, trusted-ca-file: client }
+peer-transport-security:
+  cert-file: own
+  <<: [*first, *tls]
+<<: { name: merged }`);
+
+  expect(configFrom(flags)).toMatchObject({
+    server: { name: "merged" },
+    peerTls: { certFile: "own", keyFile: "first", trustedCaFile: "client" },
+  });
+});
+
+test("a whole number may be written as a float, and a name stays text", async () => {
+  const flags = await read("snapshot-count: 1e+06\nelection-timeout: 1.5E3\nmax-wals: 7.0\nname: 1e3");
+
+  expect(configFrom(flags).server).toMatchObject({
+    snapshotCount: 1e6,
+    electionMs: 1500,
+    maxWals: 7,
+    name: "1e3",
+  });
+});
+
+test("settings without an effect are ignored", async () => {
+  const flags = await read(`v2-deprecation: not-yet
+enable-log-rotation: true
+listen-client-urls: https://a:1
+client-transport-security: { auto-tls: true, cert-file: a.crt }`);
+
+  expect(flags.ignored).toStrictEqual(["v2-deprecation", "enable-log-rotation", "auto-tls"]);
+});
+
 test("a takeover keeps requiring certificates despite client-cert-auth: false, as etcd 3 does", async () => {
   const flags = await read(
     "take-over-v3-data: true\nclient-transport-security: { trusted-ca-file: ca.crt, client-cert-auth: false }",
@@ -102,8 +151,15 @@ describe("errors", () => {
     ["peer-cert-file: a", ":1: peer-cert-file: not a top-level key; indent it as cert-file under peer-"],
     ["client-transport-security: true", ":1: client-transport-security: expected indented keys"],
     ["peer-transport-security:\n  certfile: a", ":2: peer-transport-security.certfile: unknown key; did you"],
-    ["peer-transport-security:\n  auto-tls: on", ":2: peer-transport-security.auto-tls: not supported: kvd"],
+    [
+      "peer-transport-security:\n  auto-tls: on\nlisten-peer-urls: https://a:1",
+      ":2: peer-transport-security.auto-tls: not supported: kvd",
+    ],
     ["cipher-suites: [A]\npeer-transport-security: { cert-file: a }", ":1: cipher-suites: not supported"],
+    ["snapshot-count: 10.000", ':1: snapshot-count: invalid value "10.000": expected a whole number'],
+    ["snapshot-count: 1.25e1", "expected a whole number"],
+    ["name: a\n<<: b", ":2: <<: expected a mapping"],
+    ["x-a: &a { <<: *a }", ":1: <<: circular"],
     ["config-file: other.yml", ":1: config-file: allowed only on the command line"],
     ["name: a\n\tdebug: true", ": invalid YAML"],
     ["name:a\ndebug: true", ':1: invalid YAML: expected "key: value"'],

@@ -3,10 +3,11 @@
 // member, and a misplaced `client-cert-auth` would leave the cluster open.
 
 import { z } from "zod";
+import type { KvdError } from "../errors.ts";
 import { applyBaseDir } from "./base-dir.ts";
 import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FlagSet, quote } from "./flag-set.ts";
-import { isListSchema } from "./flag-values.ts";
+import { isListSchema, isNumberSchema } from "./flag-values.ts";
 import { FLAGS, isFlag, SETTING_NAMES } from "./flags.ts";
 import { nearest } from "./suggest.ts";
 import { invalidConfigFile, readYamlFile } from "./yaml-file.ts";
@@ -14,6 +15,9 @@ import type { YamlEntry } from "./yaml-file.ts";
 
 const CLIENT_SECTION = "client-transport-security";
 const PEER_SECTION = "peer-transport-security";
+
+/** As in Compose, a top-level key with this prefix only holds YAML anchors. */
+const EXTENSION_PREFIX = "x-";
 
 const TLS_KEYS = ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"];
 
@@ -40,6 +44,9 @@ const SECTIONS: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
 const YAML_TRUE = /^(?:y|yes|on)$/i;
 const YAML_FALSE = /^(?:n|no|off|false)$/i;
 
+/** A whole number as Helm and other JSON-based tools write it. `10.000` is excluded: it may mean ten thousand. */
+const FLOAT = /^\d+(?:\.0|(?:\.\d+)?e\+?\d+)$/i;
+
 const single = z.string({ error: "expected a single value" });
 const list = z
   .union([z.string(), z.array(z.string()).transform((items) => items.join(","))], {
@@ -54,23 +61,19 @@ const list = z
  * @throws {KvdError} `E_CONFIG_FILE`, with the file, line and key of the first error.
  */
 export async function readConfigFile(path: string): Promise<FlagSet> {
-  const entries = applyBaseDir(await readYamlFile(path), path);
+  const all = applyBaseDir(await readYamlFile(path), path);
+  const entries = all.filter(({ key }) => !key.startsWith(EXTENSION_PREFIX));
   // A template that rendered nothing must not start an empty member with the defaults.
   if (entries.length === 0) throw invalidConfigFile(`${path}: file has no settings`);
   const flags = new FlagSet();
   flags.set("config-file", path);
   rejectDuplicates(entries);
-  const cipherSuites = entries.find((entry) => entry.key === "cipher-suites" && !isEmpty(entry));
-  for (const entry of entries.filter((one) => one !== cipherSuites)) {
+  for (const entry of entries) {
     const section = SECTIONS.get(entry.key);
     if (section !== undefined) setSection(flags, entry, section);
     else if (!isEmpty(entry)) setFlag(flags, topLevelFlag(entry), entry);
   }
-  if (cipherSuites === undefined) return flags;
-  // etcd 3.6's sample file lists cipher suites, which restrict nothing until a certificate is set.
-  if (flags.isSet("cert-file") || flags.isSet("peer-cert-file"))
-    setFlag(flags, cipherSuites.key, cipherSuites);
-  else flags.ignored.push(cipherSuites.key);
+  flags.checkUnsupported();
   return flags;
 }
 
@@ -116,7 +119,7 @@ function setFlag(flags: FlagSet, name: string, entry: YamlEntry): void {
   const text = flagText(name, entry);
   if (isEtcd3Flag(name)) {
     const substitute = substituteFor(name, text);
-    if (substitute !== null) reject(entry, `not supported: ${substitute}`);
+    if (substitute !== null) flags.addUnsupported(name, errorAt(entry, `not supported: ${substitute}`));
     flags.ignored.push(name);
     return;
   }
@@ -125,9 +128,6 @@ function setFlag(flags: FlagSet, name: string, entry: YamlEntry): void {
     if (text !== "false") flags.ignored.push(name);
     return;
   }
-  // The sample also spells out this default, and etcd 3 requires certificates regardless if a CA is set.
-  // Treating it as an explicit opt-out would open a cluster that kvd takes over.
-  if (name.endsWith("client-cert-auth") && text === "false") return;
   const problem = flags.set(name, text, `${entry.location}: ${entry.key}`);
   if (problem === null) return;
   const expected = isBoolean(name) ? "expected true or false" : "expected a whole number";
@@ -140,6 +140,8 @@ function flagText(name: string, entry: YamlEntry): string {
   const { data: text, error } = (isList ? list : single).safeParse(entry.value);
   if (error !== undefined) reject(entry, error.issues[0]?.message ?? "invalid value");
   if (text.includes("\uFFFD")) reject(entry, "value is not valid UTF-8");
+  const isFloat = isFlag(name) && isNumberSchema(FLAGS[name].schema) && FLOAT.test(text);
+  if (isFloat && Number.isSafeInteger(Number(text))) return String(Number(text));
   if (!isBoolean(name)) return text;
   if (YAML_TRUE.test(text)) return "true";
   return YAML_FALSE.test(text) ? "false" : text;
@@ -153,6 +155,10 @@ function rejectUnknown(entry: YamlEntry, suggestion: string | null): never {
   return reject(entry, suggestion === null ? "unknown key" : `unknown key; did you mean ${suggestion}?`);
 }
 
-function reject({ location, key }: YamlEntry, reason: string): never {
-  throw invalidConfigFile(`${location}: ${key}: ${reason}`);
+function reject(entry: YamlEntry, reason: string): never {
+  throw errorAt(entry, reason);
+}
+
+function errorAt({ location, key }: YamlEntry, reason: string): KvdError {
+  return invalidConfigFile(`${location}: ${key}: ${reason}`);
 }

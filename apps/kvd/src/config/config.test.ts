@@ -46,6 +46,7 @@ test("uses etcd's defaults without flags", () => {
     },
     listenPeerUrls: ["http://localhost:2380", "http://localhost:7001"],
     listenClientUrls: ["http://localhost:2379", "http://localhost:4001"],
+    listenMetricsUrls: [],
     rootPasswordFile: "",
     clientCertUser: false,
     auditLog: { path: "", prefixes: [] },

@@ -48,6 +48,8 @@ export interface KvdConfig {
   readonly server: ServerConfig<"auto">;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
+  /** Listeners that serve only probes and metrics. */
+  readonly listenMetricsUrls: readonly string[];
   /** The file that holds a new root password, or "" for none. */
   readonly rootPasswordFile: string;
   /** Origins allowed by CORS. */
@@ -109,6 +111,7 @@ const DEFAULT_SNAPSHOT_COUNT = 10_000;
  * @throws {KvdError} `E_VERIFY` for conflicting flags, `E_UNSUPPORTED` for features that kvd lacks.
  */
 export function configFrom(flags: FlagSet): KvdConfig {
+  flags.checkUnsupported();
   if (BOOTSTRAP_FLAGS.filter((name) => flags.isSet(name)).length > 1) {
     throw verifyError(
       'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"' +
@@ -168,6 +171,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     server,
     listenPeerUrls,
     listenClientUrls,
+    listenMetricsUrls: flags.get("listen-metrics-urls"),
     rootPasswordFile: flags.get("root-password-file"),
     cors: flags.get("cors"),
     hostWhitelist: flags.get("host-whitelist"),
@@ -389,14 +393,18 @@ function tlsFilesOf(flags: FlagSet, prefix: FlagPrefix): TlsFiles {
 }
 
 /**
- * Whether listeners require client certificates. etcd 3.4 requires them whenever a trusted CA file is set,
- * and etcd 2.3 only with `--client-cert-auth`. A member that replaces etcd 3.4 follows its rule unless the
- * flag is set explicitly, so that a takeover does not open the cluster.
+ * Whether listeners require client certificates. etcd 3 requires them whenever a trusted CA file is set, and
+ * etcd 2.3 only with `--client-cert-auth`. Unless that flag is set, etcd 3's rule applies to its file format and
+ * to a member that replaces it.
  */
 function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
-  if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
+  const hasCa = flags.get(`${prefix}trusted-ca-file`) !== "";
+  const isFile = flags.get("config-file") !== "";
   const replacesEtcd3 = flags.get("take-over-v3-data") || flags.get("etcd3-peers");
-  return replacesEtcd3 && flags.get(`${prefix}trusted-ca-file`) !== "";
+  // etcd's sample file spells out `client-cert-auth: false`, which must not open a cluster that kvd takes over.
+  if (hasCa && isFile && replacesEtcd3) return true;
+  if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
+  return hasCa && (isFile || replacesEtcd3);
 }
 
 /**

@@ -3,9 +3,14 @@ import { recordingLogger } from "../log/recording-logger.test.support.ts";
 import { setFlagsFromEnvironment } from "./environment.ts";
 import { FlagSet } from "./flag-set.ts";
 
-function read(variable: string, value: string): readonly string[] {
+const HTTPS = ["--listen-client-urls=https://a:1", "--listen-peer-urls=https://a:2"];
+
+function read(variable: string, value: string, args: readonly string[] = HTTPS): readonly string[] {
   const lines: string[] = [];
-  setFlagsFromEnvironment(new FlagSet(), { [variable]: value }, recordingLogger(lines));
+  const flags = new FlagSet();
+  flags.parse(args);
+  setFlagsFromEnvironment(flags, { [variable]: value }, recordingLogger(lines));
+  flags.checkUnsupported();
   return lines;
 }
 
@@ -32,10 +37,22 @@ test.each([
 test.each([
   ["ETCD_AUTO_TLS", "False"],
   ["ETCD_TLS_MIN_VERSION", "TLS1.2"],
-  ["ETCD_LISTEN_METRICS_URLS", "http://127.0.0.1:2381"],
   ["ETCD_QUOTA_BACKEND_BYTES", "1"],
 ])("%s=%s is ignored with a warning", (variable, value) => {
   expect(read(variable, value)).toStrictEqual([expect.stringContaining(variable)]);
+});
+
+test.each([
+  ["ETCD_CIPHER_SUITES", []],
+  ["ETCD_AUTO_TLS", []],
+  ["ETCD_AUTO_TLS", [...HTTPS, "--cert-file=a"]],
+  ["ETCD_PEER_AUTO_TLS", [...HTTPS, "--peer-cert-file=a"]],
+])("%s has no effect with %j, and causes only a warning", (variable, args) => {
+  expect(read(variable, "true", args)).toStrictEqual([expect.stringContaining(variable)]);
+});
+
+test("the peer certificate does not replace a generated client certificate", () => {
+  expect(() => read("ETCD_AUTO_TLS", "true", [...HTTPS, "--peer-cert-file=a"])).toThrow("not supported");
 });
 
 test("an empty variable counts as unset", () => {

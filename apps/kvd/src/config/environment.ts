@@ -4,7 +4,7 @@
 import { KvdError } from "../errors.ts";
 import { quote, warnIgnoredFlag } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
-import { isEtcd3Flag, isSafeToIgnore, substituteFor } from "./etcd3-flags.ts";
+import { isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { COMMAND_FLAGS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { Logger } from "../log/logger.ts";
 import { nearest } from "./suggest.ts";
@@ -18,7 +18,6 @@ const VARIABLE_FLAGS = Object.keys(FLAGS).filter((name) => !COMMAND_FLAGS.includ
  * Sets the flags that were not given on the command line from their variables, and logs what it used.
  *
  * @throws {KvdError} `E_ENVIRONMENT` for a bad value; of several, the last in the order of the flags' names.
- * `E_UNSUPPORTED` for a variable of etcd 3 that is unsafe to ignore.
  */
 export function setFlagsFromEnvironment(
   flags: FlagSet,
@@ -60,7 +59,7 @@ export function setFlagsFromEnvironment(
     if (shadowed.has(variable)) {
       logger.info(`recognized environment variable ${variable}, but unused: shadowed by corresponding flag `);
     } else if (!known.has(variable)) {
-      problem ??= unsupportedError(variable, value);
+      noteIfUnsupported(flags, variable, value);
       const shown = SECRET.test(variable) ? variable : `${variable}=${value}`;
       const hint = hintFor(variable, value);
       logger.warn(`unrecognized environment variable ${shown}`, {
@@ -82,15 +81,16 @@ const SECRET = /PASS|SECRET|TOKEN|CREDENTIAL/;
 /** Some etcd container images enable authentication when this variable is set. */
 const IMAGE_ROOT_PASSWORD = "ETCD_ROOT_PASSWORD";
 
-/** Returns an error if ignoring the variable would change the data that is served or weaken security. */
-function unsupportedError(variable: string, value: string): KvdError | null {
+/** Records the variable if ignoring it could change the data that is served or weaken security. */
+function noteIfUnsupported(flags: FlagSet, variable: string, value: string): void {
   const name = flagOf(variable);
-  if (!isEtcd3Flag(name) || isSafeToIgnore(name)) return null;
-  const substitute = substituteFor(name, value);
-  if (substitute === null) return null;
-  return new KvdError("E_UNSUPPORTED", `${variable} is not supported: ${substitute}`, {
-    fields: { code: "unsupported-setting" },
-  });
+  const substitute = isEtcd3Flag(name) ? substituteFor(name, value) : null;
+  if (substitute === null) return;
+  const fields = { code: "unsupported-setting" };
+  flags.addUnsupported(
+    name,
+    new KvdError("E_UNSUPPORTED", `${variable} is not supported: ${substitute}`, { fields }),
+  );
 }
 
 /** Suggests an alternative to an unrecognized variable. */

@@ -1,5 +1,5 @@
 // Flags that etcd 3 added, so that an etcd 3.4 command line also starts kvd. Most tune features that kvd
-// lacks and are ignored. Flags that operators rely on for access control or monitoring prevent startup.
+// lacks and are ignored. Flags that operators rely on for access control prevent startup.
 
 import { boolean } from "./flag-values.ts";
 
@@ -10,9 +10,13 @@ const IGNORED = [
   "auto-compaction-retention",
   "backend-batch-interval",
   "backend-batch-limit",
+  "backend-bbolt-freelist-type",
   "bcrypt-cost",
   "enable-grpc-gateway",
+  "enable-log-rotation",
   "experimental-backend-bbolt-freelist-type",
+  "experimental-compact-hash-check-enabled",
+  "experimental-compact-hash-check-time",
   "experimental-compaction-batch-limit",
   "experimental-corrupt-check-time",
   "experimental-enable-lease-checkpoint",
@@ -20,6 +24,7 @@ const IGNORED = [
   "experimental-initial-corrupt-check",
   "experimental-peer-skip-client-san-verification",
   "experimental-warning-apply-duration",
+  "experimental-warning-unary-request-duration",
   "experimental-watch-progress-notify-interval",
   "grpc-keepalive-interval",
   "grpc-keepalive-min-time",
@@ -28,6 +33,7 @@ const IGNORED = [
   "log-level",
   "log-output",
   "log-outputs",
+  "log-rotation-config-json",
   "logger",
   "max-concurrent-streams",
   "max-request-bytes",
@@ -36,7 +42,10 @@ const IGNORED = [
   "pre-vote",
   "quota-backend-bytes",
   "self-signed-cert-validity",
+  "socket-reuse-address",
+  "socket-reuse-port",
   "unsafe-no-fsync",
+  "v2-deprecation",
 ];
 
 const CRL = "kvd does not read CRLs; to revoke a certificate, rotate the CA";
@@ -54,8 +63,6 @@ const UNSUPPORTED: Readonly<Record<string, string>> = {
   "discovery-token": V3_DISCOVERY,
   "experimental-enable-v2v3":
     "use --gateway to serve the v2 API from etcd 3, and copy the existing keys with kvctl export and kvctl import",
-  "listen-metrics-urls":
-    "kvd serves /metrics and /health on the client URLs. Every client URL also serves keys, so bind an additional http URL to 127.0.0.1 only",
   "peer-auto-tls": "kvd does not generate certificates; set --peer-cert-file and --peer-key-file",
   "peer-cert-allowed-cn": NAMES,
   "peer-cert-allowed-hostname": NAMES,
@@ -68,6 +75,8 @@ const UNSUPPORTED: Readonly<Record<string, string>> = {
 const BOOLEANS: ReadonlySet<string> = new Set([
   "auto-tls",
   "enable-grpc-gateway",
+  "enable-log-rotation",
+  "experimental-compact-hash-check-enabled",
   "experimental-enable-lease-checkpoint",
   "experimental-enable-lease-checkpoint-persist",
   "experimental-initial-corrupt-check",
@@ -75,8 +84,12 @@ const BOOLEANS: ReadonlySet<string> = new Set([
   "initial-election-tick-advance",
   "peer-auto-tls",
   "pre-vote",
+  "socket-reuse-address",
+  "socket-reuse-port",
   "unsafe-no-fsync",
 ]);
+
+const TLS_SETTING = /tls|cipher|crl|cert/;
 
 const ALL_NAMES: ReadonlySet<string> = new Set([...IGNORED, ...Object.keys(UNSUPPORTED)]);
 
@@ -101,7 +114,17 @@ export function substituteFor(name: string, value: string): string | null {
   return UNSUPPORTED[name] ?? null;
 }
 
-/** Whether ignoring an unsupported flag can neither change the data that is served nor weaken security. */
-export function isSafeToIgnore(name: string): boolean {
-  return name === "listen-metrics-urls";
+/**
+ * Whether an unsupported flag would change anything in etcd, given the other settings. TLS settings do nothing
+ * without TLS, and etcd generates a certificate only for https URLs that have none.
+ */
+export function hasEffect(name: string, settings: ReadonlyMap<string, string>): boolean {
+  const matches = (flag: RegExp, value: RegExp): boolean =>
+    [...settings].some(([key, text]) => flag.test(key) && value.test(text));
+  const usesTls = matches(/-urls$|^initial-cluster$|^gateway$/, /https:/i) || matches(/cert-file$/, /./);
+  if (name === "auto-tls")
+    return matches(/^listen-(?:client|metrics)-urls$/, /https:/i) && !matches(/^cert-file$/, /./);
+  if (name === "peer-auto-tls")
+    return matches(/peer-urls$|^initial-cluster$/, /https:/i) && !matches(/^peer-cert-file$/, /./);
+  return usesTls || !TLS_SETTING.test(name);
 }

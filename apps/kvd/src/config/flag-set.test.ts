@@ -138,9 +138,9 @@ describe("an etcd 3.4 command line", () => {
     ["--auto-tls=T"],
     ["--client-crl-file=false"],
     ["--peer-cert-allowed-cn=member"],
-    ["--listen-metrics-urls", "http://127.0.0.1:2381"],
-  ])("is rejected if it uses the unsupported flag %s", (...args) => {
-    expect(() => parsed(...args)).toThrow(
+  ])("is rejected if it uses TLS and the unsupported flag %s", (...args) => {
+    expect(() => parsed(...args).checkUnsupported()).not.toThrow();
+    expect(() => parsed(...args, "--listen-client-urls=https://a:1").checkUnsupported()).toThrow(
       expect.objectContaining({ code: "E_USAGE", hint: expect.any(String) }),
     );
   });

@@ -4,7 +4,7 @@
 import { KvdError } from "../errors.ts";
 import type { Logger } from "../log/logger.ts";
 import { nearest } from "./suggest.ts";
-import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
+import { hasEffect, isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { FlagName, FlagValue } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
@@ -13,6 +13,8 @@ import type { ConfigWarning } from "./types.ts";
 export class FlagSet {
   readonly #texts = new Map<FlagName, string>();
   readonly #origins = new Map<FlagName, string>();
+  /** The unsupported etcd 3 settings, each with the error that names its source. */
+  readonly #unsupported = new Map<string, KvdError>();
   /** The ignored flags that were set, in order. */
   readonly ignored: string[] = [];
   /** Warnings about arguments that parse but look like mistakes, for the caller to log. */
@@ -60,6 +62,16 @@ export class FlagSet {
     this.#texts.set(name, value);
     if (origin !== undefined) this.#origins.set(name, origin);
     return null;
+  }
+
+  /** Records an unsupported etcd 3 setting for {@link checkUnsupported}. */
+  addUnsupported(name: string, error: KvdError): void {
+    this.#unsupported.set(name, error);
+  }
+
+  /** Throws the error of the first unsupported setting that has an effect. Call it once all flags are set. */
+  checkUnsupported(): void {
+    for (const [name, error] of this.#unsupported) if (hasEffect(name, this.#texts)) throw error;
   }
 
   /**
@@ -116,7 +128,8 @@ export class FlagSet {
 
   #ignoreEtcd3Flag(name: string, value: string): void {
     const substitute = substituteFor(name, value);
-    if (substitute !== null) throw usageError(`etcd 3 flag -${name} is not supported`, substitute);
+    if (substitute !== null)
+      this.addUnsupported(name, usageError(`etcd 3 flag -${name} is not supported`, substitute));
     this.ignored.push(name);
   }
 

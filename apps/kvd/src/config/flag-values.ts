@@ -128,3 +128,8 @@ export const ipAddress = z.string().transform((address, context) => {
 export function isListSchema(schema: unknown): boolean {
   return [urlList, optionalUrlList, origins, hostNames, keyPrefixes].some((one) => one === schema);
 }
+
+/** Whether the schema parses a whole number. */
+export function isNumberSchema(schema: unknown): boolean {
+  return [unsigned, positive, integer].some((one) => one === schema);
+}

@@ -67,6 +67,11 @@ const TABLE = {
     DEFAULT_CLIENT_URLS,
     "comma-separated URLs to listen on for client traffic",
   ),
+  "listen-metrics-urls": member(
+    optionalUrlList,
+    "",
+    "comma-separated URLs that serve only /metrics, /health, /livez and /readyz",
+  ),
   "max-snapshots": member(unsigned, "5", "number of snapshot files to retain; 0 retains all"),
   "max-wals": member(unsigned, "5", "number of WAL files to retain; 0 retains all"),
   "watch-history-bytes": member(
@@ -189,7 +194,7 @@ const TABLE = {
   "client-cert-auth": security(
     boolean,
     "false",
-    "require client certificates (mTLS); implied by --trusted-ca-file with --take-over-v3-data or --etcd3-peers",
+    "require client certificates (mTLS); implied by --trusted-ca-file with --config-file, --take-over-v3-data or --etcd3-peers",
   ),
   "client-cert-user": security(
     boolean,
@@ -207,7 +212,7 @@ const TABLE = {
   "peer-client-cert-auth": security(
     boolean,
     "false",
-    "require peer certificates (mTLS); implied by --peer-trusted-ca-file with --take-over-v3-data or --etcd3-peers",
+    "require peer certificates (mTLS); implied by --peer-trusted-ca-file with --config-file, --take-over-v3-data or --etcd3-peers",
   ),
   "peer-trusted-ca-file": security(text, "", "path to the CA bundle that verifies peer certificates"),
   "peer-ca-file": security(

@@ -3,7 +3,7 @@
 
 import { createReadStream } from "node:fs";
 import { buffer } from "node:stream/consumers";
-import type { YAMLMap } from "yaml";
+import type { Pair, YAMLMap } from "yaml";
 import { KvdError } from "../errors.ts";
 import { isSystemError } from "../log/system-error.ts";
 import { decodeText } from "./text-file.ts";
@@ -21,6 +21,9 @@ export interface YamlEntry {
 
 /** etcd's commented sample has 4 KiB. The limit stops kvd from reading a database or a device by mistake. */
 const FILE_MAX_BYTES = 1_048_576;
+const MERGE_KEY = "<<";
+/** Bounds the work for merges that are circular or multiply each other. */
+const MERGES_MAX = 100;
 const NULL = /^(?:~|null|Null|NULL|)$/;
 /** Replaces the library's messages that do not help someone who edits a settings file. */
 const REASONS: Readonly<Record<string, string>> = {
@@ -61,12 +64,30 @@ export async function readYamlFile(path: string): Promise<readonly YamlEntry[]> 
     if (node.type === "PLAIN") return NULL.test(value) ? null : value;
     return node.type?.startsWith("BLOCK") === true ? value.trimEnd() : value;
   };
+  const keyOf = ({ key }: Pair): string => String(isScalar(key) ? key.value : key);
+  let mergeCount = 0;
+  /** Expands merge keys. A mapping's own keys override merged ones, and earlier sources override later ones. */
+  const pairsOf = (map: YAMLMap): readonly Pair[] => {
+    let pairs: readonly Pair[] = map.items.filter((pair) => keyOf(pair) !== MERGE_KEY);
+    for (const merge of map.items.filter((pair) => keyOf(pair) === MERGE_KEY)) {
+      const at = `${locate(offsetOf(merge.key))}: ${MERGE_KEY}`;
+      const value = resolve(merge.value);
+      for (const source of isSeq(value) ? value.items.map(resolve) : [value]) {
+        if (!isMap(source)) throw invalidConfigFile(`${at}: expected a mapping or a list of mappings`);
+        if (++mergeCount > MERGES_MAX)
+          throw invalidConfigFile(`${at}: circular, or over ${MERGES_MAX} merges`);
+        const taken = new Set(pairs.map(keyOf));
+        pairs = pairs.concat(pairsOf(source).filter((pair) => !taken.has(keyOf(pair))));
+      }
+    }
+    return pairs;
+  };
   const entriesOf = (map: YAMLMap, isNested: boolean): readonly YamlEntry[] =>
-    map.items.map((pair) => {
+    pairsOf(map).map((pair) => {
       const node = resolve(pair.value);
       const entries = isMap(node) && !isNested ? entriesOf(node, true) : null;
       const value = isSeq(node) ? node.items.map((item) => scalarOf(resolve(item))) : scalarOf(node);
-      const key = isScalar(pair.key) ? String(pair.key.value) : String(pair.key);
+      const key = keyOf(pair);
       return { key, location: locate(offsetOf(pair.key)), value: entries === null ? value : null, entries };
     });
 
