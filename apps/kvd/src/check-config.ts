@@ -10,7 +10,7 @@ import { KvdError } from "./errors.ts";
 import { checkPort } from "./http/listeners.ts";
 import type { Logger } from "./log/logger.ts";
 import { hasWal, inspectDataDir, rejectUnexpandedPath } from "./member/data-dir.ts";
-import type { TlsKind } from "./tls/load.ts";
+import { checkKeyPairPresent, type TlsKind } from "./tls/load.ts";
 import { Certificates } from "./tls/reloader.ts";
 
 /**
@@ -21,6 +21,10 @@ import { Certificates } from "./tls/reloader.ts";
 export async function checkConfig(config: KvdConfig, logger: Logger): Promise<void> {
   const { server, gateway } = config;
   for (const { message, ...fields } of config.warnings) logger.warn(message, fields);
+  for (const url of config.listenMetricsUrls) {
+    checkPort(url);
+    checkKeyPairPresent("client", config.clientTls, url);
+  }
   await checkListeners("client", config.clientTls, config.listenClientUrls, logger);
   if (gateway !== null) {
     await readPassword(gateway.passwordFile, "gateway-password-file");

@@ -50,6 +50,7 @@ test("uses etcd's defaults without flags", () => {
     rootPasswordFile: "",
     clientCertUser: false,
     auditLog: { path: "", prefixes: [] },
+    consulApi: false,
     cors: [],
     hostWhitelist: ["*"],
     ui: "on",

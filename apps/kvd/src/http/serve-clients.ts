@@ -8,6 +8,7 @@ import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
 import { InflightWrites } from "./inflight-writes.ts";
 import { Listeners } from "./listeners.ts";
+import { serveMetrics } from "./metrics-listeners.ts";
 import { withRequestLog } from "./request-log.ts";
 
 /** The drain time if clients have another server to go to. Clients that send more often lose no request. */
@@ -20,6 +21,8 @@ interface ServeOptions {
   /** The client certificates, which are reloaded from now on. The caller closes them. */
   readonly certificates: Certificates;
   readonly onReload?: () => void;
+  /** The handler for the metrics URLs. Default: the clients' handler. */
+  readonly metricsHandler?: HttpHandler;
   readonly limit: ConnectionLimit;
   readonly logger: Logger;
   readonly requestLogger: Logger;
@@ -31,11 +34,32 @@ interface ServeOptions {
 export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;
 
 /**
- * Serves `handler` on the client URLs, with CORS, origin and host checks, and request logging.
+ * Serves `handler` on the client URLs, and its probes and metrics on the metrics URLs.
  *
  * @throws {KvdError} `E_LISTEN`, `E_TLS`
  */
 export async function serveClients(
+  config: KvdConfig,
+  handler: HttpHandler,
+  options: ServeOptions,
+): Promise<ClientListeners> {
+  const { certificates, onReload, metricsHandler = handler } = options;
+  const metrics = await serveMetrics(config, metricsHandler, options);
+  const clients = await serveClientUrls(config, handler, {
+    ...options,
+    onReload() {
+      if (certificates.listen !== null) metrics.useCertificates(certificates.listen);
+      onReload?.();
+    },
+  });
+  return {
+    ...clients,
+    close: async (graceMs) => void (await Promise.all([clients.close(graceMs), metrics.close()])),
+  };
+}
+
+/** Adds CORS, origin and host checks, and request logging. */
+async function serveClientUrls(
   { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
   handler: HttpHandler,
   { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit }: ServeOptions,
