@@ -33,6 +33,7 @@ const CONFLICTING_FLAGS = new Set([
   "data-dir",
   "wal-dir",
   "listen-peer-urls",
+  "listen-metrics-urls",
   "config-file",
   "check-config",
 ]);

@@ -12,6 +12,7 @@ import { openConnectionLimits } from "../process/fd-limit.ts";
 import { peerUrlsForProxy } from "../discovery/initial-cluster.ts";
 import { serveClients } from "../http/serve-clients.ts";
 import type { Logger } from "../log/logger.ts";
+import { withProxyMetrics } from "../metrics/proxy.ts";
 import { ClusterFile } from "./cluster-file.ts";
 import { ProxyEndpoints } from "./endpoints.ts";
 import { proxyHandler } from "./proxy-handler.ts";
@@ -57,6 +58,7 @@ export async function startProxy(config: KvdConfig, logger: Logger): Promise<Run
   const handler = proxyHandler({ endpoints, upstream, isReadonly, logger: proxyLog });
   const clients = await serveClients(config, handler, {
     certificates: clientTls,
+    metricsHandler: withProxyMetrics(handler, [clientTls, peerTls]),
     limit,
     // Scripts wait for `etcdmain: proxy: listening for client requests on …`.
     logger: logger.child({ pkg: "etcdmain: proxy" }),
