@@ -1,10 +1,11 @@
 // `register` keeps a key with the client's registration recipe while a service runs and passes its health check.
-// An outage of the cluster never stops the service.
+// An outage of the cluster never stops the service. The key has a lease if the cluster grants one, because keys
+// with a TTL all expire at the end of a long quorum loss, and a load balancer would briefly have no backends.
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { ClientError, EtcdError, register } from "@kv/client";
-import type { Registration } from "@kv/client";
+import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
+import type { Client, Lease, Registration } from "@kv/client";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { bareMessage } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
@@ -64,6 +65,7 @@ class Registrar implements AsyncDisposable {
   readonly #call: Call;
   readonly #entry: Entry;
   #session: Session | null = null;
+  #lease: Lease | null = null;
   #hasRegistered = false;
   /** The last warning, which is not repeated. */
   #warning: string | null = null;
@@ -109,45 +111,79 @@ class Registrar implements AsyncDisposable {
     await this.#session?.[Symbol.asyncDispose]();
   }
 
-  /** Keeps the key until `signal` aborts. */
+  /** Keeps the key until `signal` aborts, and then deletes it. */
   async #hold(signal: AbortSignal): Promise<void> {
-    const { key, value, ttl } = this.#entry;
+    let registration: Registration | null = null;
     while (!signal.aborted) {
       try {
         // Do not let a hung connection attempt delay the service's shutdown.
         const session = await untilAborted(this.connect(), signal);
-        if (session !== null)
-          await this.#keep(await register(session.client, key, value, { ttl, signal }), signal);
+        if (session !== null) {
+          if (registration !== null) await this.#checkNotTaken(session.client, signal);
+          registration = await this.#register(session.client, signal);
+          const ended = AbortSignal.any([signal, registration.signal]);
+          if (!ended.aborted) await once(ended, "abort");
+          registration.signal.throwIfAborted();
+        }
       } catch (error) {
-        if (signal.aborted) return;
-        const code = error instanceof ClientError ? error.code : null;
-        if (code === "E_TAKEN")
-          throw new KvctlError("E_COMMAND", `Error:  ${bareMessage(error)}`, { exitCode: ExitCode.Lost });
-        // A first rejection is a configuration error. A later one, as after a role change, must not stop every
-        // instance of a service.
-        if (!this.#hasRegistered && code !== "E_LOST") throw error;
+        if (signal.aborted) break;
+        if (this.#isFatal(error)) throw error;
         this.#warn(`${bareMessage(error)}; retrying`);
       }
       await delay(RETRY_INTERVAL_MS, null, { signal }).catch(() => undefined); // the loop exits after an abort
     }
+    await this.#withdraw(registration);
   }
 
-  /** Deletes the key when `signal` aborts. Throws if the registration fails first. */
-  async #keep(registration: Registration, signal: AbortSignal): Promise<void> {
-    const { key, ttl } = this.#entry;
-    this.#hasRegistered = true;
-    if (this.#warning !== null) this.#call.printer.error(`${key} is registered`);
+  /**
+   * A first rejection is a configuration error. A later one, as after a role change, must not stop every instance
+   * of a service.
+   */
+  #isFatal(error: unknown): boolean {
+    if (error instanceof EtcdError) return !error.outcomeUnknown && !this.#hasRegistered;
+    return !(error instanceof ClientError) || error.code === "E_CONFIG";
+  }
+
+  /** Keeps two instances with the same key from overwriting each other in turns. */
+  async #checkNotTaken({ keys }: Client, signal: AbortSignal): Promise<void> {
+    const { key, value } = this.#entry;
+    const found = await keys.find(key, { quorum: true, signal }).catch((error: unknown) => {
+      // A role may have write permission without read permission.
+      if (error instanceof EtcdError && error.errorCode === EtcdErrorCode.Unauthorized) return null;
+      throw error;
+    });
+    if (found === null || found.node.value === value.toWellFormed()) return;
+    const message = `Error:  ${key} was overwritten by another client`;
+    throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.Lost });
+  }
+
+  async #register(client: Client, signal: AbortSignal): Promise<Registration> {
+    const { key, value, ttl } = this.#entry;
+    // A lost lease is not revoked: after an outage, it keeps the key until the new lease takes over.
+    if (this.#lease?.ended.aborted !== false) {
+      this.#lease = await client.lease({ ttl, signal }).catch((error: unknown) => {
+        if (error instanceof EtcdError && !error.outcomeUnknown) return null; // as at level 0 and on etcd
+        throw error;
+      });
+    }
+    const lifetime = this.#lease === null ? { ttl } : { lease: this.#lease };
+    const registration = await register(client, key, value, { ...lifetime, signal });
+    if (this.#warning !== null) this.#call.printer.error(`${key}: registered`);
     this.#warning = null;
-    const ended = AbortSignal.any([signal, registration.signal]);
-    if (!ended.aborted) await once(ended, "abort");
-    registration.signal.throwIfAborted();
-    await registration.close({ signal: AbortSignal.timeout(WITHDRAW_TIMEOUT_MS) }).catch((error: unknown) => {
-      this.#call.printer.warn(`cannot delete ${key}, which expires within ${ttl} s: ${bareMessage(error)}`);
+    this.#hasRegistered = true;
+    return registration;
+  }
+
+  async #withdraw(registration: Registration | null): Promise<void> {
+    const { key, ttl } = this.#entry;
+    const limit = { signal: AbortSignal.timeout(WITHDRAW_TIMEOUT_MS) };
+    await Promise.all([registration?.close(limit), this.#lease?.revoke(limit)]).catch((error: unknown) => {
+      this.#call.printer.warn(`cannot delete ${key}, which expires after ${ttl} s: ${bareMessage(error)}`);
     });
   }
 
   #warn(reason: string): void {
-    if (reason !== this.#warning) this.#call.printer.warn(`${this.#entry.key} is not registered: ${reason}`);
+    if (reason !== this.#warning) this.#call.printer.warn(`${this.#entry.key}: ${reason}`);
     this.#warning = reason;
   }
 }
