@@ -172,6 +172,14 @@ groups:
           description: "The members' state hashes differ at the same raft index."
           runbook_url: "docs/operate/alerts.md#kvdstatemismatch"
 
+      - alert: KvdAuditRecordsDropped
+        expr: increase(kv_audit_records_dropped_total{job="kvd"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Audit log is incomplete"
+          description: "{{ $labels.instance }} dropped audit records in the last 10 minutes."
+          runbook_url: "docs/operate/alerts.md#kvdauditrecordsdropped"
+
       - alert: KvdGatewayUnhealthy
         expr: kv_gateway_healthy{job="kvd"} == 0
         for: 1m

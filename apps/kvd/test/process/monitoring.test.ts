@@ -125,6 +125,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ["KvdStateMismatch", (name) => (name === "kv_state_mismatch" ? 1 : undefined)],
     ["KvdDiskFull", (name) => (name === "kv_disk_free_bytes" ? 1e8 : undefined)],
     ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
+    ["KvdAuditRecordsDropped", (name, n) => (name === "kv_audit_records_dropped_total" ? n : undefined)],
     ["KvdWritesRejected", (name, n) => (name === "kv_memory_rejected_writes_total" ? n : undefined)],
     [
       "KvdHeapFull",
