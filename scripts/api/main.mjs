@@ -14,12 +14,16 @@ const ROOT = join(import.meta.dirname, "../..");
 const CURRENT = join(ROOT, "api/current");
 const RELEASES = join(ROOT, "api/releases");
 
+const releases = new Map(
+  readdirSync(RELEASES).map((release) => [release, readReports(join(RELEASES, release))]),
+);
+const generate = () => generateReports(ROOT, [...releases.values()]);
+
 const [command, name] = process.argv.slice(2);
-if (command === "update") writeReports(CURRENT, await generateReports(ROOT));
-else if (command === "release" && name !== undefined)
-  writeReports(join(RELEASES, name), await generateReports(ROOT));
+if (command === "update") writeReports(CURRENT, await generate());
+else if (command === "release" && name !== undefined) writeReports(join(RELEASES, name), await generate());
 else if (command === "check") {
-  const reports = await generateReports(ROOT);
+  const reports = await generate();
   const problems = [...staleReports(reports), ...breaks(reports)];
   console.log(problems.join("\n") || `${reports.size} entry points match their reports and all releases`);
   if (problems.length > 0) process.exitCode = 1;
@@ -37,11 +41,13 @@ function* staleReports(reports) {
 
 function* breaks(reports) {
   const exceptions = JSON.parse(readFileSync(join(ROOT, "api/exceptions.json"), "utf8"));
-  for (const release of readdirSync(RELEASES)) {
+  for (const [release, released] of releases) {
     const accepted = new Set(
-      exceptions.filter(({ releases }) => releases.includes(release)).flatMap(({ subjects }) => subjects),
+      exceptions
+        .filter((exception) => exception.releases.includes(release))
+        .flatMap(({ subjects }) => subjects),
     );
-    for (const [subject, explanation] of findBreaks(readReports(join(RELEASES, release)), reports))
+    for (const [subject, explanation] of findBreaks(released, reports))
       if (!accepted.has(subject)) yield `${subject}: breaks release ${release}\n  ${explanation}`;
   }
 }
