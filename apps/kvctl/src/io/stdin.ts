@@ -138,6 +138,7 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
   // Without an output stream, readline echoes nothing. Create it before showing the prompt, so that
   // immediately typed or pasted input is hidden too.
   const lines = createInterface({ input: process.stdin, terminal: true });
+  process.stdin.ref(); // undoes an earlier prompt's unref; otherwise kvctl would exit with 0 while it waits
   let isInterrupted = false;
   lines.on("line", (line) => {
     typedAhead.push(line);
@@ -172,6 +173,7 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
 export async function confirmOnTerminal(question: string): Promise<boolean> {
   const { createInterface } = await import("node:readline/promises");
   const lines = createInterface({ input: process.stdin, output: process.stderr });
+  process.stdin.ref(); // undoes an earlier prompt's unref
   const closed = new AbortController();
   lines.once("close", () => closed.abort());
   try {

@@ -53,7 +53,7 @@ export async function serve(
 
 /**
  * Runs kvctl on a pseudo-terminal with util-linux's `script`, and types `input` once `prompt` appears. `into`
- * redirects stdout to a file.
+ * redirects stdout to a file, and `second` answers a later prompt.
  */
 export async function onTerminal(
   argv: readonly string[],
@@ -62,7 +62,14 @@ export async function onTerminal(
     input = "",
     env = {},
     into,
-  }: { prompt?: string; input?: string; env?: Record<string, string>; into?: string },
+    second,
+  }: {
+    prompt?: string;
+    input?: string;
+    env?: Record<string, string>;
+    into?: string;
+    second?: { prompt: string; input: string };
+  },
 ): Promise<{ readonly code: unknown; readonly screen: string }> {
   // Use exec, so that kvctl rather than the shell receives SIGINT and provides the exit code.
   const command = `exec ${[process.execPath, KVCTL, ...argv].map((word) => `'${word}'`).join(" ")}${into === undefined ? "" : ` >'${into}'`}`;
@@ -72,12 +79,13 @@ export async function onTerminal(
   });
   closers.push(() => child.kill("SIGKILL"));
   let screen = "";
-  let isTyped = false;
+  const pending = [{ prompt, input }, ...(second === undefined ? [] : [second])];
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     screen += text;
-    if (isTyped || !screen.includes(prompt)) return;
-    isTyped = true;
-    if (input !== "") child.stdin.write(input);
+    const [next] = pending;
+    if (next === undefined || !screen.includes(next.prompt)) return;
+    pending.shift();
+    if (next.input !== "") child.stdin.write(next.input);
   });
   const [code] = await once(child, "close");
   return { code, screen };

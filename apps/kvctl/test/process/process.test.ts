@@ -288,6 +288,24 @@ describe.runIf(hasTerminal())("on a terminal", () => {
   const tree = { key: "/d", dir: true, nodes: [{ key: "/d/a", value: "v", ...at }], ...at };
 
   test.each([
+    ["auth init", "Repeat the password: ", "the passwords do not match"],
+    ["-u root rm --recursive /d", "[y/N]", "[y/N]"],
+  ])("%s waits at a prompt that follows a password prompt", async (line, prompt, message) => {
+    const url = await serve((_request, response) =>
+      response.end(JSON.stringify({ action: "get", node: tree })),
+    );
+    const argv = ["--no-sync", "--timeout=1m", "--total-timeout=0", "--endpoints", url, ...line.split(" ")];
+
+    const result = await onTerminal(argv, {
+      prompt: "assword: ",
+      input: "pw\r",
+      second: { prompt, input: "n\r" },
+    });
+
+    expect(result).toEqual({ code: 1, screen: expect.stringContaining(message) });
+  });
+
+  test.each([
     ["y\r", 0, ["GET", "DELETE"]],
     ["n\r", 1, ["GET"]],
     ["\r", 1, ["GET"]],
