@@ -7,7 +7,8 @@ import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
 const input: InputOptions = {
   platform: "node",
   transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
-  resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
+  // Prefer ESM builds. The X.509 library's CommonJS builds would make run.js load the bundler's runtime chunk.
+  resolve: { conditionNames: ["@kv/source", "import", "node", "default"], mainFields: ["module", "main"] },
 };
 
 const output: OutputOptions = {
