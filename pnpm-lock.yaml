@@ -91,6 +91,9 @@ importers:
       axe-core:
         specifier: 4.14.1
         version: 4.14.1
+      diff:
+        specifier: 8.0.4
+        version: 8.0.4
       playwright-core:
         specifier: 1.66.0
         version: 1.66.0
