@@ -50,6 +50,7 @@ async function serve(
   let upload: Upload | null = null;
   try {
     if (authorizer.isEnabled) await admit(route, call);
+    else route.authorize?.(call); // allows everything, but names the keys for the audit log
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);
     const query = parseQuery(request.query);
     // An undeclared body is parsed only to reject it, so a lease renewal parses nothing.
