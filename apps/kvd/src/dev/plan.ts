@@ -51,6 +51,8 @@ export async function planDevCluster(flags: FlagSet): Promise<readonly DevMember
       hint: "-dev starts a temporary cluster on this machine. To keep data or to configure a cluster, omit -dev.",
     });
   }
+  // A member's stdout goes to a temporary file.
+  if (flags.get("audit-log") === "-") throw new KvdError("E_VERIFY", "with -dev, -audit-log needs a file");
   const size = flags.get("dev");
   const listenUrls = flags.isSet("listen-client-urls") ? givenUrls(flags) : await defaultUrls(size);
   const peerUrls = (await ephemeralPorts(size)).map((port) => `http://${LOOPBACK}:${port}`);
