@@ -12,6 +12,9 @@ import { runWrk } from "./wrk.ts";
 const PAIRS = [
   ["kv-read", "qget"],
   ["kv-write", "put"],
+  ["raw-qget", "qget"],
+  ["raw-get", "get"],
+  ["raw-put", "put"],
   ["kv-list10", "list10"],
   ["kv-list", "list"],
 ] as const;
