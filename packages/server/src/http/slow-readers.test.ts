@@ -1,5 +1,6 @@
 // Sweeps the routes whose responses can outlive their requests, with clients that stop reading.
 
+import { once } from "node:events";
 import { connect } from "node:net";
 import { Store } from "@kv/store";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -23,6 +24,8 @@ const FILES = Array.from({ length: 60 }, (_, i) => `/d/${i}`);
 const SHAPES = {
   values: (round: number) => FILES.map((key) => [key, String(round).repeat(200_000)] as const),
   names: () => FILES.map((key) => [key.padEnd(200_000, "x"), ""] as const),
+  targets: (round: number) =>
+    FILES.map((key) => [`${key}/${"x".repeat(200_000)}`, `host:${round + 1}`] as const),
   file: (round: number) => [["/d", String(round).repeat(12_000_000)] as const],
 };
 
@@ -31,6 +34,11 @@ const READERS: readonly (readonly [request: string, shape: keyof typeof SHAPES, 
   ["GET /kv/watch?key=/d&initial=true", "file"],
   ["GET /kv/list/d", "values"],
   ["GET /kv/list/d", "file"],
+  ["GET /kv/raw/d", "file"],
+  ["GET /kv/targets/d", "targets"],
+  ["GET /v1/kv/d?recurse", "values"],
+  ["GET /v1/kv/d", "file"],
+  ["GET /v1/kv/d?raw", "file"],
   ["GET /kv/backup", "values"],
   ["POST /kv/txn", "values", JSON.stringify({ reads: FILES.map((key) => ({ key })) })],
   ["GET /v2/keys/d", "values"],
@@ -44,7 +52,7 @@ async function start(listen = listenKv) {
   const server = await startedServer();
   const metrics = new KeyMetrics();
   const console = { isReadOnly: false, load: async () => ({ build: "", files: new Map() }) };
-  const handler = clientHandler(server, { logger, metrics, console });
+  const handler = clientHandler(server, { logger, metrics, console, consulApi: true });
   const listener = await listen(handler, { host: "127.0.0.1", port: 0, tls: null, logger });
   onTestFinished(() => listener.close(0).then(() => server.close()));
   const { store } = server.localState;
@@ -63,6 +71,7 @@ describe.each([
   test.for(readers)("drops paused readers of %s (%s)", async ([request, shape, body = ""]) => {
     const { store, url, metrics } = await start(listen);
     const write = (round: number): void => {
+      if (shape === "targets" && round > 0) store.delete("/1/d", { dir: true, recursive: true });
       for (const [key, value] of SHAPES[shape](round))
         store.set(`/1${key}`, { dir: false, value, expiration: null, refresh: false });
     };
@@ -88,7 +97,7 @@ test("the sweep covers every streaming route of the route table", async () => {
   const { url } = await start();
   const { paths } = JSON.parse(await (await fetch(`${url}/kv/openapi.json`)).text());
   const streaming = Object.keys(paths).filter((path) =>
-    /ndjson|event-stream/.test(JSON.stringify(paths[path])),
+    /ndjson|event-stream|octet-stream/.test(JSON.stringify(paths[path])),
   );
   expect(streaming).toContain("/kv/watch");
   for (const path of streaming) expect(READERS.join()).toContain(path.replace(/\{.*/, ""));
@@ -103,4 +112,22 @@ test("rejects watches of many keys at the limit, and still accepts a watch of on
   expect(store.stats().watchers).toBe((30 - metrics.readersRejected) * FILES.length);
   expect((await fetch(`${url}/kv/watch?key=/a`)).status).toBe(200);
   expect(responses[0]?.status).toBe(200);
+});
+
+test("rejects blocking queries at the limit, and releases them when their clients disconnect", async () => {
+  const { store, url, metrics } = await start();
+  const sockets = Array.from({ length: 40 }, (_, n) => {
+    const socket = connect(Number(new URL(url).port), "127.0.0.1");
+    socket.write(
+      `GET /v1/kv/${String(n).padEnd(6_000, "x")}?index=${store.index} HTTP/1.1\r\nHost: a\r\n\r\n`,
+    );
+    return socket;
+  });
+  const [rejection] = await Promise.any(sockets.map((socket) => once(socket, "data")));
+  expect(String(rejection)).toMatch(/^HTTP\/1.1 503/);
+  await expect.poll(() => store.stats().watchers + metrics.readersRejected, WAIT).toBe(sockets.length);
+  expect(metrics.readerBytes).toBeGreaterThan(metrics.readerLimitBytes / 4);
+  expect((await fetch(`${url}/v1/kv/a`)).status).toBe(404);
+  for (const socket of sockets) socket.destroy();
+  await expect.poll(() => [metrics.readerBytes, store.stats().watchers], WAIT).toEqual([0, 0]);
 });

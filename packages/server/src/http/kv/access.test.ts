@@ -19,6 +19,9 @@ const KEYS = ["/", "/a", "/a/b", ...FILES];
 /** Stands for the ID of the lease that each case creates. */
 const LEASE = "LEASE";
 
+/** Features whose requests vary in little but their key need fewer cases. */
+const RUNS: Readonly<Record<string, number>> = { raw: 30, targets: 30, consul: 60 };
+
 const keys = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
 const patterns = fc.array(
   fc
@@ -28,7 +31,7 @@ const patterns = fc.array(
 );
 
 const basic = (credentials: string) => ({ authorization: `Basic ${btoa(credentials)}` });
-const secretOf = (file: string): string => `secret-${FILES.indexOf(file)}`;
+const secretOf = (file: string): string => `secret-${FILES.indexOf(file)}:80`;
 const lineOf = ({ method, path }: Route): string => `${method} ${path}`;
 
 test("every non-public route rejects a wrong password, and a large body without permissions, unread", async () => {
@@ -42,7 +45,7 @@ test("every non-public route rejects a wrong password, and a large body without 
         headers: { ...credentials, "content-length": "100000" },
       });
       const reads = [vi.spyOn(request, "latin1"), vi.spyOn(request.chunks, Symbol.asyncIterator)];
-      expect((await api.handler(request)).status, lineOf(route)).toBe(401);
+      expect((await api.handler(request)).status, lineOf(route)).toBe(route.dialect ? 403 : 401);
       for (const read of reads) expect(read).not.toHaveBeenCalled();
     }
   }
@@ -106,14 +109,18 @@ test(
 
         const text = await textOf(response);
         for (const file of unreadable) {
-          expect(text, lineOf(route)).not.toContain(secretOf(file));
+          for (const secret of [secretOf(file), btoa(secretOf(file))])
+            expect(text, lineOf(route)).not.toContain(secret);
           if (!decodeURIComponent(request.url + request.body).includes(file))
-            expect(text, lineOf(route)).not.toContain(`"${file}"`);
+            expect(text, lineOf(route)).not.toMatch(new RegExp(`"/?${file.slice(1)}"`));
         }
         expect(unwritable.map(stateOf), lineOf(route)).toEqual(before);
         if (response.status < 300) successCount++;
       });
-      await fc.assert(property, { seed: 1, numRuns: route.access === "caller" ? 200 : 5 });
+      await fc.assert(property, {
+        seed: 1,
+        numRuns: route.access === "caller" ? (RUNS[route.feature ?? ""] ?? 200) : 5,
+      });
       // A route whose generated requests are all invalid would pass without being tested.
       expect(successCount > 0, lineOf(route)).toBe(route.access !== "root");
     }
@@ -150,8 +157,12 @@ async function deniedByV2(
   };
 }
 
-function requestsOf({ path, query, body }: Route): fc.Arbitrary<{ url: string; body: string }> {
-  const queries = valuesOf({ ...z.toJSONSchema(query ?? z.object({})), required: [] });
+function requestsOf({ path, query, body, dialect }: Route): fc.Arbitrary<{ url: string; body: string }> {
+  // Consul's flags have no value, and a blocking query would not return.
+  const flags = fc
+    .subarray(["recurse", "keys", "raw", "stale"])
+    .map((names) => Object.fromEntries(names.map((name) => [name, ""])));
+  const queries = dialect ? flags : valuesOf({ ...z.toJSONSchema(query ?? z.object({})), required: [] });
   const bodies = body ? valuesOf(z.toJSONSchema(body.schema, { io: "input" })) : fc.constant({});
   return fc.tuple(keys, queries, bodies).map(([key, parameters, json]) => {
     const pairs = Object.entries(parameters ?? {}).flatMap(([name, values]) =>

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from "node:buffer";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import { bytesToText, ErrorCode, EtcdError, Listing, type StoreEvent } from "@kv/store";
+import { bytesToText, ErrorCode, EtcdError, Listing, MAX_PATH_DEPTH, type StoreEvent } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../assert.ts";
 import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
@@ -14,6 +14,7 @@ import { runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import { checkReadable, type LocalState } from "../../streams/local-state.ts";
 import { valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { textInSlices } from "../percent.ts";
+import { clusterIdHeader } from "../responses.ts";
 import { flatCopy } from "../v2/keys/flat-string.ts";
 import type { KvCall } from "./call.ts";
 import { cleanKey, storePath } from "./coding.ts";
@@ -55,16 +56,33 @@ const putQuery = z.strictObject({
     .describe("Attach the key to this lease. Requires feature level 1."),
 });
 
+/** Matches a request target whose key needs neither decoding nor cleaning. */
+const PLAIN_STALE_READ = /^\/kv\/raw((?:\/[\w~:@-][\w~:@.-]*)+)\?stale=true$/;
+
+/** The fast path requires a short body. */
+const FAST_VALUE_UNITS = 4_096;
+
+type FastPath = NonNullable<HttpResponse["again"]>;
+
+interface GetDeps extends LocalReads {
+  readonly clusterId: string;
+  readonly isMember: boolean;
+  readonly again: FastPath | null;
+}
+
 /** Creates the routes of raw values. */
 export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
   const { server } = deps;
   const common = { path: "/kv/raw/*", feature: "raw", access: "caller", audit: null } as const;
   const reading = { ...common, headers: CONDITION_HEADERS, query: z.strictObject({ stale: staleFlag }) };
   const writing = { ...common, headers: CONDITION_HEADERS, authorize: requireWrite };
-  // A gateway has no writes under /kv/, because they would bypass its cutover gate.
-  const isWritable = server.txn?.commit !== undefined;
-  const handle = (call: KvCall, { query }: { query: { stale: boolean } }) =>
-    get(call, query.stale, server.clusterId, reads!);
+  // A gateway has no writes and no fast path under /kv/, because both would bypass its cutover gate.
+  const isMember = server.txn?.commit !== undefined;
+  const again = isMember && deps.getFastPath === true ? staleFastPath(deps) : null;
+  const getDeps = reads && { ...reads, clusterId: server.clusterId, isMember, again };
+  const handle = getDeps
+    ? (call: KvCall, { query }: { query: { stale: boolean } }) => get(call, query.stale, getDeps)
+    : null;
   return [
     route({
       ...reading,
@@ -72,7 +90,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       id: "getValue",
       summary: "Read a value as bytes",
       responses: () => ({ 200: [BINARY, "The value."], 304: null }),
-      handle: reads ? handle : null,
+      handle,
     }),
     route({
       ...reading,
@@ -80,7 +98,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       id: "headValue",
       summary: "Get the ETag of a value",
       responses: () => ({ 200: null, 304: null }),
-      handle: reads ? handle : null,
+      handle,
     }),
     route({
       ...writing,
@@ -90,7 +108,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       query: putQuery,
       body: RAW_BODY,
       responses: () => ({ 201: null, 204: null }),
-      handle: isWritable ? (call, { query, body }) => put(call, query, body, deps) : null,
+      handle: isMember ? (call, { query, body }) => put(call, query, body, deps) : null,
     }),
     route({
       ...writing,
@@ -98,7 +116,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       id: "deleteValue",
       summary: "Delete a value",
       responses: () => ({ 204: null }),
-      handle: isWritable ? (call) => remove(call, deps) : null,
+      handle: isMember ? (call) => remove(call, deps) : null,
     }),
   ];
 }
@@ -121,23 +139,41 @@ function requireWrite(call: KvCall): void {
   call.caller.require({ key: keyOf(call), isWrite: true, recursive: false });
 }
 
-async function get(
-  call: KvCall,
-  stale: boolean,
-  clusterId: string,
-  reads: LocalReads,
-): Promise<HttpResponse> {
+async function get(call: KvCall, stale: boolean, reads: GetDeps): Promise<HttpResponse> {
+  const { clusterId, again } = reads;
   const key = keyOf(call);
   const conditions = conditionsOf(call.request, clusterId);
   await call.prepareRead(stale, (caller) => caller.require({ key, isWrite: false, recursive: false }));
-  checkReadable(reads.local);
+  if (!reads.isMember) checkReadable(reads.local);
   const file = readFile(reads.local.store, storePath(key));
   const { modifiedIndex } = file.node;
   if (conditions?.match?.has(modifiedIndex) === false) throw compareFailed(key, file.etcdIndex);
   const headers = [...call.headers(VALUE_HEADERS, file.etcdIndex), etagOf(clusterId, modifiedIndex)];
   if (conditions?.noneMatch?.has(modifiedIndex) === true) return { status: 304, headers, body: null };
   const body = valueBody(reads, file, call.request);
-  return { status: 200, headers, body: body instanceof Promise ? await body : body };
+  if (body instanceof Promise) return { status: 200, headers, body: await body };
+  return stale && conditions === null && again !== null
+    ? { status: 200, headers, body, again }
+    : { status: 200, headers, body };
+}
+
+/** Serves a connection's further stale reads from their request targets alone, as `getFastPath` does for v2. */
+function staleFastPath({ server, authorizer }: KvDeps): FastPath {
+  const constant = [...VALUE_HEADERS, clusterIdHeader(server.clusterId)];
+  let indexHeader: readonly [string, string] = ["X-Etcd-Index", ""];
+  return (target) => {
+    if (authorizer.isEnabled || target.length > MAX_PATH_DEPTH) return null;
+    const key = PLAIN_STALE_READ.exec(target)?.[1];
+    const file = key === undefined ? null : server.file?.(storePath(key), FAST_VALUE_UNITS);
+    if (!file?.value.isWellFormed()) return null;
+    const index = String(server.etcdIndex);
+    if (indexHeader[1] !== index) indexHeader = ["X-Etcd-Index", index];
+    return {
+      status: 200,
+      headers: [...constant, indexHeader, etagOf(server.clusterId, file.modifiedIndex)],
+      body: file.value,
+    };
+  };
 }
 
 async function put(

@@ -24,6 +24,8 @@ export interface KvDeps {
   /** Aborted when the process begins a graceful shutdown. */
   readonly shutdown?: AbortSignal | undefined;
   readonly streamMetrics?: StreamMetrics | undefined;
+  /** See `ClientHandlerDeps`. */
+  readonly getFastPath?: boolean | undefined;
   /** Enables Consul's read route. Its blocking queries are charged to this budget. */
   readonly consul?: Pick<ReaderBudget, "reserve"> | undefined;
 }

@@ -2,7 +2,8 @@
 // handler, writes the audit line and turns errors into responses. Hot path.
 
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
+import { cleanPath, ErrorCode, EtcdError } from "@kv/store";
+import { auditOf } from "../../auth/audit-record.ts";
 import { KvError, KvErrorCode } from "../../kv-error.ts";
 import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
@@ -49,6 +50,8 @@ async function serve(
   const { request } = call;
   let upload: Upload | null = null;
   try {
+    // The key is noted first, so that a wrong password is recorded with it.
+    if (call.param.startsWith("/")) auditOf(request)?.addKey(cleanPath(call.param));
     if (authorizer.isEnabled) await admit(route, call);
     else route.authorize?.(call); // allows everything, but names the keys for the audit log
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);

@@ -1,69 +1,15 @@
-import type { HttpHandler } from "@kv/rafthttp/http";
 import { compareText } from "@kv/store";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../streams/streams.test.support.ts";
-import { ManualClock } from "../../testing/manual-clock.ts";
 import { clientHandler } from "../client-handler.ts";
 import { withCors } from "../cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
-import { isStream } from "../engine/response-body.ts";
-import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
-
-interface Line {
-  readonly key?: string;
-  readonly [field: string]: unknown;
-}
-
-/** A handler on a store that the test writes directly. */
-class Fixture {
-  readonly clock = new ManualClock();
-  readonly metrics = new KeyMetrics();
-  readonly server = new MemoryServer(() => 0n);
-  readonly handler: HttpHandler;
-  barriers = 0;
-
-  constructor(keys: readonly string[] = []) {
-    const localState = { store: this.server.store, clock: this.clock, outage: () => null };
-    const readBarrier = async (): Promise<void> => void this.barriers++;
-    const deps = { logger: silentLogger, metrics: this.metrics };
-    this.handler = clientHandler(Object.assign(this.server, { localState, readBarrier }), deps);
-    for (const key of keys) this.set(`/1${key}`);
-  }
-
-  set(path: string, value = "v"): void {
-    this.server.store.set(path, { dir: false, value, expiration: null, refresh: false });
-  }
-
-  allowGuests(read: readonly string[]): void {
-    this.set("/2/roles/guest", JSON.stringify({ role: "guest", permissions: { kv: { read, write: [] } } }));
-    this.set("/2/enabled", "true");
-  }
-
-  async lines(url: string): Promise<Line[]> {
-    const text = await bodyOf(await this.handler(fakeRequest("GET", url)));
-    return text
-      .trimEnd()
-      .split("\n")
-      .map((line) => JSON.parse(line));
-  }
-
-  async keys(url: string): Promise<unknown[]> {
-    return (await this.lines(url)).slice(1, -1).map(({ key }) => key);
-  }
-
-  async open(url: string, signal?: AbortSignal): Promise<AsyncIterableIterator<string | Uint8Array>> {
-    const { body } = await this.handler(fakeRequest("GET", url, signal === undefined ? {} : { signal }));
-    if (!isStream(body)) throw new Error(`${url} is not a stream`);
-    const iterator = body[Symbol.asyncIterator]();
-    return Object.assign(iterator, { [Symbol.asyncIterator]: (): never => iterator as never });
-  }
-}
+import { Fixture } from "./local-reads.test.support.ts";
 
 const numbered = (count: number): string[] =>
   Array.from({ length: count }, (_, i) => `/d/${(i * 7_919) % count}`);

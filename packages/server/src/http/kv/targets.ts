@@ -66,8 +66,9 @@ async function targets(call: KvCall, stale: boolean, reads: LocalReads): Promise
     yield* groupParts(listing);
   }
   const { index, body } = await textBody(reads, { read, parts }, call.request.signal).catch((error) => {
-    if (error instanceof EtcdError) return { index: error.index, body: "[]\n" }; // the directory does not exist
-    throw error;
+    if (!(error instanceof EtcdError)) throw error;
+    skippedCount = 0; // the directory does not exist, or no longer does
+    return { index: error.index, body: "[]\n" };
   });
   const headers = call.headers([...HEADERS, ["X-Kv-Skipped-Values", String(skippedCount)]], index);
   return { status: 200, headers, body };

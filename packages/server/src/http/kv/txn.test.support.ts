@@ -24,7 +24,7 @@ export class TestApi implements AsyncDisposable {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
-    this.handler = clientHandler(this.server, { logger, now: () => this.clock.unixNanos() });
+    this.handler = clientHandler(this.server, { logger, now: () => this.clock.unixNanos(), consulApi: true });
   }
 
   static async start(featureLevel: 0 | 1 = 1): Promise<TestApi> {
@@ -91,5 +91,5 @@ export function set(key: string, fields: object = {}): object {
 export function kvDepsOf(server: EtcdServer): KvDeps {
   const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
   const authorizer = new Authorizer(new AuthStore(server, passwords), passwords);
-  return { server, authorizer, logger: silentLogger, now: () => 0n };
+  return { server, authorizer, logger: silentLogger, now: () => 0n, consul: { reserve: () => null } };
 }
