@@ -1,7 +1,7 @@
 // Adds the key of a /v2/keys request to its audit record. Hot path.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
-import type { StoreEvent } from "@kv/store";
+import type { NodeExtern, StoreEvent } from "@kv/store";
 import { auditOf } from "../../../auth/audit-record.ts";
 import { clientKey } from "../../../streams/node-json.ts";
 
@@ -16,9 +16,11 @@ export function auditWrite(request: HttpRequest, { node, prevNode }: StoreEvent)
   const record = auditOf(request);
   if (record === undefined) return;
   if (request.method === "POST") record.keys = [clientKey(node.key)];
-  // A refresh that makes its key expire earlier is no heartbeat: it can delete the key.
-  else if (request.method === "PUT" && !record.isRecorded) {
-    const before = prevNode?.expiration ?? null;
-    record.isRecorded = before === null || node.expiration === null || node.expiration < before;
-  }
+  else if (request.method === "PUT" && !record.isRecorded) record.isRecorded = !isExtended(node, prevNode);
+}
+
+/** A refresh is a heartbeat only if it postpones an expiry. Otherwise it can create, replace or delete a key. */
+function isExtended(node: NodeExtern, before: NodeExtern | null): boolean {
+  if (before === null || before.expiration === null || node.expiration === null) return false;
+  return node.expiration >= before.expiration && node.dir === before.dir;
 }
