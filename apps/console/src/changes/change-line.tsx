@@ -1,13 +1,19 @@
 // Renders one change with an inline diff.
 
+import { Button } from "../parts/button.tsx";
 import { now } from "../parts/now.ts";
 import { age, number } from "../parts/format.ts";
 import { linkTo } from "../route.ts";
 import { difference, type Parts } from "./difference.ts";
 import type { Change } from "./feed.ts";
 
-/** The key is shown relative to the directory `below`. */
-export function ChangeLine({ change, below }: { readonly change: Change; readonly below: string }) {
+/** The key is shown relative to the directory `below`. With `onOpen`, a change to a file gets a button. */
+export function ChangeLine(props: {
+  readonly change: Change;
+  readonly below: string;
+  readonly onOpen?: () => void;
+}) {
+  const { change, below, onOpen } = props;
   const { key, kind, before, after, atMs, times, isDirectory } = change;
   const name = key.slice(below.length + 1) || key;
   return (
@@ -21,6 +27,11 @@ export function ChangeLine({ change, below }: { readonly change: Change; readonl
         <span class="what">{kind}</span>
         {times > 1 && <span class="times">{number(times)}×</span>}
         <time>{atMs === null ? `index ${number(change.index)}` : age(Math.max(0, now.value - atMs))}</time>
+        {onOpen !== undefined && !isDirectory && (
+          <Button kind="plain" onClick={onOpen}>
+            Details
+          </Button>
+        )}
       </p>
       {before !== after && <Diff before={before || null} after={after || null} />}
     </li>

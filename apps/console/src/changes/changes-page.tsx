@@ -7,8 +7,9 @@ import { route } from "../route.ts";
 import { number } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
 import { me } from "../session/me.ts";
+import { ChangeDialog } from "./change-dialog.tsx";
 import { ChangeLine } from "./change-line.tsx";
-import { changesBelow, missedAfter, emptyFeedText } from "./feed.ts";
+import { changesBelow, missedAfter, emptyFeedText, type Change } from "./feed.ts";
 import { loadHistory } from "./history.ts";
 
 const SHOWN = 200;
@@ -17,7 +18,10 @@ export function ChangesPage() {
   const isEach = useSignal(false);
   const isPaused = useSignal<ReturnType<typeof changesBelow> | null>(null);
   const problem = useSignal<string | null>(null);
+  // The page owns the dialog, because a later change to the key replaces its row.
+  const opened = useSignal<Change | null>(null);
   useEffect(() => {
+    opened.value = null; // the next user may lack permission to see it
     const loading = new AbortController();
     void loadHistory(loading.signal).then((message) => (problem.value = message));
     return () => loading.abort();
@@ -60,10 +64,16 @@ export function ChangesPage() {
       ) : (
         <ul class="changes">
           {changes.map((change) => (
-            <ChangeLine key={isEach.value ? change.index : change.key} change={change} below={key} />
+            <ChangeLine
+              key={isEach.value ? change.index : change.key}
+              change={change}
+              below={key}
+              onOpen={() => (opened.value = change)}
+            />
           ))}
         </ul>
       )}
+      {opened.value !== null && <ChangeDialog change={opened.value} onClose={() => (opened.value = null)} />}
     </main>
   );
 }

@@ -24,6 +24,8 @@ export interface Change {
   /** Null if there was no value. Long values are truncated. */
   readonly before: string | null;
   readonly after: string | null;
+  /** The event with its whole values, or null if they are too long to keep. */
+  readonly event: KeyEvent | null;
   /** The number of changes to this key in the feed. */
   readonly times: number;
 }
@@ -155,6 +157,7 @@ function changeOf(event: KeyEvent, atMs: number | null): Change {
     atMs,
     before: cut(prevNode),
     after: isRemoval(event) ? null : cut(node),
+    event: isLong(node) || isLong(prevNode) ? null : event,
     times: 1,
   };
 }
@@ -163,6 +166,10 @@ function kindOf(event: KeyEvent): Change["kind"] {
   if (event.action === "expire") return "expired";
   if (isRemoval(event)) return "deleted";
   return event.prevNode === undefined ? "created" : "changed";
+}
+
+function isLong(node: EventNode | undefined): boolean {
+  return ((node?.value ?? node?.valueBase64)?.length ?? 0) > SHOWN_UNITS;
 }
 
 /** Truncates and copies. A plain slice would retain the whole string, and the page may stay open for days. */

@@ -25,7 +25,8 @@ export interface Field {
 export function FormDialog(props: {
   readonly title: string;
   readonly fields?: readonly Field[];
-  readonly action: string;
+  /** The label of the submit button, or null if the dialog can only be closed. */
+  readonly action: string | null;
   readonly isDanger?: boolean;
   readonly isWide?: boolean;
   readonly isDisabled?: (values: Readonly<Record<string, string>>) => boolean;
@@ -87,15 +88,17 @@ export function FormDialog(props: {
         ))}
         <Problem text={problem.value} />
         <p class="buttons">
-          <button
-            type="submit"
-            class={`button ${isDanger === true ? "danger" : "main"}`}
-            disabled={isBusy.value || isDisabled?.(values.value) === true}
-          >
-            {action}
-          </button>
+          {action !== null && (
+            <button
+              type="submit"
+              class={`button ${isDanger === true ? "danger" : "main"}`}
+              disabled={isBusy.value || isDisabled?.(values.value) === true}
+            >
+              {action}
+            </button>
+          )}
           <button type="button" class="button" onClick={onClose}>
-            Cancel
+            {action === null ? "Close" : "Cancel"}
           </button>
         </p>
       </form>
