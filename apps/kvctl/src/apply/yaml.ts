@@ -6,6 +6,7 @@ import { stringify, visit } from "yaml";
 import type { YAMLMap } from "yaml";
 import { lineError } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
+import { scanJson } from "../dump/json-scanner.ts";
 import { unicodeEscape } from "../io/escape.ts";
 import { DEPTH_MAX, Tree } from "./tree.ts";
 
@@ -13,7 +14,6 @@ import { DEPTH_MAX, Tree } from "./tree.ts";
 const NODES_MAX = 1_000_000;
 const UNITS_MAX = 64 * 1024 * 1024;
 
-const JSON_LITERAL = /^(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 const CORE_TAG = /^tag:yaml\.org,2002:(?:str|int|float|bool|null|map|seq)$/;
 
 /** Replaces the library's messages that do not help the author of a file. */
@@ -97,7 +97,8 @@ export function parseYaml(text: string): Tree {
     if (isScalar(node) && (!isPlain(node) || node.tag?.endsWith(":str") === true))
       return JSON.stringify(scalar);
     if (scalar === "" || scalar === "~") return "null";
-    return JSON_LITERAL.test(scalar) ? scalar : JSON.stringify(scalar);
+    const { isValid, offset } = scanJson(scalar, 0);
+    return isValid && offset === scalar.length ? scalar : JSON.stringify(scalar);
   };
 
   const tree = new Tree();
