@@ -127,6 +127,7 @@ class Registrar implements AsyncDisposable {
         }
       } catch (error) {
         if (signal.aborted) break;
+        if (error instanceof ClientError && error.code === "E_TAKEN") throw takenError(this.#entry.key);
         if (this.#isFatal(error)) throw error;
         this.#warn(`${bareMessage(error)}; retrying`);
       }
@@ -152,9 +153,7 @@ class Registrar implements AsyncDisposable {
       if (error instanceof EtcdError && error.errorCode === EtcdErrorCode.Unauthorized) return null;
       throw error;
     });
-    if (found === null || found.node.value === value.toWellFormed()) return;
-    const message = `Error:  ${key} was overwritten by another client`;
-    throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.Lost });
+    if (found !== null && found.node.value !== value.toWellFormed()) throw takenError(key);
   }
 
   async #register(client: Client, signal: AbortSignal): Promise<Registration> {
@@ -186,6 +185,11 @@ class Registrar implements AsyncDisposable {
     if (reason !== this.#warning) this.#call.printer.warn(`${this.#entry.key}: ${reason}`);
     this.#warning = reason;
   }
+}
+
+function takenError(key: string): KvctlError {
+  const message = `Error:  ${key} was overwritten by another client`;
+  return new KvctlError("E_COMMAND", message, { exitCode: ExitCode.Lost });
 }
 
 /** Settles like `promise`, or rejects as soon as `signal` aborts. */
