@@ -14,6 +14,7 @@ import type { Client } from "../client.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
+import { markHedged } from "../transport/failover.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -183,8 +184,10 @@ export class KeepAlive {
   async #run(): Promise<void> {
     const { clock } = this.#client;
     const ttlMs = this.#heartbeat.ttl * 1_000;
-    while (!this.#ended.signal.aborted) {
+    for (let isFirst = true; !this.#ended.signal.aborted; isFirst = false) {
       const round = new AbortController();
+      // The caller waits for the first round, which must fail over sooner than the hedge of a long TTL would.
+      if (!isFirst) markHedged(round.signal);
       this.#rounds.push(round);
       const hedge = (): void => void this.#refresh(round, ttlMs * HEDGE_TIMEOUT);
       round.signal.addEventListener("abort", clock.after(ttlMs * HEDGE_AFTER, hedge));

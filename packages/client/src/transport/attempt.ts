@@ -3,6 +3,7 @@
 
 import { systemClock } from "../clock.ts";
 import { ClientError } from "../errors.ts";
+import { isHedged } from "./failover.ts";
 import type { InflightRequest, Failover } from "./failover.ts";
 import type { ApiRequest, RequesterOptions } from "./requester.ts";
 import { Cancellation } from "./sender.ts";
@@ -90,6 +91,7 @@ export class Attempts {
       timeoutMs,
       abandon: () => {
         if (request.endpoint !== undefined || (mayBeSent && !request.isIdempotent)) return;
+        if (isHedged(request.options)) return;
         // Let a response that has started finish. A long poll's headers only mean that it is waiting.
         if (!hasHead || longPoll !== undefined) end("abandoned");
       },

@@ -14,6 +14,7 @@
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
 import type { Endpoints } from "./endpoints.ts";
+import type { RequestOptions } from "./requester.ts";
 import { backoffMs } from "./retry.ts";
 import { linkSignals } from "../link-signals.ts";
 import { withResolvers } from "../with-resolvers.ts";
@@ -90,6 +91,22 @@ interface ResponseCounts {
   all: number;
   /** The number of responses that required a leader. */
   viaLeader: number;
+}
+
+/** The signals of requests whose caller sends a second request if they are slow. */
+const hedgedSignals = new WeakSet<AbortSignal>();
+
+/**
+ * Exempts the requests that have this signal and no timeout from being held or moved. On a slow link, a search
+ * takes longer than a heartbeat can wait, and moving the heartbeat would discard a response that is on its way.
+ */
+export function markHedged(signal: AbortSignal): void {
+  hedgedSignals.add(signal);
+}
+
+/** See {@link markHedged}. */
+export function isHedged({ signal, timeoutMs }: RequestOptions): boolean {
+  return timeoutMs === 0 && signal !== undefined && hedgedSignals.has(signal);
 }
 
 /** Monitors one client's requests and switches endpoints if the current one hangs. */

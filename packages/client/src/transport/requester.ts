@@ -17,7 +17,7 @@ import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
-import { Failover } from "./failover.ts";
+import { Failover, isHedged } from "./failover.ts";
 import { backoffMs, isRetryable, isProxyStatus, markTransient } from "./retry.ts";
 import { parseServerError } from "../schemas.ts";
 import type { Sender } from "./sender.ts";
@@ -262,7 +262,7 @@ export class Requester {
   /** Waits for any search for a healthy endpoint, up to the request's timeout. */
   async #waitForHealthyEndpoint({ options }: ApiRequest): Promise<void> {
     const { search } = this.#failover;
-    if (search === null) return;
+    if (search === null || isHedged(options)) return;
     const { clock, closed } = this.#options;
     const { signal, timeoutMs = this.#options.timeoutMs } = options;
     const ended = signal === undefined ? closed : [signal, closed];
