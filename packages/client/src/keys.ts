@@ -1,6 +1,7 @@
 // The keys API. Each method sends one request. Only `getMany`, `getBytes`, `list` and leases need more than the v2 API.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
+import { CONDITIONS, checkOptions } from "./ignored-options.ts";
 import { writeLeased } from "./kv/leased-write.ts";
 import { Listing } from "./kv/listing.ts";
 import type { ListOptions } from "./kv/listing.ts";
@@ -152,7 +153,7 @@ export class Keys {
   async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly (Node | null)[]> {
     const txn = new Txn(this.#requester, this.#prefix);
     for (const key of keys) txn.get(key);
-    return (await txn.commit({ ...options, stale: options.stale ?? this.#stale })).reads;
+    return (await txn.commit({ ...options, stale: this.#isStale(options) })).reads;
   }
 
   /** Reads a file's exact bytes like {@link getMany}, or null if it is missing. A directory is E_INVALID_VALUE. */
@@ -164,10 +165,7 @@ export class Keys {
 
   /** Lists a directory of any size, or one page of it. Listing a file yields that file. */
   list(key: string, options: ListOptions = {}): Listing {
-    return new Listing(this.#requester, this.#prefix, key, {
-      ...options,
-      stale: options.stale ?? this.#stale,
-    });
+    return new Listing(this.#requester, this.#prefix, key, { ...options, stale: this.#isStale(options) });
   }
 
   /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
@@ -198,6 +196,7 @@ export class Keys {
    * order.
    */
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
+    checkOptions("createInOrder", options, [...CONDITIONS, "refresh"]);
     const { dir, ttl } = options;
     if (dir !== true) checkValue(directory, value);
     if ((options.lease ?? null) !== null)
@@ -258,6 +257,11 @@ export class Keys {
   /** Sets or removes the TTL of an existing directory. */
   updateDir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
     return this.set(key, "", { ...options, dir: true, prevExist: true });
+  }
+
+  /** Returns the `stale` option of a /kv/ read. Untyped code may pass `quorum`, as it does to `get`. */
+  #isStale({ stale, quorum }: GetOptions): boolean | undefined {
+    return quorum === true ? false : (stale ?? this.#stale);
   }
 
   #write(

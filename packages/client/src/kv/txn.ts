@@ -3,6 +3,7 @@
 import * as z from "zod/mini";
 import { decode, decoder, parseJson } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
+import { CONDITIONS, checkOptions } from "../ignored-options.ts";
 import { checkValue } from "../percent-encoding.ts";
 import type { Value } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
@@ -65,6 +66,7 @@ export interface TxnResult {
 }
 
 const CHECK_FAILED_STATUS = 412;
+const UNSUPPORTED_IN_WRITE = [...CONDITIONS, "dir", "refresh"] as const;
 
 const resultDecoder = decoder(() =>
   z.object({
@@ -87,7 +89,7 @@ export class Txn {
   readonly #prefix: string;
   readonly #checks: object[] = [];
   readonly #reads: object[] = [];
-  readonly #writes: object[] = [];
+  readonly #writes: { readonly op?: string; readonly [field: string]: unknown }[] = [];
   /** The validations of typed writes, each of which fills in its write's value. */
   readonly #validations: Promise<unknown>[] = [];
 
@@ -103,11 +105,11 @@ export class Txn {
    * @throws {ClientError} E_CONFIG if there is no condition
    */
   check(check: TxnCheck | Node | TypedNode<unknown>): this {
-    rejectV2Conditions(check.key, check);
     const conditions: TxnCheck =
       "dir" in check || "expiration" in check
         ? { key: check.key, modifiedIndex: check.modifiedIndex }
         : check;
+    checkOptions("Txn.check", conditions, [...CONDITIONS, "lease", "ttl"]);
     const { key, exists, value, modifiedIndex, createdIndex } = conditions;
     if ((exists ?? value ?? modifiedIndex ?? createdIndex) === undefined) {
       throw new ClientError("E_CONFIG", "a check needs exists, value, modifiedIndex or createdIndex", {
@@ -151,7 +153,7 @@ export class Txn {
 
   /** Deletes a file, or with `recursive` a directory and its contents. A missing key is not an error. */
   delete(key: string, options: { readonly recursive?: boolean | undefined } = {}): this {
-    rejectV2Conditions(key, options);
+    checkOptions("Txn.delete", options, CONDITIONS);
     this.#writes.push({ op: "delete", ...this.#key(key), recursive: options.recursive });
     return this;
   }
@@ -165,6 +167,15 @@ export class Txn {
    */
   async commit(options: CommitOptions = {}): Promise<TxnResult> {
     const { stale, timeoutMs, signal } = options;
+    checkOptions("Txn.commit", options, CONDITIONS);
+    // A program may pass one options object to a write and to `commit`.
+    for (const name of ["lease", "ttl"] as const) {
+      if (
+        this.#writes.some(({ op }) => op !== "delete") &&
+        this.#writes.every((write) => write[name] === undefined)
+      )
+        checkOptions("Txn.commit", options, [name]);
+    }
     if (this.#validations.length > 0) await Promise.all(this.#validations);
     const reply = await sendJson(this.#requester, "POST", stale === true ? "/kv/txn?stale=true" : "/kv/txn", {
       json: { checks: this.#checks, reads: this.#reads, writes: this.#writes },
@@ -190,7 +201,7 @@ export class Txn {
   }
 
   #write(op: "set" | "append", key: string, value: Value, options: TxnWriteOptions): this {
-    rejectV2Conditions(key, options);
+    checkOptions(`Txn.${op}`, options, UNSUPPORTED_IN_WRITE);
     const { ttl, lease } = options;
     const id = typeof lease === "object" ? lease?.id : lease;
     // A promise that was not awaited has no ID, and would make the key permanent.
@@ -202,15 +213,6 @@ export class Txn {
 
   #key(key: string): object {
     return field("key", absoluteKey(this.#prefix, key));
-  }
-}
-
-/** Rejects the conditions of `keys.set` and `keys.delete`. Ignoring one would make a write unconditional. */
-function rejectV2Conditions(key: string, options: object): void {
-  for (const name of ["prevExist", "prevValue", "prevIndex"]) {
-    if (Reflect.get(options, name) === undefined) continue;
-    const message = `a transaction does not support ${name}; use check() with exists, value or modifiedIndex`;
-    throw new ClientError("E_CONFIG", message, { key });
   }
 }
 

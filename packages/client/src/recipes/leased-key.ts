@@ -7,6 +7,7 @@
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
+import { CONDITIONS, checkOptions } from "../ignored-options.ts";
 import type { Lease } from "../kv/lease.ts";
 import type { TxnResult } from "../kv/txn.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -34,6 +35,7 @@ export function lifetimeOf(options: { readonly ttl?: number; readonly lease?: Le
   readonly ttl: number;
 } {
   const { lease = null, ttl = lease?.ttl } = options;
+  checkOptions("a lock or registration", options, lease === null ? CONDITIONS : [...CONDITIONS, "ttl"]);
   checkTtl(ttl);
   return { lease, ttl };
 }

@@ -17,6 +17,7 @@ import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
+import { ALL_BUT_SIGNAL, checkOptions } from "../ignored-options.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { isRetryable, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
@@ -148,13 +149,14 @@ export class Queue {
   #windowMs = 0;
 
   /** @throws {ClientError} E_CONFIG if `ttl` is not a positive integer */
-  constructor(client: Client, directory: string, { ttl }: QueueOptions) {
-    checkTtl(ttl);
+  constructor(client: Client, directory: string, options: QueueOptions) {
+    checkOptions("Queue", options, ["lease", "timeoutMs"]);
+    checkTtl(options.ttl);
     this.#client = client;
     this.#directory = directory;
     this.#items = `${directory}/items`;
     this.#claims = `${directory}/claims`;
-    this.#ttl = ttl;
+    this.#ttl = options.ttl;
   }
 
   /**
@@ -175,6 +177,7 @@ export class Queue {
    * @throws signal.reason
    */
   async take(options: Pick<RequestOptions, "signal"> = {}): Promise<QueueItem> {
+    checkOptions("Queue.take", options, ALL_BUT_SIGNAL);
     const { signal } = options;
     for (let sawItem = false; ;) {
       const { free, etcdIndex } = await this.#readFree(signal);

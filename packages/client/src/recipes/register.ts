@@ -7,6 +7,7 @@ import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
+import { ALL_BUT_SIGNAL, checkOptions } from "../ignored-options.ts";
 import type { KeyResult } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
@@ -83,12 +84,14 @@ export class Registration implements AsyncDisposable {
    * @throws {ClientError} E_CONFIG, E_CLOSED, or the reason why the registration failed
    * @throws signal.reason, in which case the update continues in the background
    */
-  async update(value: string, { signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
+  async update(value: string, options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
+    checkOptions("Registration.update", options, ALL_BUT_SIGNAL);
+    const { signal } = options;
     if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
     signal?.throwIfAborted();
-    const updated = this.#enqueue(async (options) => {
-      if (this.#keepAlive instanceof LeasedKey) await this.#keepAlive.update(value, options);
-      else await this.#swap(value, options);
+    const updated = this.#enqueue(async (limits) => {
+      if (this.#keepAlive instanceof LeasedKey) await this.#keepAlive.update(value, limits);
+      else await this.#swap(value, limits);
       Object.assign(this, { value }); // The property is read-only for callers.
     });
     await pause(this.#client.clock, Infinity, signal ?? [], updated);

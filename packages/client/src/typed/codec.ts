@@ -1,6 +1,7 @@
 // Converts between stored text and validated values.
 
 import { ClientError } from "../errors.ts";
+import { checkOptions } from "../ignored-options.ts";
 import { isError } from "../is-error.ts";
 
 /** A validator that implements Standard Schema version 1, such as a zod, valibot or ArkType schema. */
@@ -43,7 +44,9 @@ export class Codec<Input, Output> {
   readonly #isJson: boolean;
 
   /** @throws {ClientError} E_CONFIG */
-  constructor(schema: StandardSchema<Input, Output>, { format = "json" }: TypedOptions) {
+  constructor(schema: StandardSchema<Input, Output>, options: TypedOptions) {
+    const { format = "json" } = options;
+    checkOptions("a typed key or directory", options, ["lease", "ttl"]);
     if (typeof schema?.["~standard"]?.validate !== "function") {
       throw new ClientError("E_CONFIG", "schema must be a Standard Schema, such as a zod or valibot schema");
     }

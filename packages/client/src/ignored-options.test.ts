@@ -1,0 +1,61 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { z } from "zod";
+import { Client, Counter, Queue, TypedKey, lock, register } from "./index.ts";
+import { startTestServer } from "./testing/index.ts";
+
+/** Options as plain JavaScript passes them. */
+const untyped = (options: object): never => options as never;
+const leased = untyped({ lease: "1f", ttl: 10 });
+const ifAbsent = untyped({ prevExist: false, ttl: 10 });
+
+test.for<[string, (client: Client) => unknown]>([
+  ["lease", (client) => new Queue(client, "/q", leased)],
+  ["lease", (client) => new Queue(client, "/q", { ttl: 10 }).take(leased)],
+  ["lease", (client) => new Counter(client, "/c").add(1, leased)],
+  ["lease", (client) => new TypedKey(client, "/a", z.number(), leased)],
+  ["lease", (client) => client.txn().set("/a", "1").commit(leased)],
+  ["lease", (client) => client.txn().check(untyped({ key: "/a", exists: true, lease: "1f" }))],
+  ["prevExist", (client) => client.txn().set("/a", "1").commit(ifAbsent)],
+  ["prevExist", (client) => client.txn().delete("/a", ifAbsent)],
+  ["prevExist", (client) => client.keys.createInOrder("/d", "1", ifAbsent)],
+  ["prevExist", (client) => register(client, "/a", "1", ifAbsent)],
+  ["prevExist", (client) => lock(client, "/l", ifAbsent)],
+  ["refresh", (client) => client.txn().set("/a", "", untyped({ refresh: true }))],
+  ["waitIndex", (client) => client.watch("/a", untyped({ waitIndex: 7 }))],
+])("rejects %s before sending a request (%#)", async ([name, call]) => {
+  const send = vi.fn(() => Promise.reject(new Error("unexpected request")));
+  await using client = new Client({ transport: { send, close: () => Promise.resolve() } });
+
+  await expect(async () => call(client)).rejects.toMatchObject({
+    code: "E_CONFIG",
+    message: expect.stringContaining(`does not support ${name}`),
+  });
+  expect(send).not.toHaveBeenCalled();
+});
+
+test("accepts shared option objects, and warns once about a ttl that has no effect", async () => {
+  const warn = vi.spyOn(console, "warn").mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  await using server = await startTestServer();
+  const { client } = server;
+  const withLease = { lease: await client.lease({ ttl: 600 }), dir: false, signal: undefined, note: "mine" };
+  const withTtl = { ttl: 600, signal: undefined };
+  const counter = new Counter(client, "/c");
+
+  await client.txn().set("/a", "1", withLease).set("/b", "1").commit(withLease);
+  await client.txn().get("/a").delete("/b", untyped(withLease)).commit(withLease);
+  expect([await counter.add(1, withTtl), await counter.add(1, withTtl)]).toEqual([1, 2]);
+
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("Counter.add does not support ttl")]]);
+});
+
+test("every read honours quorum", async () => {
+  await using server = await startTestServer();
+  const onRequest = vi.fn();
+  await using client = new Client({ endpoints: [server.url], consistency: "stale", onRequest });
+
+  await client.keys.getMany(["/a"], untyped({ quorum: true }));
+  await Array.fromAsync(client.keys.list("/", untyped({ quorum: true })));
+
+  expect(onRequest.mock.calls.map(([{ path }]) => path.includes("stale=true"))).toEqual([false, false]);
+});
