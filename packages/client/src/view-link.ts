@@ -30,6 +30,8 @@ export interface ViewLink {
   pausedUntilMs: number;
   /** Called with each observation, including repeats. */
   report(status: ViewStatus): void;
+  /** Called before a routine read. The view reports this gap only if the read shows that it has missed changes. */
+  suspectGap(error: EtcdError): void;
   /** Called once the view has consumed every event up to `etcdIndex`. */
   advance(etcdIndex: number): void;
 }

@@ -87,7 +87,10 @@ export interface WatchDeps extends RetryDeps {
   readonly streamSupport: StreamSupport;
 }
 
-/** See {@link Client.watch}. No poll is in flight while the consumer holds an event. */
+/**
+ * See {@link Client.watch}. No poll is in flight while the consumer holds an event. Returns only if a view must
+ * read its keys again.
+ */
 export async function* watch(
   deps: WatchDeps,
   key: string,
@@ -115,16 +118,20 @@ export async function* watch(
       cursor.failures = 0;
       isAfterGap = outcome.event.type === "gap";
       view?.report({ type: "connected" });
-      const mayBePartial =
-        view !== undefined && !isAfterGap && (await deps.streamSupport.mayHaveTransactions());
-      yield mayBePartial ? partialGroupGap(deps, key, outcome.next - 1) : outcome.event;
+      if (isAfterGap || !(await stream.isDegradedView())) yield outcome.event;
+      else {
+        const index = outcome.next - 1;
+        yield { type: "gap", from: index, through: index, error: noStreamError(deps, key, index) };
+      }
       continue;
     }
+    if (stream.isReadDue) return view?.suspectGap(noStreamError(deps, key, (cursor.next ?? 1) - 1));
     if (outcome.error === null) continue;
     if (++cursor.failures > reconnectLimit) throw outcome.error;
     const hasWaited = isTimeout(outcome.error);
     if (!hasWaited) view?.report({ type: "disconnected", error: outcome.error });
-    if (hasWaited && (cursor.next === null || cursor.isSeen)) {
+    // A degraded view skips this check. Its next read does the same, and also shows that the member has a quorum.
+    if (hasWaited && (cursor.next === null || cursor.isSeen) && !(await stream.isDegradedView())) {
       const present = await nextIndex(deps, key, options);
       view?.report(present === null ? { type: "disconnected", error: outcome.error } : { type: "connected" });
       const next = (cursor.next ??= present);
@@ -169,7 +176,7 @@ interface Seen {
   readonly next: number;
 }
 
-/** Without an event, a null `error` means that the watch should switch to a stream. */
+/** Without an event, a null `error` means that the watch should switch to a stream, or that a read is due. */
 type PollOutcome =
   | Seen
   | { readonly event: null; readonly error: ClientError | EtcdError | null; readonly next: number | null };
@@ -184,6 +191,7 @@ async function poll(
   let next = from;
   const scope = new AbortController();
   const release = linkSignals(scope, signal);
+  stream.limitPoll(scope);
   const found: Record<"rollbackGap" | "clusterGap", EtcdError | null> = {
     rollbackGap: null,
     clusterGap: null,
@@ -258,11 +266,10 @@ function rollbackGap(error: EtcdError): Seen {
   return { event: { type: "gap", from: 1, through, error }, next: through + 1 };
 }
 
-/** Returns a gap in place of a polled event, so that a view reads its keys instead of applying half a transaction. */
-function partialGroupGap({ requester }: WatchDeps, key: string, index: number): WatchEvent {
+/** Returns the reason why a view reads its keys again instead of applying polled events. */
+function noStreamError({ requester }: WatchDeps, key: string, index: number): EtcdError {
   const etcdCause = "no watch stream is available, and long polls split transactions";
-  const error = indexClearedError({ etcdCause, index, endpoint: requester.currentMember ?? "", key });
-  return { type: "gap", from: index, through: index, error };
+  return indexClearedError({ etcdCause, index, endpoint: requester.currentMember ?? "", key });
 }
 
 /**

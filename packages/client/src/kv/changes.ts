@@ -8,6 +8,7 @@ import { pause } from "../clock.ts";
 import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
+import { checkOptions } from "../ignored-options.ts";
 import { detectRollback, enterCluster, indexClearedError } from "../index-rollback.ts";
 import { etcdIndexOf } from "../keys.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -63,6 +64,8 @@ export interface StreamState {
 
 /** Three missed `progress` events mean that the member or the connection is dead. */
 const IDLE_TIMEOUT_MS = 15_000;
+/** How long a view waits for a connection's first event, on all endpoints together. It allows for one timeout. */
+const FIRST_EVENT_TIMEOUT_MS = 12_000;
 /**
  * How long the consumer may hold an event before the connection closes. An abandoned iterator would otherwise
  * keep the process alive.
@@ -83,7 +86,9 @@ const progressDecoder = decoder(() => z.object({ index: z.int() }));
 const gapDecoder = decoder(() => z.object({ from: z.int(), through: z.int() }));
 
 /** Returns the cursor at the start of a watch. `from` is taken to refer to the cluster that responded last. */
-export function cursorOf({ from, seen }: ChangesOptions, { requester }: WatchDeps): Cursor {
+export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cursor {
+  const { from, seen } = options;
+  if (from === undefined) checkOptions("a watch", options, ["waitIndex"]);
   // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
   const next = from === 0 ? null : (from ?? null);
   return { next, clusterId: next === null ? null : requester.clusterId, isSeen: seen === true, failures: 0 };
@@ -161,6 +166,14 @@ async function* readStream(
     found.rollback = await detectRollback(deps, { key, recursive, from, timeoutMs, signal: scope.signal });
     if (found.rollback !== null) scope.abort();
   };
+  const reportDelay = (): void => {
+    const message = `the watch stream has sent no event in ${FIRST_EVENT_TIMEOUT_MS} ms`;
+    const error = new ClientError("E_TIMEOUT", message, { key });
+    view?.report({ type: "disconnected", error });
+    // If a proxy buffers streams, every endpoint would time out in turn before the view could fall back to polls.
+    if (view?.hasStreamed === false) scope.abort(error);
+  };
+  const cancelReport = view && clock.after(FIRST_EVENT_TIMEOUT_MS, reportDelay);
   const query = keys.map((one) => encodeParameters({ key: absoluteKey(prefix, one) }));
   query.push(encodeParameters({ recursive: recursive === true, from: cursor.next ?? undefined }));
   const chunks = readChunks(requester, {
@@ -178,6 +191,7 @@ async function* readStream(
       if (found.rollback !== null) throw found.rollback; // Drops the events that arrived with the headers.
       if (view !== undefined) view.hasStreamed = true;
       if (event === COMMENT) continue;
+      cancelReport?.();
       // The member is stopping or has no leader, so fail over. The next read then throws.
       if (event === "closed") found.open?.abandon();
       else state.received++;
@@ -209,8 +223,9 @@ async function* readStream(
     const attempts = [{ endpoint, code: "E_CONNECTION", message, status: null } as const];
     throw new ClientError("E_CONNECTION", message, { key, attempts });
   } catch (error) {
-    if (!scope.signal.aborted || signal?.aborted === true) throw error;
+    if (!scope.signal.aborted || signal?.aborted === true || isRetryable(scope.signal.reason)) throw error;
   } finally {
+    cancelReport?.();
     release();
     scope.abort();
   }

@@ -14,6 +14,11 @@ import { readFeatures } from "./features.ts";
 const RECHECK_MS = 5 * 60_000;
 /** Replaces {@link RECHECK_MS} if the endpoint was only temporarily unavailable. */
 const RETRY_MS = 5_000;
+/**
+ * How long a view relies on long polls before it reads its keys again. Unlike a stream, a poll on a dead or
+ * partitioned member looks like one on a quiet key.
+ */
+const REREAD_MS = 8_000;
 /** A probe is shared between watches, so it also delays their cancellation by at most this long. */
 const PROBE_TIMEOUT_MS = 1_000;
 
@@ -77,6 +82,9 @@ export class WatchStream {
   readonly #deps: WatchDeps;
   readonly #options: WithView<WatchOptions>;
   readonly #fallback: { pausedUntilMs: number };
+  readonly #rereadAtMs = performance.now() + REREAD_MS;
+  /** True once a view must stop polling and read its keys again. */
+  isReadDue = false;
 
   constructor(deps: WatchDeps, options: WithView<WatchOptions>) {
     this.#deps = deps;
@@ -89,6 +97,23 @@ export class WatchStream {
     if (performance.now() < this.#fallback.pausedUntilMs) return false;
     // A view that has used a stream skips the probe, which fails during an outage.
     return this.#options.view?.hasStreamed === true || this.#deps.streamSupport.isOffered();
+  }
+
+  /** Returns whether the watch feeds a view from a server that may have transactions, and therefore streams. */
+  async isDegradedView(): Promise<boolean> {
+    return this.#options.view !== undefined && this.#deps.streamSupport.mayHaveTransactions();
+  }
+
+  /** Sets {@link isReadDue} and aborts `polling` when the time has come. */
+  limitPoll(polling: AbortController): void {
+    if (this.#options.view === undefined) return;
+    const expire = async (): Promise<void> => {
+      this.isReadDue = await this.isDegradedView();
+      if (this.isReadDue) polling.abort();
+    };
+    const delayMs = Math.max(0, Math.ceil(this.#rereadAtMs - performance.now()));
+    const cancel = this.#deps.clock.after(delayMs, () => void expire());
+    polling.signal.addEventListener("abort", cancel, { once: true });
   }
 
   /** Calls `onOffered` as soon as the watch should switch from a pending long poll, unless `polling` aborts. */

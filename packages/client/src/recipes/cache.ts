@@ -68,6 +68,7 @@ export class Cache implements AsyncDisposable {
   #etcdIndex = -1;
   #isDirectory = false;
   #status: ViewStatus["type"] | null = null;
+  #suspectedGap: ViewStatus | null = null;
 
   private constructor(client: Client, key: string, options: ObservedCacheOptions) {
     this.#options = options;
@@ -128,7 +129,7 @@ export class Cache implements AsyncDisposable {
 
   /**
    * Resolves once the cache includes every change up to `etcdIndex`, so that you can read your own write. If
-   * that write changed no cached key, this takes up to 5 s on a stream, and until the next change on long polls.
+   * that write changed no cached key, this takes up to 10 s on kvd, and until the next change on etcd.
    *
    * @throws signal.reason, or the reason why the cache stopped
    */
@@ -169,6 +170,7 @@ export class Cache implements AsyncDisposable {
         streamTimeouts: 0,
         pausedUntilMs: 0,
         report: (status) => this.#report(status),
+        suspectGap: (error) => (this.#suspectedGap = { type: "gap", error }),
         advance: (etcdIndex) => {
           this.#etcdIndex = etcdIndex;
           this.#wake();
@@ -207,6 +209,9 @@ export class Cache implements AsyncDisposable {
       const gone = new Set(this.#files.keys());
       if (change.node !== null) this.#addAll(change.node, gone);
       for (const key of gone) this.#delete(key);
+      const hasMissed = this.#changes.size > 0 || change.etcdIndex < this.#etcdIndex;
+      if (hasMissed && this.#suspectedGap !== null) this.#report(this.#suspectedGap);
+      this.#suspectedGap = null;
       this.#etcdIndex = change.etcdIndex;
       this.#isDirectory = change.node?.dir === true;
       this.#report({ type: "connected" });
