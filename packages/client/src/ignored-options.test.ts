@@ -55,7 +55,8 @@ test("every read honours quorum", async () => {
   await using client = new Client({ endpoints: [server.url], consistency: "stale", onRequest });
 
   await client.keys.getMany(["/a"], untyped({ quorum: true }));
-  await Array.fromAsync(client.keys.list("/", untyped({ quorum: true })));
+  const listing = client.keys.list("/", untyped({ quorum: true }));
+  await listing[Symbol.asyncIterator]().next();
 
   expect(onRequest.mock.calls.map(([{ path }]) => path.includes("stale=true"))).toEqual([false, false]);
 });
