@@ -121,3 +121,32 @@ test.for<[string, Step[]]>([
   expect([cache.get("/d/a"), cache.get("/d/b")]).toEqual(["9", "9"]);
   expect(statuses.slice(-2)).toEqual(["gap", "connected"]);
 });
+
+test.for<[string, Step[], string[]]>([
+  ["has missed a change", [], ["connected", "gap", "connected"]],
+  ["is cut off", [BAD_GATEWAY], ["connected", "disconnected", "gap", "connected"]],
+])("a cache whose long poll stays silent finds out that it %s", async ([, outage, expected]) => {
+  const timers = new Set<() => void>();
+  const instant = instantClock(900);
+  const after = (delayMs: number, callback: () => void): (() => void) => {
+    if (delayMs <= 100 && server.lines.length > 3) return instant.after(delayMs, callback);
+    timers.add(callback);
+    return () => void timers.delete(callback);
+  };
+  const silentPoll: Step = () => new Set(timers).forEach((fire) => fire());
+  await using server: ScriptedServer = await ScriptedServer.start(
+    pair(7),
+    text("Forbidden", 403),
+    silentPoll,
+    ...outage,
+    pair(9),
+    () => undefined,
+  );
+  await using client = new Client({ endpoints: [server.url], timeoutMs: 0, rounds: 1, clock: { after } });
+  const statuses: string[] = [];
+  await using cache = await Cache.open(client, "/d", { onStatus: ({ type }) => statuses.push(type) });
+
+  await cache.atLeast(9);
+
+  expect(statuses).toEqual(expected);
+});
