@@ -99,6 +99,7 @@ export const CLIENT_COVERED = [
   "isolateClient",
   "evict",
   "badGatewayReturned",
+  "streamBuffered",
   "viewAdvanced",
   "viewRolledBack",
   "viewDisconnected",

@@ -3,6 +3,7 @@
 //
 //   --from N       first seed (default 1)
 //   --seeds N      number of seeds (default 1000)
+//   --minutes N    start no further seed after this time
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
 //   --client       add applications that use @kv/client, and run at feature level 1
@@ -25,6 +26,7 @@ const count = z.string().regex(/^\d+$/, "expected a non-negative integer").trans
 const argumentsSchema = z.object({
   from: count.default(1),
   seeds: count.default(1_000),
+  minutes: count.default(Infinity),
   seed: count.optional(),
   keep: z
     .string()
@@ -45,6 +47,7 @@ const { values } = parseArgs({
   options: {
     from: text,
     seeds: text,
+    minutes: text,
     seed: text,
     keep: text,
     failures: text,
@@ -81,6 +84,7 @@ async function runMany(): Promise<boolean> {
   const recoveryTimesMs: number[] = [];
   let [passed, failed, stepCount, simulatedMs] = [0, 0, 0, 0];
   for (let seed = options.from; seed < options.from + options.seeds && failed < options.failures; seed++) {
+    if (process.uptime() >= options.minutes * 60) break;
     if (options.lifecycle && !isLifecycleSeed(seed)) continue;
     const result = await simulate({ seed, client });
     hash.update(result.digest);

@@ -119,7 +119,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a member with a hung disk keeps its streams open",
     edits: [["etcd-server.ts", " || isStalled()", ""]],
     client: true,
-    seed: 86,
+    seed: 174,
   },
   {
     commit: "0cff997c",
@@ -153,5 +153,12 @@ export const MUTATIONS: readonly Mutation[] = [
     ],
     client: true,
     seed: 4,
+  },
+  {
+    commit: "606d19f5",
+    name: "a failover search on a slow link holds up a heartbeat",
+    edits: [["../../client/src/recipes/keep-alive.ts", "if (!isFirst) markHedged(round.signal);", ""]],
+    client: true,
+    seed: 2_282,
   },
 ];

@@ -14,6 +14,11 @@ test.each([
     client: true,
     bug: "a forwarded renewal overtook the leader's ticks, so its lease expired early",
   },
+  {
+    seed: 12,
+    client: true,
+    bug: "a view waited silently while a buffered stream timed out on each endpoint",
+  },
   { seed: 118, client: true, bug: "a view kept a long poll on a dead member after a failed probe" },
   { seed: 139, client: true, bug: "the local deadline cancelled a release" },
   { seed: 169, client: true, bug: "failover probes on a slow link held up renewals" },
@@ -21,6 +26,9 @@ test.each([
   { seed: 791, client: true, bug: "a failed probe after a recovery downgraded a view to long polls" },
   { seed: 880, client: true, bug: "an outage downgraded a view whose stream was on a lagging member" },
   { seed: 1_528, client: true, bug: "a failover during a view's first stream left it on long polls" },
+  { seed: 2_165, client: true, bug: "a failover search on a slow link held up a leased lock's check" },
+  { seed: 2_282, client: true, bug: "a failover search on a slow link held up a lock's heartbeat" },
+  { seed: 2_307, client: true, bug: "the simulator expected a TTL lock to work under permanent clock skew" },
 ])("seed $seed passes: $bug", async ({ seed, client }) => {
   const { violation } = await simulate({ seed, client });
 

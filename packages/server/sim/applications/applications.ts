@@ -2,7 +2,7 @@
 
 import type { Recoveries } from "../recoveries.ts";
 import { Fleet } from "./fleet.ts";
-import { Holders } from "./holders.ts";
+import { Holders, SKEW_LIMIT_MS } from "./holders.ts";
 import { isHarmless, type ClientAction, type ClientFault } from "./plan.ts";
 import { Views } from "./views.ts";
 
@@ -52,15 +52,27 @@ export class Applications {
   /** Checks that the applications recover from the faults, and then stops them. */
   async settle(): Promise<void> {
     const { world, applications } = this.#fleet;
-    const deadlineMs = world.nowMs + SETTLED_WITHIN_MS;
+    let deadlineMs = world.nowMs + SETTLED_WITHIN_MS;
     const unsettled = (): string[] => [...this.#views.unsettled, ...this.#holders.unsettled];
     while (unsettled().length > 0) {
+      if (world.nowMs > deadlineMs && this.#maybeSyncClocks()) deadlineMs += SETTLED_WITHIN_MS;
       if (world.nowMs > deadlineMs)
         world.violate("client-liveness", `${unsettled().join(", ")} did not recover`);
       await world.sleep(SAMPLE_INTERVAL_MS);
     }
     this.#isStopped = true;
     for (const { process } of applications) process.exit();
+  }
+
+  /** Ends clock skew beyond what the guarantees assume, under which a key can expire as soon as it is written. */
+  #maybeSyncClocks(): boolean {
+    const { cluster, world } = this.#fleet;
+    const offsets = cluster.machines.map(({ clockOffsetMs }) => clockOffsetMs);
+    const latestMs = Math.max(...offsets);
+    if (latestMs - Math.min(...offsets) <= SKEW_LIMIT_MS) return false;
+    world.record("clocks are synchronized");
+    for (const machine of cluster.machines) cluster.setClock(machine, latestMs);
+    return true;
   }
 
   #sample(): void {

@@ -21,6 +21,8 @@ export const BALANCER_URL = "http://balancer.invalid:2379";
 export interface Caller {
   readonly host: Host;
   readonly process: SimProcess;
+  /** What a proxy in front of this process withholds from a watch: a stream's body, or also all headers. */
+  buffers: "body" | "headers" | null;
   /** Called with the request's path for each chunk of a streamed response. */
   onChunk: (path: string) => void;
 }
@@ -103,14 +105,23 @@ export class ClientHttp {
       if (isBalanced && !hasHead) badGateway();
       else body.destroy(Object.assign(new Error(code), { code }));
     };
+    const isWatchStream = path.startsWith("/kv/watch");
+    const holdsHead = caller.buffers === "headers" && (isWatchStream || path.includes("wait=true"));
+    let flushHead: (() => void) | undefined;
     const receiver: Receiver = {
-      head: isFailing ? badGateway : respond,
+      head(status, headers) {
+        if (isFailing) badGateway();
+        else if (holdsHead) flushHead = () => respond(status, headers);
+        else respond(status, headers);
+      },
       chunk: (bytes) => {
         if (isBalanced) this.streaming = machine;
+        if (isWatchStream && caller.buffers !== null) return this.#world.count("streamBuffered");
         caller.onChunk(path);
         body.write(bytes);
       },
       end(text) {
+        flushHead?.();
         near.release();
         body.end(text);
       },

@@ -84,6 +84,7 @@ export class Fleet {
       random,
       process,
       host: { address: name, isPoweredOn: true, listener: null },
+      buffers: null,
       onRequest() {},
       onChunk() {},
       sleep: (delayMs) => new Promise((resolve) => void process.after(delayMs, resolve)),

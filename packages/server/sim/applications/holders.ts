@@ -7,7 +7,7 @@ import { campaign, lock, register, type Lease } from "./library.ts";
 const TTL = 3;
 export const TTL_MS = TTL * 1_000;
 /** A holder's deadline is a fifth of the TTL early, which tolerates this much clock skew between members. */
-const SKEW_LIMIT_MS = TTL_MS / 5;
+export const SKEW_LIMIT_MS = TTL_MS / 5;
 /** A release after a loss may leave the key only if it has tried to delete it for this long. */
 const RELEASE_EFFORT_MS = 4_000;
 const LOCK = "/lock";

@@ -30,6 +30,12 @@ export class Views {
       new View(fleet, "live-directory", openDirectory),
       new View(fleet, "live-key", openKey),
     ];
+    const random = fleet.world.random("buffering");
+    if (random.chance(0.25)) {
+      const view = new View(fleet, "buffered-cache", openCache);
+      view.application.buffers = random.pick(["body", "headers"] as const);
+      this.#views.push(view);
+    }
     void this.#write(fleet.start("writer"));
   }
 
