@@ -24,8 +24,8 @@ $ kvctl user add web:staple --readwrite /web
 $ export WEB="-u web:staple --cert-file kv-pki/web.crt --key-file kv-pki/web.key"
 $ kvctl $WEB set --lease $(kvctl $WEB lease grant 600) /web/session 1
 $ kvctl $WEB --no-sync --endpoints https://10.0.0.2:2379 rm /web/session
-b2$ until grep -i delete /etc/kvd/audit.log; do sleep 0.1; done
-{…"user":"web",…"/web/session"…}`,
+b2$ until grep 'DELETE /v2/keys' /etc/kvd/audit.log; do sleep 0.1; done
+{…"user":"web",…"deletes":["/web/session"],…"outcome":"ok"…}`,
 
   // Every write opens a new connection. The load continues until all members serve their new certificates.
   `$ load() {
