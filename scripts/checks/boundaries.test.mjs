@@ -69,7 +69,7 @@ const TABLE = {
     // Online commands use only the client. Offline commands read data directories with the server's code, and
     // migration commands write v3 keys with the gateway's code.
     kv: ["@kv/client", "@kv/gateway", "@kv/raft", "@kv/server", "@kv/store", "@kv/wal"],
-    npm: ["@node-rs/crc32", "string-width", "zod"],
+    npm: ["@node-rs/crc32", "@peculiar/x509", "reflect-metadata", "string-width", "yaml", "zod"],
     node: ANY,
   },
 };
