@@ -37,6 +37,10 @@ spec:
               # With authentication, this Secret must set ETCDCTL_USERNAME and ETCDCTL_PASSWORD.
               envFrom:
                 - secretRef: { name: kvd-backup, optional: true }
+              # A download streams, so its memory does not grow with the data.
+              resources:
+                requests: { cpu: 100m, memory: 256Mi }
+                limits: { cpu: "1", memory: 256Mi }
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

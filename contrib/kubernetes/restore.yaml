@@ -1,4 +1,4 @@
-# Restores the newest backup into the volume of the stopped member kvd-0, and keeps its previous data in
+# Restores a backup into the volume of the stopped member kvd-0, and keeps its previous data in
 # /var/lib/kvd/replaced.*. The other members must start empty. See docs/deploy/kubernetes.md, which replaces IMAGE.
 apiVersion: batch/v1
 kind: Job
@@ -22,14 +22,21 @@ spec:
         - name: restore
           image: IMAGE
           workingDir: /var/lib/kvd
+          env:
+            # A file name in /backups/kvd. If it is empty, the newest backup is restored.
+            - { name: BACKUP, value: "" }
           command:
             - sh
             - -ec
             - |
               rm -rf restored
-              kvctl restore /backups/kvd --data-dir restored
+              kvctl restore "/backups/kvd/$BACKUP" --data-dir restored || { ls /backups/kvd; exit 1; }
               [ ! -e default ] || mv default "replaced.$(date +%s)"
               mv restored default
+          # A restore holds all keys in memory. If you raise the members' limit, raise this one too.
+          resources:
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { cpu: "2", memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -4,7 +4,7 @@
 import { execFile } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { basename, delimiter, join } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
 import { afterAll, expect, onTestFinished, test } from "vitest";
@@ -38,10 +38,13 @@ function run([program, ...args], env, cwd = directory) {
 }
 
 /** Returns a pod's variables as the kubelet computes them. */
-function podEnvironment(name) {
+function podEnvironment(name, overlay = { data: {}, env: [] }) {
   const fields = { "metadata.name": name, "metadata.namespace": "production" };
-  const env = { ...resource("ConfigMap").data };
-  for (const { name: variable, value, valueFrom } of memberContainer.env) {
+  const env = { ...resource("ConfigMap").data, ...overlay.data };
+  // Kustomize puts an overlay's variables first.
+  const variables = new Map(overlay.env.map((one) => [one.name, one]));
+  for (const one of memberContainer.env) variables.set(one.name, { ...one, ...variables.get(one.name) });
+  for (const { name: variable, value, valueFrom } of variables.values()) {
     env[variable] =
       value?.replaceAll(/\$\((\w+)\)/g, (whole, key) => env[key] ?? whole) ??
       fields[valueFrom.fieldRef.fieldPath];
@@ -65,6 +68,45 @@ test.each([
   expect(stderr).not.toMatch(/ W \| |\$\(/);
   expect(env.ETCD_INITIAL_ADVERTISE_PEER_URLS).toBe(`http://${host}:2380`);
   expect(env.ETCD_INITIAL_CLUSTER_STATE).toBe("auto");
+});
+
+/** Maps the Secrets' mount paths to the output of `cluster init`. */
+const mounted = (text) => text.replace("/etc/kvd/", "pki/kvd/").replace("/etc/kvctl/", "pki/");
+
+test("the mTLS overlay works with the files of cluster init", async () => {
+  const [{ data }, , patch] = parseAllDocuments(read("kubernetes-mtls/cluster.yaml")).map((one) =>
+    one.toJS(),
+  );
+  const [container] = patch.spec.template.spec.containers;
+  await run(["kvctl", "cluster", "init", "--dir", "pki", "kvd=localhost"], {});
+  const variables = Object.entries(podEnvironment("kvd-0", { data, env: container.env }));
+  const env = {
+    ...Object.fromEntries(variables.map(([key, value]) => [key, mounted(value)])),
+    ETCD_DATA_DIR: "tls",
+  };
+  expect((await run(["kvd", "--check-config"], env)).stderr).not.toMatch(/ W \| |\$\(/);
+
+  // Run the pod alone, on local ports.
+  const ports = new Map([
+    [2379, await freePort()],
+    [2380, await freePort()],
+    [2381, await freePort()],
+  ]);
+  for (const key of Object.keys(env))
+    env[key] = env[key].replace(/\/\/[^:]+:(\d+).*/, (_, port) => `//localhost:${ports.get(Number(port))}`);
+  const server = new ServerProcess([], { env, cwd: directory });
+  onTestFinished(() => server.kill("SIGKILL"));
+  await server.logged(/listening for metrics/);
+  for (const kind of ["startupProbe", "livenessProbe", "readinessProbe"]) {
+    const { containerPort } = container.ports.find(({ name }) => name === container[kind].httpGet.port);
+    const url = `http://localhost:${ports.get(containerPort)}${memberContainer[kind].httpGet.path}`;
+    await expect.poll(async () => (await fetch(url)).status, { timeout: 60_000 }).toBe(200);
+  }
+  const list = ["kvctl", "--timeout=30s", "--total-timeout=0", "member", "list"];
+  expect((await run(list, env)).stdout).toContain("peerURLs=https:");
+  await expect(run(list, { ...env, ETCDCTL_CERT_FILE: "", ETCDCTL_KEY_FILE: "" })).rejects.toThrow(
+    "Command failed",
+  );
 });
 
 test("each Compose service has its own named volume", () => {
@@ -114,7 +156,7 @@ async function untilReady(members) {
 /** Returns a Job's command for this machine. */
 function jobCommand({ spec }, clientUrl) {
   return spec.template.spec.containers[0].command.map((word) =>
-    word.replace("http://kvd:2379", clientUrl).replace("/backups", join(directory, "backups")),
+    word.replace("http://kvd:2379", clientUrl).replaceAll("/backups", join(directory, "backups")),
   );
 }
 
@@ -126,7 +168,7 @@ test(
     const [first, second, third] = all;
     const job = resource("Job");
     const { claimName } = job.spec.template.spec.volumes[0].persistentVolumeClaim;
-    const restore = () => run(jobCommand(job), {}, join(directory, claimName));
+    const restore = (BACKUP = "") => run(jobCommand(job), { BACKUP }, join(directory, claimName));
     const backup = jobCommand(resource("CronJob").spec.jobTemplate, second.clientUrl);
     const kvctl = async (...args) =>
       (
@@ -150,12 +192,14 @@ test(
     await untilReady([first, second, third]);
     await expect(restore()).rejects.toThrow("backups");
     expect(readdirSync(first.volume)).toStrictEqual(["default"]);
-    await run(backup, {});
+    const older = basename((await run(backup, {})).stdout.trim());
     await kvctl("set", "/color", "green");
 
     await Promise.all([first.stop(), third.stop()]);
     await run([...backup, "--stale"], {});
     await second.stop();
+    await expect(restore("absent")).rejects.toMatchObject({ stdout: expect.stringContaining(older) });
+    expect((await run(jobCommand(job), { BACKUP: older }, third.volume)).stdout).toContain(older);
     await restore();
     expect(readdirSync(first.volume)).toStrictEqual(["default", expect.stringMatching(/^replaced\.\d+$/)]);
     for (const { volume } of [second, third]) rmSync(volume, { recursive: true });
