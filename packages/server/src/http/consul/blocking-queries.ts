@@ -67,7 +67,7 @@ export class BlockingQueries {
 
   /** Waits for a change, the timeout or a disconnect. Returns the outage instead if the client should fail over. */
   async wait(tracker: Tracker, { since, waitMs, stale, signal }: Wait): Promise<Outage | null> {
-    await tracker.scanFrom(since);
+    await tracker.scanFrom(since, signal);
     if (signal.aborted || !tracker.isUnchangedSince(since)) return null;
     return new Promise((resolve) => {
       const finish = (outage: Outage | null): void => {
@@ -132,11 +132,11 @@ export class Tracker {
     return this.feed.lastMatch <= index;
   }
 
-  /** Scans the history backwards, until it reaches `since`, a change or a gap. */
-  async scanFrom(since: number): Promise<void> {
+  /** Scans the history backwards, until it reaches `since`, a change or a gap, or until `signal` aborts. */
+  async scanFrom(since: number, signal: AbortSignal): Promise<void> {
     const { local, pacer } = this.#reads;
     const isDue = (): boolean =>
-      this.feed.lastMatch === this.#unscannedThrough && since < this.feed.lastMatch;
+      !signal.aborted && this.feed.lastMatch === this.#unscannedThrough && since < this.feed.lastMatch;
     while (isDue()) {
       await pacer.wait();
       if (isDue()) this.#scanSlice(local.store.changes, since);

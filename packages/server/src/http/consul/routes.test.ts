@@ -120,6 +120,22 @@ test("finds a change at any position of a long history", async () => {
   expect(await poll(fixture, "a?index=100")).toBe(100);
 });
 
+test("stops scanning the history when the client disconnects, and resumes for the next client", async () => {
+  const fixture = new Fixture();
+  const { changes } = fixture.server.store;
+  changes.limit(1e8);
+  for (let i = 1; i <= 20_000; i++) fixture.set(i === 100 ? "/1/a" : "/1/other");
+  const connection = new AbortController();
+  const from = changes.from.bind(changes);
+  const scans = vi.spyOn(changes, "from").mockImplementation((index) => {
+    connection.abort();
+    return from(index);
+  });
+  await fixture.handler({ ...fakeRequest("GET", "/v1/kv/a?raw&index=100"), signal: connection.signal });
+  expect(scans).toHaveBeenCalledTimes(1);
+  expect([await poll(fixture, "a?index=100"), await poll(fixture, "a?index=99")]).toEqual([100, 20_000]);
+});
+
 test("streams a large listing in Consul's order at one index, and finds no key in a large directory", async () => {
   const keys = Array.from({ length: 6_000 }, (_, i) => `d/${i >> 1}${i % 2 === 0 ? "/x" : "-x"}`);
   const fixture = new Fixture(keys.map((key) => `/${key}`));
