@@ -91,10 +91,12 @@ test.for([
   expect(api.server.etcdIndex).toBe(etcdIndex);
 });
 
-test("rejects a body that is too long or partial, an unquoted ETag, and an empty update of a directory", async () => {
+test("rejects a body that is too long, partial or compressed, an unquoted ETag, and an empty update of a directory", async () => {
   await send("PUT /dir/file", "v");
   expect(await errorCodeOf(send("PUT /new", Buffer.alloc(10_485_761)))).toBe(602);
   expect(await errorCodeOf(send("PUT /new", "v", { "content-range": "bytes 1-1/2" }))).toBe(209);
+  expect(await errorCodeOf(send("PUT /new", "v", { "content-encoding": "gzip" }))).toBe(209);
+  expect((await send("PUT /plain", "v", { "content-encoding": "identity" })).status).toBe(201);
   for (const tag of ["", "12"])
     expect(await errorCodeOf(send("PUT /new", "v", { "if-match": tag }))).toBe(209);
   expect(await errorCodeOf(send("PUT /dir?ttl=1", "", { "if-match": "*" }))).toBe(102);

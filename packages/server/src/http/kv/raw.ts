@@ -184,6 +184,9 @@ async function put(
 ): Promise<HttpResponse> {
   if (call.request.header("content-range") !== undefined)
     throw invalidField("Content-Range is not supported");
+  // The encoding is not stored, so readers would get the compressed bytes as the value.
+  if ((call.request.header("content-encoding")?.toLowerCase() ?? "identity") !== "identity")
+    throw invalidField("Content-Encoding is not supported; omit it to store the body as it is");
   if (ttl !== undefined && lease !== undefined)
     throw invalidField("a key can have a ttl or a lease, not both");
   const request = newRequest("PUT", storePath(keyOf(call)));
