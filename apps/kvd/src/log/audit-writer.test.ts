@@ -98,12 +98,15 @@ test("a stalled reader later gets every record that was not counted as dropped, 
   expect(text === expected).toBe(true);
 });
 
-test("a stalled reader does not prevent shutdown", async () => {
+test("a stalled reader does not prevent shutdown, which logs the final count", async () => {
   const fd = openFifo();
   const writer = await open();
-  for (let n = 0; n < 2_000; n++) writer.write(`${".".repeat(999)}\n`);
+  // The overflow uses up the rate limit of the warning.
+  for (let n = 0; n < 9_000; n++) writer.write(`${".".repeat(999)}\n`);
+  const overflowCount = writer.droppedCount;
   await writer.flush(20);
   closeSync(fd);
 
-  expect(writer.droppedCount).toBeGreaterThan(0);
+  expect(writer.droppedCount).toBeGreaterThan(overflowCount);
+  expect(coded(lines).at(-1)).toContain(`reason=shutdown timed out totalCount=${writer.droppedCount}`);
 });

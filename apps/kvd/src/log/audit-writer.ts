@@ -44,6 +44,7 @@ interface Destination {
 export class AuditWriter {
   droppedCount = 0;
   readonly #path: string;
+  readonly #logger: Logger;
   readonly #warnings: WarningLimiter;
   #destination: Destination;
   #batch = "";
@@ -58,6 +59,7 @@ export class AuditWriter {
   private constructor(path: string, destination: Destination, logger: Logger) {
     this.#path = path;
     this.#destination = destination;
+    this.#logger = logger;
     this.#warnings = new WarningLimiter(logger, systemClock);
   }
 
@@ -88,7 +90,10 @@ export class AuditWriter {
   async flush(timeoutMs: number = FLUSH_TIMEOUT_MS): Promise<void> {
     this.#submit();
     await Promise.race([this.#draining, delay(timeoutMs, undefined, { ref: false })]);
-    while (this.#queue.length > 0) this.#dropFirst("shutdown timed out");
+    if (this.#queue.length === 0) return;
+    // The metric disappears with the process, so log the final count in one warning that is not rate-limited.
+    this.#queue.push(Buffer.concat(this.#queue.splice(0)));
+    this.#dropFirst("shutdown timed out", this.#logger);
   }
 
   #submit(): void {
@@ -157,20 +162,20 @@ export class AuditWriter {
     return size;
   }
 
-  #dropFirst(reason: string): void {
+  #dropFirst(reason: string, logger?: Logger): void {
     const bytes = this.#queue.shift();
     if (bytes === undefined) return;
     this.#queuedBytes -= bytes.length;
     this.#isLineTorn = this.#isInsideLine;
     let count = 0;
     for (let at = bytes.indexOf(NEWLINE); at >= 0; at = bytes.indexOf(NEWLINE, at + 1)) count++;
-    this.#drop(count, reason);
+    this.#drop(count, reason, logger);
   }
 
-  #drop(count: number, reason: string): void {
+  #drop(count: number, reason: string, logger?: Logger): void {
     this.droppedCount += count;
     const fields = { code: "audit-records-dropped", reason, totalCount: this.droppedCount };
-    this.#warnings.warn("audit records were dropped", fields);
+    (logger ?? this.#warnings).warn("audit records were dropped", fields);
   }
 }
 
