@@ -64,7 +64,7 @@ const TABLE = {
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
-  "kv-console": { kv: [], npm: ["@preact/signals", "preact"], node: [] },
+  "kv-console": { kv: [], npm: ["@preact/signals", "diff", "preact"], node: [] },
   kvctl: {
     // Online commands use only the client. Offline commands read data directories with the server's code, and
     // migration commands write v3 keys with the gateway's code.
