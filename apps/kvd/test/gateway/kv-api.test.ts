@@ -65,6 +65,18 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
 
     for (const response of responses)
       expect([response.status, await response.json()]).toMatchObject([501, { errorCode: 605 }]);
-    expect(await getJson(`${url}/kv/features`)).toEqual({ level: 0, features: ["watch", "list", "txn"] });
+    expect(await getJson(`${url}/kv/features`)).toEqual({
+      level: 0,
+      features: ["watch", "list", "txn", "raw", "targets"],
+    });
+  });
+
+  test("serves raw values and Prometheus targets, and rejects raw writes", async () => {
+    const key = `${url}/kv/raw/web/a`;
+    await put(url, "/web/a", "10.0.0.1:80");
+
+    expect(await (await fetch(key, { method: "PUT", body: "v" })).json()).toMatchObject({ errorCode: 605 });
+    expect(await (await fetch(key)).text()).toBe("10.0.0.1:80");
+    expect(await getJson(`${url}/kv/targets/web`)).toMatchObject([{ targets: ["10.0.0.1:80"] }]);
   });
 });
