@@ -1,7 +1,7 @@
 // The layout shared by all pages: navigation, cluster status and the current user.
 
 import type { JSX } from "preact";
-import { streamState } from "./live/live.ts";
+import { credentials, streamState } from "./live/live.ts";
 import { AccessPage } from "./access/access-page.tsx";
 import { ChangesPage } from "./changes/changes-page.tsx";
 import { ClusterPage } from "./cluster/cluster-page.tsx";
@@ -94,6 +94,13 @@ function Header() {
 function Account() {
   const identity = me.value;
   if (identity === null || identity.kind === "open") return null;
+  // A client certificate or a proxy has named the user, so there is no password to forget.
+  if (identity.kind === "user" && credentials.value === null)
+    return (
+      <Button kind="plain" onClick={() => (isLoggingIn.value = true)}>
+        Switch from {identity.name}
+      </Button>
+    );
   return identity.kind === "user" ? (
     <Button kind="plain" onClick={logOut}>
       Log out {identity.name}
