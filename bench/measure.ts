@@ -38,7 +38,7 @@ export async function measureOperation(
   connectionCounts: readonly number[],
   settings: Settings,
 ): Promise<readonly Measurement[]> {
-  const { hasTls = false, hasPassword, featureLevel } = planOf(operation);
+  const { hasTls = false, hasPassword, featureLevel, flags } = planOf(operation);
   await using stack = new AsyncDisposableStack();
   // The floor does not replicate.
   const programs = programsOf(operation, settings).filter((program) => program !== "floor" || members === 1);
@@ -47,6 +47,7 @@ export async function measureOperation(
     members,
     hasTls,
     featureLevel,
+    ...(flags && { flags }),
   });
   for (const server of servers) {
     if (server.program !== "floor") await fill(await server.url(), operation, server.program);

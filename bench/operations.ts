@@ -22,6 +22,8 @@ interface OperationPlan {
   /** The request in load.lua. Default: the operation's name. */
   readonly request?: "get" | "put";
   readonly featureLevel?: 1;
+  /** Additional flags for kvd. */
+  readonly flags?: readonly string[];
   readonly hasTls?: true;
   readonly hasPassword?: true;
   /** Set if each request uses a new connection. */
@@ -77,6 +79,7 @@ const PLANS = {
   mixed: { title: "Nine GETs per PUT", filling: SMALL, isReplicated: true, connections: 64 },
   "get-tls": { ...GET, title: "GET over TLS", hasTls: true, others: [...PEERS, "floor"] },
   "put-tls": { ...PUT, title: "PUT over TLS", hasTls: true, others: [...PEERS, "floor"] },
+  "put-audit": { ...PUT, title: "PUT with an audit log", others: [], flags: ["--audit-log=audit.log"] },
   "get-password": { ...GET, ...PASSWORD, title: "GET over TLS with a password" },
   "put-password": { ...PUT, ...PASSWORD, title: "PUT over TLS with a password" },
   "get-connect": {

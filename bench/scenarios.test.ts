@@ -19,9 +19,12 @@ test("by default, runs all operations on one member and replicated ones on three
     "put64k",
     "mixed",
     "put-tls",
+    "put-audit",
     "put-password",
     "kv-read",
     "kv-write",
+    "raw-qget",
+    "raw-put",
   ]);
 });
 
