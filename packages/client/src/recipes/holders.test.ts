@@ -52,7 +52,15 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
     const get = client.keys.get.bind(client.keys);
     const shifted = vi.spyOn(client.keys, "get").mockImplementation(async (...args) => {
       const result = await get(...args);
-      return { ...result, etcdIndex: result.etcdIndex - jump };
+      const nodes = result.node.nodes?.map((node) => ({
+        ...node,
+        createdIndex: node.createdIndex + Math.max(0, -jump),
+      }));
+      return {
+        ...result,
+        node: { ...result.node, nodes: nodes ?? null },
+        etcdIndex: result.etcdIndex - jump,
+      };
     });
     const held = await lock(client, "/lock", options);
     shifted.mockRestore();
@@ -60,6 +68,32 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
     await time.run(time.delay(20_001));
     await expect.poll(() => client.keys.find(held.key), { timeout: 10_000 }).toBeNull();
     expect(() => held.signal.throwIfAborted()).toThrow("no longer first");
+  });
+
+  test.for([
+    { jump: 1e9, rejoins: true },
+    { jump: 50_000, rejoins: false },
+  ])("a waiter rejoins only after a recovery: index +$jump", async ({ jump, rejoins }) => {
+    await using setup = await start(kind);
+    const { server, client, options } = setup;
+    const previous = await lock(server.client, "/lock", { ttl: 60 });
+    const waiting = lock(client, "/lock", options);
+    const queued = async () => (await server.client.keys.get("/lock", { sorted: true })).node.nodes ?? [];
+    await expect.poll(queued, { timeout: 10_000 }).toHaveLength(2);
+    const [, old] = await queued();
+    // Show the waiter a higher index for as long as its first key exists.
+    const get = client.keys.get.bind(client.keys);
+    vi.spyOn(client.keys, "get").mockImplementation(async (...args) => {
+      const result = await get(...args);
+      const isFirst = result.node.nodes?.length === 1 && result.node.nodes[0]?.key === old?.key;
+      return { ...result, etcdIndex: result.etcdIndex + (isFirst ? jump : 0) };
+    });
+
+    await previous.release();
+    const held = await waiting;
+
+    expect(held.fencingIndex > (old?.createdIndex ?? 0)).toBe(rejoins);
+    expect(await queued()).toMatchObject([{ key: held.key }]);
   });
 
   test("a signal shows the deadline before any timer fires, and release still deletes the key", async () => {

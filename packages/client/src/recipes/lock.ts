@@ -8,6 +8,7 @@
 // an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
 // that key is deleted. The same order makes the creation index a fencing token, which increases with each
 // holder. Only a disaster recovery can bring a lower key back, so a holder checks its position again after one.
+// A waiter rejoins the queue after one, because a restored key's token can be lower than an earlier holder's.
 //
 // With a lease, the key is still created with a TTL and attached afterwards. A create request that is applied
 // late then leaves a key that expires, instead of one that blocks the lock for as long as the lease lives.
@@ -129,7 +130,7 @@ export type InOrderKey = Pick<Node, "key" | "createdIndex">;
  * Acquires the lock at `directory`. Waiters are served in FIFO order.
  *
  * A waiter that is disconnected for longer than the TTL rejoins at the end of the queue. With a lease, it fails
- * with E_LOST instead.
+ * with E_LOST instead. Every waiter rejoins after a disaster recovery, to get a new fencing token.
  *
  * @throws {EtcdError} if the server rejects a request
  * @throws {ClientError} E_CONFIG, E_CLOSED
@@ -196,7 +197,9 @@ async function acquire(
       const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
       const own = { key: entry.key, value };
       let firstAtIndex: number | null = null;
+      const spansRecovery = recoveryDetector(client, entry.createdIndex, ttl);
       const confirm: Confirm = async (index, limits) => {
+        spansRecovery(index);
         if (firstAtIndex !== null && (index < firstAtIndex || index >= firstAtIndex + RECOVERY_INDEX_JUMP))
           firstAtIndex = await checkStillFirst(client, directory, own, limits);
       };
@@ -208,7 +211,8 @@ async function acquire(
       release = linkSignals(scope, keepAlive.lost, signal);
       firstAtIndex = await waitUntilFirst(client, directory, own, { signal: scope.signal, timeoutMs }, wait);
       keepAlive.lost.throwIfAborted();
-      return new Lock(entry, keepAlive);
+      if (!spansRecovery(firstAtIndex)) return new Lock(entry, keepAlive);
+      await keepAlive.remove({ signal });
     } catch (error) {
       const isLeaseGone =
         lease?.ended.aborted === true || (isLost(error) && isCode(error.cause, EtcdErrorCode.LeaseNotFound));
@@ -224,6 +228,23 @@ async function acquire(
       release?.();
     }
   }
+}
+
+/**
+ * Returns a function that records a store index, and returns whether the index has ever jumped since `createdIndex`.
+ * The threshold applies per second between observations, so that ordinary writes do not cost a waiter its position.
+ */
+function recoveryDetector({ clock }: Client, createdIndex: number, ttl: number): (index: number) => boolean {
+  const nowMs = (): number => clock.monotonicMs?.() ?? 0;
+  let last = { index: createdIndex, atMs: nowMs() };
+  let hasJumped = false;
+  return (index) => {
+    const seconds = Math.min(Math.max((nowMs() - last.atMs) / 1_000, 1), ttl);
+    hasJumped ||= index - last.index >= RECOVERY_INDEX_JUMP * seconds;
+    // Concurrent responses can arrive out of order.
+    if (index >= last.index) last = { index, atMs: nowMs() };
+    return hasJumped;
+  };
 }
 
 /** Reads the keys of the holder and the waiters, oldest first. */
