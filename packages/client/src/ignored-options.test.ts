@@ -9,10 +9,7 @@ const leased = untyped({ lease: "1f", ttl: 10 });
 const ifAbsent = untyped({ prevExist: false, ttl: 10 });
 
 test.for<[string, (client: Client) => unknown]>([
-  ["lease", (client) => new Queue(client, "/q", leased)],
-  ["lease", (client) => new Queue(client, "/q", { ttl: 10 }).take(leased)],
-  ["lease", (client) => new Counter(client, "/c").add(1, leased)],
-  ["lease", (client) => new TypedKey(client, "/a", z.number(), leased)],
+  ["prevExist", (client) => new Counter(client, "/c").add(1, ifAbsent)],
   ["lease", (client) => client.txn().set("/a", "1").commit(leased)],
   ["lease", (client) => client.txn().check(untyped({ key: "/a", exists: true, lease: "1f" }))],
   ["prevExist", (client) => client.txn().set("/a", "1").commit(ifAbsent)],
@@ -47,6 +44,26 @@ test("accepts shared option objects, and warns once about a ttl that has no effe
   expect([await counter.add(1, withTtl), await counter.add(1, withTtl)]).toEqual([1, 2]);
 
   expect(warn.mock.calls).toEqual([[expect.stringContaining("Counter.add does not support ttl")]]);
+});
+
+test("warns once per call about a lease that has no effect", async () => {
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  await using server = await startTestServer();
+  const { client } = server;
+  const shared = { lease: await client.lease({ ttl: 600 }), signal: undefined, format: "json" as const };
+
+  for (const count of [1, 2]) {
+    const queue = new Queue(client, "/q", { ...shared, ttl: 600 });
+    await queue.put("item");
+    await (await queue.take(shared)).done();
+    expect(await new Counter(client, "/c").add(1, shared)).toBe(count);
+    await new TypedKey(client, "/a", z.number(), shared).set(count);
+  }
+
+  const calls = ["Queue", "Queue.take", "Counter.add", "a typed key or directory"];
+  expect(warn.mock.calls).toEqual(
+    calls.map((call) => [expect.stringContaining(`${call} does not support lease`)]),
+  );
 });
 
 test("every read honours quorum", async () => {

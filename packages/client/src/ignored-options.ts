@@ -8,8 +8,8 @@ type OptionName = Condition | "lease" | "ttl" | "timeoutMs" | "dir" | "refresh" 
 
 /** The conditions of a v2 write. */
 export const CONDITIONS: readonly Condition[] = ["prevExist", "prevValue", "prevIndex"];
-/** The options that a call lacks if it takes only `signal`. */
-export const ALL_BUT_SIGNAL: readonly OptionName[] = [...CONDITIONS, "lease", "ttl", "timeoutMs"];
+/** The options other than conditions that a call lacks if it takes only `signal`. */
+export const LIMITS: readonly OptionName[] = ["lease", "ttl", "timeoutMs"];
 
 const USE_CHECK = "use a transaction's check() with exists, value or modifiedIndex";
 const HINTS: Record<OptionName, string> = {
@@ -27,17 +27,22 @@ const HINTS: Record<OptionName, string> = {
 const warned = new Set<string>();
 
 /**
- * Rejects the options in `unsupported`. `ttl` and `timeoutMs` only log one warning per call name, because a correct
- * program may pass a lock's options on to other calls for their `signal`.
+ * Rejects the options in `rejected`, without which the result would be wrong. Those in `unused` only log one warning
+ * per call name, because a correct program may pass a lock's options on to other calls for their `signal`.
  *
  * @throws {ClientError} E_CONFIG
  */
-export function checkOptions(call: string, options: object, unsupported: readonly OptionName[]): void {
-  for (const name of unsupported) {
+export function checkOptions(
+  call: string,
+  options: object,
+  rejected: readonly OptionName[],
+  unused: readonly OptionName[] = [],
+): void {
+  for (const name of [...rejected, ...unused]) {
     const value: unknown = Reflect.get(options, name) ?? null;
     if (value === null || (value === false && name !== "prevExist")) continue;
     const message = `${call} does not support ${name}; ${HINTS[name]}`;
-    if (name !== "ttl" && name !== "timeoutMs") throw new ClientError("E_CONFIG", message);
+    if (rejected.includes(name)) throw new ClientError("E_CONFIG", message);
     // oxlint-disable-next-line no-console -- the client has no logger
     if (!warned.has(message)) console.warn(message);
     warned.add(message);

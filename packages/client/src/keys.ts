@@ -196,7 +196,7 @@ export class Keys {
    * order.
    */
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
-    checkOptions("createInOrder", options, [...CONDITIONS, "refresh"]);
+    checkOptions("createInOrder", options, CONDITIONS, ["refresh"]);
     const { dir, ttl } = options;
     if (dir !== true) checkValue(directory, value);
     if ((options.lease ?? null) !== null)

@@ -109,7 +109,7 @@ export class Txn {
       "dir" in check || "expiration" in check
         ? { key: check.key, modifiedIndex: check.modifiedIndex }
         : check;
-    checkOptions("Txn.check", conditions, [...CONDITIONS, "lease", "ttl"]);
+    checkOptions("Txn.check", conditions, [...CONDITIONS, "lease"], ["ttl"]);
     const { key, exists, value, modifiedIndex, createdIndex } = conditions;
     if ((exists ?? value ?? modifiedIndex ?? createdIndex) === undefined) {
       throw new ClientError("E_CONFIG", "a check needs exists, value, modifiedIndex or createdIndex", {
@@ -174,7 +174,7 @@ export class Txn {
         this.#writes.some(({ op }) => op !== "delete") &&
         this.#writes.every((write) => write[name] === undefined)
       )
-        checkOptions("Txn.commit", options, [name]);
+        checkOptions("Txn.commit", options, name === "lease" ? [name] : [], [name]);
     }
     if (this.#validations.length > 0) await Promise.all(this.#validations);
     const reply = await sendJson(this.#requester, "POST", stale === true ? "/kv/txn?stale=true" : "/kv/txn", {

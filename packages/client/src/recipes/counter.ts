@@ -9,7 +9,7 @@
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
-import { ALL_BUT_SIGNAL, checkOptions } from "../ignored-options.ts";
+import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
@@ -40,7 +40,7 @@ export class Counter {
    * @throws signal.reason
    */
   async value(options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
-    checkOptions("Counter.value", options, ["timeoutMs"]);
+    checkOptions("Counter.value", options, [], ["timeoutMs"]);
     const node = await this.#read(options.signal);
     return node === null ? 0 : numberOf(node);
   }
@@ -54,7 +54,7 @@ export class Counter {
    * @throws signal.reason, in which case the amount may have been added
    */
   async add(amount: number, options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
-    checkOptions("Counter.add", options, ALL_BUT_SIGNAL);
+    checkOptions("Counter.add", options, CONDITIONS, LIMITS);
     const { signal } = options;
     for (let losses = 0; ; losses++) {
       if (losses > 0) await this.#backOff(losses, signal);

@@ -35,7 +35,7 @@ export function lifetimeOf(options: { readonly ttl?: number; readonly lease?: Le
   readonly ttl: number;
 } {
   const { lease = null, ttl = lease?.ttl } = options;
-  checkOptions("a lock or registration", options, lease === null ? CONDITIONS : [...CONDITIONS, "ttl"]);
+  checkOptions("a lock or registration", options, CONDITIONS, lease === null ? [] : ["ttl"]);
   checkTtl(ttl);
   return { lease, ttl };
 }

@@ -17,7 +17,7 @@ import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
-import { ALL_BUT_SIGNAL, checkOptions } from "../ignored-options.ts";
+import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { isRetryable, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
@@ -150,7 +150,7 @@ export class Queue {
 
   /** @throws {ClientError} E_CONFIG if `ttl` is not a positive integer */
   constructor(client: Client, directory: string, options: QueueOptions) {
-    checkOptions("Queue", options, ["lease", "timeoutMs"]);
+    checkOptions("Queue", options, [], ["lease", "timeoutMs"]);
     checkTtl(options.ttl);
     this.#client = client;
     this.#directory = directory;
@@ -177,7 +177,7 @@ export class Queue {
    * @throws signal.reason
    */
   async take(options: Pick<RequestOptions, "signal"> = {}): Promise<QueueItem> {
-    checkOptions("Queue.take", options, ALL_BUT_SIGNAL);
+    checkOptions("Queue.take", options, [], [...CONDITIONS, ...LIMITS]);
     const { signal } = options;
     for (let sawItem = false; ;) {
       const { free, etcdIndex } = await this.#readFree(signal);

@@ -7,7 +7,7 @@ import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
-import { ALL_BUT_SIGNAL, checkOptions } from "../ignored-options.ts";
+import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
 import type { KeyResult } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
@@ -85,7 +85,7 @@ export class Registration implements AsyncDisposable {
    * @throws signal.reason, in which case the update continues in the background
    */
   async update(value: string, options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
-    checkOptions("Registration.update", options, ALL_BUT_SIGNAL);
+    checkOptions("Registration.update", options, CONDITIONS, LIMITS);
     const { signal } = options;
     if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
     signal?.throwIfAborted();

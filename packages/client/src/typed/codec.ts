@@ -46,7 +46,7 @@ export class Codec<Input, Output> {
   /** @throws {ClientError} E_CONFIG */
   constructor(schema: StandardSchema<Input, Output>, options: TypedOptions) {
     const { format = "json" } = options;
-    checkOptions("a typed key or directory", options, ["lease", "ttl"]);
+    checkOptions("a typed key or directory", options, [], ["lease", "ttl"]);
     if (typeof schema?.["~standard"]?.validate !== "function") {
       throw new ClientError("E_CONFIG", "schema must be a Standard Schema, such as a zod or valibot schema");
     }
