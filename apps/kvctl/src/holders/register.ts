@@ -114,13 +114,19 @@ class Registrar implements AsyncDisposable {
   /** Keeps the key until `signal` aborts, and then deletes it. */
   async #hold(signal: AbortSignal): Promise<void> {
     let registration: Registration | null = null;
+    /** The value that the first registration may replace. It is undefined until the key has been read. */
+    let replaceable: string | null | undefined;
     while (!signal.aborted) {
       try {
         // Do not let a hung connection attempt delay the service's shutdown.
         const session = await untilAborted(this.connect(), signal);
         if (session !== null) {
-          if (registration !== null) await this.#checkNotTaken(session.client, signal);
+          // Keep two instances from overwriting each other in turns. A failed attempt may also have written the key.
+          const other = await this.#otherValue(session.client, signal);
+          if (replaceable === undefined) replaceable = other;
+          if (other !== null && other !== replaceable) throw takenError(this.#entry.key);
           registration = await this.#register(session.client, signal);
+          replaceable = null;
           const ended = AbortSignal.any([signal, registration.signal]);
           if (!ended.aborted) await once(ended, "abort");
           registration.signal.throwIfAborted();
@@ -145,15 +151,15 @@ class Registrar implements AsyncDisposable {
     return !(error instanceof ClientError) || error.code === "E_CONFIG";
   }
 
-  /** Keeps two instances with the same key from overwriting each other in turns. */
-  async #checkNotTaken({ keys }: Client, signal: AbortSignal): Promise<void> {
+  /** Returns the key's value if it is readable and differs from this instance's, and otherwise null. */
+  async #otherValue({ keys }: Client, signal: AbortSignal): Promise<string | null> {
     const { key, value } = this.#entry;
     const found = await keys.find(key, { quorum: true, signal }).catch((error: unknown) => {
       // A role may have write permission without read permission.
       if (error instanceof EtcdError && error.errorCode === EtcdErrorCode.Unauthorized) return null;
       throw error;
     });
-    if (found !== null && found.node.value !== value.toWellFormed()) throw takenError(key);
+    return found === null || found.node.value === value.toWellFormed() ? null : found.node.value;
   }
 
   async #register(client: Client, signal: AbortSignal): Promise<Registration> {

@@ -1,6 +1,9 @@
 // Runs services under `kvctl register` against real members at both feature levels.
 
+import { once } from "node:events";
 import { readFile, rm, writeFile } from "node:fs/promises";
+import { createServer, request } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -62,6 +65,34 @@ describe.concurrent.each([0, 1])("at level %i", (level) => {
     await put(member.clientUrl, "/outage", "successor");
     expect(await kvctl.exit()).toMatchObject({ code: 76 });
     expect([isRunning(pid), await valueOf("/outage")]).toStrictEqual([false, "successor"]);
+  });
+
+  test("replaces a predecessor, but not a successor that writes before the first heartbeat", async () => {
+    await put(member.clientUrl, "/early", "predecessor");
+    let overwrites = 0;
+    // The proxy overwrites the key before it forwards the response to kvctl's write.
+    await using proxy = createServer((incoming, outgoing) => {
+      const { method, headers, url } = incoming;
+      const upstream = request(`${member.clientUrl}${url}`, { method, headers }, async (response) => {
+        if ((await valueOf("/early")) === "v" && overwrites++ === 0)
+          await put(member.clientUrl, "/early", "successor");
+        response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers));
+      });
+      incoming.pipe(upstream.on("error", (error) => outgoing.destroy(error)));
+    }).listen(0, "127.0.0.1");
+    await once(proxy, "listening");
+    const { port } = proxy.address() as AddressInfo;
+
+    const kvctl = startKvctl(`http://127.0.0.1:${port}`, "register", "--ttl=600", "/early", "v");
+    const exit = kvctl.exit();
+    let hasExited = false;
+    void exit.then(() => (hasExited = true));
+    await until("an exit or a second write", () => hasExited || overwrites > 1 || null, {
+      timeoutMs: 60_000,
+    });
+    if (!hasExited) kvctl.signal("SIGTERM");
+
+    expect([(await exit).code, await valueOf("/early")]).toStrictEqual([76, "successor"]);
   });
 
   test("follows the health check, and stops the service if kvctl is killed", async () => {
