@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { createServer, request } from "node:http";
+import { createServer, request, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
@@ -73,11 +73,16 @@ describe.concurrent.each([0, 1])("at level %i", (level) => {
     // The proxy overwrites the key before it forwards the response to kvctl's write.
     await using proxy = createServer((incoming, outgoing) => {
       const { method, headers, url } = incoming;
-      const upstream = request(`${member.clientUrl}${url}`, { method, headers }, async (response) => {
+      const forward = async (response: IncomingMessage): Promise<void> => {
         if ((await valueOf("/early")) === "v" && overwrites++ === 0)
           await put(member.clientUrl, "/early", "successor");
         response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers));
-      });
+      };
+      const upstream = request(
+        `${member.clientUrl}${url}`,
+        { method, headers },
+        (response) => void forward(response),
+      );
       incoming.pipe(upstream.on("error", (error) => outgoing.destroy(error)));
     }).listen(0, "127.0.0.1");
     await once(proxy, "listening");
