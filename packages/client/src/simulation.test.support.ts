@@ -178,10 +178,13 @@ export class SimulatedServer {
       return this.#errorResponse(404, 100, key);
     }
     if (file !== undefined && prevExist === "false") return this.#errorResponse(412, 105, key);
-    const isDifferent =
-      (prevValue !== null && prevValue !== file?.value) ||
-      (prevIndex !== null && Number(prevIndex) !== file?.modifiedIndex);
-    if (isDifferent) return this.#errorResponse(412, 101, key);
+    const cause = [
+      [prevValue, file?.value],
+      [prevIndex, String(file?.modifiedIndex)],
+    ]
+      .filter(([sent, current]) => sent !== null && sent !== current)
+      .map(([sent, current]) => `[${sent} != ${current}]`);
+    if (cause.length > 0) return this.#errorResponse(412, 101, cause.join(" "));
 
     if (method === "DELETE") {
       this.remove(key, isCompare ? "compareAndDelete" : "delete");

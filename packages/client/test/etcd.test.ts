@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freePort } from "../../../scripts/support/free-port.mjs";
 import { Client } from "../src/client.ts";
+import { keyRefresher } from "../src/recipes/key-refresher.ts";
 
 const START_TIMEOUT_MS = 20_000;
 const isPresent = spawnSync("etcd", ["--version"]).status === 0;
@@ -55,6 +56,20 @@ describe.runIf(isPresent)("against a real etcd", () => {
     const refused = keys.compareAndSwap("/long", "new", { prevValue: `${long}>` });
     await expect(refused).rejects.toMatchObject({ errorCode: 101 });
     expect((await keys.compareAndSwap("/long", "new", { prevValue: long })).node.value).toBe("new");
+  });
+
+  test("a heartbeat finds the key's index, invalidates earlier heartbeats and detects another value", async () => {
+    const { keys } = client;
+    await keys.set("/heartbeat", "1", { ttl: 100 });
+    await keys.refresh("/heartbeat", 100);
+    const refresh = keyRefresher(client, { key: "/heartbeat", value: "1", ttl: 50 });
+    const { modifiedIndex: prevIndex } = await refresh({});
+    expect(await refresh({})).toMatchObject({ value: "1", ttl: 50 });
+
+    const late = keys.set("/heartbeat", "", { refresh: true, ttl: 1, prevValue: "1", prevIndex });
+    await expect(late).rejects.toMatchObject({ errorCode: 101 });
+    await keys.set("/heartbeat", "2");
+    await expect(refresh({})).rejects.toMatchObject({ errorCode: 101 });
   });
 
   test("creates, swaps, refreshes, updates and deletes a key", async () => {

@@ -147,6 +147,35 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8])("updates survive network faults (seed %i)", 
   }
 });
 
+test.for([
+  { name: "lock", hold: (client: Client) => lock(client, "/lock", { ttl: 60 }) },
+  { name: "registration", hold: (client: Client) => register(client, "/web/a", "1", { ttl: 60 }) },
+  {
+    name: "claim",
+    hold: async (client: Client) => {
+      const queue = new Queue(client, "/q", { ttl: 60 });
+      await queue.put("one");
+      return queue.take();
+    },
+  },
+])("a $name's heartbeat takes one request, which cannot apply after a later one", async ({ hold }) => {
+  await using setup = await start("ttl");
+  const { server, client, time } = setup;
+  const set = vi.spyOn(client.keys, "set");
+  await hold(client);
+  set.mockClear();
+  for (const count of [1, 2]) {
+    await time.run(time.delay(count === 1 ? 20_001 : 20_000));
+    await Promise.allSettled(set.mock.results.map(({ value }) => value));
+    expect(set.mock.settledResults.map(({ type }) => type)).toEqual(Array(count).fill("fulfilled"));
+  }
+
+  const [key = "", value = "", options] = set.mock.calls[0] ?? [];
+  const late = server.client.keys.set(key, value, { ...options, signal: undefined });
+
+  await expect(late).rejects.toMatchObject({ errorCode: 101 });
+});
+
 test("renewals that take 45% of the TTL count", async () => {
   const time = new SimulatedTime();
   await using client = new Client({ endpoints: ["http://kv.invalid"], clock: time });

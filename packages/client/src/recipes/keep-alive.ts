@@ -19,6 +19,7 @@ import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import { linkSignals } from "../link-signals.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
+import { keyRefresher } from "./key-refresher.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** A key and the value that marks it as owned by this client. */
@@ -33,6 +34,8 @@ export interface OwnKey {
    * value.
    */
   readonly createdIndex?: number;
+  /** @internal The key's last known modifiedIndex. Without it, the first refresh takes two requests. */
+  readonly modifiedIndex?: number | undefined;
 }
 
 /** The requests that keep a key or a lease alive and remove it. Both must be idempotent. */
@@ -258,11 +261,10 @@ export class KeepAlive {
 
 /** Returns the requests that refresh and delete a key with a TTL. */
 export function keyHeartbeat(client: Client, own: OwnKey, confirm?: Confirm): Heartbeat {
-  const { key, value, ttl } = own;
+  const { key, ttl } = own;
+  const refreshKey = keyRefresher(client, own);
   const refresh = async (limits: RequestOptions): Promise<void> => {
-    // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
-    const options = { refresh: true, ttl, prevValue: value, idempotent: true, ...limits };
-    const { node } = await client.keys.set(key, "", options);
+    const node = await refreshKey(limits);
     // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison would
     // fail.
     if (node.value !== "") return confirm?.(node.modifiedIndex, limits);

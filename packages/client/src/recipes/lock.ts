@@ -195,7 +195,8 @@ async function acquire(
     let release: (() => void) | null = null;
     try {
       const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
-      const own = { key: entry.key, value };
+      const { key, modifiedIndex } = entry;
+      const own = { key, value };
       let firstAtIndex: number | null = null;
       const spansRecovery = recoveryDetector(client, entry.createdIndex, ttl);
       const confirm: Confirm = async (index, limits) => {
@@ -205,7 +206,11 @@ async function acquire(
       };
       keepAlive =
         lease === null
-          ? await KeepAlive.start(client, keyHeartbeat(client, { ...own, ttl }, confirm), signal)
+          ? await KeepAlive.start(
+              client,
+              keyHeartbeat(client, { ...own, ttl, modifiedIndex }, confirm),
+              signal,
+            )
           : await LeasedKey.start(client, { ...own, lease, mustExist: true }, { timeoutMs, signal }, confirm);
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);

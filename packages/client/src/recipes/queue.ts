@@ -250,9 +250,9 @@ export class Queue {
     let claim: KeepAlive;
     try {
       if (this.#hasTransactions) return await this.#claimAtomically(node, own, signal);
-      await this.#createClaim(own, signal);
+      const modifiedIndex = await this.#createClaim(own, signal);
       // Rejects with E_LOST if another consumer owns the claim.
-      claim = await KeepAlive.start(this.#client, own, signal);
+      claim = await KeepAlive.start(this.#client, { ...own, modifiedIndex }, signal);
     } catch (error) {
       const isOver = isLost(error) && signal?.aborted !== true;
       const rejection = isOver ? permanentCause(error) : null;
@@ -282,7 +282,7 @@ export class Queue {
   /** Claims an item with a transaction that doubles as the first heartbeat. Throws E_LOST if the race is lost. */
   async #claimAtomically(node: Node, own: OwnKey, signal: AbortSignal | undefined): Promise<QueueItem> {
     const { key, value, ttl } = own;
-    const heartbeat = keyHeartbeat(this.#client, own);
+    let heartbeat = keyHeartbeat(this.#client, own);
     const txn = this.#client.txn().check({ key, exists: false }).check({ key: node.key, exists: true });
     txn.get(node.key).get(key).set(key, value, { ttl });
     let item = node;
@@ -290,6 +290,7 @@ export class Queue {
       if (item !== node) return heartbeat.refresh(limits);
       const {
         ok,
+        index,
         reads: [found, claim],
       } = await txn.commit({ ...limits, idempotent: true }).catch((cause: unknown) => {
         if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
@@ -299,6 +300,7 @@ export class Queue {
       });
       if (!found || (!ok && claim?.value !== value)) throw new Error("another consumer has the item");
       item = found;
+      heartbeat = keyHeartbeat(this.#client, { ...own, modifiedIndex: claim?.modifiedIndex ?? index });
       // If an earlier attempt created the claim, its TTL is already running.
       if (!ok) await heartbeat.refresh(limits);
     };
@@ -306,17 +308,20 @@ export class Queue {
     return new QueueItem(this.#client, item, claim, own);
   }
 
+  /** Returns the index of the new claim, or undefined if a claim exists. */
   async #createClaim(
     { key, value, ttl }: { readonly key: string; readonly value: string; readonly ttl: number },
     signal: AbortSignal | undefined,
-  ): Promise<void> {
+  ): Promise<number | undefined> {
     try {
       // A retry may find the key that the first attempt created. The first heartbeat verifies ownership.
-      await retry(this.#client, signal, () =>
+      const { node } = await retry(this.#client, signal, () =>
         this.#client.keys.create(key, value, { ttl, idempotent: true, signal }),
       );
+      return node.modifiedIndex;
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
+      return undefined;
     }
   }
 }

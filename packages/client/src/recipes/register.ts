@@ -13,6 +13,7 @@ import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 import { KeepAlive, tryCleanup, isGone, isLost, removeOwn } from "./keep-alive.ts";
+import { keyRefresher } from "./key-refresher.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
 import { linkSignals } from "../link-signals.ts";
 import { cleanKey } from "../percent-encoding.ts";
@@ -153,7 +154,7 @@ export class Registration implements AsyncDisposable {
       const { node } = await retry(this.#client, options.signal, () =>
         this.#client.keys.set(key, value, swap),
       );
-      written = { ...own, createdIndex: node.createdIndex };
+      written = writtenAs(own, node);
     } catch (error) {
       if (this.#closed.signal.aborted) await tryCleanup((limit) => removeOwn(this.#client, own, limit));
       if (!isGone(error)) throw error;
@@ -221,7 +222,7 @@ export async function register(
   }
   try {
     const { node } = await retry(client, signal, () => client.keys.set(key, value, options));
-    const written = { ...own, createdIndex: node.createdIndex };
+    const written = writtenAs(own, node);
     return new Registration(client, own, await startFirst(client, written, { timeoutMs, signal }), timeoutMs);
   } catch (error) {
     // Delete the key so that clients are not routed to a service that cancelled its registration.
@@ -268,7 +269,7 @@ async function createAgain(
   for (;;) {
     try {
       const { node } = await retry(client, signal, create);
-      return { key, value, ttl, createdIndex: node.createdIndex };
+      return writtenAs({ key, value, ttl }, node);
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
       const node = await retry(client, signal, () => inspectKey(client, { key, value, ttl }, options));
@@ -276,7 +277,7 @@ async function createAgain(
       // response may have created it.
       if (node === null) return { key, value, ttl };
       // The server returns well-formed strings.
-      if (node.value === value.toWellFormed()) return { key, value, ttl, createdIndex: node.createdIndex };
+      if (node.value === value.toWellFormed()) return writtenAs({ key, value, ttl }, node);
       const isKept = others !== null && others.expiration !== node.expiration;
       if (isKept || !isExpiring(node)) {
         throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
@@ -298,20 +299,23 @@ async function createAgain(
  * @throws {ClientError} E_TAKEN
  */
 async function inspectKey(client: Client, own: OwnKey, options: RequestOptions): Promise<Node | null> {
-  const { key, value, ttl } = own;
+  const { key } = own;
   try {
     return (await readState(client, key, options)).node;
   } catch (error) {
     if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
   }
   try {
-    const heartbeat = { refresh: true, ttl, prevValue: value, idempotent: true, ...options };
-    return (await client.keys.set(key, "", heartbeat)).node;
+    return await keyRefresher(client, own)(options);
   } catch (error) {
     if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
     if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
     throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
   }
+}
+
+function writtenAs(own: OwnKey, { createdIndex, modifiedIndex }: Node): OwnKey {
+  return { ...own, createdIndex, modifiedIndex };
 }
 
 /** Returns whether a key is about to expire. An already expired key has a `ttl` below 1, or none. */
