@@ -60,9 +60,11 @@ export class Watches {
     const { world, log } = this.#context;
     let run = this.#newRun("/", log.firstIndex);
     while (process.isAlive) {
+      const previous = run;
       run = await this.#watch(machine, run, true, 1_000_000);
       if (run.from > this.#observedThrough + 1) log.isComplete = false;
-      await world.sleep(RECONNECT_MS);
+      // After a gap, resume immediately: the next write evicts the oldest event, which would cause another gap.
+      if (run === previous) await world.sleep(RECONNECT_MS);
     }
   }
 
