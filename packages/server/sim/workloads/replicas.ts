@@ -1,6 +1,7 @@
 // Samples every member. It checks that members at the same index have the same state, and that the final state
 // is the result of the event log.
 
+import { NONE } from "@kv/raft";
 import type { NodeExtern } from "@kv/store";
 import type { Incarnation } from "../machine.ts";
 import { filesOf, read, type WorkloadContext } from "./context.ts";
@@ -37,7 +38,7 @@ export class Replicas {
     return this.#seen.findLast(({ atMs }) => atMs <= timeMs)?.index ?? 0;
   }
 
-  /** Whether a member has led in one term, without a pause or a shutdown, from `sinceMs` until now. */
+  /** Whether a member has led in one term, without a pause, transfer or shutdown, from `sinceMs` until now. */
   isSteadyLeader(member: Incarnation, sinceMs: number): boolean {
     const sample = this.#samples.get(member);
     if (sample === undefined || sample.leaderTerm === 0 || sample.leaderTerm !== leaderTermOf(member))
@@ -107,9 +108,10 @@ export class Replicas {
   }
 }
 
+/** A leader that is transferring leadership, as after a disk stall, drops proposals and does not count. */
 function leaderTermOf({ server }: Incarnation): number {
-  const { term, lead } = server.raftStatus();
-  return lead === server.id ? term : 0;
+  const { term, lead, transferee } = server.raftStatus();
+  return lead === server.id && transferee === NONE ? term : 0;
 }
 
 function stateOf({ key, value, expiration, lease, modifiedIndex, createdIndex, nodes }: NodeExtern): string {
