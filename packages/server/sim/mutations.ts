@@ -161,4 +161,13 @@ export const MUTATIONS: readonly Mutation[] = [
     client: true,
     seed: 2_282,
   },
+  {
+    commit: "fe69eff5",
+    name: "a delayed heartbeat restores an older expiration",
+    edits: [
+      ["../../client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"],
+    ],
+    client: true,
+    seed: 5_546,
+  },
 ];
