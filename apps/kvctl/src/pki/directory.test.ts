@@ -109,6 +109,21 @@ describe("tls issue", () => {
     expect(isSignedBy("d/member.crt", "d/ca.crt")).toBe(true);
   });
 
+  test("warns if a new member lacks settings that were added to the others", async () => {
+    expect((await issue("d=10.0.0.4")).stderr).not.toContain("lacks");
+    fs.appendFileSync(
+      join(dir, "a/kvd.yaml"),
+      "audit-log: audit.log\n# debug: true\nclient-cert-user: true\n",
+    );
+
+    expect(await issue("e=10.0.0.5")).toMatchObject({
+      exitCode: 0,
+      stderr: expect.stringContaining(
+        "lacks settings that other members have: audit-log, client-cert-user\n",
+      ),
+    });
+  });
+
   test("adds a client whose CN is its name", async () => {
     await issue("--client web --days 2");
 

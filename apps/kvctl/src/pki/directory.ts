@@ -109,13 +109,28 @@ async function newMemberFiles({ printer }: Call, directory: string, member: Memb
       throw argumentError(
         `${member.name}=${url} conflicts with ${clash} in ${path}; use a new name and host`,
       );
-    texts.set("kvd.yaml", memberConfig(member, settings));
+    const config = memberConfig(member, settings);
+    texts.set("kvd.yaml", config);
+    const own = join(directory, member.name, "kvd.yaml");
+    const present = settingNames(existsSync(own) ? readText(own) : config);
+    // Without this warning, the new member would silently skip the audit log or ignore certificate users.
+    const missing = settings.initialCluster
+      .map((peer) => join(directory, peer.replace(/=.*/s, ""), "kvd.yaml"))
+      .flatMap((file) => (existsSync(file) ? settingNames(readText(file)) : []))
+      .filter((name) => !present.includes(name));
+    if (missing.length > 0)
+      printer.warn(`${own} lacks settings that other members have: ${[...new Set(missing)].join(", ")}`);
   } else printer.warn(`${path} does not exist, so ${member.name} gets no kvd.yaml`);
   return [...texts].map(([file, text]) => ({
     path: join(directory, member.name, file),
     text,
     ifExists: "keep",
   }));
+}
+
+/** Returns the top-level keys of a kvd.yaml. */
+function settingNames(config: string): string[] {
+  return config.match(/^[\w-]+(?=:)/gm) ?? [];
 }
 
 function commonArguments(call: Call): { directory: string; members: readonly Member[]; days: number } {
