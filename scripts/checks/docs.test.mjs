@@ -33,6 +33,11 @@ describe.each(documents)("$path", ({ path, links, spans, blocks }) => {
     expect(local.filter((target) => !linkResolves(path, target))).toStrictEqual([]);
   });
 
+  // The formatter turns markers into table rows and quotations, where git no longer finds them.
+  test("has no merge conflict markers", () => {
+    expect(readFileSync(join(ROOT, path), "utf8")).not.toMatch(/<{7}|(> ?){7}/);
+  });
+
   test("repository paths exist", () => {
     const paths = spans.filter((span) =>
       /^(packages|apps|docs|scripts|conformance|bench|\.ci)\/[^\s…]*$/.test(span),
