@@ -18,8 +18,10 @@ import { isSystemError, systemErrorReason } from "./system-error.ts";
 
 /** About 40,000 typical records. */
 const QUEUE_MAX_BYTES = 8_388_608;
-/** How long a record waits for others to share a write, and how long a write waits for a full pipe. */
-const BATCH_MS = 5;
+/** The shortest time between batches. Each one costs two trips to the thread pool. An isolated record does not wait. */
+const BATCH_INTERVAL_MS = 25;
+/** How long a write waits for a full pipe. */
+const RETRY_MS = 5;
 const FLUSH_TIMEOUT_MS = 2_000;
 /** PIPE_BUF. Longer writes could interleave with the log output if stdout and stderr share a pipe. */
 const ATOMIC_BYTES = 4_096;
@@ -48,6 +50,7 @@ export class AuditWriter {
   readonly #warnings: WarningLimiter;
   #destination: Destination;
   #batch = "";
+  #dueAtMs = 0;
   readonly #queue: Buffer[] = [];
   #queuedBytes = 0;
   #draining: Promise<void> | null = null;
@@ -82,7 +85,7 @@ export class AuditWriter {
   readonly write = (line: string): void => {
     if (this.#queuedBytes + this.#batch.length > QUEUE_MAX_BYTES)
       return this.#drop(1, "destination too slow");
-    if (this.#batch === "") setTimeout(() => this.#submit(), BATCH_MS);
+    if (this.#batch === "") setTimeout(() => this.#submit(), Math.max(0, this.#dueAtMs - performance.now()));
     this.#batch += line;
   };
 
@@ -100,6 +103,7 @@ export class AuditWriter {
     if (this.#batch === "") return;
     const bytes = Buffer.from(this.#batch);
     this.#batch = "";
+    this.#dueAtMs = performance.now() + BATCH_INTERVAL_MS;
     this.#queue.push(bytes);
     this.#queuedBytes += bytes.length;
     this.#draining ??= this.#drain();
@@ -115,7 +119,7 @@ export class AuditWriter {
         await this.#writeFirst();
       } catch (error) {
         if (!isSystemError(error)) throw error;
-        if (error.code === "EAGAIN") await delay(BATCH_MS);
+        if (error.code === "EAGAIN") await delay(RETRY_MS);
         else this.#dropFirst(systemErrorReason(error));
       }
     }

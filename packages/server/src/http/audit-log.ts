@@ -130,11 +130,14 @@ function quote(text: string): string {
   return NEEDS_ESCAPE.test(cut) ? JSON.stringify(cut.toWellFormed()) : `"${cut}"`;
 }
 
-let lastTime = { unixMs: 0, text: "" };
+let lastSecond = { unixMs: 0, text: "1970-01-01T00:00:00." };
 
-/** Formats the time once per millisecond. */
+/** Returns the time in ISO 8601. `toISOString` is slow, so it runs once per second. */
 function timestamp(): string {
-  const unixMs = Date.now();
-  if (unixMs !== lastTime.unixMs) lastTime = { unixMs, text: new Date(unixMs).toISOString() };
-  return lastTime.text;
+  const nowMs = Date.now();
+  const fractionMs = nowMs % 1_000;
+  const unixMs = nowMs - fractionMs;
+  if (unixMs !== lastSecond.unixMs)
+    lastSecond = { unixMs, text: new Date(unixMs).toISOString().slice(0, -4) };
+  return `${lastSecond.text}${String(fractionMs).padStart(3, "0")}Z`;
 }

@@ -162,3 +162,14 @@ test("the outcome is unknown after a timeout or an exception, and failed after a
   }
   expect(outcomes).toEqual(["unknown", "failed"]);
 });
+
+test("formats each record's time, also if the clock goes back", async () => {
+  const send = auditing(() => ({ status: 200, headers: [], body: "" }));
+  using now = vi.spyOn(Date, "now");
+
+  for (const end of ["00.000", "00.007", "00.999", "01.040", "00.500"]) {
+    const time = `2026-01-02T03:04:${end}Z`;
+    now.mockReturnValue(Date.parse(time));
+    expect(await send("PUT /v2/keys/a")).toMatchObject({ time });
+  }
+});
