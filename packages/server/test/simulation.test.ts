@@ -30,6 +30,7 @@ test.each([
   { seed: 2_282, client: true, bug: "a failover search on a slow link held up a lock's heartbeat" },
   { seed: 2_307, client: true, bug: "the simulator expected a TTL lock to work under permanent clock skew" },
   { seed: 5_546, client: true, bug: "a delayed heartbeat restored an older expiration" },
+  { seed: 6_430, client: true, bug: "the simulator reordered a stream's data if two pauses overlapped" },
 ])("seed $seed passes: $bug", async ({ seed, client }) => {
   const { violation } = await simulate({ seed, client });
 

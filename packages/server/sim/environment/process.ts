@@ -18,6 +18,8 @@ export class SimProcess implements Clock {
   readonly #world: World;
   readonly #host: { readonly clockOffsetMs: number };
   readonly #exitListeners = new Set<() => void>();
+  /** The callbacks that a pause has delayed, oldest first. Each has one pending `#runOldest` event. */
+  readonly #backlog: (() => void)[] = [];
   #lastNanos = 0n;
 
   constructor(world: World, host: { readonly clockOffsetMs: number }) {
@@ -56,12 +58,22 @@ export class SimProcess implements Clock {
     this.#world.after(ITERATION_MS, () => this.run(callback));
   }
 
-  /** Runs `callback` in this process: now, after the pause, or never if the process has exited. */
+  /**
+   * Runs `callback` in this process: now, after the pause, or never if the process has exited. Callbacks keep
+   * their order even if the pause is extended, because they deliver the data of TCP streams.
+   */
   run(callback: () => void): void {
     if (!this.isAlive) return;
-    if (this.pausedUntilMs > this.#world.nowMs) this.#world.at(this.pausedUntilMs, () => this.run(callback));
-    else callback();
+    if (this.pausedUntilMs <= this.#world.nowMs && this.#backlog.length === 0) return callback();
+    this.#backlog.push(callback);
+    this.#world.at(this.pausedUntilMs, this.#runOldest);
   }
+
+  readonly #runOldest = (): void => {
+    if (!this.isAlive) return;
+    if (this.pausedUntilMs > this.#world.nowMs) this.#world.at(this.pausedUntilMs, this.#runOldest);
+    else this.#backlog.shift()?.();
+  };
 
   /** Stops the process for a while, as SIGSTOP or a suspended VM does. */
   pause(durationMs: number): void {
