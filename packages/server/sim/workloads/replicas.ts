@@ -110,8 +110,10 @@ export class Replicas {
 
 /** A leader that is transferring leadership, as after a disk stall, drops proposals and does not count. */
 function leaderTermOf({ server }: Incarnation): number {
-  const { term, lead, transferee } = server.raftStatus();
-  return lead === server.id && transferee === NONE ? term : 0;
+  const status = server.raftStatus();
+  // A member returns raft's whole status, of which the public type declares only a part.
+  if (!("transferee" in status)) throw new Error("the raft status has no transferee");
+  return status.lead === server.id && status.transferee === NONE ? status.term : 0;
 }
 
 function stateOf({ key, value, expiration, lease, modifiedIndex, createdIndex, nodes }: NodeExtern): string {
