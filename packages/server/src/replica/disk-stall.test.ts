@@ -114,7 +114,7 @@ test("a member's request to remove itself succeeds if it learns of the removal f
   const leader = await until(() => members.find(({ server }) => server.leader === server.id)?.server.id);
   const follower = await until(() =>
     members.find(
-      ({ server }) => server.id !== leader && server.leader === leader && server.clusterVersion !== null,
+      ({ server }) => server.id !== leader && server.readiness.isReady && server.clusterVersion !== null,
     ),
   );
 
