@@ -146,7 +146,9 @@ test("status reports a full memory budget until keys are deleted", async () => {
   await member.start();
   const directory = `${member.clientUrl}/v2/keys/big?noValueOnSuccess=true`;
   const body = new URLSearchParams({ value: "x".repeat(1_000_000) });
-  await until("a rejected write", async () => !(await fetch(directory, { method: "POST", body })).ok || null);
+  // The heap bounds the number of writes, however long they take.
+  for (let megabytes = 1; (await fetch(directory, { method: "POST", body })).ok; megabytes++)
+    expect(megabytes).toBeLessThan(96);
 
   expect(await kvctl([member], "cluster", "status")).toMatch(/\((9\d|100)%\)\n.*rejecting writes/);
   await kvctl([member], "rm", "--recursive", "/big");

@@ -275,7 +275,10 @@ describe("environment variables", () => {
   });
 
   test("names the alternative to an unsupported etcd 3 variable", async () => {
-    const { code, log } = await run(["--enable-pprof"], { ETCD_CLIENT_CRL_FILE: "/withdrawn" });
+    const { code, log } = await run(["--enable-pprof"], {
+      ETCD_CLIENT_CRL_FILE: "/withdrawn",
+      ETCD_CERT_FILE: "/server.crt",
+    });
 
     expect(log).toContain(" C | etcdmain: ETCD_CLIENT_CRL_FILE is not supported: kvd does not read CRLs;");
     expect(code).toBe(1);
