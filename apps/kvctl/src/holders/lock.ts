@@ -23,6 +23,7 @@ const KILL_AFTER = 0.8;
 const GRACE = 0.1;
 /** An outage must not block the exit. A lock that is not released expires. */
 const RELEASE_TIMEOUT_MS = 3_000;
+const IN_ORDER_KEY = /\/\d+$/;
 
 export async function runLock(call: Call): Promise<ExitCode> {
   const received = new Set<NodeJS.Signals>();
@@ -93,13 +94,18 @@ async function acquire(
   options: LockOptions & { readonly signal: AbortSignal },
   waitMs: number,
 ): Promise<Lock | null> {
-  if (waitMs === 0) return tryLock(client, directory, options);
+  if (waitMs === 0) {
+    const held = await tryLock(client, directory, options);
+    if (held === null) await rejectForeignKeys(client, directory, options.signal);
+    return held;
+  }
   const timeout = new AbortController();
   const cancel = systemClock.after(waitMs, () => timeout.abort());
   try {
     // Take a free lock even if that needs longer than `waitMs`. If an error persists, a later call throws it.
     const free = await tryLock(client, directory, options).catch(nullOnFailure);
     const signal = AbortSignal.any([options.signal, timeout.signal]);
+    if (free === null) await rejectForeignKeys(client, directory, signal);
     return free ?? (await lock(client, directory, { ...options, signal }));
   } catch (error) {
     if (error !== timeout.signal.reason) throw error;
@@ -107,6 +113,18 @@ async function acquire(
   } finally {
     cancel();
   }
+}
+
+/** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
+async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
+  const listing = await client.keys.get(directory, { signal }).catch(nullOnFailure);
+  const foreign = listing?.node.nodes?.find(
+    ({ key, dir, expiration }) => !dir && expiration === null && !IN_ORDER_KEY.test(key),
+  );
+  if (foreign !== undefined)
+    throw argumentError(
+      `${JSON.stringify(foreign.key)} is not a lock entry; give the lock a directory of its own`,
+    );
 }
 
 /**

@@ -8,7 +8,7 @@ import process from "node:process";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { KVCTL, printed, startKvctl } from "../harness/holders.ts";
-import { keys } from "../harness/keys.ts";
+import { keys, put } from "../harness/keys.ts";
 import { startSingle } from "../harness/member.ts";
 import type { Member } from "../harness/member.ts";
 import { isInstalled } from "../harness/programs.ts";
@@ -33,6 +33,15 @@ async function entryCount(directory: string): Promise<number> {
 function untilEntries(directory: string, count: number): Promise<true> {
   return until(`${count} entries`, async () => (await entryCount(directory)) === count || null);
 }
+
+test.each(["--wait=0", "--wait=1h"])("rejects a directory with an ordinary key, with %s", async (flag) => {
+  await put(member.clientUrl, "/shared/note", "v");
+  const kvctl = locked("/shared", "echo ran", flag);
+
+  expect(await kvctl.exit()).toMatchObject({ code: 1 });
+  expect(kvctl.log).toContain('"/shared/note" is not a lock entry');
+  expect(await entryCount("/shared")).toBe(1);
+});
 
 // These tests mostly wait for TTLs.
 describe.concurrent("jobs never overlap", () => {
