@@ -185,6 +185,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       past: this.#digest,
       loggedMembers: () => this.#replica.loggedMembers(),
       admissions: new Admissions({ server: this, config, clock, logger, replica: this.#replica }),
+      auditLog: deps.auditLog,
       hash: (raftIndex) => this.#maintenance.verifier.report(raftIndex),
       members: () => this.#replica.cluster.members(),
       clusterVersion: () => this.#replica.cluster.version,

@@ -9,6 +9,7 @@ import { withDefaults } from "./config.ts";
 import type { ServerOptions } from "./public-config.ts";
 import type { MemberState } from "./diagnostics/checks.ts";
 import type { Check } from "./diagnostics/runner.ts";
+import type { AuditLogOptions } from "./http/audit-log.ts";
 import { warningsOnly, type Logger } from "./logger.ts";
 import { EtcdServer } from "./etcd-server.ts";
 
@@ -34,6 +35,8 @@ export interface ServerDeps {
   readonly signal?: AbortSignal;
   /** The version of the program that runs this member, which the console shows. Default: none. */
   readonly programVersion?: string;
+  /** Records the membership changes of `initialClusterState: "auto"`. For client requests, use `withAuditLog`. */
+  readonly auditLog?: AuditLogOptions | undefined;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
   /**

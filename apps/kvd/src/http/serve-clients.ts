@@ -28,7 +28,7 @@ interface ServeOptions {
   readonly requestLogger: Logger;
   /** Makes `drain` wait for writes in flight. Needed if closing a connection cancels its request. */
   readonly waitsForWrites: boolean;
-  readonly audit?: AuditLogOptions | null;
+  readonly audit?: AuditLogOptions | undefined;
 }
 
 export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;

@@ -88,6 +88,7 @@ export async function startMember(
   checkInitialCluster(config.server.initialCluster);
   const rootPassword = await readPassword(config.rootPasswordFile, "root-password-file");
   const auditLog = config.auditLog.path === "" ? null : await AuditWriter.open(config.auditLog.path, log);
+  const audit = auditLog === null ? undefined : { write: auditLog.write, prefixes: config.auditLog.prefixes };
   const known = await withSrvCluster(config, logger);
 
   const limits = openConnectionLimits(log);
@@ -115,7 +116,7 @@ export async function startMember(
       logger: log,
       requestLogger: logger.child({ pkg: "etcdhttp" }),
       waitsForWrites: false,
-      audit: auditLog && { write: auditLog.write, prefixes: config.auditLog.prefixes },
+      audit,
     });
     clients = listeners;
     hasNewDirectory = await ensureWritable(config.server.dataDir);
@@ -125,6 +126,7 @@ export async function startMember(
       {
         logger,
         programVersion: ownVersion(),
+        auditLog: audit,
         onWaiting(peerHandler) {
           forPeers.serve(peerHandler);
           forClients.serve((request) => respondWhileStarting(request) ?? WAITING);

@@ -1,6 +1,6 @@
 // Members with --initial-cluster-state auto, whose flags never change.
 
-import { rm } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { TestCluster } from "../harness/cluster.ts";
@@ -87,6 +87,35 @@ test("empty members join a restored one, but a second restored one exits", { tim
   await startVoter(c, flags);
 
   expect(await kvctl([c], "--username", "root:secret", "get", "/a")).toBe("kept\n");
+});
+
+test("the audit log records a join, a replacement and a wrong token", { timeout: 120_000 }, async () => {
+  await using a = await newMember("a");
+  await using b = await newMember("b");
+  await using c = await newMember("c");
+  await using d = await newMember("d");
+  const file = join(a.dir, "audit.log");
+  const flags = [...initialCluster([a, b]), ...AUTO, `--audit-log=${file}`];
+  const recordOf = (expected: object) =>
+    expect
+      .poll(async () => (await readFile(file, "utf8")).match(/.*\n/g)?.map((line) => JSON.parse(line)), {
+        timeout: 30_000,
+      })
+      .toContainEqual(expect.objectContaining({ operation: "POST /kv/join", ...expected }));
+  const idOfC = async () => (await memberIds(c.clientUrl)).get("c");
+  await Promise.all([a, b].map((member) => startVoter(member, flags)));
+
+  await startVoter(c, flags);
+  const first = await idOfC();
+  await c.crash();
+  await rm(c.dataDir, { recursive: true });
+  await startVoter(c, flags);
+
+  const joiner = { name: "c", peerURLs: [c.peerUrl] };
+  await recordOf({ outcome: "ok", details: { ...joiner, adds: first, removes: null } });
+  await recordOf({ outcome: "ok", details: { ...joiner, adds: await idOfC(), removes: first } });
+  d.spawn([...flags, "--initial-cluster-token=other"]);
+  await recordOf({ outcome: "denied", details: { name: "d", peerURLs: [d.peerUrl] } });
 });
 
 test("a waiting member is live, rejects clients and stops on SIGTERM", async () => {

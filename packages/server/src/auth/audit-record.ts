@@ -16,6 +16,8 @@ export class AuditRecord {
   /** Whether the request is recorded even if it is not denied. A handler clears this for a heartbeat or a read. */
   isRecorded: boolean;
   isDenied = false;
+  /** Whether a change may still commit although the status does not say so. */
+  isUnknown = false;
   /** The keys that the request writes or was denied. Null if it does not concern keys, so no prefix filters it. */
   keys: readonly string[] | null = null;
   /** Those of `keys` that the request deletes. Null means all for a DELETE, and otherwise none. */

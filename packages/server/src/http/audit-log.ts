@@ -85,10 +85,10 @@ export function logAction(action: AuditAction, request: HttpRequest, logger: Log
 }
 
 /** A timeout, a lost leader and a shutdown all return 500, and the proposal may still commit. */
-function outcomeOf({ isDenied }: AuditRecord, status: number): Outcome {
+function outcomeOf({ isDenied, isUnknown }: AuditRecord, status: number): Outcome {
   if (isDenied || status === 401) return "denied";
-  if (status < 300) return "ok";
-  return status === 500 ? "unknown" : "failed";
+  if (isUnknown || status === 500) return "unknown";
+  return status < 300 ? "ok" : "failed";
 }
 
 function lineOf(

@@ -138,6 +138,9 @@ test("records the verified user, and every denial", async () => {
     user: null,
     outcome: "denied",
   });
+  const { id } = await api.server.leases.grant(60, "root");
+  for (const line of [`DELETE /kv/leases/${id}`, `POST /kv/leases/${id}/renew`])
+    expect(await send(line, "", as("alice")), line).toMatchObject({ outcome: "denied", status: 404 });
   expect(await send("GET /v2/keys/_")).toBeNull(); // the client's liveness probe
   for (const { method, path, access } of routeTable(kvDepsOf(api.server))) {
     const record = await send(`${method} ${path}`, "", as("nobody"));

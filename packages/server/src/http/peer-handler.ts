@@ -3,6 +3,7 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
+import { audit } from "../auth/audit-record.ts";
 import type { Admissions } from "../start/admissions.ts";
 import { isPeerUrl } from "../cluster/urls.ts";
 import { JOIN_PATH, LOGGED_MEMBERS_PATH } from "../cluster/peer-reports.ts";
@@ -11,6 +12,7 @@ import type { MemberStatus } from "../cluster/member-status.ts";
 import type { LogDigest } from "../start/checks/log-divergence.ts";
 import type { HashReport } from "../maintenance/state-verifier.ts";
 import type { Member, Readiness, Server } from "../server-api.ts";
+import { withAuditLog, type AuditLogOptions } from "./audit-log.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
@@ -34,6 +36,8 @@ export interface PeerHandlerOptions {
   /** Returns the members according to the whole raft log, or null if they are unknown for now. */
   readonly loggedMembers?: () => readonly Member[] | null;
   readonly admissions?: Pick<Admissions, "report" | "admit">;
+  /** Receives the join requests that change the membership or are denied. */
+  readonly auditLog?: AuditLogOptions | undefined;
 }
 
 /**
@@ -50,6 +54,7 @@ export function peerHandler(
     hash,
     loggedMembers,
     admissions,
+    auditLog,
     clusterVersion = () => server.clusterVersion,
     members = () => server.members(),
   }: PeerHandlerOptions = {
@@ -83,10 +88,12 @@ export function peerHandler(
     [LOGGED_MEMBERS_PATH, loggedMembers && (() => clusterReport(server.clusterId, loggedMembers()))],
     ["/kv/hash", hash && ((query) => hash(Number(new URLSearchParams(query).get("index"))))],
   ]);
+  const join = admissions && ((request: HttpRequest) => serveJoin(request, server.clusterId, admissions));
+  const auditedJoin = join && auditLog ? withAuditLog(join, auditLog) : join;
   return (request) => {
     if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
-    if (request.path === JOIN_PATH && request.method === "POST" && admissions !== undefined)
-      return serveJoin(request, server.clusterId, admissions);
+    if (request.path === JOIN_PATH && request.method === "POST" && auditedJoin !== undefined)
+      return auditedJoin(request);
     const own = reports.get(request.path);
     if (own === null || own === undefined) return transport(request);
     if (request.method !== "GET") return methodNotAllowed("GET");
@@ -106,6 +113,7 @@ async function serveJoin(
   clusterId: string,
   admissions: Pick<Admissions, "admit">,
 ): Promise<HttpResponse> {
+  audit(request, { isRecorded: false }); // a joiner repeats its request while it waits
   // Browsers send this header with every POST, and members never do.
   if (request.header("origin") !== undefined) return messageResponse(403, "browsers cannot add members");
   const query = new URLSearchParams(request.query);
@@ -114,7 +122,7 @@ async function serveJoin(
   const peerUrls = (query.get("peerUrls") ?? "").split(",");
   if (id === null || peerUrls.length > JOINER_URLS_MAX || !peerUrls.every(isPeerUrl))
     return messageResponse(400, "id or peerUrls is missing or invalid");
-  return jsonResponse(await admissions.admit(id, peerUrls), clusterId);
+  return jsonResponse(await admissions.admit(id, peerUrls, request), clusterId);
 }
 
 function jsonResponse(value: unknown, clusterId: string): HttpResponse {

@@ -3,6 +3,7 @@
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { decideAdmission, type MemberView } from "./checks/decide-auto.ts";
+import { audit } from "../auth/audit-record.ts";
 import type { Clock } from "../clock.ts";
 import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config.ts";
 import { reasonOf } from "../errors.ts";
@@ -52,8 +53,8 @@ export class Admissions {
     };
   }
 
-  /** Admits the empty member that waits at `peerUrls` under `id`. Never rejects. */
-  async admit(id: string, peerUrls: readonly string[]): Promise<Admission> {
+  /** Admits the empty member that waits at `peerUrls` under `id`, and audits the change. Never rejects. */
+  async admit(id: string, peerUrls: readonly string[], request: object): Promise<Admission> {
     const { config, replica } = this.#deps;
     const { isAuto, isLeader, members } = this.report();
     if (!isLeader) return wait("the leader has changed");
@@ -67,8 +68,10 @@ export class Admissions {
     );
     if (join?.state !== "empty" || join.id !== id || join.peerUrls.join() !== peerUrls.join())
       return wait(`the leader cannot reach this member at its peer URL: ${error}`);
-    if (join.tokenHash !== hashToken(config))
+    if (join.tokenHash !== hashToken(config)) {
+      audit(request, { isDenied: true, details: { name: join.name, peerURLs: peerUrls } });
       return wait("the leader has a different --initial-cluster-token");
+    }
     if (this.#isBusy) return wait("another member is joining first");
     this.#isBusy = true;
     try {
@@ -77,7 +80,7 @@ export class Admissions {
       if (replica.cluster.member(join.id) !== null) return { outcome: "admitted" };
       // The callback proves nothing about a member that was added after it.
       if (replica.cluster.members() !== members) return wait("the membership is changing");
-      return await this.#add(join);
+      return await this.#add(join, request);
     } catch (failure) {
       return wait(`the leader cannot change the membership: ${reasonOf(failure)}`);
     } finally {
@@ -85,7 +88,7 @@ export class Admissions {
     }
   }
 
-  async #add(joiner: EmptyReport): Promise<Admission> {
+  async #add(joiner: EmptyReport, request: object): Promise<Admission> {
     const { server, config, clock, logger, replica } = this.#deps;
     const { cluster } = replica;
     const members = this.#members();
@@ -99,6 +102,8 @@ export class Admissions {
 
     const { id, name, peerUrls } = joiner;
     const { replaces } = decision;
+    const details = { name, peerURLs: peerUrls, adds: id, removes: replaces };
+    audit(request, { isRecorded: true, isUnknown: true, details });
     const isReadReplica =
       replaces !== null && cluster.learner(replaces) !== null && !cluster.awaitsPromotion(replaces);
     // The record outlasts a failover between the removal and the addition.
@@ -119,6 +124,7 @@ export class Admissions {
     if (isVoter && isSlotTaken) await this.#recordAutoPromote(id, true);
     const context = encodeMemberContext(newMember(id, peerUrls), { autoPromote: isVoter && !isSlotTaken });
     await replica.membership.change(ConfChangeType.AddLearner, id, context);
+    audit(request, { isUnknown: false });
     this.#turn = { id, untilMs: clock.now() + requestTimeoutMs(config) };
     logger.notice("added a joining member as a learner", { code: "member-admitted", member: id, name });
     return { outcome: "admitted" };

@@ -130,7 +130,7 @@ async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<H
 async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
   const user = leaseUserOf(call.caller.identity);
   // No read barrier is needed: a lagging member catches up by applying this renewal, and denies the next one.
-  const lease = user === null ? null : leases.local.get(call.param, user);
+  const lease = user === null ? null : findLease(call, leases.local);
   if (lease !== null) {
     requireWrite(call.caller, lease, leases.local.keysOf(call.param));
     call.caller.requireAny("write");
@@ -167,10 +167,17 @@ function requireWrite(caller: Caller, { owner }: Lease, paths: readonly string[]
   }
 }
 
+/** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
+function findLease(call: KvCall, local: LeaseService["local"]): Lease | null {
+  const lease = local.get(call.param, leaseUserOf(call.caller.identity));
+  if (lease === null && local.get(call.param, null) !== null) auditOf(call.request)?.deny();
+  return lease;
+}
+
 /** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
 function usableLease(call: KvCall, local: LeaseService["local"], { server }: KvDeps): Lease {
   requireFeatureLevel(server, 1);
-  const lease = local.get(call.param, leaseUserOf(call.caller.identity));
+  const lease = findLease(call, local);
   if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), server.etcdIndex);
   return lease;
 }
