@@ -8,6 +8,7 @@ import { readPassword } from "./config/password-file.ts";
 import type { TlsFiles } from "./config/types.ts";
 import { KvdError } from "./errors.ts";
 import { checkPort } from "./http/listeners.ts";
+import { AuditWriter } from "./log/audit-writer.ts";
 import type { Logger } from "./log/logger.ts";
 import { hasWal, inspectDataDir, rejectUnexpandedPath } from "./member/data-dir.ts";
 import { checkKeyPairPresent, type TlsKind } from "./tls/load.ts";
@@ -37,6 +38,7 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   if (kind !== "proxy") checkInitialCluster(server.initialCluster);
   if (isProxy) return checkProxyConfig(config);
   await readPassword(config.rootPasswordFile, "root-password-file");
+  if (config.auditLog.path !== "") await AuditWriter.check(config.auditLog.path);
   const usesDiscovery = config.discovery.url !== "" || config.discoverySrv !== "";
   if (!usesDiscovery && !(await hasWal(server))) await validateInitialCluster(server);
 }

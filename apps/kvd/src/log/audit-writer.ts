@@ -5,8 +5,9 @@
 //
 // StderrWriter does not fit: it writes files synchronously, so a hung disk would stall raft on the next request.
 
-import { close, constants, fstat, open, write, writeSync, type Stats } from "node:fs";
-import { stat } from "node:fs/promises";
+import { close, constants, existsSync, fstat, open, write, writeSync, type Stats } from "node:fs";
+import { access, stat } from "node:fs/promises";
+import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { WarningLimiter } from "@kv/rafthttp";
@@ -75,9 +76,21 @@ export class AuditWriter {
     try {
       return new AuditWriter(path, await openDestination(path), logger);
     } catch (cause) {
-      if (!isSystemError(cause)) throw cause;
-      const fields = { code: "audit-log-unwritable", path, reason: systemErrorReason(cause) };
-      throw new KvdError("E_LOG_FILE", "cannot open the audit log", { fields, cause });
+      throw openError(path, cause);
+    }
+  }
+
+  /**
+   * Checks that `open` could succeed, without creating the file.
+   *
+   * @throws {KvdError} `E_LOG_FILE`
+   */
+  static async check(path: string): Promise<void> {
+    if (path === "-") return;
+    try {
+      await access(existsSync(path) ? path : `${dirname(path)}/`, constants.W_OK);
+    } catch (cause) {
+      throw openError(path, cause);
     }
   }
 
@@ -181,6 +194,12 @@ export class AuditWriter {
     const fields = { code: "audit-records-dropped", reason, totalCount: this.droppedCount };
     (logger ?? this.#warnings).warn("audit records were dropped", fields);
   }
+}
+
+function openError(path: string, cause: unknown): unknown {
+  if (!isSystemError(cause)) return cause;
+  const fields = { code: "audit-log-unwritable", path, reason: systemErrorReason(cause) };
+  return new KvdError("E_LOG_FILE", "cannot open the audit log", { fields, cause });
 }
 
 /** With O_NONBLOCK, opening a FIFO that has no reader fails instead of hanging. */

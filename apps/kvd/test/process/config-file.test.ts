@@ -38,8 +38,8 @@ initial-advertise-peer-urls: ${peer}`;
   expect(await check(contents)).toMatchObject({ code: 0, output: "configuration is valid\n" });
 });
 
-test("--check-config creates no data directory", async () => {
-  expect(await check("data-dir: untouched")).toMatchObject({ code: 0 });
+test("--check-config creates no data directory or audit log", async () => {
+  expect(await check("data-dir: untouched\naudit-log: untouched")).toMatchObject({ code: 0 });
   expect(existsSync(join(cwd, "untouched"))).toBe(false);
 });
 
@@ -48,6 +48,7 @@ test.each([
   ["name: a\ninitial-cluster: a=http://127.0.0.1:1", "initial-cluster-url-mismatch"],
   ["listen-peer-urls: https://127.0.0.1:2380", "tls-cert-required"],
   ["listen-peer-urls: http://127.0.0.1:238000", "listen-port-invalid"],
+  ["audit-log: missing/audit.log", "audit-log-unwritable"],
 ])("--check-config rejects %j", async (contents, code) => {
   expect(await check(contents)).toStrictEqual({ code: 1, output: "", log: expect.stringContaining(code) });
 });
