@@ -21,7 +21,8 @@ test("auth init completes an interrupted run, denies guests and can be repeated"
 
   const result = await run("auth init", { ETCDCTL_PASSWORD: "pw" });
 
-  expect(result).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr: "" });
+  const stderr = expect.stringContaining("its password was replaced");
+  expect(result).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr });
   await expect(server.client.keys.get("/")).rejects.toMatchObject({ errorCode: 110 });
   expect(await run("-u root:pw auth init")).toMatchObject({ stdout: "Authentication is already enabled\n" });
   expect(await run("-u root:earlier auth init")).toMatchObject(failure("Insufficient credentials"));
@@ -38,7 +39,7 @@ test("auth init changes nothing if guests would keep access, or for another user
 test("user add gives an application its directory and nothing else", async () => {
   await server.client.keys.set("/shared/a", "1");
   await run("user add web:pw --readwrite /web --read shared/");
-  await run("-u root:pw auth init");
+  expect(await run("-u root:pw auth init")).toMatchObject({ exitCode: 0, stderr: "" });
   await using web = new Client({ endpoints: [server.url], credentials: { username: "web", password: "pw" } });
 
   {
@@ -70,7 +71,22 @@ test("user add reuses the role of an interrupted run, but no role with other per
   expect(await server.client.auth.users()).toEqual([{ name: "web", roles: ["web"] }]);
 });
 
+test("user add names the other users that hold a role of that name", async () => {
+  await run("user add web:pw --read /old");
+  await run("user add ann:pw");
+  await run("user grant ann --roles web");
+  for (const kind of ["user", "role"]) await run(`${kind} remove web`);
+
+  expect(await run("user add web:pw --read /new")).toMatchObject({
+    exitCode: 0,
+    stderr: expect.stringContaining("also granted to ann"),
+  });
+});
+
 test.each([
+  ["web: --read /web", "no password"],
+  [":pw --read /web", "user name"],
+  ["a/b:pw --read /web", "user name"],
   ["guest:pw --read /web", "built-in role"],
   ["web:pw --read=", "Invalid directory"],
   ["web:pw --read /web/..", "Invalid directory"],
@@ -79,4 +95,5 @@ test.each([
   ["web:pw --no-password", "cannot be used with a password"],
 ])("user add rejects %s", async (line, message) => {
   expect(await run(`user add ${line}`)).toMatchObject(failure(message));
+  expect((await server.client.auth.roles()).map(({ name }) => name)).toEqual(["root"]);
 });

@@ -34,7 +34,10 @@ export const init: Command = {
       }
     }
     if (wasEnabled) return printer.line("Authentication is already enabled");
+    // While authentication is disabled, no request can verify the stored password.
+    const hasRoot = (await auth.users(options)).some(({ name }) => name === "root");
     await auth.setPassword("root", credentials.password, options);
+    if (hasRoot) printer.warn("user root already existed; its password was replaced with the given one");
     await auth.enable(options);
     printer.line("Authentication Enabled");
     if (call.globals.username === null) printer.hint("To log in, use -u root or set ETCDCTL_USERNAME=root");

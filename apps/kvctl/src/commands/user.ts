@@ -38,6 +38,10 @@ const add = authCommand({
       // The user comes last, with its role in the same request, so that a failed command can be repeated.
       await ensureRole(client, name, permissions);
       await client.auth.createUser(name, { password, roles: [name] });
+      // As in etcd, a grant outlives its role, and applies again to a new role of the same name.
+      const others = (await client.auth.users()).filter((it) => it.name !== name && it.roles.includes(name));
+      if (others.length > 0)
+        printer.warn(`role ${name} is also granted to ${others.map((it) => it.name).join(", ")}`);
     }
     return [`User ${name} created`];
   },
@@ -131,6 +135,10 @@ function newUser(call: Call): { name: string; password: string | undefined; perm
   const [name = "", password] = userName(call).split(/:(.*)/s);
   const write = [...new Set(flags.texts("readwrite").flatMap(directoryPatterns))];
   const read = [...new Set([...write, ...flags.texts("read").flatMap(directoryPatterns)])];
+  // Reject what the server would reject only after the role was created.
+  if (read.length > 0 && !/^[^/]+$/.test(name))
+    throw new KvctlError("E_ARGUMENT", "a user name must not be empty or contain /");
+  if (read.length > 0 && password === "") throw new KvctlError("E_ARGUMENT", "no password was given");
   // A role named guest would open the directory to unauthenticated clients.
   if (read.length > 0 && (name === "guest" || name === "root"))
     throw new KvctlError("E_ARGUMENT", `${name} is a built-in role; choose another user name`);
