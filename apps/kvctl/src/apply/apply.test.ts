@@ -101,6 +101,11 @@ test("writes nothing for an invalid file, or for an empty one with --prune", asy
   expect(await state()).toEqual({ "/a": "1" });
 });
 
+test("rejects a file that sets the version key, unless it is an export's empty one", async () => {
+  expect(await apply("a: 1\n_apply: mine", "--batches")).toMatchObject(failed(1, "_apply is reserved"));
+  expect(await apply('a: 1\n_apply: ""', "--batches")).toMatchObject({ exitCode: 0 });
+});
+
 test("prunes by path component, and spares hidden and expiring keys", async () => {
   const { keys } = server.client;
   const lease = (await run("lease", "grant", "600")).stdout.trim();

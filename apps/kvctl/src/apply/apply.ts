@@ -60,7 +60,10 @@ export async function applyFile(
   const { entries } = await parseFile(input, format ?? detectFormat(file, input), (text) =>
     printer.warn(text),
   );
-  entries.delete(VERSION_KEY); // `export --hidden` includes it
+  // `export --hidden` includes the version key, which is always empty.
+  const own = entries.get(VERSION_KEY);
+  if (own !== undefined && own.value !== "") throw argumentError("the key _apply is reserved; rename it");
+  entries.delete(VERSION_KEY);
   if (prune && [...entries.values()].every(({ value }) => value === null))
     throw argumentError("the file has no keys, so --prune would delete everything; use rm --recursive");
 
