@@ -4,6 +4,7 @@ import { createServer, request as requestTo } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { kvctl } from "../../../kvd/test/harness/kvctl.ts";
 import { initialCluster, newMember, startSingle, type Member } from "../../../kvd/test/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
@@ -316,6 +317,25 @@ describe.skipIf(path === null)("console access control", () => {
     await page.setContent(`<iframe src="${member.clientUrl}/ui/"></iframe>`);
     await expect.poll(() => page.frames().at(1)?.url()).toMatch(/^chrome-error:/);
     await page.close();
+  });
+
+  test("a user whom a certificate or a proxy names can switch to another user and back", async () => {
+    await using member = await startSingle();
+    await kvctl([member], "user", "add", "bob:pw", "--read", "/config");
+    await kvctl([member], "--username", `root:${ROOT_PASSWORD}`, "auth", "init");
+    const page = await browser.context.newPage();
+    await page.route("**", (route) =>
+      route.continue({ headers: { authorization: `Basic ${btoa("bob:pw")}`, ...route.request().headers() } }),
+    );
+    await page.goto(`${member.clientUrl}/ui/`);
+
+    await page.getByRole("button", { name: "Switch from bob" }).click();
+    await logIn(page, "root", ROOT_PASSWORD);
+    await page.getByRole("button", { name: "Log out root" }).click();
+
+    await page.getByRole("button", { name: "Switch from bob" }).waitFor();
+    await page.close();
+    expect(browser.complaints).toEqual([]);
   });
 
   test("--ui=off returns 404", async () => {
