@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
-const ALWAYS = ["LICENSE", "README.md", "package.json"];
+const ALWAYS = ["CHANGELOG.md", "LICENSE", "README.md", "package.json"];
 const COMPILED = [".js", ".js.map", ".d.ts", ".d.ts.map"];
 /** Folders that are not published, in addition to tests and test support. */
 const PRIVATE_FOLDERS = {
@@ -47,17 +47,15 @@ export function filesOf(tarball) {
 /** Lists a tarball's unexpected (`+`) and missing (`-`) files. */
 export function unexpectedFiles(root, name, tarball) {
   const folder = join(root, "packages", name.replace("@kv/", ""));
-  const { version } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
   const sources = globSync("src/**/*.ts", { cwd: folder }).filter((source) => isPublic(name, source));
   const compiled = sources.flatMap((source) => {
     const stem = source.replace(/^src/, "dist").replace(/\.ts$/, "");
     return COMPILED.map((ending) => stem + ending);
   });
-  const changelog = version === "0.0.0" ? [] : ["CHANGELOG.md"]; // written with the first release
   const examples = globSync("{examples,guide}/**/*.*", { cwd: folder }).filter(
     (file) => !file.endsWith("tsconfig.json"),
   );
-  const wanted = new Set([...ALWAYS, ...changelog, ...examples, ...sources, ...compiled]);
+  const wanted = new Set([...ALWAYS, ...examples, ...sources, ...compiled]);
   const found = new Set(filesOf(tarball));
   return [
     ...[...found.difference(wanted)].map((file) => `+${file}`),

@@ -23,7 +23,9 @@ try {
   execFileSync("git", ["clone", "--quiet", "--local", ROOT, copy], { ...quiet, cwd: ROOT });
   endHistory();
   execFileSync("pnpm", ["install", "--frozen-lockfile", "--prefer-offline"], quiet);
-  execFileSync("pnpm", ["exec", "changeset", "version"], quiet);
+  // Right after a release there are no changesets, which changesets treats as an error.
+  if (globSync(".changeset/*.md", { cwd: copy, exclude: [".changeset/README.md"] }).length > 0)
+    execFileSync("pnpm", ["exec", "changeset", "version"], quiet);
   execFileSync("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"], quiet);
   const tarballs = packAll(copy, directory);
   for (const path of globSync("{packages,apps}/*/package.json", { cwd: copy }).toSorted())
