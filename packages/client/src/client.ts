@@ -22,6 +22,7 @@ import type { Features } from "./kv/features.ts";
 import { readChunks, sendJson } from "./kv/request.ts";
 import type { JsonRequestOptions } from "./kv/request.ts";
 import { cancellable } from "./cancellable-iterator.ts";
+import { warnOfUnknownOptions } from "./ignored-options.ts";
 import { Members } from "./members.ts";
 import { base64, cleanKey } from "./percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
@@ -99,6 +100,26 @@ export interface ClientOptions {
   /** The source of jitter and endpoint order, uniform in [0, 1). Default: `Math.random`. */
   readonly random?: (() => number) | undefined;
 }
+
+const OPTIONS: Record<keyof ClientOptions, true> = {
+  endpoints: true,
+  prefix: true,
+  consistency: true,
+  endpointOrder: true,
+  timeoutMs: true,
+  timeoutCovers: true,
+  rounds: true,
+  probeAfterMs: true,
+  patienceMs: true,
+  responseLimitBytes: true,
+  credentials: true,
+  tls: true,
+  dispatcher: true,
+  transport: true,
+  onRequest: true,
+  clock: true,
+  random: true,
+};
 
 const TIMEOUT_MS = 10_000;
 const ROUNDS = 3;
@@ -183,6 +204,7 @@ export class Client {
     this.members = new Members(this.#requester);
     this.stats = new Stats(this.#requester);
     this.auth = new Auth(this.#requester);
+    warnOfUnknownOptions("Client", options, OPTIONS);
   }
 
   /** A signal that aborts with the ClientError E_CLOSED when the client closes. */

@@ -18,6 +18,10 @@ test.for<[string, (client: Client) => unknown]>([
   ["prevExist", (client) => register(client, "/a", "1", ifAbsent)],
   ["prevExist", (client) => lock(client, "/l", ifAbsent)],
   ["refresh", (client) => client.txn().set("/a", "", untyped({ refresh: true }))],
+  ["prevExists", (client) => client.keys.set("/a", "1", untyped({ prevExists: false }))],
+  ["prev_value", (client) => client.keys.delete("/a", untyped({ prev_value: "1" }))],
+  ["TTL", (client) => client.keys.create("/a", "1", untyped({ TTL: 5 }))],
+  ["Lease", (client) => client.txn().set("/a", "1", untyped({ Lease: "1f" }))],
   ["waitIndex", (client) => client.watch("/a", untyped({ waitIndex: 7 }))],
 ])("rejects %s before sending a request (%#)", async ([name, call]) => {
   const send = vi.fn(() => Promise.reject(new Error("unexpected request")));
@@ -64,6 +68,15 @@ test("warns once per call about a lease that has no effect", async () => {
   expect(warn.mock.calls).toEqual(
     calls.map((call) => [expect.stringContaining(`${call} does not support lease`)]),
   );
+});
+
+test("warns once about an unknown option of the client", async () => {
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  const options = { consistancy: "linearizable", unset: undefined, rounds: 1 };
+
+  await Promise.all([new Client(options).close(), new Client(options).close()]);
+
+  expect(warn.mock.calls).toEqual([["Client ignores the unknown option consistancy"]]);
 });
 
 test("every read honours quorum", async () => {

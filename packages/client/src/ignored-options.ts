@@ -1,5 +1,5 @@
 // Reports options that other calls accept but this call cannot honour. Types catch them only in an object literal.
-// Unknown names pass, because programs keep their own fields in option objects.
+// Unknown names pass unless they misspell such an option, because programs keep their own fields in option objects.
 
 import { ClientError } from "./errors.ts";
 
@@ -24,6 +24,12 @@ const HINTS: Record<OptionName, string> = {
   waitIndex: "use from",
 };
 
+/** Variants that leave a write unconditional or a key permanent, such as `prevExists`, `prev_value` and `TTL`. */
+const SPELLINGS = new Map<string, OptionName>([
+  ...[...CONDITIONS, "lease" as const, "ttl" as const].map((name) => [name.toLowerCase(), name] as const),
+  ["prevexists", "prevExist"],
+]);
+
 const warned = new Set<string>();
 
 /**
@@ -35,16 +41,37 @@ const warned = new Set<string>();
 export function checkOptions(
   call: string,
   options: object,
-  rejected: readonly OptionName[],
+  rejected: readonly OptionName[] = [],
   unused: readonly OptionName[] = [],
 ): void {
+  for (const given of Object.keys(options)) {
+    const name = SPELLINGS.get(given.toLowerCase().replace(/[_-]/, ""));
+    if (name !== undefined && Reflect.get(options, name) === undefined && isSet(options, given))
+      throw new ClientError("E_CONFIG", `${call} does not support ${given}; did you mean ${name}?`);
+  }
   for (const name of [...rejected, ...unused]) {
     const value: unknown = Reflect.get(options, name) ?? null;
     if (value === null || (value === false && name !== "prevExist")) continue;
     const message = `${call} does not support ${name}; ${HINTS[name]}`;
     if (rejected.includes(name)) throw new ClientError("E_CONFIG", message);
-    // oxlint-disable-next-line no-console -- the client has no logger
-    if (!warned.has(message)) console.warn(message);
-    warned.add(message);
+    warnOnce(message);
   }
+}
+
+/** Logs one warning for each option that `known` lacks. */
+export function warnOfUnknownOptions(call: string, options: object, known: object): void {
+  if (typeof options !== "object" || Array.isArray(options)) return; // plain JavaScript passed the default address
+  for (const name of Object.keys(options))
+    if (!Object.hasOwn(known, name) && isSet(options, name))
+      warnOnce(`${call} ignores the unknown option ${name}`);
+}
+
+function isSet(options: object, name: string): boolean {
+  return (Reflect.get(options, name) ?? null) !== null;
+}
+
+function warnOnce(message: string): void {
+  // oxlint-disable-next-line no-console -- the client has no logger
+  if (!warned.has(message)) console.warn(message);
+  warned.add(message);
 }

@@ -170,6 +170,7 @@ export class Keys {
 
   /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
   async set(key: string, value: Value, options: SetOptions = {}): Promise<KeyResult> {
+    checkOptions("keys.set", options);
     const { prevExist, dir, refresh, ttl } = options;
     const { prevValue, prevIndex } = compareQuery(options);
     if (refresh !== true && dir !== true) checkValue(key, value);
@@ -282,6 +283,7 @@ export class Keys {
   }
 
   #remove(key: string, query: Parameters, options: WriteOptions): Promise<KeyResult> {
+    checkOptions("keys.delete", options);
     return this.#send({
       method: "DELETE",
       path: keysUrl(this.#prefix, key, query),
