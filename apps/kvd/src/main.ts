@@ -77,7 +77,11 @@ async function main(args: readonly string[]): Promise<void> {
   }
 }
 
-/** Logs the file's path, its ignored keys, and the flags and variables that it overrides. */
+/**
+ * Logs the file's path, its ignored keys, and the flags and variables that it overrides.
+ *
+ * @throws {KvdError} if that would turn off the audit log, whose absence nobody notices until it is needed.
+ */
 function logConfigFile(file: FlagSet, commandLine: FlagSet, log: Logger): void {
   log.info("loaded configuration file", { path: file.get("config-file") });
   for (const name of file.ignored) warnIgnoredFlag(log, name);
@@ -86,6 +90,11 @@ function logConfigFile(file: FlagSet, commandLine: FlagSet, log: Logger): void {
     ...etcdVariables(process.env),
   ].filter((name) => !["--config-file", "--check-config", FILE_VARIABLE].includes(name));
   if (ignored.length === 0) return;
+  if (file.get("audit-log") === "" && (commandLine.get("audit-log") || process.env["ETCD_AUDIT_LOG"])) {
+    throw new KvdError("E_VERIFY", "a configuration file is set, so audit-log must be in that file", {
+      fields: { code: "config-file-overrides" },
+    });
+  }
   log.warn("flags and variables are ignored because a configuration file is set", {
     code: "config-file-overrides",
     ignored: ignored.join(","),

@@ -38,6 +38,17 @@ initial-advertise-peer-urls: ${peer}`;
   expect(await check(contents)).toMatchObject({ code: 0, output: "configuration is valid\n" });
 });
 
+test("exits instead of ignoring --audit-log", async () => {
+  await writeFile(join(cwd, "unaudited.yml"), "name: a");
+
+  await using server = new ServerProcess(["--config-file=unaudited.yml", "--audit-log=-", "--check-config"], {
+    cwd,
+  });
+
+  expect(await server.exit()).toMatchObject({ code: 1 });
+  expect(server.log).toContain("audit-log must be in that file");
+});
+
 test("--check-config creates no data directory or audit log", async () => {
   expect(await check("data-dir: untouched\naudit-log: untouched")).toMatchObject({ code: 0 });
   expect(existsSync(join(cwd, "untouched"))).toBe(false);
