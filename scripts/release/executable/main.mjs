@@ -17,7 +17,7 @@ else if (isProgram(first)) {
   process.argv.splice(2, 1);
   await programs[first]();
 } else if (first === "licenses") {
-  process.stdout.write(getAsset("LICENSES.txt", "utf8"));
+  console.log(getAsset("LICENSES.txt", "utf8")); // unlike process.stdout, it tolerates a closed pipe
 } else {
   process.stderr.write(`usage: ${called} kvd [flags]
        ${called} kvctl [flags] command [arguments]
