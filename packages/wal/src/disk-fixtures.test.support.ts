@@ -1,9 +1,9 @@
 // Unpacks data directories recorded from etcd. KV_FIXTURES overrides the location of the recordings.
 
-import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
+import { unpackArchive } from "../../../scripts/support/unpack-archive.mjs";
 
 const FIXTURES =
   process.env["KV_FIXTURES"] ?? path.join(import.meta.dirname, "../../../conformance/fixtures");
@@ -49,7 +49,7 @@ export const RECORDED_MEMBERS: readonly RecordedMember[] = fs
 /** Unpacks a recording into a temporary directory, which is removed on dispose. */
 export function unpackFixture(fixture: string): { readonly dataDir: string } & Disposable {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "kv-wal-"));
-  execFileSync("tar", ["xzf", path.join(FIXTURES, "disk", fixture, "data.tar.gz"), "-C", directory]);
+  unpackArchive(path.join(FIXTURES, "disk", fixture, "data.tar.gz"), directory);
   return {
     dataDir: path.join(directory, "data"),
     [Symbol.dispose]: () => fs.rmSync(directory, { recursive: true }),

@@ -1,8 +1,8 @@
-import { execFileSync } from "node:child_process";
 import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 
@@ -15,7 +15,7 @@ const SEGMENT = "0000000000000000-0000000000000000.wal";
 let directory: string;
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "kvctl-backup-"));
-  execFileSync("tar", ["xzf", RECORDED, "-C", directory]);
+  unpackArchive(RECORDED, directory);
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 

@@ -1,7 +1,7 @@
-import { execFileSync } from "node:child_process";
 import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import { readBolt } from "./bolt.ts";
 import { recordingArchive, temporaryDirectory } from "./data.test.support.ts";
 import { readV3Database } from "./v3-database.ts";
@@ -10,14 +10,7 @@ const PAGE_BYTES = 4_096;
 
 /** Extracts only the database from a directory recorded from etcd 3.4.23. */
 function recordedDatabase(directory: string, recording = "v3423-v2only"): string {
-  execFileSync("tar", [
-    "xzf",
-    recordingArchive(recording),
-    "--occurrence",
-    "-C",
-    directory,
-    "data/member/snap/db",
-  ]);
+  unpackArchive(recordingArchive(recording), directory, { only: "data/member/snap/db" });
   return join(directory, "data/member/snap/db");
 }
 

@@ -1,13 +1,13 @@
 // Test helpers that run kvctl on synthetic data directories or ones recorded from real servers. KV_FIXTURES
 // overrides the location of the recordings.
 
-import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ConfChangeType, EntryType } from "@kv/raft";
 import { encodeConfChange, parseNodeId } from "@kv/raft/codec";
 import { nodeFileSystem, pathsOf, Wal } from "@kv/wal";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 
@@ -81,9 +81,7 @@ interface DumpedRecord {
 /** Creates a disposable directory. If `recording` is given, it is extracted into `data`. */
 export function temporaryDirectory(recording?: string): { readonly path: string } & Disposable {
   const path = mkdtempSync(join(tmpdir(), "kvctl-data-"));
-  if (recording !== undefined) {
-    execFileSync("tar", ["xzf", recordingArchive(recording), "-C", path]);
-  }
+  if (recording !== undefined) unpackArchive(recordingArchive(recording), path);
   return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 

@@ -1,7 +1,7 @@
-import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import { kvctl, recordingArchive, request, temporaryDirectory, writeMember } from "./data.test.support.ts";
 
 const ALLOWED = [request("PUT", "/0/members/a/attributes", "{}"), request("PUT", "/0/version", "3.5.0")];
@@ -15,15 +15,7 @@ async function verdictOn(requests: readonly Uint8Array[]): Promise<{ exitCode: n
   await writeMember(path, [...padding, ...requests]);
   padFrames(path);
   mkdirSync(join(path, "member/snap"));
-  const database = "data/member/snap/db";
-  execFileSync("tar", [
-    "xzf",
-    recordingArchive("v3423-mixed-v3"),
-    "--occurrence",
-    "-C",
-    directory.path,
-    database,
-  ]);
+  unpackArchive(recordingArchive("v3423-mixed-v3"), directory.path, { only: "data/member/snap/db" });
   const { exitCode, stdout } = await kvctl("-o", "json", "data", "inspect", path);
   return { exitCode, etcd36: JSON.parse(stdout).directories[0].etcd36 };
 }

@@ -2,13 +2,13 @@
 // must hold the same state as etcd did, or be rejected as etcd was. KV_FIXTURES selects another folder of
 // recordings. apps/kvd/test/process/etcd-data-dirs.test.ts covers the multi-member ones.
 
-import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, globSync, readdirSync, readFileSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../http/testing/fake-request.ts";
@@ -266,7 +266,7 @@ function expectedOf(folder: string): Expected {
 }
 
 function unpack(folder: string, directory: string): void {
-  execFileSync("tar", ["xzf", join(FIXTURES, folder, "data.tar.gz"), "-C", directory]);
+  unpackArchive(join(FIXTURES, folder, "data.tar.gz"), directory);
 }
 
 /** The bytes of the v3 database, or null when there is none. */

@@ -1,10 +1,10 @@
 // Opens a data directory written by each release of kvd and expects the responses that the release served.
 // Each has a snapshot and a WAL tail; scripts/api/record-data-dir.mjs records them.
 
-import { execFileSync } from "node:child_process";
 import { createReadStream, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
@@ -20,7 +20,7 @@ test.for([...RELEASES, ...LEVEL_1])(
   "opens a data directory of release %s with all keys, users and roles",
   async (release) => {
     await using directory = await temporaryDirectory();
-    execFileSync("tar", ["-xzf", join(FIXTURES, release, "data.tar.gz"), "-C", directory.path]);
+    unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
     const expected = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as {
       "/v2/members": { members: [{ clientURLs: string[] }] };
     };

@@ -1,0 +1,1 @@
+export function unpackArchive(archive: string, directory: string, options?: { readonly only?: string }): void;
