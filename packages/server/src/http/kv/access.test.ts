@@ -71,10 +71,12 @@ test(
   "no route reveals, changes or refreshes a key that /v2 denies to the caller",
   { timeout: 120_000 },
   async () => {
-    await using api = await TestApi.start();
-    await api.enableAuth();
-    const { server } = api;
-    for (const route of routeTable(kvDepsOf(server))) {
+    await using first = await TestApi.start();
+    for (const route of routeTable(kvDepsOf(first.server))) {
+      // A member per route keeps the raft log short, which each call of metrics() scans.
+      await using api = await TestApi.start();
+      await api.enableAuth();
+      const { server } = api;
       let successCount = 0;
       const cases = fc.record({
         role: fc.constantFrom("alice", "guest"),

@@ -3,6 +3,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { AuthStore } from "../../auth/auth-store.ts";
 import { Authorizer } from "../../auth/authorizer.ts";
+import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
 import { Passwords } from "../../auth/passwords.ts";
 import { createMemoryServer, type EtcdServer } from "../../server.ts";
 import { ManualClock, rememberingLogger } from "../../server.test.support.ts";
@@ -66,6 +67,7 @@ export class TestApi implements AsyncDisposable {
 
   /** Enables auth. The user alice may write `/alice/*`, and both she and guests may read `/public/*`. */
   async enableAuth(): Promise<void> {
+    using _ = useCheapBcrypt();
     const roles = {
       alice: { read: ["/alice/*", "/public/*"], write: ["/alice/*", "/exact"] },
       guest: { read: ["/public/*"], write: [] },

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, ListenerClosingError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
+import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
 import { clientHandler } from "../client-handler.ts";
 import { fakeProcess } from "../testing/fake-process.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
@@ -13,10 +14,13 @@ const KEY_DENIED =
 
 let server: MemoryServer;
 let handler: HttpHandler;
+let cheapBcrypt: Disposable;
 
 beforeEach(() => {
   server = new MemoryServer(() => 0n);
   handler = clientHandler(server, { now: () => 0n, logger: silentLogger, process: fakeProcess([]) });
+  cheapBcrypt = useCheapBcrypt();
+  return () => cheapBcrypt[Symbol.dispose]();
 });
 
 async function send(method: string, url: string, body = "", authorization = ""): Promise<HttpResponse> {
@@ -169,6 +173,7 @@ describe("keys", () => {
   });
 
   test("fifty concurrent wrong passwords do not block other requests", async () => {
+    cheapBcrypt[Symbol.dispose](); // the checks must take their real time
     await enable();
     await send("PUT", "/v2/keys/a", "value=1");
     let refusedCount = 0;
