@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { connect } from "node:net";
+import process from "node:process";
 import { Store } from "@kv/store";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 import { clientHandler } from "./client-handler.ts";
@@ -48,6 +49,9 @@ const READERS: readonly (readonly [request: string, shape: keyof typeof SHAPES, 
   ["GET /ui/api/names/d", "names"],
 ];
 
+/** By default, every second reader runs. CI sets KV_CASES=all. */
+const isSampled = (_: unknown, i: number): boolean => process.env["KV_CASES"] === "all" || i % 2 === 0;
+
 async function start(listen = listenKv) {
   const server = await startedServer();
   const metrics = new KeyMetrics();
@@ -68,29 +72,34 @@ describe.each([
     READERS.filter(([request]) => request === "GET /v2/keys/d" || request.includes("stream")),
   ],
 ])("the %s engine", (_, listen, readers) => {
-  test.for(readers)("drops paused readers of %s (%s)", async ([request, shape, body = ""]) => {
-    const { store, url, metrics } = await start(listen);
-    const write = (round: number): void => {
-      if (shape === "targets" && round > 0) store.delete("/1/d", { dir: true, recursive: true });
-      for (const [key, value] of SHAPES[shape](round))
-        store.set(`/1${key}`, { dir: false, value, expiration: null, refresh: false });
-    };
-    write(0);
-    const sockets = [];
-    for (const round of [1, 2]) {
-      const socket = connect(Number(new URL(url).port), "127.0.0.1");
-      sockets.push(socket);
-      socket.write(`${request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
-      await new Promise((resolve) => socket.once("readable", resolve).on("error", resolve));
-      write(round);
-    }
-    expect((await fetch(`${url}/v2/keys/small?value=1`, { method: "PUT" })).status).toBe(201);
-    expect((await fetch(`${url}/kv/list/small`)).status).toBe(200);
-    await expect.poll(() => metrics.readersDropped, WAIT).toBeGreaterThan(0);
-    await expect.poll(() => metrics.readerBytes, WAIT).toBeLessThanOrEqual(metrics.readerLimitBytes);
-    for (const socket of sockets) socket.destroy();
-    await expect.poll(() => metrics, WAIT).toMatchObject({ readerBytes: 0, listings: 0, streams: 0 });
-  });
+  test.for(readers.filter(isSampled))(
+    "drops paused readers of %s (%s)",
+    async ([request, shape, body = ""]) => {
+      const { store, url, metrics } = await start(listen);
+      const write = (round: number): void => {
+        if (shape === "targets" && round > 0) store.delete("/1/d", { dir: true, recursive: true });
+        for (const [key, value] of SHAPES[shape](round))
+          store.set(`/1${key}`, { dir: false, value, expiration: null, refresh: false });
+      };
+      write(0);
+      const sockets = [];
+      for (const round of [1, 2]) {
+        const socket = connect(Number(new URL(url).port), "127.0.0.1");
+        sockets.push(socket);
+        socket.write(
+          `${request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
+        );
+        await new Promise((resolve) => socket.once("readable", resolve).on("error", resolve));
+        write(round);
+      }
+      expect((await fetch(`${url}/v2/keys/small?value=1`, { method: "PUT" })).status).toBe(201);
+      expect((await fetch(`${url}/kv/list/small`)).status).toBe(200);
+      await expect.poll(() => metrics.readersDropped, WAIT).toBeGreaterThan(0);
+      await expect.poll(() => metrics.readerBytes, WAIT).toBeLessThanOrEqual(metrics.readerLimitBytes);
+      for (const socket of sockets) socket.destroy();
+      await expect.poll(() => metrics, WAIT).toMatchObject({ readerBytes: 0, listings: 0, streams: 0 });
+    },
+  );
 });
 
 test("the sweep covers every streaming route of the route table", async () => {

@@ -1,3 +1,4 @@
+import process from "node:process";
 import { describe, expect, test } from "vitest";
 import { StoreEvent, type NodeExtern } from "@kv/store";
 import { LargeValues } from "./large-values.ts";
@@ -66,7 +67,10 @@ test.each(FIELDS)("serializes %s correctly, also from the cache", async (_, fiel
 });
 
 describe.each(FIELDS)("overwriting %s", (_, before) => {
-  test.each(FIELDS)("serializes %s with the previous node", async (__, fields) => {
+  // By default, a third of the pairs run, with each node on both sides. CI sets KV_CASES=all.
+  const row = FIELDS.findIndex(([, fields]) => fields === before);
+  const sample = FIELDS.filter((__, i) => process.env["KV_CASES"] === "all" || (row + i) % 3 === 0);
+  test.each(sample)("serializes %s with the previous node", async (__, fields) => {
     const key = fields.key ?? before.key ?? "/1/a";
     const events = [
       read({ ...before, key }),
