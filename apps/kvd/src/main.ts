@@ -80,7 +80,7 @@ async function main(args: readonly string[]): Promise<void> {
 /**
  * Logs the file's path, its ignored keys, and the flags and variables that it overrides.
  *
- * @throws {KvdError} if that would turn off the audit log, whose absence nobody notices until it is needed.
+ * @throws {KvdError} if that would turn off the audit log, because an operator would notice too late.
  */
 function logConfigFile(file: FlagSet, commandLine: FlagSet, log: Logger): void {
   log.info("loaded configuration file", { path: file.get("config-file") });
