@@ -4,6 +4,7 @@ import { Client } from "../client.ts";
 import type { ClientOptions } from "../client.ts";
 import type { Clock } from "../clock.ts";
 import { EtcdError } from "../errors.ts";
+import { lock } from "../recipes/lock.ts";
 import {
   ManualClock,
   ScriptedServer,
@@ -14,6 +15,7 @@ import {
   silence,
   text,
 } from "../scripted-server.test.support.ts";
+import { isRetryable } from "./retry.ts";
 
 const OK = json(setEvent("/a", "v", 7));
 const RAFT_TIMEOUT = json(
@@ -28,6 +30,41 @@ const RAFT_TIMEOUT = json(
 function clientOf(endpoints: readonly string[], options: Partial<ClientOptions> = {}): Client {
   return new Client({ endpoints, endpointOrder: "given", probeAfterMs: 0, ...options });
 }
+
+describe("a read-only proxy", () => {
+  const REJECTED = text("", 501);
+
+  test("fails a write and a lock immediately, with a known outcome", async () => {
+    await using proxy = await ScriptedServer.start(REJECTED);
+    await using client = clientOf([proxy.url]);
+    const error = { code: "E_BAD_RESPONSE", outcomeUnknown: false };
+
+    await expect(client.keys.set("/a", "v", { idempotent: true })).rejects.toMatchObject(error);
+    expect(proxy.lines).toEqual(["PUT /v2/keys/a"]);
+    await expect(lock(client, "/l", { ttl: 10 })).rejects.toMatchObject(error);
+  });
+
+  test("passes a write on to the next endpoint", async () => {
+    await using proxy = await ScriptedServer.start(REJECTED);
+    await using member = await ScriptedServer.start(OK);
+    await using client = clientOf([proxy.url, member.url]);
+
+    await client.keys.set("/a", "v");
+
+    expect([proxy.lines, member.lines]).toEqual([["PUT /v2/keys/a"], ["PUT /v2/keys/a"]]);
+  });
+
+  test("does not hide another endpoint's unknown outcome, or prevent its retry", async () => {
+    await using member = await ScriptedServer.start(cut);
+    await using proxy = await ScriptedServer.start(REJECTED);
+    await using client = clientOf([member.url, proxy.url], { rounds: 1 });
+
+    const error: unknown = await client.keys.set("/a", "v", { idempotent: true }).catch((thrown) => thrown);
+
+    expect(error).toMatchObject({ outcomeUnknown: true });
+    expect(isRetryable(error)).toBe(true);
+  });
+});
 
 describe("failover", () => {
   test("sends a write to the next endpoint after a refused connection, and pins that endpoint", async () => {

@@ -2,7 +2,7 @@
 //
 //   not sent (refused, no route, certificate)     try the next endpoint
 //   outcome unknown (timeout, reset), or 5xx      try the next endpoint if idempotent, otherwise fail
-//   the endpoint lacks this /kv/ route            try the next endpoint
+//   501, or the endpoint lacks this /kv/ route    try the next endpoint
 //   any other response                            done
 //
 // After the last endpoint, it backs off and starts again, up to `rounds` times. It never resends a
@@ -18,7 +18,7 @@ import type { Clock } from "../clock.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Failover, isHedged } from "./failover.ts";
-import { backoffMs, isRetryable, isProxyStatus, markTransient } from "./retry.ts";
+import { backoffMs, isRetryable, isProxyStatus, isUnsupported, markTransient } from "./retry.ts";
 import { parseServerError } from "../schemas.ts";
 import type { Sender } from "./sender.ts";
 import type { TransportResponse } from "./transport.ts";
@@ -245,7 +245,7 @@ export class Requester {
       }
       attempts.push(statusAttempt(outcome));
       endpoints.unpin(endpoint);
-      if (remaining.length === 0 || !request.isIdempotent) {
+      if (remaining.length === 0 || (!request.isIdempotent && outcome.status !== 501)) {
         const failure = responseError(outcome, attempts, request.key);
         return { error: this.#maybeMarkTransient(failure), mayRepeat: request.isIdempotent };
       }
@@ -328,11 +328,9 @@ export function responseError(
   }
   const message = `${endpoint} answered status ${status} without an etcd error${bodyExcerpt(reply.body)}`;
   const attempt: Attempt = { endpoint, code: "E_BAD_RESPONSE", message, status };
-  return new ClientError("E_BAD_RESPONSE", message, {
-    outcomeUnknown: status >= 500,
-    key,
-    attempts: attempts.at(-1)?.endpoint === endpoint ? attempts : [...attempts, attempt],
-  });
+  const all = attempts.at(-1)?.endpoint === endpoint ? attempts : [...attempts, attempt];
+  const outcomeUnknown = status >= 500 && !isUnsupported(all);
+  return new ClientError("E_BAD_RESPONSE", message, { outcomeUnknown, key, attempts: all });
 }
 
 /**

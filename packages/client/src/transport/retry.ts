@@ -83,6 +83,11 @@ export function isProxyStatus(status: number | null | undefined): boolean {
   return status === 404 || status === 408 || status === 429;
 }
 
+/** Returns whether every endpoint rejected the request with status 501, as a read-only proxy does for writes. */
+export function isUnsupported(attempts: readonly Attempt[]): boolean {
+  return attempts.every(({ status }) => status === 501);
+}
+
 /**
  * Returns whether the same request may succeed later, because the server was unreachable or temporarily
  * failing.
@@ -92,8 +97,9 @@ export function isRetryable(error: unknown): error is ClientError | EtcdError {
   if (!(error instanceof ClientError)) return false;
   if (transient.has(error)) return true;
   if (["E_UNREACHABLE", "E_TIMEOUT", "E_CONNECTION"].includes(error.code)) return true;
-  // A 5xx without an etcd error body comes from a proxy that cannot reach any member.
-  return error.code === "E_BAD_RESPONSE" && (error.attempts.at(-1)?.status ?? 0) >= 500;
+  if (error.code !== "E_BAD_RESPONSE" || isUnsupported(error.attempts)) return false;
+  // Any other 5xx without an etcd error body comes from a proxy that cannot reach any member.
+  return (error.attempts.at(-1)?.status ?? 0) >= 500;
 }
 
 /** Returns whether a request timed out, in the client or in a proxy. */
