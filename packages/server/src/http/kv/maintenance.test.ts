@@ -80,7 +80,7 @@ test("POST /kv/members needs level 1, and admits any read replicas but one learn
   await server.updateMember(learner.id, ["http://127.0.0.1:4"]);
   const [, { members }] = await send(server, "GET", "/kv/members");
   expect(members).toContainEqual(
-    expect.objectContaining({ id: learner.id, isLearner: true, autoPromote: true }),
+    expect.objectContaining({ id: learner.id, isLearner: true, autoPromote: true, behind: null }),
   );
   expect(members).toContainEqual(expect.objectContaining({ id: server.id, isLearner: false, behind: 0 }));
   expect(await send(server, "POST", "/kv/leader", { id: learner.id })).toMatchObject([

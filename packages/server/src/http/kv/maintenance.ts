@@ -169,11 +169,16 @@ async function listMembers(
 ): Promise<HttpResponse> {
   const statuses = await server.memberStatuses?.();
   // Only the leader knows how far each member has replicated.
-  const followers = statuses?.get(server.leader)?.status?.followers ?? null;
-  const members = server.members().map((member) => ({
-    ...memberFields(member, maintenance),
-    behind: followers !== null && member.id === server.leader ? 0 : (followers?.[member.id]?.behind ?? null),
-  }));
+  const leader = statuses?.get(server.leader)?.status ?? null;
+  const lagOf = (id: NodeId): number | null => {
+    if (!leader?.followers) return null;
+    const lag = id === server.leader ? 0 : (leader.followers[id]?.behind ?? null);
+    // A leader counts its whole log as lag until the member first responds to it.
+    return lag === leader.commit && statuses?.get(id)?.isReachable !== true ? null : lag;
+  };
+  const members = server
+    .members()
+    .map((member) => ({ ...memberFields(member, maintenance), behind: lagOf(member.id) }));
   return call.json({ members });
 }
 
