@@ -42,7 +42,17 @@ export const exportCommand: Command = {
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    const entries = await exportSubtree(client, root, { quorum: flags.has("quorum"), signal });
+    const shortened = new Set<string>();
+    const entries = await exportSubtree(client, root, {
+      quorum: flags.has("quorum"),
+      signal,
+      onUnknownLease: (key) => shortened.add(key),
+    });
+    if (format === "jsonl")
+      for (const key of shortened)
+        printer.warn(
+          `${key}: exported with a TTL of 1 s, because its lease expired or belongs to another user`,
+        );
     if (format !== "jsonl") {
       const { formatFile } = await import("../data/lazy.ts");
       for (const line of await formatFile(entries, format, (text) => printer.warn(text))) printer.line(line);

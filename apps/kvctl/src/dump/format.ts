@@ -56,6 +56,11 @@ export interface ReadSubtreeOptions {
   readonly signal: AbortSignal | undefined;
 }
 
+export interface ExportOptions extends ReadSubtreeOptions {
+  /** Called for each key whose lease has expired or belongs to another user. Its TTL is exported as 1. */
+  readonly onUnknownLease?: (key: string) => void;
+}
+
 /**
  * Reads a key and its descendants, sorted by key. Hidden keys are omitted, because servers do not list them.
  *
@@ -79,7 +84,7 @@ export async function readSubtree(
 export async function exportSubtree(
   client: Client,
   key: string,
-  options: ReadSubtreeOptions,
+  options: ExportOptions,
 ): Promise<readonly Entry[]> {
   // A listing cannot fail over once it has begun, so it is repeated as a whole.
   for (let attempt = 1; ; attempt++) {
@@ -101,14 +106,14 @@ export async function exportSubtree(
 async function* listSubtree(
   client: Client,
   key: string,
-  { quorum, signal }: ReadSubtreeOptions,
+  { quorum, signal, onUnknownLease }: ExportOptions,
 ): AsyncGenerator<Entry, void, void> {
   if (!(await client.features({ signal })).features.includes("list")) return;
   const options = { stale: !quorum, signal };
   // A listing omits the directory itself, whose TTL is part of the export.
   const [root = null] = await client.keys.getMany([key], options);
   if (root === null) return;
-  const leaseTtls = new Map<string, number>();
+  const leaseTtls = new Map<string, number | null>();
   let isFirst = true;
   for await (const node of client.keys.list(key, { ...options, recursive: true })) {
     if (isFirst && root.dir) yield* entriesOf(root, root.key.length);
@@ -116,20 +121,21 @@ async function* listSubtree(
     const { lease } = node;
     if (lease !== undefined && !leaseTtls.has(lease))
       leaseTtls.set(lease, await leaseTtl(client, lease, signal));
+    if (lease !== undefined && leaseTtls.get(lease) === null) onUnknownLease?.(node.key);
     yield {
       key: node.key.slice(root.key.length).toWellFormed(),
       value: node.dir ? null : (node.value ?? "").toWellFormed(),
       // Without a TTL, an import would make a leased key permanent.
-      ttl: lease === undefined ? secondsLeft(node) : (leaseTtls.get(lease) ?? null),
+      ttl: lease === undefined ? secondsLeft(node) : (leaseTtls.get(lease) ?? 1),
     };
   }
 }
 
-/** Returns a lease's remaining seconds. As for an expired key, it is 1 if the lease is gone or not the user's. */
-async function leaseTtl(client: Client, id: string, signal: AbortSignal | undefined): Promise<number> {
+/** Returns a lease's remaining seconds, at least 1, or null if the lease is gone or not the user's. */
+async function leaseTtl(client: Client, id: string, signal: AbortSignal | undefined): Promise<number | null> {
   const lease = await client.request("GET", `/kv/leases/${id}?stale=true`, { accept: [404], signal });
   const remaining: unknown = Reflect.get(Object(lease), "remaining");
-  return typeof remaining === "number" ? Math.max(1, remaining) : 1;
+  return typeof remaining === "number" ? Math.max(1, remaining) : null;
 }
 
 function* entriesOf(node: Node, rootLength: number): Generator<Entry> {

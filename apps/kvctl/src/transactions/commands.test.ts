@@ -201,3 +201,22 @@ describe("a large import", () => {
     ]);
   });
 });
+
+test("export warns about a key whose lease belongs to another user", async () => {
+  const { auth } = server.client;
+  await auth.createUser("root", { password: "secret", roles: ["root"] });
+  await auth.createRole("reader", { read: ["/*"], write: [] });
+  await auth.createUser("reader", { password: "secret", roles: ["reader"] });
+  await auth.enable();
+  const lease = (await run("--username", "root:secret", "lease", "grant", "900")).stdout.trim();
+  await run("--username", "root:secret", "set", "/d/a", "1", "--lease", lease);
+
+  expect(await run("--username", "reader:secret", "export", "/d")).toMatchObject({
+    stdout: expect.stringContaining('{"key":"/a","value":"1","ttl":1}'),
+    stderr: expect.stringContaining("/d/a: exported with a TTL of 1 s"),
+  });
+  expect(await run("--username", "root:secret", "export", "/d")).toMatchObject({
+    stdout: expect.stringMatching(/"ttl":[89]\d\d/),
+    stderr: "",
+  });
+});
