@@ -172,6 +172,10 @@ async function tryExecutable() {
   await check("the executable selects the program by its first argument", () =>
     execFileSync(file, ["kvctl", "--version"], { env, encoding: "utf8" }).startsWith("kvctl version"),
   );
+  await check("the executable reports kvd's version", () => {
+    const expected = execFileSync(file, ["kvd", "--version"], { env, encoding: "utf8" });
+    return execFileSync(file, ["--version"], { env, encoding: "utf8" }) === expected;
+  });
   await check("the executable includes its licences", () =>
     /^zod .* \(MIT\)$/m.test(execFileSync(file, ["licenses"], { env, encoding: "utf8" })),
   );

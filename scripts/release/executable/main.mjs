@@ -16,12 +16,14 @@ if (isProgram(called)) await programs[called]();
 else if (isProgram(first)) {
   process.argv.splice(2, 1);
   await programs[first]();
-} else if (first === "licenses") {
+} else if (first === "--version") await programs.kvd();
+else if (first === "licenses") {
   console.log(getAsset("LICENSES.txt", "utf8")); // unlike process.stdout, it tolerates a closed pipe
 } else {
   process.stderr.write(`usage: ${called} kvd [flags]
        ${called} kvctl [flags] command [arguments]
        ${called} licenses
+       ${called} --version
 
 If invoked as kvd or kvctl, for example through a symlink, it runs that program directly.
 `);
