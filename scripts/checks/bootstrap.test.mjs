@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
-import { FEATURE_LEVELS } from "../../packages/server/src/feature-level.ts";
+import { FEATURE_LEVELS } from "../../packages/server/src/config/feature-level.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const AS_NODE_20 =

@@ -2,7 +2,7 @@
 // `SimCluster` at the same addresses.
 
 import type { NodeId } from "@kv/raft";
-import type { ServerOptions } from "../src/config.ts";
+import type { ServerOptions } from "../src/config/config.ts";
 import { SimNetwork } from "./environment/network.ts";
 import type { World } from "./environment/world.ts";
 import { Machine, type Incarnation } from "./machine.ts";

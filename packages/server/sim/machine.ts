@@ -4,9 +4,9 @@
 import { MessageType, type NodeId } from "@kv/raft";
 import { decodeMessage } from "@kv/raft/codec";
 import type { HttpHandler } from "@kv/rafthttp";
-import type { ServerOptions } from "../src/config.ts";
-import { reasonOf, StartError } from "../src/errors.ts";
-import type { LogFields, Logger } from "../src/logger.ts";
+import type { ServerOptions } from "../src/config/config.ts";
+import { reasonOf, StartError } from "../src/errors/fatal-errors.ts";
+import type { LogFields, Logger } from "../src/runtime/logger.ts";
 import { createServer, type EtcdServer } from "../src/server.ts";
 import { LOGGED } from "./coverage.ts";
 import { SimDisk } from "./environment/disk.ts";

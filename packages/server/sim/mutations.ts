@@ -39,20 +39,24 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "528c46c3",
     name: "a member that missed an addition receives no vote requests from the new member",
-    edits: [["replica/replica.ts", "(id) => this.#preVoteFallback.has(id)", "() => false"]],
+    edits: [["replication/raft-stack.ts", "(id) => this.#preVoteFallback.has(id)", "() => false"]],
     seed: 106,
   },
   {
     commit: "5c90460f",
     name: "a member does not reply to a leader that joined while it was down",
-    edits: [["replica/start-node.ts", 'replica.transport.remoteDialect(id) === "kv"', "false"]],
+    edits: [["replication/start-node.ts", 'stack.transport.remoteDialect(id) === "kv"', "false"]],
     seed: null,
   },
   {
     commit: "deedb372",
     name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
     edits: [
-      ["etcd-server.ts", "digestLog(started.memory)", "digestLog(started.memory, this.raftStatus().commit)"],
+      [
+        "member/etcd-server.ts",
+        "digestLog(started.memory)",
+        "digestLog(started.memory, this.raftStatus().commit)",
+      ],
       [
         "start/checks/log-divergence.ts",
         "digestLog(log: MemoryStorage)",
@@ -65,7 +69,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "3e9d138b",
     name: "request IDs start at the wall clock, which repeats on a machine without an RTC battery",
-    edits: [["replica/replica.ts", "deps.random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
+    edits: [["replication/raft-stack.ts", "deps.random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
     seed: null,
   },
   {
@@ -91,7 +95,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "6f2b3dd9",
     name: "a recovery at level 1 ignores the wall clock and reuses indexes",
-    edits: [["replica/index-floor.ts", "const INDEXES_PER_MS = 1_000;", "const INDEXES_PER_MS = 0;"]],
+    edits: [["replication/index-floor.ts", "const INDEXES_PER_MS = 1_000;", "const INDEXES_PER_MS = 0;"]],
     seed: 39,
   },
   {
@@ -117,7 +121,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "9ec80813",
     name: "a member with a hung disk keeps its streams open",
-    edits: [["etcd-server.ts", " || isStalled()", ""]],
+    edits: [["member/etcd-server.ts", " || isStalled()", ""]],
     client: true,
     seed: 174,
   },

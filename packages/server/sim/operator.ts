@@ -2,8 +2,8 @@
 // operator adds a member only by starting its machine, and replaces none.
 
 import { EtcdError } from "@kv/store";
-import { KvError } from "../src/kv-error.ts";
-import { MemberError, type Member } from "../src/server-api.ts";
+import { KvError } from "../src/errors/kv-error.ts";
+import { MemberError, type Member } from "../src/api/server-api.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { World } from "./environment/world.ts";
 import type { Incarnation, Machine } from "./machine.ts";

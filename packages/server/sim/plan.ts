@@ -1,7 +1,7 @@
 // Draws a simulation's cluster and its plan of faults and client operations. Any subset of a plan is a valid
 // plan, which makes shrinking possible. An action that does not apply when it is due does nothing.
 
-import type { ServerOptions } from "../src/config.ts";
+import type { ServerOptions } from "../src/config/config.ts";
 import { drawSwarm, type RandomStream } from "./shared.ts";
 
 const PLAN_END_MS = 10_000;

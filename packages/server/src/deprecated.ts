@@ -3,9 +3,9 @@
 import type { AdminHooks } from "./http/admin-hooks.ts";
 import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 import { validateRequest } from "./entries/v2/validate-request.ts";
-import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./server-api.ts";
+import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./api/server-api.ts";
 import type { PeerLinkStats } from "./stats/metrics.ts";
-import { waitUntilReady } from "./wait-ready.ts";
+import { waitUntilReady } from "./api/wait-ready.ts";
 
 /** @deprecated Use {@link RequestContext}. */
 export type Asker = RequestContext;

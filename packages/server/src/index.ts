@@ -1,21 +1,22 @@
 // Server
-export { createMemoryServer, createServer, EtcdServer, type ServerDeps } from "./server.ts";
-export type { StopReason } from "./shutdown.ts";
-export { RELEASE, type Release } from "./config.ts";
-export type { ServerConfig, ServerOptions } from "./public-config.ts";
+export { createMemoryServer, createServer, EtcdServer } from "./server.ts";
+export type { ServerDeps } from "./member/server-deps.ts";
+export type { StopReason } from "./member/shutdown.ts";
+export { RELEASE, type Release } from "./config/config.ts";
+export type { ServerConfig, ServerOptions } from "./config/public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
-export { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
-export { warningsOnly } from "./logger.ts";
-export type { LogFields, Logger } from "./logger.ts";
-export { systemClock, type Clock } from "./clock.ts";
+export { FEATURE_LEVELS, type FeatureLevel } from "./config/feature-level.ts";
+export { warningsOnly } from "./runtime/logger.ts";
+export type { LogFields, Logger } from "./runtime/logger.ts";
+export { systemClock, type Clock } from "./runtime/clock.ts";
 export { validateRequest } from "./entries/v2/validate-request.ts";
-export { waitUntilReady } from "./wait-ready.ts";
+export { waitUntilReady } from "./api/wait-ready.ts";
 export { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 export type { MemoryAreas } from "./memory/allocation.ts";
 export type { MemoryMetrics } from "./memory/budget.ts";
 export type { DurationHistogram, PeerMetrics, ServerMetrics } from "./stats/metrics.ts";
 export type { PeerLinkStats, SentAppends } from "./stats/metrics.ts";
-export { StartError, type ErrorFields, type StartErrorCode } from "./errors.ts";
+export { StartError, type ErrorFields, type StartErrorCode } from "./errors/fatal-errors.ts";
 
 // Diagnostics
 export { Diagnostics, type Check, type CheckPhase } from "./diagnostics/runner.ts";
@@ -31,19 +32,16 @@ export type {
   ReadinessLevel,
   RaftStatus,
   Readiness,
-  Result,
   SelfStats,
   Server,
-} from "./server-api.ts";
-export type { LeaseService, TxnService } from "./propose/txn-api.ts";
-export type { TxnCounts } from "./apply/txn-applier.ts";
-export type { LocalState, Outage } from "./streams/local-state.ts";
+} from "./api/server-api.ts";
+export type { Result } from "./entries/v2/result.ts";
+export type { LeaseService, TxnService } from "./api/txn-api.ts";
+export type { TxnCounts } from "./stats/metrics.ts";
+export type { LocalState, Outage } from "./api/local-state.ts";
 export type { StreamMetrics } from "./streams/metrics.ts";
-export type { Maintenance } from "./maintenance/maintenance.ts";
-export type { BackupStream } from "./maintenance/backups.ts";
-export type { StateComparison } from "./maintenance/state-verifier.ts";
-export type { LearnerOptions } from "./cluster/member.ts";
-export { MemberError } from "./server-api.ts";
+export type { Maintenance, BackupStream, StateComparison, LearnerOptions } from "./api/maintenance-api.ts";
+export { MemberError } from "./api/server-api.ts";
 export {
   newRequest,
   REQUEST_METHODS,
@@ -55,7 +53,7 @@ export {
 // HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
 export { probeResponse, type ProbeChecks } from "./http/health.ts";
-export { requestListener, type RequestListener } from "./http/request-listener.ts";
+export { requestListener, type RequestListener } from "./member/request-listener.ts";
 export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/v2/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
 export type { AdminHooks } from "./http/admin-hooks.ts";
@@ -69,7 +67,7 @@ export { listenNode as nodeEngine } from "./http/engine/node/node.ts";
 export { ConnectionLimit } from "./http/engine/connection-limit.ts";
 export type { Engine, Listener, ListenOptions } from "./http/engine/engine.ts";
 
-export type { FollowerStatus, MemberStatus } from "./cluster/member-status.ts";
+export type { FollowerStatus, MemberStatus } from "./api/status-api.ts";
 
 // URL parsing and member IDs, compatible with etcd
 export { memberId } from "./cluster/member.ts";

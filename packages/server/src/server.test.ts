@@ -7,10 +7,10 @@ import { EtcdError, Store } from "@kv/store";
 import { nodeFileSystem } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { newRequest, type Request } from "./entries/v2/request.ts";
-import type { Result } from "./server-api.ts";
+import type { Result } from "./entries/v2/result.ts";
 import { clientHandler } from "./http/client-handler.ts";
 import { bodyOf, fakeRequest } from "./http/testing/fake-request.ts";
-import { Leadership } from "./replica/leadership.ts";
+import { Leadership } from "./replication/leadership.ts";
 import { createServer } from "./server.ts";
 import {
   memberConfig,

@@ -6,7 +6,7 @@ import { SimNetwork, type Host } from "../sim/environment/network.ts";
 import { peerNetwork } from "../sim/environment/peer-http.ts";
 import { SimProcess } from "../sim/environment/process.ts";
 import { World } from "../sim/environment/world.ts";
-import type { ServerConfig } from "../src/config.ts";
+import type { ServerConfig } from "../src/config/config.ts";
 import { newRequest } from "../src/entries/v2/request.ts";
 import { rememberingLogger } from "../src/server.test.support.ts";
 import { createServer, type EtcdServer } from "../src/server.ts";

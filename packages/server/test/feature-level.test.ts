@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { SimCluster } from "../sim/cluster.ts";
 import { World } from "../sim/environment/world.ts";
 import type { Machine } from "../sim/machine.ts";
-import type { ServerOptions } from "../src/config.ts";
+import type { ServerOptions } from "../src/config/config.ts";
 import { newRequest } from "../src/entries/v2/request.ts";
 import type { EtcdServer } from "../src/server.ts";
 

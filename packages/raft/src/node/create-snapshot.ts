@@ -4,7 +4,7 @@ import { RaftError } from "../errors.ts";
 import { ProgressState } from "../progress.ts";
 import type { ProgressStatus } from "../status.ts";
 import type { ConfState, SnapshotMeta, SnapshotSource } from "../types.ts";
-import { ProducerError, type Disk } from "./write-serializer.ts";
+import { ProducerError, type WriteSerializer } from "./write-serializer.ts";
 import type { Loop, LoopOptions } from "./loop.ts";
 import type { SnapshotFiles } from "./interfaces.ts";
 
@@ -114,7 +114,7 @@ export function inflightSnapshotIndex(peer: ProgressStatus): number | null {
 }
 
 async function saveInMemory(
-  disk: Disk,
+  disk: WriteSerializer,
   meta: SnapshotMeta,
   data: SnapshotRequest["data"],
 ): Promise<Uint8Array> {
@@ -124,7 +124,7 @@ async function saveInMemory(
 }
 
 async function saveToFile(
-  disk: Disk,
+  disk: WriteSerializer,
   files: SnapshotFiles,
   meta: SnapshotMeta,
   data: SnapshotRequest["data"],

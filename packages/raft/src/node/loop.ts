@@ -21,7 +21,7 @@ import { AppendQueue, type AppendBatch } from "./append-queue.ts";
 import type { Apply } from "./apply.ts";
 import type { Clock } from "./clock.ts";
 import type { SnapshotSender } from "./snapshot-sends.ts";
-import type { Disk } from "./write-serializer.ts";
+import type { WriteSerializer } from "./write-serializer.ts";
 import { DiskStallDetector } from "./disk-stall.ts";
 import type { Reporter } from "./events.ts";
 import { coalesce } from "./coalesce.ts";
@@ -39,7 +39,7 @@ export interface LoopOptions {
   readonly raft: RawNode;
   readonly memory: MemoryStorage;
   readonly files: SnapshotFiles | null;
-  readonly disk: Disk;
+  readonly disk: WriteSerializer;
   readonly sender: SnapshotSender;
   readonly apply: Apply;
   readonly proposals: ProposalQueue;

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { EMPTY_CONF_STATE, type SnapshotMeta, type SnapshotSource } from "../types.ts";
 import { bytes, Cluster, readAll, TestDisk, text, type Member } from "./cluster.test.support.ts";
-import { Disk } from "./write-serializer.ts";
+import { WriteSerializer } from "./write-serializer.ts";
 import type { SnapshotRequest } from "./create-snapshot.ts";
 import type { SnapshotFiles } from "./interfaces.ts";
 
@@ -183,7 +183,7 @@ test("a failed file write is fatal", async () => {
 });
 
 test("aborts a local snapshot when a newer one arrives from the leader", async () => {
-  const disk = new Disk(new TestDisk());
+  const disk = new WriteSerializer(new TestDisk());
   const files = new TestFiles();
   const next = Promise.withResolvers<void>();
   let isClosed = false;
@@ -215,7 +215,7 @@ test("aborts a local snapshot when a newer one arrives from the leader", async (
 
 test("writes the leader's snapshot even if the local snapshot's producer fails", async () => {
   const stable = new TestDisk();
-  const disk = new Disk(stable);
+  const disk = new WriteSerializer(stable);
   const next = Promise.withResolvers<Uint8Array>();
   const broken = async function* (): AsyncGenerator<Uint8Array> {
     yield await next.promise;

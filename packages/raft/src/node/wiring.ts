@@ -8,7 +8,7 @@ import { AutoSnapshots } from "./auto-snapshots.ts";
 import { checkOptions, validateState } from "./validate.ts";
 import { createSnapshot, type SnapshotRequest } from "./create-snapshot.ts";
 import { SnapshotSender } from "./snapshot-sends.ts";
-import { Disk } from "./write-serializer.ts";
+import { WriteSerializer } from "./write-serializer.ts";
 import { Loop, type LoopOptions } from "./loop.ts";
 import { Reporter } from "./events.ts";
 import {
@@ -78,7 +78,7 @@ export function connectParts(
   const { raft } = started;
   snapshots?.started(started.applied);
   const reporter = new Reporter(raft.id, started.confState);
-  const disk = new Disk(options.stable);
+  const disk = new WriteSerializer(options.stable);
   const pending = new Pending();
   const proposals = new ProposalQueue(
     options.maxQueuedProposals ?? DEFAULT_QUEUED_PROPOSALS,

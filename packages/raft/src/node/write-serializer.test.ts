@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { EMPTY_CONF_STATE, type Snapshot } from "../types.ts";
 import { TestDisk } from "./cluster.test.support.ts";
-import { Disk } from "./write-serializer.ts";
+import { WriteSerializer } from "./write-serializer.ts";
 import type { SaveBatch } from "./interfaces.ts";
 
 const snapshotAt = (index: number): Snapshot => ({
@@ -19,7 +19,7 @@ const batch = (snapshot: Snapshot | null): SaveBatch => ({
 
 test("a received snapshot waits for the local snapshot write", async () => {
   const stable = new TestDisk();
-  const disk = new Disk(stable);
+  const disk = new WriteSerializer(stable);
   await disk.save(batch(null));
   stable.hold();
 
@@ -35,7 +35,7 @@ test("a received snapshot waits for the local snapshot write", async () => {
 
 test("saves continue during a local snapshot write", async () => {
   const stable = new TestDisk();
-  const disk = new Disk(stable);
+  const disk = new WriteSerializer(stable);
   await disk.save(batch(null));
   stable.hold();
 
@@ -50,7 +50,7 @@ test("saves continue during a local snapshot write", async () => {
 
 test("a failed save also fails the local snapshot that waits for it", async () => {
   const stable = new TestDisk();
-  const disk = new Disk(stable);
+  const disk = new WriteSerializer(stable);
   stable.hold();
   const saved = disk.save(batch(null));
   const own = disk.saveSnapshot(snapshotAt(1));
@@ -64,7 +64,7 @@ test("a failed save also fails the local snapshot that waits for it", async () =
 
 test("a concurrent save fails an assertion", async () => {
   const stable = new TestDisk();
-  const disk = new Disk(stable);
+  const disk = new WriteSerializer(stable);
   stable.hold();
   const first = disk.save(batch(null));
 
@@ -79,8 +79,8 @@ test("throws if a storage method returns no promise", async () => {
   broken.save = () => undefined as unknown as Promise<void>;
   broken.saveSnapshot = () => undefined as unknown as Promise<void>;
 
-  expect(() => new Disk(broken).save(batch(null))).toThrow("stable.save must return a promise");
-  await expect(new Disk(broken).saveSnapshot(snapshotAt(1))).rejects.toThrow(
+  expect(() => new WriteSerializer(broken).save(batch(null))).toThrow("stable.save must return a promise");
+  await expect(new WriteSerializer(broken).saveSnapshot(snapshotAt(1))).rejects.toThrow(
     "stable.saveSnapshot must return a promise",
   );
 });

@@ -8,7 +8,7 @@ import { SnapshotChunks } from "./snapshot-chunks.ts";
 import type { SaveBatch, SnapshotFiles, StableStorage } from "./interfaces.ts";
 
 /** Starts writes in the order that the `StableStorage` contract guarantees. */
-export class Disk {
+export class WriteSerializer {
   readonly #stable: StableStorage;
   #isSaving = false;
   // Whether a local snapshot's chunks are being buffered in memory.

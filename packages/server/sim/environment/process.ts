@@ -1,7 +1,7 @@
 // A simulated process: the clock and event loop of one run of a member. It can be paused, and runs no
 // callback after it has exited.
 
-import type { Clock } from "../../src/clock.ts";
+import type { Clock } from "../../src/runtime/clock.ts";
 import { EPOCH_MS, type World } from "./world.ts";
 
 /** The shortest timer delay, as in Node.js. */

@@ -3,9 +3,9 @@
 
 import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
-import { requestTimeoutMs } from "../../src/config.ts";
-import { KvError } from "../../src/kv-error.ts";
-import type { RequestContext } from "../../src/server-api.ts";
+import { requestTimeoutMs } from "../../src/config/config.ts";
+import { KvError } from "../../src/errors/kv-error.ts";
+import type { RequestContext } from "../../src/api/server-api.ts";
 import type { EtcdServer } from "../../src/server.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { World } from "../environment/world.ts";

@@ -2,7 +2,7 @@
 
 import type { NodeExtern, StoreEvent } from "@kv/store";
 import { newRequest, type Request } from "../../src/entries/v2/request.ts";
-import type { Result } from "../../src/server-api.ts";
+import type { Result } from "../../src/entries/v2/result.ts";
 import type { SimCluster } from "../cluster.ts";
 import type { World } from "../environment/world.ts";
 import type { Incarnation } from "../machine.ts";

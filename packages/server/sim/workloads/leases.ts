@@ -2,8 +2,8 @@
 // renewal was sent, and that none lasts more than 1.5 s longer under a steady leader.
 
 import { LEASE_LIMITS, type Lease, type StoreEvent } from "@kv/store";
-import { SYNC_INTERVAL_MS } from "../../src/config.ts";
-import { KvErrorCode } from "../../src/kv-error.ts";
+import { SYNC_INTERVAL_MS } from "../../src/config/config.ts";
+import { KvErrorCode } from "../../src/errors/kv-error.ts";
 import type { Outcome } from "./clients.ts";
 import { requestOf, type WorkloadContext } from "./context.ts";
 import type { Attempt } from "./keys.ts";

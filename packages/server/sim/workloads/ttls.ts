@@ -2,7 +2,7 @@
 // injected clock skew.
 
 import type { StoreEvent } from "@kv/store";
-import { SYNC_INTERVAL_MS } from "../../src/config.ts";
+import { SYNC_INTERVAL_MS } from "../../src/config/config.ts";
 import { EPOCH_MS } from "../environment/world.ts";
 import type { Incarnation } from "../machine.ts";
 import type { Outcome } from "./clients.ts";

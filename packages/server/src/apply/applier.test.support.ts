@@ -4,12 +4,13 @@ import { ConfChangeType, EntryType, parseNodeId, type ConfChange, type Entry, ty
 import { Store } from "@kv/store";
 import { Cluster } from "../cluster/cluster.ts";
 import { encodeMemberContext } from "../cluster/member.ts";
-import { RELEASE } from "../config.ts";
+import { RELEASE } from "../config/config.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { Wait } from "../propose/wait.ts";
-import type { Member, Result } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
+import type { Result } from "../entries/v2/result.ts";
 import { Applier } from "./applier.ts";
 
 /** Member IDs. */

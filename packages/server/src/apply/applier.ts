@@ -5,13 +5,13 @@
 
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "@kv/raft";
 import { EtcdError } from "@kv/store";
-import { assert } from "../assert.ts";
-import type { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
-import { ClusterDataError } from "../errors.ts";
+import { assert } from "../errors/assert.ts";
+import type { ConfChangeProposer, ConfChangeOutcome } from "../propose/conf-change-proposer.ts";
+import { ClusterDataError } from "../errors/fatal-errors.ts";
 import type { IdGenerator } from "../propose/id-generator.ts";
 import { decodeMemberContext, isPromotion, learnerIn } from "../cluster/member.ts";
 import { peekRequestId } from "../entries/v2/request-codec.ts";
-import { MemberError, type Member } from "../server-api.ts";
+import { MemberError, type Member } from "../api/server-api.ts";
 import { decodeEntry, isV2Request, type Applied, type Proposal } from "../entries/kinds.ts";
 import { TxnApplier } from "./txn-applier.ts";
 import type { Wait, Waiter } from "../propose/wait.ts";
@@ -24,9 +24,6 @@ export interface MembershipObserver {
   /** `member` is its last known record, or null if there was none. */
   memberRemoved(id: NodeId, member: Member | null): void;
 }
-
-/** The result of an applied conf change: the reason for its rejection, or null on success. */
-export type ConfChangeOutcome = MemberError | null;
 
 export interface ApplierDeps extends V2ApplierDeps {
   readonly ids: IdGenerator;

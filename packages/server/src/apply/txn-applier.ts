@@ -2,22 +2,7 @@
 
 import type { Lease, LeaseFailure, Store } from "@kv/store";
 import type { LeaseOp, TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";
-
-/** Counts of what a member has applied since it started, including the entries that it replayed. */
-export interface TxnCounts {
-  /** Transactions whose writes were applied. */
-  readonly committed: number;
-  /** Transactions with writes that were rejected by a check or an invalid write. */
-  readonly rejected: number;
-  /** Leases granted. */
-  readonly granted: number;
-  /** Successful renewals. */
-  readonly renewed: number;
-  /** Leases revoked. */
-  readonly revoked: number;
-  /** Leases that expired. */
-  readonly expired: number;
-}
+import type { TxnCounts } from "../stats/metrics.ts";
 
 const COUNTERS = { grant: "granted", renew: "renewed", revoke: "revoked" } as const;
 

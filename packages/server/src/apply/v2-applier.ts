@@ -2,7 +2,7 @@
 
 import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
 import { ETCD_35, type Cluster } from "../cluster/cluster.ts";
-import { resultOf } from "../server-api.ts";
+import { resultOf } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";
 import type { TxnApplier } from "./txn-applier.ts";
 import { HASH_PATH, type Request, VERSION_PATH } from "../entries/v2/request.ts";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { EtcdError } from "@kv/store";
 import { MemoryServer } from "../http/testing/memory-server.ts";
 import type { Request } from "../entries/v2/request.ts";
-import type { Result } from "../server-api.ts";
+import type { Result } from "../entries/v2/result.ts";
 import { AuthStore } from "./auth-store.ts";
 import { Passwords } from "./passwords.ts";
 import { roleSchema, type Role } from "./role.ts";

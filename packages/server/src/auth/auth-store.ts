@@ -6,7 +6,7 @@
 
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
-import type { Server } from "../server-api.ts";
+import type { Server } from "../api/server-api.ts";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { AuthError } from "./auth-error.ts";
 import { RecordDecoder } from "./record-decoder.ts";

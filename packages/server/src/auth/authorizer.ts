@@ -3,7 +3,7 @@
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
-import type { RequestContext } from "../server-api.ts";
+import type { RequestContext } from "../api/server-api.ts";
 import { auditOf, setVerifiedUser } from "./audit-record.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { whyNotCertificateUser } from "./certificate-user.ts";

@@ -3,7 +3,7 @@
 // several times slower and runs on the event loop, in slices of up to 100 ms.
 
 import { COST, nativeBcrypt, type Bcrypt } from "./passwords.ts";
-import { reasonOf } from "../errors.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
 
 const HASH = /^\$2[aby]\$\d\d\$[./0-9A-Za-z]{53}$/;
 

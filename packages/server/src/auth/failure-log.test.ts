@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { silentLogger } from "../http/testing/silent-logger.ts";
-import type { LogFields, Logger } from "../logger.ts";
+import type { LogFields, Logger } from "../runtime/logger.ts";
 import { rememberingLogger } from "../server.test.support.ts";
 import { AuthFailureLog } from "./failure-log.ts";
 

@@ -3,7 +3,7 @@
 // user and address gets one line a minute, and the number of pairs is capped.
 
 import { WarningLimiter } from "@kv/rafthttp";
-import type { LogFields, Logger } from "../logger.ts";
+import type { LogFields, Logger } from "../runtime/logger.ts";
 import type { KeyAccess } from "./role.ts";
 
 const LINES_PER_MINUTE = 20;

@@ -2,7 +2,7 @@
 // so a brute-force attack on one user does not lock out the others.
 
 import { ErrorCode, EtcdError } from "@kv/store";
-import { withResolvers } from "../with-resolvers.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** Two of the thread pool's four threads, so that WAL fsyncs always find a free one. */
 const RUNNING_LIMIT = 2;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { MemoryServer } from "../http/testing/memory-server.ts";
-import type { ReadinessLevel, Readiness } from "../server-api.ts";
+import type { ReadinessLevel, Readiness } from "../api/server-api.ts";
 import { AuthStore } from "./auth-store.ts";
 import { Passwords, type Bcrypt } from "./passwords.ts";
 import { setRootPassword } from "./root-password.ts";

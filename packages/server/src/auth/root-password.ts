@@ -2,7 +2,7 @@
 // so this grants no new access. The change is replicated like any user update, and auth stays enabled
 // throughout.
 
-import type { Server } from "../server-api.ts";
+import type { Server } from "../api/server-api.ts";
 import { AuthStore } from "./auth-store.ts";
 import { installedBcrypt } from "./bcrypt-fallback.ts";
 import { Passwords, type Bcrypt } from "./passwords.ts";

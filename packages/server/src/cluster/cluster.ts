@@ -4,16 +4,11 @@
 import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
-import { featureLevelOf } from "../feature-level.ts";
-import {
-  learnerIn,
-  parseAttributes,
-  parseRaftAttributes,
-  raftAttributesJson,
-  type LearnerOptions,
-} from "./member.ts";
-import { MemberError, type Member } from "../server-api.ts";
-import { ClusterDataError } from "../errors.ts";
+import { featureLevelOf } from "../config/feature-level.ts";
+import { learnerIn, parseAttributes, parseRaftAttributes, raftAttributesJson } from "./member.ts";
+import type { LearnerOptions } from "../api/maintenance-api.ts";
+import { MemberError, type Member } from "../api/server-api.ts";
+import { ClusterDataError } from "../errors/fatal-errors.ts";
 import { isLowerRelease, isVersion, NEWER_KVD_REQUIRED, requiresNewerKvd } from "./versions.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 

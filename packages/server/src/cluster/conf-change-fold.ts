@@ -3,7 +3,7 @@
 import { ConfChangeType, EntryType, RaftError } from "@kv/raft";
 import type { ConfChange, ConfState, Entry, MemoryStorage, NodeId } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 import { decodeMemberContext } from "./member.ts";
 
 /** The membership after a sequence of conf changes. It does not know which ones the applier would reject. */

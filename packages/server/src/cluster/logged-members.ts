@@ -2,7 +2,7 @@
 // be neither applied nor known to be committed.
 
 import { EntryType, type Entry, type MemoryStorage } from "@kv/raft";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 import { mentionsPath, v2RequestIn } from "../entries/summary.ts";
 import { attributesPath, MEMBERS } from "./cluster.ts";
 import { ConfChangeFold } from "./conf-change-fold.ts";

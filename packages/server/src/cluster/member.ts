@@ -4,14 +4,9 @@ import { createHash } from "node:crypto";
 import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { quoteJson } from "@kv/store";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 import { compareBytewise } from "./urls.ts";
-
-/** The settings of a non-voting member. */
-export interface LearnerOptions {
-  /** Whether the leader promotes it to voter once it has caught up. Otherwise it remains a read replica. */
-  readonly autoPromote: boolean;
-}
+import type { LearnerOptions } from "../api/maintenance-api.ts";
 
 /** Hashes the peer URLs and the cluster token. A member added later uses an empty token and the Unix time. */
 export function memberId(peerUrls: readonly string[], token: string, unixSeconds: number | null): NodeId {

@@ -6,7 +6,7 @@ import type { RemoteCluster } from "@kv/rafthttp";
 import { z } from "zod";
 import { parseJsonObject } from "./member.ts";
 import { isPeerUrl } from "./urls.ts";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 
 /** GET returns the members according to the whole raft log, without waiting for readiness. */
 export const LOGGED_MEMBERS_PATH = "/kv/members";
@@ -84,3 +84,6 @@ function parser<T>(schema: z.ZodType<T>): Parser<T> {
 export const parseLoggedMembers: Parser<RemoteCluster> = parser(cluster);
 export const parseJoinReport: Parser<JoinReport> = parser(joinReport);
 export const parseAdmission: Parser<Admission> = parser(admission);
+
+/** Maps a raft index to the entry's term and a hash of its first bytes. */
+export type LogDigest = Readonly<Record<string, string>>;

@@ -2,7 +2,7 @@
 
 import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
-import { withDefaults, type ServerConfig } from "../config.ts";
+import { withDefaults, type ServerConfig } from "../config/config.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { createServer } from "../server.ts";
 import { rememberingLogger, startSingle, temporaryDirectory, advanceUntil } from "../server.test.support.ts";

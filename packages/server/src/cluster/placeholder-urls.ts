@@ -1,7 +1,7 @@
 // Placeholder URLs for an embedded member that is configured without any. Port 0 means no listener.
 
-import { MemberError, type Member } from "../server-api.ts";
-import { NO_PEER_URLS } from "../config.ts";
+import { MemberError, type Member } from "../api/server-api.ts";
+import { NO_PEER_URLS } from "../config/config.ts";
 
 const NO_CLIENT_URL = "http://none.invalid:0";
 

@@ -3,10 +3,11 @@
 import { NONE, type NodeId } from "@kv/raft";
 import { fetchMembers, fetchLogDigest, fetchPeerRoute, fetchStatus, fetchVersion } from "@kv/rafthttp";
 import type { FetchOptions, RemoteCluster, RemoteVersions } from "@kv/rafthttp";
-import type { Clock } from "../clock.ts";
-import { parseMemberStatus, type MemberStatus } from "./member-status.ts";
-import { dialOptions, type DialConfig, type ServerConfig } from "../config.ts";
-import { reasonOf } from "../errors.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { parseMemberStatus } from "./member-status.ts";
+import type { MemberStatus } from "../api/status-api.ts";
+import { dialOptions, type DialConfig, type ServerConfig } from "../config/config.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
 import {
   JOIN_PATH,
   LOGGED_MEMBERS_PATH,

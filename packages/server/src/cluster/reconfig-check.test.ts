@@ -2,7 +2,7 @@ import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
 import { checkQuorumAfterAdd, checkQuorumAfterRemove } from "./reconfig-check.ts";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 
 /**
  * One letter per member, with IDs from 1: `s` is started, `l` a running learner, `-` added but never started.

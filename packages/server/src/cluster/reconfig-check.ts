@@ -2,7 +2,7 @@
 // checks, any that leaves too few started or connected voters for a quorum.
 
 import type { NodeId } from "@kv/raft";
-import { MemberError, type Member } from "../server-api.ts";
+import { MemberError, type Member } from "../api/server-api.ts";
 
 /** A change that would make the quorum depend on a disconnected member. Clients receive the message. */
 export class QuorumLossError extends MemberError {

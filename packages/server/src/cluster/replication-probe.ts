@@ -5,8 +5,8 @@
 // that has a hung disk or is partitioned only from the leader.
 
 import type { NodeId } from "@kv/raft";
-import type { Clock } from "../clock.ts";
-import type { MemberProbeResult } from "../server-api.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { MemberProbeResult } from "../api/server-api.ts";
 
 /** How often the leader is queried during the election timeout that a member gets to catch up. */
 const CATCH_UP_POLLS = 10;

@@ -2,9 +2,9 @@
 // and have the certificates for them.
 
 import type { NodeId } from "@kv/raft";
-import type { Clock } from "../clock.ts";
-import type { Logger } from "../logger.ts";
-import type { Member, MemberProbeResult } from "../server-api.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Member, MemberProbeResult } from "../api/server-api.ts";
 import { probePeer, type ProbeOptions } from "./probe-peers.ts";
 import { memberStatus, type StatusSource } from "./member-status.ts";
 

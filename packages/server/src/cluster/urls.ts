@@ -3,8 +3,8 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { parsePeerUrl } from "@kv/rafthttp";
-import type { ServerConfig } from "../config.ts";
-import type { Member } from "../server-api.ts";
+import type { ServerConfig } from "../config/config.ts";
+import type { Member } from "../api/server-api.ts";
 
 /** An invalid URL or URL list. The message is etcd's. */
 export class UrlError extends Error {

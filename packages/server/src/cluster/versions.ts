@@ -1,8 +1,8 @@
 // Compares server and cluster versions by major and minor number.
 
 import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp";
-import { ClusterDataError } from "../errors.ts";
-import { featureLevelOf, MAX_FEATURE_LEVEL } from "../feature-level.ts";
+import { ClusterDataError } from "../errors/fatal-errors.ts";
+import { featureLevelOf, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 
 const UNREADABLE: Version = { major: 0, minor: 0, patch: 0 };
 

@@ -1,6 +1,6 @@
 // What each kind of raft entry must define. kinds.ts lists the kinds.
 
-import type { FeatureLevel } from "../feature-level.ts";
+import type { FeatureLevel } from "../config/feature-level.ts";
 
 /** The content of a TXN entry, without values. */
 export interface TxnSummary {

@@ -4,7 +4,7 @@
 // Hot path.
 
 import { RaftError } from "@kv/raft";
-import type { Result } from "../server-api.ts";
+import type { Result } from "./v2/result.ts";
 import type { EntryKind } from "./entry-kind.ts";
 import { TXN_KIND } from "./txn/txn-kind.ts";
 import type { TxnOutcome, TxnRequest } from "./txn/txn-request.ts";

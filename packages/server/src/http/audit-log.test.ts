@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LogFields, Logger } from "../logger.ts";
+import type { LogFields, Logger } from "../runtime/logger.ts";
 import { clientHandler } from "./client-handler.ts";
 import { fakeRequest } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";

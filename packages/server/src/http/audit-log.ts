@@ -7,7 +7,7 @@
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { AuditRecord, auditOf, verifiedUser } from "../auth/audit-record.ts";
 import { PROBE_KEY } from "../auth/failure-log.ts";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {

@@ -3,7 +3,7 @@
 
 import { ProgressState, Role } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { RaftStatus, Server } from "../server-api.ts";
+import type { RaftStatus, Server } from "../api/server-api.ts";
 import { methodNotAllowed } from "./responses.ts";
 import type { AdminHooks } from "./admin-hooks.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { NONE } from "@kv/raft";
-import type { Server } from "../server-api.ts";
+import type { Server } from "../api/server-api.ts";
 import { StartReadiness } from "../start/readiness.ts";
 import { ManualClock } from "../testing/manual-clock.ts";
 import { clientHandler } from "./client-handler.ts";

@@ -2,7 +2,7 @@
 // from local state, whereas etcd 2.3.8 takes 250 ms and etcd 3.5 waits for a read.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import type { Server } from "../server-api.ts";
+import type { Server } from "../api/server-api.ts";
 import { methodNotAllowed, notFound, TEXT_TYPE, textResponse } from "./responses.ts";
 
 /** The checks of `/livez` and `/readyz` by name. A check returns the reason for its failure, or null. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { logLevelHandler } from "./log-level.ts";
 import { fakeProcess } from "./testing/fake-process.ts";
 import { bodyOf, fakeRequest } from "./testing/fake-request.ts";

@@ -5,7 +5,7 @@ import { EtcdError } from "@kv/store";
 import { z } from "zod";
 import { audit } from "../auth/audit-record.ts";
 import type { Authorizer } from "../auth/authorizer.ts";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { NotRootError, requireRoot } from "./require-root.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "./responses.ts";
 import type { AdminHooks } from "./admin-hooks.ts";

@@ -4,14 +4,18 @@
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
 import { audit } from "../auth/audit-record.ts";
-import type { Admissions } from "../start/admissions.ts";
 import { isPeerUrl } from "../cluster/urls.ts";
-import { JOIN_PATH, LOGGED_MEMBERS_PATH } from "../cluster/peer-reports.ts";
+import {
+  JOIN_PATH,
+  LOGGED_MEMBERS_PATH,
+  type Admission,
+  type LogDigest,
+  type MemberReport,
+} from "../cluster/peer-reports.ts";
 import { encodeMemberContext } from "../cluster/member.ts";
-import type { MemberStatus } from "../cluster/member-status.ts";
-import type { LogDigest } from "../start/checks/log-divergence.ts";
+import type { MemberStatus } from "../api/status-api.ts";
 import type { HashReport } from "../maintenance/state-verifier.ts";
-import type { Member, Readiness, Server } from "../server-api.ts";
+import type { Member, Readiness, Server } from "../api/server-api.ts";
 import { withAuditLog, type AuditLogOptions } from "./audit-log.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
@@ -19,6 +23,12 @@ import { whenReady } from "./when-ready.ts";
 
 /** Caps the connections that one join request causes. */
 const JOINER_URLS_MAX = 16;
+
+/** Serves the members that start without data under `--initial-cluster-state auto`. */
+interface JoinService {
+  report(): MemberReport;
+  admit(id: string, peerUrls: readonly string[], request: object): Promise<Admission>;
+}
 
 /** Optional features of the peer handler. */
 export interface PeerHandlerOptions {
@@ -35,7 +45,7 @@ export interface PeerHandlerOptions {
   readonly clusterVersion?: () => string | null;
   /** Returns the members according to the whole raft log, or null if they are unknown for now. */
   readonly loggedMembers?: () => readonly Member[] | null;
-  readonly admissions?: Pick<Admissions, "report" | "admit">;
+  readonly joins?: JoinService;
   /** Receives the join requests that change the membership or are denied. */
   readonly auditLog?: AuditLogOptions | undefined;
 }
@@ -53,7 +63,7 @@ export function peerHandler(
     past,
     hash,
     loggedMembers,
-    admissions,
+    joins,
     auditLog,
     clusterVersion = () => server.clusterVersion,
     members = () => server.members(),
@@ -84,11 +94,11 @@ export function peerHandler(
   const reports = new Map<string, ((query: string) => unknown) | null | undefined>([
     ["/kv/status", status],
     ["/kv/past", past],
-    [JOIN_PATH, admissions && (() => admissions.report())],
+    [JOIN_PATH, joins && (() => joins.report())],
     [LOGGED_MEMBERS_PATH, loggedMembers && (() => clusterReport(server.clusterId, loggedMembers()))],
     ["/kv/hash", hash && ((query) => hash(Number(new URLSearchParams(query).get("index"))))],
   ]);
-  const join = admissions && ((request: HttpRequest) => serveJoin(request, server.clusterId, admissions));
+  const join = joins && ((request: HttpRequest) => serveJoin(request, server.clusterId, joins));
   const auditedJoin = join && auditLog ? withAuditLog(join, auditLog) : join;
   return (request) => {
     if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
@@ -108,11 +118,7 @@ function clusterReport(clusterId: string, members: readonly Member[] | null): ob
   return members === null ? undefined : { clusterId, members };
 }
 
-async function serveJoin(
-  request: HttpRequest,
-  clusterId: string,
-  admissions: Pick<Admissions, "admit">,
-): Promise<HttpResponse> {
+async function serveJoin(request: HttpRequest, clusterId: string, joins: JoinService): Promise<HttpResponse> {
   audit(request, { isRecorded: false }); // a joiner repeats its request while it waits
   // Browsers send this header with every POST, and members never do.
   if (request.header("origin") !== undefined) return messageResponse(403, "browsers cannot add members");
@@ -122,7 +128,7 @@ async function serveJoin(
   const peerUrls = (query.get("peerUrls") ?? "").split(",");
   if (id === null || peerUrls.length > JOINER_URLS_MAX || !peerUrls.every(isPeerUrl))
     return messageResponse(400, "id or peerUrls is missing or invalid");
-  return jsonResponse(await admissions.admit(id, peerUrls, request), clusterId);
+  return jsonResponse(await joins.admit(id, peerUrls, request), clusterId);
 }
 
 function jsonResponse(value: unknown, clusterId: string): HttpResponse {

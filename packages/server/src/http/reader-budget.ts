@@ -9,9 +9,9 @@
 import { Socket } from "node:net";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { stringBytes, type NodeExtern } from "@kv/store";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { isStream, type WholeBody } from "./engine/response-body.ts";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { StreamMetrics } from "../streams/metrics.ts";
 

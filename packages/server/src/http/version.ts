@@ -1,7 +1,7 @@
 // GET /version: the server and cluster versions, on both the client and the peer port.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { Server } from "../server-api.ts";
+import type { Server } from "../api/server-api.ts";
 import { JSON_TYPE, methodNotAllowed } from "./responses.ts";
 
 /** Serves `/version`. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import type { ReadinessLevel } from "../server-api.ts";
+import type { ReadinessLevel } from "../api/server-api.ts";
 import { clientHandler } from "./client-handler.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";

@@ -2,7 +2,7 @@
 // Hot path: once ready, it costs one field read.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import type { ReadinessLevel, Readiness } from "../server-api.ts";
+import type { ReadinessLevel, Readiness } from "../api/server-api.ts";
 import { requestsQuorum } from "./v2/keys/parse-key-request.ts";
 
 /** Wraps `handler` to wait for readiness. The third argument builds the response if the wait fails. */

@@ -4,26 +4,19 @@
 // the backup, and the stale-backup alert would be wrong in both cases.
 
 import type { Store } from "@kv/store";
-import type { Clock } from "../clock.ts";
-import { reasonOf } from "../errors.ts";
-import { KvError, KvErrorCode } from "../kv-error.ts";
-import type { Logger } from "../logger.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import { KvError, KvErrorCode } from "../errors/kv-error.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
+import type { BackupStream } from "../api/maintenance-api.ts";
 
 /** Holds the time of the last successful backup, in ISO 8601. */
 export const LAST_BACKUP_PATH = "/0/last_backup";
 
 /** A backup that is not read for this long is aborted, because its view retains overwritten values. */
 const IDLE_TIMEOUT_MS = 60_000;
-
-/** A backup in progress. Iterate over it to the end or call `return`, which releases the store's view. */
-export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
-  /** The suggested file name. */
-  readonly fileName: string;
-  /** Estimated memory of the overwritten data that the backup keeps alive. */
-  readonly retainedBytes?: number;
-}
 
 export interface BackupsDeps {
   readonly store: Store;

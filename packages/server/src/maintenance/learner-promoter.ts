@@ -5,8 +5,8 @@
 // The mark is stored with the member, so a new leader continues.
 
 import type { NodeId, Status } from "@kv/raft";
-import { reasonOf } from "../errors.ts";
-import type { Logger } from "../logger.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
 
 export interface LearnerPromoterDeps {
   readonly logger: Logger;

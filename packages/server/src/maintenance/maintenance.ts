@@ -1,64 +1,34 @@
 // A member's maintenance operations: backups, state comparison, leader transfer and learners. This file connects
-// each mechanism to the replica and runs their timer.
+// each mechanism to the raft stack and runs their timer.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { fetchStateHash } from "@kv/rafthttp";
-import { every, type Clock } from "../clock.ts";
-import { requireFeatureLevel } from "../feature-level.ts";
-import { encodePromotionContext, type LearnerOptions } from "../cluster/member.ts";
-import { dialOptions, requestTimeoutMs, VERIFY_INTERVAL_MS, type ServerConfig } from "../config.ts";
-import { reasonOf } from "../errors.ts";
-import type { Logger } from "../logger.ts";
-import { transferOnRequest } from "../replica/leader-transfer.ts";
-import type { Replica } from "../replica/replica.ts";
+import { every, type Clock } from "../runtime/clock.ts";
+import { requireFeatureLevel } from "../config/feature-level.ts";
+import { encodePromotionContext } from "../cluster/member.ts";
+import type { LearnerOptions, BackupStream, Maintenance, StateComparison } from "../api/maintenance-api.ts";
+import { dialOptions, requestTimeoutMs, VERIFY_INTERVAL_MS, type ServerConfig } from "../config/config.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
+import { transferOnRequest } from "../replication/leader-transfer.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";
-import type { Member } from "../server-api.ts";
-import { Backups, type BackupStream } from "./backups.ts";
+import type { Member } from "../api/server-api.ts";
+import { Backups } from "./backups.ts";
 import { LearnerPromoter } from "./learner-promoter.ts";
-import { StateVerifier, type StateComparison } from "./state-verifier.ts";
+import { StateVerifier } from "./state-verifier.ts";
 
 export interface MaintenanceDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly replica: Pick<
-    Replica,
+  readonly stack: Pick<
+    RaftStack,
     "applier" | "cluster" | "id" | "leadership" | "membership" | "node" | "proposals" | "store" | "transport"
   >;
   /** Adds a member as a learner. */
   readonly addMember: (peerUrls: readonly string[], learner: LearnerOptions) => Promise<Member>;
   readonly promoteMember: (id: NodeId) => Promise<void>;
-}
-
-/** A member's maintenance operations. */
-export interface Maintenance {
-  /**
-   * Starts a backup of the local state; await `readBarrier` first to include every acknowledged write. With
-   * `record`, reading it to the end calls `recordBackup`.
-   *
-   * @throws {KvError} 602 if another backup is in progress on this member.
-   */
-  openBackup(options: { readonly record: boolean }): BackupStream;
-  /** Replicates the current time as that of the last successful backup. It uses one store index. */
-  recordBackup(): Promise<void>;
-  /** Compares hashes of all members' states at one raft index. @throws {EtcdError} 300 without quorum. */
-  verifyState(): Promise<StateComparison>;
-  /**
-   * Transfers leadership to `to`, or to the most up-to-date voter if null, and returns the new leader's ID.
-   *
-   * @throws {KvError | EtcdError} 604 on a follower, 209 if the transferee cannot lead, or 300 on timeout.
-   */
-  transferLeadership(to: NodeId | null): Promise<NodeId>;
-  /** Adds a non-voting member. @throws {KvError | MemberError} 600 at feature level 0. */
-  addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member>;
-  /**
-   * Makes a learner a voter. `EtcdServer` always provides it.
-   *
-   * @throws {KvError | MemberError} 600 at feature level 0, or `E_NOT_ENOUGH_STARTED` if it has not caught up.
-   */
-  promoteLearner?(id: NodeId): Promise<void>;
-  /** Returns a learner's settings, or null if the member is not a learner. */
-  learner(id: NodeId): LearnerOptions | null;
 }
 
 /** Runs from construction until `stop`. */
@@ -69,9 +39,9 @@ export class MemberMaintenance implements Maintenance {
   readonly #cancelTimer: () => void;
 
   constructor(deps: MaintenanceDeps) {
-    const { config, clock, logger, replica } = deps;
-    const { id, store, cluster, applier } = replica;
-    const propose = (request: Request): Promise<unknown> => replica.proposals.propose(request);
+    const { config, clock, logger, stack } = deps;
+    const { id, store, cluster, applier } = stack;
+    const propose = (request: Request): Promise<unknown> => stack.proposals.propose(request);
     this.#deps = deps;
     this.backups = new Backups({
       store,
@@ -99,13 +69,13 @@ export class MemberMaintenance implements Maintenance {
       logger,
       electionMs: config.electionMs,
       now: () => clock.now(),
-      status: () => replica.node.status(),
+      status: () => stack.node.status(),
       candidate: () => this.#promotionCandidate(),
       promote: (learner) =>
-        replica.membership.change(ConfChangeType.AddNode, learner, encodePromotionContext(learner)),
+        stack.membership.change(ConfChangeType.AddNode, learner, encodePromotionContext(learner)),
     });
     this.#cancelTimer = every(clock, config.heartbeatMs, () => {
-      if (!replica.leadership.isOwn) return;
+      if (!stack.leadership.isOwn) return;
       promoter.tick();
       const { verifyIntervalMs = VERIFY_INTERVAL_MS } = config;
       if (verifyIntervalMs > 0 && cluster.members().length > 1) this.verifier.maybeVerify(verifyIntervalMs);
@@ -125,8 +95,8 @@ export class MemberMaintenance implements Maintenance {
   }
 
   transferLeadership(to: NodeId | null): Promise<NodeId> {
-    const { config, replica } = this.#deps;
-    const { node, transport, leadership } = replica;
+    const { config, stack } = this.#deps;
+    const { node, transport, leadership } = stack;
     return transferOnRequest(
       { node, transport, leader: leadership.leader, electionMs: config.electionMs },
       to,
@@ -134,19 +104,19 @@ export class MemberMaintenance implements Maintenance {
   }
 
   async promoteLearner(id: NodeId): Promise<void> {
-    const { cluster, store } = this.#deps.replica;
+    const { cluster, store } = this.#deps.stack;
     requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, 1);
     await this.#deps.promoteMember(id);
   }
 
   async addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member> {
-    const { cluster, store } = this.#deps.replica;
+    const { cluster, store } = this.#deps.stack;
     requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, 1); // etcd 2.3 panics on this conf change
     return this.#deps.addMember(peerUrls, options);
   }
 
   learner(id: NodeId): LearnerOptions | null {
-    const { node, cluster } = this.#deps.replica;
+    const { node, cluster } = this.#deps.stack;
     if (!node.appliedConfState.learners.includes(id)) return null;
     return { autoPromote: cluster.awaitsPromotion(id) };
   }
@@ -157,7 +127,7 @@ export class MemberMaintenance implements Maintenance {
   }
 
   #promotionCandidate(): NodeId | null {
-    const { node, cluster, transport } = this.#deps.replica;
+    const { node, cluster, transport } = this.#deps.stack;
     // A member has published its name once its proposals reach the leader.
     const isRunning = (id: NodeId): boolean =>
       transport.activeSince(id) !== null && cluster.member(id)?.name !== "";
@@ -165,11 +135,11 @@ export class MemberMaintenance implements Maintenance {
   }
 
   async #fetchReport(member: Member, raftIndex: number): Promise<string | null> {
-    const { config, logger, replica } = this.#deps;
+    const { config, logger, stack } = this.#deps;
     const options = {
       ...dialOptions(config),
       timeoutMs: requestTimeoutMs(config),
-      clusterId: replica.cluster.id,
+      clusterId: stack.cluster.id,
     };
     try {
       return await Promise.any(member.peerUrls.map((url) => fetchStateHash(url, raftIndex, options)));

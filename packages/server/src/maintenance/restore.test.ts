@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
-import { clusterVersionAt } from "../feature-level.ts";
+import { clusterVersionAt } from "../config/feature-level.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 import { encodeBackup } from "./backup-format.ts";

@@ -10,23 +10,14 @@ import { createHash } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import type { FrozenStore } from "@kv/store";
 import { z } from "zod";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { parseJsonObject } from "../cluster/member.ts";
-import { reasonOf } from "../errors.ts";
-import type { Logger } from "../logger.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { HASH_PATH, newRequest, type Request } from "../entries/v2/request.ts";
-import type { Member } from "../server-api.ts";
-import { withResolvers } from "../with-resolvers.ts";
-
-/** The result of comparing the members' states. */
-export interface StateComparison {
-  /** The raft index at which the members hashed their stores. */
-  readonly raftIndex: number;
-  /** Whether every member reported the same hash. An unknown hash never counts as equal. */
-  readonly equal: boolean;
-  /** SHA-256 hashes by member ID. Null for etcd, an older kvd, or an unreachable, busy or restarted member. */
-  readonly members: Readonly<Record<string, string | null>>;
-}
+import type { Member } from "../api/server-api.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
+import type { StateComparison } from "../api/maintenance-api.ts";
 
 /** The body of `GET /kv/hash`. `isPending` means that the member has yet to reach or hash that index. */
 export interface HashReport {

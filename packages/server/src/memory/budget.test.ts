@@ -1,6 +1,6 @@
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
-import type { LogFields, Logger } from "../logger.ts";
+import type { LogFields, Logger } from "../runtime/logger.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import { MemoryBudget } from "./budget.ts";

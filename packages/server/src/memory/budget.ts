@@ -7,7 +7,7 @@
 // Hot path: `admit`, one call per write.
 
 import type { Store } from "@kv/store";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { kindOf, type Proposal } from "../entries/kinds.ts";
 import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";

@@ -6,7 +6,7 @@
 
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { residentMemoryBytes } from "../resident-memory.ts";
+import { residentMemoryBytes } from "../runtime/resident-memory.ts";
 
 /** The pacer collects when less than this is left: the buffers of one 10 MiB request, and the page cache. */
 const HEADROOM_BYTES = 96 * 1024 * 1024;

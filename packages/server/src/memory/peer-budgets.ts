@@ -5,8 +5,8 @@
 
 import type { NodeId } from "@kv/raft";
 import { parseMemberStatus } from "../cluster/member-status.ts";
-import type { Logger } from "../logger.ts";
-import type { Member } from "../server-api.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Member } from "../api/server-api.ts";
 
 const RETRY_MS = 1_000;
 

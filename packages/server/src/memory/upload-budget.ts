@@ -1,8 +1,8 @@
 // Bounds the memory of large request bodies that are being read, parsed or proposed. The memory budget sees a write
 // only after its body has been read, so without this limit concurrent uploads alone could cause an OOM.
 
-import { ChurnMap } from "../churn-map.ts";
-import { systemClock, type Clock } from "../clock.ts";
+import { ChurnMap } from "../runtime/churn-map.ts";
+import { systemClock, type Clock } from "../runtime/clock.ts";
 import { budgetBytes } from "./allocation.ts";
 import { GcPacer } from "./gc-pacer.ts";
 import { processLimits } from "./process-limits.ts";

@@ -4,7 +4,7 @@
 
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { RequestContext } from "../server-api.ts";
+import type { RequestContext } from "../api/server-api.ts";
 
 /**
  * Reports whether the client has disconnected. A closing listener does not count, because its clients still

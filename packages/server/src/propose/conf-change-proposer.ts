@@ -4,9 +4,8 @@
 
 import { ConfChangeType, type ConfChange, type NodeId } from "@kv/raft";
 import type { SubmitOutcome } from "@kv/raft/node";
-import type { ConfChangeOutcome } from "../apply/applier.ts";
 import { type IdGenerator, idToHex } from "./id-generator.ts";
-import { MemberError } from "../server-api.ts";
+import { MemberError } from "../api/server-api.ts";
 
 /** The `sentIn` of a change that is not in any log yet. Terms start at 1. */
 const NOT_SENT = 0;
@@ -159,3 +158,6 @@ export class ConfChangeProposer {
 function stoppedError(): MemberError {
   return new MemberError("E_STOPPED", "etcdserver: server stopped");
 }
+
+/** The result of an applied conf change: the reason for its rejection, or null on success. */
+export type ConfChangeOutcome = MemberError | null;

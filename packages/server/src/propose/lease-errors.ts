@@ -1,7 +1,7 @@
 // Converts the store's lease failures to API errors.
 
 import { ErrorCode, EtcdError, LEASE_LIMITS, type LeaseFailure } from "@kv/store";
-import { KvError, KvErrorCode } from "../kv-error.ts";
+import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 
 /** Returns the error for a failed operation on the lease `id`, at the store index `index`. */
 export function leaseError(failure: LeaseFailure, id: string, index: number): EtcdError | KvError {

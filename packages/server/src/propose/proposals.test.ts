@@ -6,7 +6,7 @@ import { IdGenerator } from "./id-generator.ts";
 import { Proposals, type ProposalsDeps } from "./proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { resultOf } from "../server-api.ts";
+import { resultOf } from "../api/server-api.ts";
 import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
 

@@ -23,7 +23,7 @@ import type { IdGenerator } from "./id-generator.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import type { RequestContext } from "../server-api.ts";
+import type { RequestContext } from "../api/server-api.ts";
 import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
 import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";

@@ -11,15 +11,15 @@ import {
   type Transaction,
   type TxnResult,
 } from "@kv/store";
-import type { Clock } from "../clock.ts";
-import { requireFeatureLevel } from "../feature-level.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { requireFeatureLevel } from "../config/feature-level.ts";
 import type { Proposals } from "./proposals.ts";
-import type { RequestContext, Server } from "../server-api.ts";
-import { waitUntilReady } from "../wait-ready.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import type { RequestContext, Server } from "../api/server-api.ts";
+import { waitUntilReady } from "../api/wait-ready.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 import { leaseError } from "./lease-errors.ts";
 import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
-import type { LeaseService, TxnService } from "./txn-api.ts";
+import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "../entries/txn/txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "../entries/txn/txn-request.ts";

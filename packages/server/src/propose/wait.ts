@@ -5,8 +5,8 @@
 // All waits have the same timeout, and joined waiters share the first waiter's deadline. Registration order
 // is therefore deadline order, and one sweep replaces per-request timers.
 
-import { ChurnMap } from "../churn-map.ts";
-import type { RequestContext } from "../server-api.ts";
+import { ChurnMap } from "../runtime/churn-map.ts";
+import type { RequestContext } from "../api/server-api.ts";
 
 /**
  * A pending request. `V` is the request, kept so that the applier need not decode it, and `R` is the result.

@@ -10,11 +10,12 @@ import { z } from "zod";
 import { decideAuto } from "./checks/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
-import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config.ts";
-import { reasonOf } from "../errors.ts";
+import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
 import { messageResponse, methodNotAllowed } from "../http/responses.ts";
-import type { Member } from "../server-api.ts";
-import type { StartContext, StartPlan } from "./bootstrap.ts";
+import type { Member } from "../api/server-api.ts";
+import type { StartContext } from "./bootstrap.ts";
+import type { StartPlan } from "../replication/bootstrapped.ts";
 import { bootstrapPlan, readInitialCluster, validateInitialCluster } from "./new-cluster.ts";
 import {
   ANNOUNCE_PATH,

@@ -7,7 +7,7 @@
 
 import { randomInt } from "node:crypto";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
-import { MemoryStorage, type BootstrapPeer, type NodeId } from "@kv/raft";
+import { MemoryStorage } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { Store } from "@kv/store";
 import {
@@ -21,19 +21,19 @@ import {
 } from "@kv/wal";
 import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkDataDir, watchWalDir } from "./checks/data-dir.ts";
-import { firstStartFile, type FirstStart } from "./checks/first-contact.ts";
+import { firstStartFile } from "./checks/first-contact.ts";
+import type { StartPlan, Bootstrapped } from "../replication/bootstrapped.ts";
 import { updateForceMarker } from "./checks/force-new-cluster.ts";
 import { checkRestored } from "./checks/restored.ts";
-import { systemClock, type Clock } from "../clock.ts";
+import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
-import type { ServerConfig } from "../config.ts";
-import { StartError } from "../errors.ts";
-import type { Logger } from "../logger.ts";
+import type { ServerConfig } from "../config/config.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
 import { walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
-import type { Member } from "../server-api.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
@@ -41,34 +41,8 @@ import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
-import { diskStorage, type MemberStorage } from "./storage.ts";
+import { diskStorage } from "../replication/storage.ts";
 import { startClock } from "./waiting.ts";
-
-/** A member's identity and the peers that it starts with. */
-export interface StartPlan {
-  readonly id: NodeId;
-  readonly clusterId: NodeId;
-  /** The initial members of a new cluster, sorted by ID; otherwise null. */
-  readonly peers: readonly BootstrapPeer[] | null;
-  /** Members that are known before the raft log names them, from --initial-cluster or a running cluster. */
-  readonly known: readonly Member[];
-}
-
-/** The state that a member starts from. */
-export interface Bootstrapped extends StartPlan {
-  readonly storage: MemberStorage;
-  readonly store: Store;
-  readonly memory: MemoryStorage;
-  readonly isRestart: boolean;
-  /** The data format of the WAL, if it is above 1. */
-  readonly format?: number | undefined;
-  /** The members that --force-new-cluster has just dropped. */
-  readonly previousPeers?: readonly Member[];
-  /** Set if the member has not published since it started without data. */
-  readonly firstStart?:
-    | { readonly mode: FirstStart["mode"]; readonly removeMarker: () => Promise<void> }
-    | undefined;
-}
 
 export interface BootstrapDeps {
   readonly logger: Logger;

@@ -3,8 +3,8 @@
 // grows from one member to two, there is no leader until this member connects first.
 
 import { otherInitialUrls } from "../cluster/urls.ts";
-import type { Member } from "../server-api.ts";
-import type { Bootstrapped } from "./bootstrap.ts";
+import type { Member } from "../api/server-api.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { pollPeers, probePeers, type ProbeContext } from "../cluster/probe-peers.ts";
 
 /** Whether the member starts without any membership. Uncommitted entries do not count. */

@@ -24,12 +24,13 @@ import { storedMembers } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
-import { featureLevelOf } from "../feature-level.ts";
-import { StartError } from "../errors.ts";
-import { recoveredIndex } from "../replica/index-floor.ts";
+import { featureLevelOf } from "../config/feature-level.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import { recoveredIndex } from "../replication/index-floor.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
-import type { Bootstrapped, StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./bootstrap.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
 
 interface RaftLog {
   readonly hardState: HardState;

@@ -1,12 +1,13 @@
 // Bootstraps a single-member cluster that lives only in memory, with the same state as a first start on disk.
 
 import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
-import { emptyState, type Bootstrapped } from "./bootstrap.ts";
-import { withDefaults, type ServerConfig } from "../config.ts";
+import { emptyState } from "./bootstrap.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import { withDefaults, type ServerConfig } from "../config/config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-import type { MemberStorage } from "./storage.ts";
-import type { FeatureLevel } from "../feature-level.ts";
+import type { MemberStorage } from "../replication/storage.ts";
+import type { FeatureLevel } from "../config/feature-level.ts";
 
 /** The configuration of an in-memory member. */
 export interface MemoryServerConfig {

@@ -3,10 +3,11 @@
 import type { RemoteCluster } from "@kv/rafthttp";
 import { decideStart, enforce } from "./checks/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
-import { releaseOf } from "../config.ts";
-import { StartError } from "../errors.ts";
-import type { Member } from "../server-api.ts";
-import type { StartContext, StartPlan } from "./bootstrap.ts";
+import { releaseOf } from "../config/config.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import type { Member } from "../api/server-api.ts";
+import type { StartContext } from "./bootstrap.ts";
+import type { StartPlan } from "../replication/bootstrapped.ts";
 import { readInitialCluster } from "./new-cluster.ts";
 import { probePeer, probePeers, type PeerProbe } from "../cluster/probe-peers.ts";
 

@@ -2,7 +2,7 @@
 // --initial-cluster, without coordination.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
-import { decideStart, enforce, type LocalState } from "./checks/decide-start.ts";
+import { decideStart, enforce, type LocalMembership } from "./checks/decide-start.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import {
   formatInitialCluster,
@@ -11,11 +11,12 @@ import {
   sameUrls,
   UrlError,
 } from "../cluster/urls.ts";
-import { requestTimeoutMs } from "../config.ts";
-import type { ServerConfig } from "../public-config.ts";
-import { StartError, type ErrorFields } from "../errors.ts";
-import type { Member } from "../server-api.ts";
-import type { StartContext, StartPlan } from "./bootstrap.ts";
+import { requestTimeoutMs } from "../config/config.ts";
+import type { ServerConfig } from "../config/public-config.ts";
+import { StartError, type ErrorFields } from "../errors/fatal-errors.ts";
+import type { Member } from "../api/server-api.ts";
+import type { StartContext } from "./bootstrap.ts";
+import type { StartPlan } from "../replication/bootstrapped.ts";
 import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
 import { waitForNames } from "./wait-for-dns.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
@@ -105,7 +106,7 @@ export function readInitialCluster({
 }
 
 /** Applies the decision table to all listed peers, and waits while one belongs to another running cluster. */
-async function checkPeers(local: LocalState, context: StartContext): Promise<void> {
+async function checkPeers(local: LocalMembership, context: StartContext): Promise<void> {
   const { config, clock, logger, onWaiting } = context;
   const urls = otherInitialUrls(config);
   await waitForNames(urls, logger);

@@ -6,8 +6,8 @@
 //
 // Every request checks `isReady`, so it is a plain field.
 
-import { every, type Clock } from "../clock.ts";
-import type { ReadinessLevel, Readiness } from "../server-api.ts";
+import { every, type Clock } from "../runtime/clock.ts";
+import type { ReadinessLevel, Readiness } from "../api/server-api.ts";
 
 const SWEEP_INTERVAL_MS = 100;
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
-import type { ServerConfig } from "../config.ts";
+import type { ServerConfig } from "../config/config.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import type { z } from "zod";
 import { parseJsonObject } from "../cluster/member.ts";
-import { StartError } from "../errors.ts";
+import { StartError } from "../errors/fatal-errors.ts";
 import type { StartContext } from "./bootstrap.ts";
 
 /** Changes are atomic and durable. Every method throws a {@link StartError} if the disk fails. */

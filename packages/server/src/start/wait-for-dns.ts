@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { systemHosts } from "@kv/rafthttp";
-import type { Logger } from "../logger.ts";
+import type { Logger } from "../runtime/logger.ts";
 
 /** The containers of a new cluster may get their names only as they start, one after another. */
 const DNS_TIMEOUT_MS = 30_000;

@@ -1,10 +1,10 @@
 // What a member does while its start waits for its peers: it responds to their queries and logs the reason.
 
 import type { HttpHandler } from "@kv/rafthttp";
-import type { Clock } from "../clock.ts";
-import type { DialConfig } from "../config.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { DialConfig } from "../config/config.ts";
 import { JSON_TYPE, messageResponse } from "../http/responses.ts";
-import type { LogFields } from "../logger.ts";
+import type { LogFields } from "../runtime/logger.ts";
 import type { StartContext } from "./bootstrap.ts";
 import { JOIN_PATH, type JoinReport } from "../cluster/peer-reports.ts";
 

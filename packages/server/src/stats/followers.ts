@@ -1,6 +1,6 @@
 // Statistics for `/v2/stats/leader`: the latency of sending messages to each follower.
 
-import type { FollowerStats } from "../server-api.ts";
+import type { FollowerStats } from "../api/server-api.ts";
 
 // etcd reports 2^63 before the first success. A double represents it exactly.
 const NO_MINIMUM = 2 ** 63;

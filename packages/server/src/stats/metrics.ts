@@ -5,7 +5,6 @@ import type { NodeId } from "@kv/raft";
 import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
 import type { MemoryMetrics } from "../memory/budget.ts";
-import type { TxnCounts } from "../apply/txn-applier.ts";
 
 /** Bucket bounds in seconds: 1 ms, doubled 13 times. */
 const SLOW_BOUNDS: readonly number[] = doubled(0.001, 14);
@@ -135,4 +134,20 @@ export interface ServerMetrics {
 
 function doubled(first: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, exponent) => first * 2 ** exponent);
+}
+
+/** Counts of what a member has applied since it started, including the entries that it replayed. */
+export interface TxnCounts {
+  /** Transactions whose writes were applied. */
+  readonly committed: number;
+  /** Transactions with writes that were rejected by a check or an invalid write. */
+  readonly rejected: number;
+  /** Leases granted. */
+  readonly granted: number;
+  /** Successful renewals. */
+  readonly renewed: number;
+  /** Leases revoked. */
+  readonly revoked: number;
+  /** Leases that expired. */
+  readonly expired: number;
 }

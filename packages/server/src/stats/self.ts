@@ -1,7 +1,7 @@
 // Statistics for `/v2/stats/self`. As in etcd, they change only on append traffic and on winning an election.
 
 import { NONE, type NodeId } from "@kv/raft";
-import type { SelfStats } from "../server-api.ts";
+import type { SelfStats } from "../api/server-api.ts";
 import { RateWindow } from "./rate-window.ts";
 
 /** Records the appends that this member sends and receives. Times are Unix milliseconds. */

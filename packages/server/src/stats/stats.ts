@@ -2,8 +2,8 @@
 
 import type { NodeId } from "@kv/raft";
 import type { PeerStats, SendingType } from "@kv/rafthttp";
-import type { Clock } from "../clock.ts";
-import type { FollowerStats, SelfStats } from "../server-api.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { FollowerStats, SelfStats } from "../api/server-api.ts";
 import { FollowerRecorder } from "./followers.ts";
 import { fastHistogram, networkHistogram, type PeerLinkStats, type SentAppends } from "./metrics.ts";
 import { SelfRecorder } from "./self.ts";

@@ -6,10 +6,10 @@ import { Store, type UnixNanos } from "@kv/store";
 import { Cluster, ETCD_35, NAMESPACES } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
-import { RELEASE } from "../config.ts";
+import { RELEASE } from "../config/config.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { Wait } from "../propose/wait.ts";
-import type { Member } from "../server-api.ts";
+import type { Member } from "../api/server-api.ts";
 import { Applier } from "../apply/applier.ts";
 
 /** A member's state at one raft index. Restore the snapshot, if any, and then apply every entry after it. */

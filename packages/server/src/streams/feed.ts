@@ -5,7 +5,7 @@
 // from the log.
 
 import { ErrorCode, type StoreEvent, type Watcher } from "@kv/store";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 
 /** The keys of a watch. */
 export interface WatchFilter {

@@ -4,7 +4,7 @@
 import type { NodeExtern, StoreEvent } from "@kv/store";
 import { nodeJson } from "./node-json.ts";
 import { CHUNK_UNITS, nodeParts } from "./chunks.ts";
-import type { Outage } from "./local-state.ts";
+import type { Outage } from "../api/local-state.ts";
 
 /** Why the server closed a stream. */
 export type CloseReason = Outage | "unauthorized" | "slow-reader";

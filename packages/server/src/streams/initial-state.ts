@@ -3,7 +3,7 @@
 import { EtcdError, FILE_BYTES, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
 import { overwrittenFiles } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import { walkNodes } from "./node-walk.ts";
 
 /** A watch that is not recursive covers no children. */

@@ -4,9 +4,9 @@ import { Listing, type StoreEvent } from "@kv/store";
 import { overwrittenFiles, type MemoryHolder } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import { closeRead } from "./node-walk.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 
 type Chunk = string | Uint8Array;
 

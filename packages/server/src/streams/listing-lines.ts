@@ -3,7 +3,7 @@
 import { compareText, type Listing, type NodeExtern, type StoreEvent } from "@kv/store";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { nodeParts } from "./chunks.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import { nodeJson } from "./node-json.ts";
 import { flatten, walkNodes } from "./node-walk.ts";
 

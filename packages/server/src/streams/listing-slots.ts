@@ -1,7 +1,7 @@
 // Limits the large listings that are open at a time. Each holds a copy-on-write view, which slows every write and
 // retains overwritten values until the reader has finished.
 
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
 
 const SLOT_COUNT = 16;

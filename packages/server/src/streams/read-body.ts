@@ -4,7 +4,7 @@ import { textToBytes, type Listing, type StoreEvent } from "@kv/store";
 import { byteChunks, CHUNK_UNITS, chunksOf } from "./chunks.ts";
 import { ListingBody } from "./listing-body.ts";
 import type { ListingSlots } from "./listing-slots.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import { closeRead } from "./node-walk.ts";
 import type { Pacer } from "./pacer.ts";
 

@@ -6,7 +6,7 @@ import { BatchReader } from "./batch-reader.ts";
 import { Feed, type WatchFilter } from "./feed.ts";
 import { Frames } from "./frames.ts";
 import type { ListingSlots } from "./listing-slots.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
 import { WatchStream, type StreamContext, type StreamOptions } from "./watch-stream.ts";
 

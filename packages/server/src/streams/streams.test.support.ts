@@ -4,7 +4,7 @@ import { Store } from "@kv/store";
 import { ManualClock } from "../testing/manual-clock.ts";
 import { SseParser, type SseEvent } from "../testing/sse.ts";
 import { ListingSlots } from "./listing-slots.ts";
-import type { LocalState, Outage } from "./local-state.ts";
+import type { LocalState, Outage } from "../api/local-state.ts";
 import { StreamMetrics } from "./metrics.ts";
 import { StreamHub } from "./stream-hub.ts";
 import type { StreamOptions } from "./watch-stream.ts";

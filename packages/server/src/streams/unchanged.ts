@@ -1,7 +1,7 @@
 // Checks that a listing has not changed since an index, so that pages from any member form one consistent state.
 
 import type { StoreEvent } from "@kv/store";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 
 /** Events checked per slice, which take about a millisecond. */
 const SLICE_EVENTS = 8_192;

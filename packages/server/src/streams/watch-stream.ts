@@ -9,7 +9,7 @@ import type { Feed, QuietPeriod, Subscriber } from "./feed.ts";
 import { FRAME_END, WAITING, type CloseReason, type Frames } from "./frames.ts";
 import { InitialState } from "./initial-state.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
-import type { LocalState } from "./local-state.ts";
+import type { LocalState } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
 
 const PROGRESS_INTERVAL_MS = 5_000;

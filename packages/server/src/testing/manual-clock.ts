@@ -1,6 +1,6 @@
 // A clock that tests advance explicitly.
 
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 
 /**
  * A manual `Clock`. Timers fire in deadline order. `defer` uses the real event loop, since it only orders

@@ -5,7 +5,7 @@
 // Only a new tracker scans the history, and only once.
 
 import { Feed, type WatchFilter } from "../../streams/feed.ts";
-import type { LocalState, Outage } from "../../streams/local-state.ts";
+import type { LocalState, Outage } from "../../api/local-state.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 
 const OUTAGE_CHECK_MS = 250;

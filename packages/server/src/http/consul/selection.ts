@@ -7,7 +7,7 @@ import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { base64Parts } from "../../streams/chunks.ts";
 import type { WatchFilter } from "../../streams/feed.ts";
-import type { LocalState } from "../../streams/local-state.ts";
+import type { LocalState } from "../../api/local-state.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import { walkNodes } from "../../streams/node-walk.ts";
 import { readFile } from "../kv/raw.ts";

@@ -3,7 +3,7 @@
 
 import type { TlsOptions } from "node:tls";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { Logger } from "../../logger.ts";
+import type { Logger } from "../../runtime/logger.ts";
 import type { ConnectionLimit } from "./connection-limit.ts";
 
 /** Options for opening a listener. */

@@ -2,7 +2,7 @@ import { connect as connectTcp } from "node:net";
 import { connect } from "node:tls";
 import { afterEach, expect, test, vi } from "vitest";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { LogFields } from "../../logger.ts";
+import type { LogFields } from "../../runtime/logger.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import { listenKv } from "./kv/kv.ts";

@@ -4,8 +4,8 @@
 import { Socket, type Server } from "node:net";
 import { TLSSocket } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
-import { systemClock } from "../../clock.ts";
-import type { Logger } from "../../logger.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import type { Logger } from "../../runtime/logger.ts";
 
 /** Errors caused by port scanners and plain TCP health checks. */
 const HARMLESS = new Set(["ECONNRESET", "EPIPE"]);

@@ -2,11 +2,11 @@
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { statusOf, type EtcdError } from "@kv/store";
-import { assert } from "../../assert.ts";
+import { assert } from "../../errors/assert.ts";
 import { OPEN } from "../../auth/authorizer.ts";
-import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import type { LocalState } from "../../streams/local-state.ts";
+import type { LocalState } from "../../api/local-state.ts";
 import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";

@@ -5,7 +5,7 @@ import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { Request } from "../../entries/v2/request.ts";
-import type { Server } from "../../server-api.ts";
+import type { Server } from "../../api/server-api.ts";
 import type { KvCall } from "./call.ts";
 import { invalidField } from "./params.ts";
 

@@ -4,13 +4,13 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, Listing } from "@kv/store";
 import { z } from "zod";
-import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { chunksOf } from "../../streams/chunks.ts";
 import { ListingBody } from "../../streams/listing-body.ts";
 import { cacheKey, ListingCache } from "../../streams/listing-cache.ts";
 import { copyText, listingParts, pageText, readPage, type ListOptions } from "../../streams/listing-lines.ts";
-import { checkReadable, type LocalState } from "../../streams/local-state.ts";
+import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { closeRead } from "../../streams/node-walk.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";

@@ -2,7 +2,7 @@
 
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { Outage } from "../../streams/local-state.ts";
+import type { Outage } from "../../api/local-state.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { clientHandler } from "../client-handler.ts";
 import { isStream } from "../engine/response-body.ts";

@@ -4,7 +4,7 @@
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { cleanPath, ErrorCode, EtcdError } from "@kv/store";
 import { auditOf } from "../../auth/audit-record.ts";
-import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";

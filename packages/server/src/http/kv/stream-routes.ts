@@ -3,9 +3,9 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
-import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { CloseReason } from "../../streams/frames.ts";
-import type { LocalState } from "../../streams/local-state.ts";
+import type { LocalState } from "../../api/local-state.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { StreamHub } from "../../streams/stream-hub.ts";

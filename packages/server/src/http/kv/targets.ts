@@ -5,7 +5,7 @@ import { isIPv6 } from "node:net";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
 import { z } from "zod";
-import { checkReadable } from "../../streams/local-state.ts";
+import { checkReadable } from "../../api/local-state.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";

@@ -3,13 +3,13 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { z } from "zod";
-import { assert } from "../../assert.ts";
+import { assert } from "../../errors/assert.ts";
 import { auditOf } from "../../auth/audit-record.ts";
-import { KvError, KvErrorCode } from "../../kv-error.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
-import type { LeaseService, TxnService } from "../../propose/txn-api.ts";
+import type { LeaseService, TxnService } from "../../api/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../entries/txn/txn-limits.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";

@@ -11,10 +11,10 @@ import {
   type FollowerStats,
   type Member,
   type RaftStatus,
-  type Result,
   type SelfStats,
   type Server,
-} from "../../server-api.ts";
+} from "../../api/server-api.ts";
+import type { Result } from "../../entries/v2/result.ts";
 
 const SELF = parseNodeId("8e9e05c52164694d");
 const NAMESPACES = ["/0", "/1"];

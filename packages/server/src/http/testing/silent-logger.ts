@@ -1,6 +1,6 @@
 // A no-op logger for tests.
 
-import type { Logger } from "../../logger.ts";
+import type { Logger } from "../../runtime/logger.ts";
 
 const nothing = (): void => undefined;
 

@@ -4,9 +4,9 @@
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { Authorizer } from "../../auth/authorizer.ts";
-import type { Logger } from "../../logger.ts";
+import type { Logger } from "../../runtime/logger.ts";
 import type { ReaderBudget } from "../reader-budget.ts";
-import type { Server } from "../../server-api.ts";
+import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { parseKeyRequest } from "../v2/keys/parse-key-request.ts";
 import {

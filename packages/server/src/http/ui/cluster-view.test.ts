@@ -3,10 +3,11 @@
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
-import { memberStatus, parseMemberStatus, type MemberStatus } from "../../cluster/member-status.ts";
+import { memberStatus, parseMemberStatus } from "../../cluster/member-status.ts";
+import type { MemberStatus } from "../../api/status-api.ts";
 import { ManualClock } from "../../server.test.support.ts";
 import { Stats } from "../../stats/stats.ts";
-import type { Member, MemberProbeResult } from "../../server-api.ts";
+import type { Member, MemberProbeResult } from "../../api/server-api.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { clusterView } from "./cluster-view.ts";
 

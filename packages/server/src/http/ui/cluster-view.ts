@@ -2,7 +2,7 @@
 
 import type { NodeId } from "@kv/raft";
 import { memberStatus } from "../../cluster/member-status.ts";
-import type { MemberProbeResult, Server } from "../../server-api.ts";
+import type { MemberProbeResult, Server } from "../../api/server-api.ts";
 
 /** The response of `/ui/api/cluster`. */
 export interface ClusterView {

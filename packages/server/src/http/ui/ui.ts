@@ -4,7 +4,7 @@ import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { internalError, notFound } from "../responses.ts";
 import { ConsoleApi, type ConsoleApiDeps } from "./api.ts";
 import { BUILD_HEADER, fileResponse, type Console, type ConsoleFiles } from "./console.ts";
-import type { Server } from "../../server-api.ts";
+import type { Server } from "../../api/server-api.ts";
 
 const API = "api/";
 

@@ -12,8 +12,8 @@ import type { Authorizer } from "../../auth/authorizer.ts";
 import { isEmpty } from "../../auth/permissions.ts";
 import { roleJson, roleSchema } from "../../auth/role.ts";
 import { userChangeSchema, userJson, type User } from "../../auth/user.ts";
-import type { Logger } from "../../logger.ts";
-import type { Server } from "../../server-api.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import type { Server } from "../../api/server-api.ts";
 import { isLowerRelease } from "../../cluster/versions.ts";
 import { logChange } from "../audit-log.ts";
 import {

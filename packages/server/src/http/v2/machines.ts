@@ -1,7 +1,7 @@
 // GET /v2/machines: lists the client URLs of all members, for clients that predate /v2/members.
 
 import type { HttpHandler } from "@kv/rafthttp/http";
-import type { Server } from "../../server-api.ts";
+import type { Server } from "../../api/server-api.ts";
 import { compareBytewise } from "../../cluster/urls.ts";
 import { methodNotAllowed, TEXT_TYPE } from "../responses.ts";
 

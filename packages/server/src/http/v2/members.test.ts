@@ -1,7 +1,7 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { HttpBodyError, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
-import { MemberError, type MemberErrorCode } from "../../server-api.ts";
+import { MemberError, type MemberErrorCode } from "../../api/server-api.ts";
 import { MembersHandler } from "./members.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";

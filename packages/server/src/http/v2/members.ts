@@ -7,8 +7,8 @@ import { quoteJson } from "@kv/store";
 import { audit } from "../../auth/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
-import type { Logger } from "../../logger.ts";
-import { MemberError, type Member, type MemberErrorCode, type Server } from "../../server-api.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import { MemberError, type Member, type MemberErrorCode, type Server } from "../../api/server-api.ts";
 import {
   clusterIdHeader,
   internalError,

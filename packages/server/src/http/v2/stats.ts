@@ -2,7 +2,7 @@
 
 import { quoteJson, statsToJson } from "@kv/store";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
-import type { FollowerStats, SelfStats, Server } from "../../server-api.ts";
+import type { FollowerStats, SelfStats, Server } from "../../api/server-api.ts";
 import { compareBytewise } from "../../cluster/urls.ts";
 import { JSON_TYPE, messageResponse, methodNotAllowed } from "../responses.ts";
 import { formatDuration, formatLocalTime } from "../go-format.ts";

@@ -3,7 +3,7 @@
 
 import * as nodePath from "node:path";
 import { pathsOf, checkWalPresent, Wal, type FileSystem } from "@kv/wal";
-import { StartError } from "../../errors.ts";
+import { StartError } from "../../errors/fatal-errors.ts";
 import type { StartContext } from "../bootstrap.ts";
 
 /** Returns whether there is a WAL to restart from. @throws {StartError | WalError} */

@@ -1,8 +1,8 @@
 import { parseNodeId } from "@kv/raft";
 import { expect, test } from "vitest";
-import type { Member } from "../../server-api.ts";
+import type { Member } from "../../api/server-api.ts";
 import type { PeerProbe } from "../../cluster/probe-peers.ts";
-import { decideStart, type LocalState, type StartMode } from "./decide-start.ts";
+import { decideStart, type LocalMembership, type StartMode } from "./decide-start.ts";
 
 const [SAME, FOREIGN] = [parseNodeId("c1"), parseNodeId("c2")];
 
@@ -44,7 +44,7 @@ const ETCD3 = { release: { version: "3.4.23", minCluster: "3.0.0" } };
 const INCOMPATIBLE = "E_JOIN incompatible-cluster-version";
 const NO_FORCE = "E_BOOTSTRAPPED old-cluster";
 
-test.each<[StartMode, string, PeerProbe[], string, Partial<LocalState>?]>([
+test.each<[StartMode, string, PeerProbe[], string, Partial<LocalMembership>?]>([
   ["new", "no peer responds", [], "proceed"],
   ["new", "the peers are bootstrapping too", [lists("b", "abc")], "proceed"],
   ["new", "the cluster started without this member", [lists("b", "aBC")], "proceed"],

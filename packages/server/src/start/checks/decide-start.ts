@@ -2,12 +2,12 @@
 // does not respond proves nothing, because that is normal while a cluster starts.
 
 import type { NodeId } from "@kv/raft";
-import { featureLevelOf } from "../../feature-level.ts";
+import { featureLevelOf } from "../../config/feature-level.ts";
 import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../../cluster/versions.ts";
-import { RELEASE, type Release } from "../../config.ts";
-import { StartError, type ErrorFields, type StartErrorCode } from "../../errors.ts";
-import type { Logger } from "../../logger.ts";
-import type { Member } from "../../server-api.ts";
+import { RELEASE, type Release } from "../../config/config.ts";
+import { StartError, type ErrorFields, type StartErrorCode } from "../../errors/fatal-errors.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import type { Member } from "../../api/server-api.ts";
 import type { PeerProbe } from "../../cluster/probe-peers.ts";
 
 /**
@@ -17,7 +17,7 @@ import type { PeerProbe } from "../../cluster/probe-peers.ts";
 export type StartMode = "new" | "join" | "restored" | "contact" | "force" | "forced";
 
 /** What the starting member knows about itself. */
-export interface LocalState {
+export interface LocalMembership {
   readonly id: NodeId;
   readonly clusterId: NodeId;
   readonly members: readonly Member[];
@@ -39,7 +39,7 @@ export interface StartDecision {
 interface Rule extends Omit<StartDecision, "fields"> {
   readonly modes: readonly StartMode[];
   readonly code: string;
-  readonly when: (probe: PeerProbe, local: LocalState, probes: readonly PeerProbe[]) => boolean;
+  readonly when: (probe: PeerProbe, local: LocalMembership, probes: readonly PeerProbe[]) => boolean;
 }
 
 /** The first rule that matches any probe decides. */
@@ -150,7 +150,7 @@ const RULES: readonly Rule[] = [
 /** Returns the decision of the first matching rule, or null to proceed. Pure. */
 export function decideStart(
   mode: StartMode,
-  local: LocalState,
+  local: LocalMembership,
   probes: readonly PeerProbe[],
 ): StartDecision | null {
   for (const { modes, code, action, message, when } of RULES) {
@@ -185,7 +185,7 @@ export function livePeers(id: NodeId, probes: readonly PeerProbe[]): ReadonlySet
 /** A member publishes its client URLs as soon as it runs. */
 export const hasStarted = ({ clientUrls }: Member): boolean => clientUrls.length > 0;
 
-const ownEntry = ({ id, members }: LocalState) => members.find((member) => member.id === id);
+const ownEntry = ({ id, members }: LocalMembership) => members.find((member) => member.id === id);
 const membersOf = ({ cluster }: PeerProbe) => cluster?.members ?? [];
 const lists = (probe: PeerProbe, id?: NodeId) => membersOf(probe).some((member) => member.id === id);
 const isRunning = (probe: PeerProbe) => membersOf(probe).some(hasStarted);
@@ -203,7 +203,7 @@ function hasLeader(probe: PeerProbe): boolean {
 }
 
 /** Whether the peer's cluster waits for a member to start at one of this member's URLs. */
-function hasVacancy(probe: PeerProbe, local: LocalState): boolean {
+function hasVacancy(probe: PeerProbe, local: LocalMembership): boolean {
   const vacant = membersOf(probe).flatMap((member) => (hasStarted(member) ? [] : member.peerUrls));
   return vacant.some((url) => ownEntry(local)?.peerUrls.includes(url));
 }

@@ -12,32 +12,26 @@
 import type { Message, NodeId } from "@kv/raft";
 import type { HttpRequest } from "@kv/rafthttp";
 import { z } from "zod";
-import type { Clock } from "../../clock.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { otherInitialUrls } from "../../cluster/urls.ts";
-import { requestTimeoutMs, type ServerConfig } from "../../config.ts";
-import { StartError } from "../../errors.ts";
-import type { Logger } from "../../logger.ts";
-import type { Member } from "../../server-api.ts";
-import type { Bootstrapped, StartContext } from "../bootstrap.ts";
+import { requestTimeoutMs, type ServerConfig } from "../../config/config.ts";
+import { StartError } from "../../errors/fatal-errors.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import type { Member } from "../../api/server-api.ts";
+import type { StartContext } from "../bootstrap.ts";
+import type { Bootstrapped, FirstStart } from "../../replication/bootstrapped.ts";
 import { membersSchema } from "../../cluster/peer-reports.ts";
 import { probePeer, type PeerProbe } from "../../cluster/probe-peers.ts";
 import { StateFile } from "../state-file.ts";
 import { waitLogger } from "../waiting.ts";
 import { decideStart, hasStarted } from "./decide-start.ts";
-import type { Replica } from "../../replica/replica.ts";
+import type { RaftStack } from "../../replication/raft-stack.ts";
 
 /** The messages that are held per sender. Raft treats the older ones as lost. */
 const HELD_MESSAGES_MAX = 64;
 /** Caps the senders, and the URLs of each, that request headers can register. */
 const REPORTED_MAX = 64;
 const POLL_INTERVAL_MS = 1_000;
-
-/** How a member that has not published yet was first started. */
-export interface FirstStart {
-  readonly mode: "new" | "join" | "restored" | "auto";
-  /** The members that it bootstrapped with. With `auto`, their IDs do not follow from the flags. */
-  readonly initialMembers: readonly Member[];
-}
 
 /** The marker file. */
 export function firstStartFile(context: StartContext): StateFile<FirstStart> {
@@ -67,7 +61,7 @@ export interface FirstContactDeps {
 /** Starts the check. Returns null if the member has published before this start. */
 export function startFirstContact(
   started: Bootstrapped,
-  replica: Pick<Replica, "cluster" | "loggedMembers">,
+  stack: Pick<RaftStack, "cluster" | "loggedMembers">,
   deps: Pick<FirstContactDeps, "config" | "clock" | "logger" | "deliver" | "onFatal">,
 ): FirstContact | null {
   const { id, clusterId, firstStart } = started;
@@ -77,8 +71,8 @@ export function startFirstContact(
     ...deps,
     id,
     clusterId,
-    hasPublished: replica.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
-    members: () => replica.cluster.members(),
+    hasPublished: stack.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
+    members: () => stack.cluster.members(),
   });
 }
 

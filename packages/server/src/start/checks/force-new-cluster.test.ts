@@ -9,8 +9,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { parseNodeId, type NodeId } from "@kv/raft";
 import { systemHosts } from "@kv/rafthttp";
 import { encodeMemberContext, newMember } from "../../cluster/member.ts";
-import type { ServerConfig } from "../../config.ts";
-import type { Member } from "../../server-api.ts";
+import type { ServerConfig } from "../../config/config.ts";
+import type { Member } from "../../api/server-api.ts";
 import { memberConfig, startContext, temporaryDirectory } from "../../server.test.support.ts";
 import type { StartContext } from "../bootstrap.ts";
 import {

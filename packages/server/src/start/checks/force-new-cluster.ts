@@ -5,15 +5,15 @@
 import { join } from "node:path";
 import type { Entry, NodeId } from "@kv/raft";
 import { attributesPath } from "../../cluster/cluster.ts";
-import type { ServerConfig } from "../../config.ts";
-import { reasonOf } from "../../errors.ts";
-import type { Logger } from "../../logger.ts";
-import type { Member } from "../../server-api.ts";
+import type { ServerConfig } from "../../config/config.ts";
+import { reasonOf } from "../../errors/fatal-errors.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import type { Member } from "../../api/server-api.ts";
 import type { StartContext } from "../bootstrap.ts";
 import { pollPeers, probePeers, type ProbeContext } from "../../cluster/probe-peers.ts";
 import { lookUpNames } from "../wait-for-dns.ts";
 import { mentionsPath } from "../../entries/summary.ts";
-import { decideStart, enforce, hasStarted, livePeers, type LocalState } from "./decide-start.ts";
+import { decideStart, enforce, hasStarted, livePeers, type LocalMembership } from "./decide-start.ts";
 
 /**
  * This file exists if the last start had the flag. Without it, a member that boots before its peers, as after
@@ -31,7 +31,7 @@ const SPLIT_BRAIN_POLL = { attempts: 20, intervalMs: 1_000 };
  * @throws {StartError} `E_BOOTSTRAPPED` if the old cluster is running.
  */
 export async function mayForceNewCluster(
-  stored: LocalState,
+  stored: LocalMembership,
   committed: readonly Entry[],
   { config, paths, fileSystem, logger, clock }: StartContext,
 ): Promise<boolean> {

@@ -9,12 +9,10 @@ import { createHash } from "node:crypto";
 import { EntryType, type MemoryStorage, type NodeId } from "@kv/raft";
 import { z } from "zod";
 import { parseJsonObject } from "../../cluster/member.ts";
-import { ClusterDataError } from "../../errors.ts";
-import type { Member } from "../../server-api.ts";
+import { ClusterDataError } from "../../errors/fatal-errors.ts";
+import type { Member } from "../../api/server-api.ts";
 import { pollPeers, probePeers, type ProbeContext } from "../../cluster/probe-peers.ts";
-
-/** Maps a raft index to the entry's term and a hash of its first bytes. */
-export type LogDigest = Readonly<Record<string, string>>;
+import type { LogDigest } from "../../cluster/peer-reports.ts";
 
 /**
  * The log's first entries are all sampled, because a new or restored cluster has no others; after that, one per

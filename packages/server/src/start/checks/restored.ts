@@ -4,9 +4,9 @@
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { storedMembers } from "../../cluster/cluster.ts";
-import { NO_PEER_URLS } from "../../config.ts";
+import { NO_PEER_URLS } from "../../config/config.ts";
 import { otherInitialUrls } from "../../cluster/urls.ts";
-import { StartError } from "../../errors.ts";
+import { StartError } from "../../errors/fatal-errors.ts";
 import { LAST_BACKUP_PATH } from "../../maintenance/backups.ts";
 import type { StartContext } from "../bootstrap.ts";
 import type { MemberReport } from "../../cluster/peer-reports.ts";

@@ -1,8 +1,8 @@
 // Tracks the deadlines of a listener's connections with a single coarse timer, which is precise enough for
 // these timeouts. The timer runs only while a deadline is set.
 
-import { ChurnMap } from "../../../churn-map.ts";
-import type { Clock } from "../../../clock.ts";
+import { ChurnMap } from "../../../runtime/churn-map.ts";
+import type { Clock } from "../../../runtime/clock.ts";
 
 /** Interval between deadline checks. */
 export const SWEEP_INTERVAL_MS = 250;

@@ -9,7 +9,7 @@ import type { Socket } from "node:net";
 import type { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
-import type { Logger } from "../../../logger.ts";
+import type { Logger } from "../../../runtime/logger.ts";
 import type { Admission } from "../admission.ts";
 import { areSafe, writeStream, writeStreamHead, writeWhole } from "./response-writer.ts";
 import { MALFORMED } from "./chunked-decoder.ts";

@@ -4,15 +4,15 @@
 import { createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
-import { ChurnMap } from "../../../churn-map.ts";
-import { systemClock, type Clock } from "../../../clock.ts";
+import { ChurnMap } from "../../../runtime/churn-map.ts";
+import { systemClock, type Clock } from "../../../runtime/clock.ts";
 import { Admission } from "../admission.ts";
 import { bind, type Shutdown } from "../bind.ts";
 import { Deadlines } from "./deadlines.ts";
 import { WriteBatcher } from "./write-batcher.ts";
 import type { Engine, Listener } from "../engine.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
-import { withResolvers } from "../../../with-resolvers.ts";
+import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
 type Timers = Pick<Clock, "now" | "after">;
 

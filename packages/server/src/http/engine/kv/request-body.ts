@@ -6,12 +6,12 @@
 //      └────── drop() ──→ dropping          input is discarded
 
 import { HttpBodyError } from "@kv/rafthttp/http";
-import { assert } from "../../../assert.ts";
+import { assert } from "../../../errors/assert.ts";
 import { joinLatin1 } from "./body-text.ts";
 import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
 import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, USUAL_PAUSE_MS } from "../limits.ts";
 import { CHUNKED } from "./request-head.ts";
-import { withResolvers } from "../../../with-resolvers.ts";
+import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
 /** Callbacks from a body to its connection. */
 export interface BodyOwner {

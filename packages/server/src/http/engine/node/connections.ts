@@ -4,7 +4,7 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
-import { withResolvers } from "../../../with-resolvers.ts";
+import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
 interface Connection {
   /** Number of asynchronous responses not yet written. */

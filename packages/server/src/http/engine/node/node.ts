@@ -16,7 +16,7 @@ import type { Socket } from "node:net";
 import { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
-import { systemClock } from "../../../clock.ts";
+import { systemClock } from "../../../runtime/clock.ts";
 import { Admission } from "../admission.ts";
 import { bind } from "../bind.ts";
 import { Connections } from "./connections.ts";

@@ -3,7 +3,7 @@
 import { MAX_PATH_DEPTH } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
-import type { Server } from "../../../server-api.ts";
+import type { Server } from "../../../api/server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 import { readFileJson } from "./write-key-event.ts";

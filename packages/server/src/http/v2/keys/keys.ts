@@ -6,7 +6,8 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } 
 import { audit } from "../../../auth/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { ReaderBudget } from "../../reader-budget.ts";
-import type { Result, Server } from "../../../server-api.ts";
+import type { Server } from "../../../api/server-api.ts";
+import type { Result } from "../../../entries/v2/result.ts";
 import type { ClientHandlerDeps } from "../../client-handler.ts";
 import {
   clusterIdHeader,

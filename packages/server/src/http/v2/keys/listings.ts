@@ -6,7 +6,7 @@ import type { Listing } from "@kv/store";
 import { scheduler } from "../../../scheduling/scheduler.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
-import { withResolvers } from "../../../with-resolvers.ts";
+import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;

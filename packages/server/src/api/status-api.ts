@@ -1,0 +1,31 @@
+// The status that a member reports to its peers and to operators.
+
+/** A member's self-reported status. Durations are in milliseconds. */
+export interface MemberStatus {
+  readonly id: string;
+  readonly role: "leader" | "follower" | "candidate";
+  readonly term: number;
+  /** The leader's member ID, or null if there is none. */
+  readonly leader: string | null;
+  readonly commit: number;
+  readonly etcdIndex: number;
+  readonly uptimeMs: number;
+  readonly memoryBytes: number;
+  /** The memory budget that peers must respect. Reported only on the peer port, and not by older releases. */
+  readonly memoryBudgetBytes?: number;
+  readonly version: string;
+  /** kvd's own version. Older releases do not report it. */
+  readonly programVersion?: string | undefined;
+  /** Time since it became the leader; null on other members. */
+  readonly leadingMs: number | null;
+  /** Replication status by member ID; null unless this member is the leader. */
+  readonly followers: Readonly<Record<string, FollowerStatus>> | null;
+}
+
+/** A follower's replication status, as the leader sees it. */
+export interface FollowerStatus {
+  /** Lag: the number of committed entries that the follower has not acknowledged. */
+  readonly behind: number;
+  /** Round-trip time of the leader's last probe; null before the first response. */
+  readonly latencyMs: number | null;
+}

@@ -1,0 +1,60 @@
+// Feature levels. Level 0 is compatible with etcd. Level 1 adds raft entries that etcd and older kv releases
+// would skip, so raising the level locks those programs out. Level N is stored as cluster version 100.N.0.
+
+import { assert } from "../errors/assert.ts";
+import { KvError, KvErrorCode } from "../errors/kv-error.ts";
+
+/** Each level's cluster version and WAL format, in order. Every level needs a WAL format of its own. */
+const LEVELS = [
+  { level: 0, clusterVersion: "2.3.0", walFormat: 1 },
+  { level: 1, clusterVersion: "100.1.0", walFormat: 2 },
+] as const;
+
+/**
+ * A feature level that this release supports.
+ *
+ * @useDeclaredType
+ */
+export type FeatureLevel = (typeof LEVELS)[number]["level"];
+
+/** The feature levels that this release supports, in ascending order. */
+export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(LEVELS.map(({ level }) => level));
+
+/** The highest feature level that this release supports. */
+export const MAX_FEATURE_LEVEL: number = LEVELS.length - 1;
+
+/** Returns the feature level that a cluster version stands for. etcd's versions are level 0. */
+export function featureLevelOf(clusterVersion: string | null): number {
+  return Number(/^100\.(\d{1,9})\.0$/.exec(clusterVersion ?? "")?.[1] ?? 0);
+}
+
+/** Returns the row of a supported feature level. */
+export function levelInfo(level: number): (typeof LEVELS)[number] {
+  const info = LEVELS[level];
+  assert(info !== undefined, "the feature level is supported");
+  return info;
+}
+
+/** Returns the cluster version of a supported feature level. */
+export function clusterVersionAt(level: number): string {
+  return levelInfo(level).clusterVersion;
+}
+
+/** Returns the feature level that a WAL is marked for. A WAL without a format record has format 1. */
+export function levelOfWalFormat(format = 1): number {
+  return LEVELS.findLastIndex(({ walFormat }) => walFormat <= format);
+}
+
+/**
+ * Checks that the member has applied a feature level. Call it before proposing an entry of that level.
+ *
+ * @throws {KvError} Code 600.
+ */
+export function requireFeatureLevel(
+  server: { readonly featureLevel?: number; readonly etcdIndex: number },
+  level: number,
+): void {
+  if ((server.featureLevel ?? 0) >= level) return;
+  const cause = `requires feature level ${level}`;
+  throw new KvError(KvErrorCode.LevelTooLow, cause, server.etcdIndex);
+}

@@ -1,0 +1,267 @@
+// A member's timers. Every member publishes its attributes, times out proposals, purges old files and runs
+// diagnostics. The leader also proposes SYNC entries and the cluster version.
+
+import { Role, type NodeId } from "@kv/raft";
+import { fetchVersion, type FetchOptions } from "@kv/rafthttp";
+import { every, type Clock } from "../runtime/clock.ts";
+import {
+  dialOptions,
+  PURGE_INTERVAL_MS,
+  releaseOf,
+  requestTimeoutMs,
+  SYNC_INTERVAL_MS,
+  VERSION_CHECK_INTERVAL_MS,
+} from "../config/config.ts";
+import type { ServerConfig } from "../config/config.ts";
+import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
+import type { Logger } from "../runtime/logger.ts";
+import { attributesJson } from "../cluster/member.ts";
+import { publishedUrls } from "../cluster/placeholder-urls.ts";
+import { publish } from "./publish.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
+import { encodeSync } from "../entries/v2/request-codec.ts";
+import { ANNOUNCE_INTERVAL_MS, announceCluster } from "../start/auto.ts";
+import { LeaseTicker } from "../propose/lease-ticker.ts";
+import type { Member } from "../api/server-api.ts";
+import { VersionMonitor } from "./version-monitor.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+
+const SWEEP_INTERVAL_MS = 100;
+/** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
+const LEASE_BACKLOG_INTERVAL_MS = 10;
+const PUBLISH_RETRY_MS = 500;
+const HEALTH_INTERVAL_MS = 1_000;
+/** Long, because two processes with one member ID keep overwriting each other's attributes. */
+const REPUBLISH_INTERVAL_MS = 30_000;
+
+export interface BackgroundTasksDeps {
+  readonly config: ServerConfig;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly stack: Pick<
+    RaftStack,
+    | "checkWalOnDisk"
+    | "cluster"
+    | "compatMode"
+    | "firstContact"
+    | "floorAgreement"
+    | "formatGuard"
+    | "id"
+    | "leadership"
+    | "memory"
+    | "node"
+    | "proposals"
+    | "purge"
+    | "store"
+    | "transport"
+    | "whenRestored"
+  >;
+  readonly health: HealthMonitor;
+  /** Called when the first proposal since the start has been applied. */
+  readonly onPublished: () => void;
+}
+
+/** Runs a member's timers and background work from construction until `stop`. */
+export class BackgroundTasks {
+  readonly #deps: BackgroundTasksDeps;
+  readonly #monitor: VersionMonitor;
+  readonly #leaseTicker: LeaseTicker;
+  readonly #cancels: readonly (() => void)[];
+  #isStopped = false;
+  #isPurging = false;
+  #cancelBacklogTick: (() => void) | null = null;
+  #isPublishing = true;
+  /** Members whose failed version request was logged. They are polled every few seconds, possibly for days. */
+  readonly #unreachable = new Set<NodeId>();
+
+  constructor(deps: BackgroundTasksDeps) {
+    const { clock, logger, config, stack, health } = deps;
+    this.#deps = deps;
+    this.#monitor = new VersionMonitor({
+      id: stack.id,
+      release: releaseOf(config),
+      cluster: stack.cluster,
+      proposals: stack.proposals,
+      logger,
+      isLeader: () => stack.leadership.isOwn,
+      fetchServerVersion: (member) => this.#serverVersionOf(member),
+      wantedFeatureLevel: config.featureLevel ?? 0,
+      maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
+    });
+    this.#leaseTicker = new LeaseTicker({
+      now: () => clock.now(),
+      leaderTerm() {
+        const { role, term } = stack.node.status();
+        return role === Role.Leader ? term : null;
+      },
+    });
+    this.#cancels = [
+      every(clock, SWEEP_INTERVAL_MS, () => stack.floorAgreement.tick()),
+      every(clock, SWEEP_INTERVAL_MS, () => stack.proposals.sweep()),
+      every(clock, SWEEP_INTERVAL_MS, () => stack.memory.tick()),
+      every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
+      every(clock, SWEEP_INTERVAL_MS, () => {
+        if (this.#cancelBacklogTick === null) this.#drainLeaseBacklog(null);
+      }),
+      () => this.#cancelBacklogTick?.(),
+      every(clock, SYNC_INTERVAL_MS, () => stack.compatMode.changed()),
+      every(clock, VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()),
+      every(clock, SWEEP_INTERVAL_MS, () => {
+        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
+      }),
+      every(clock, VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()),
+      every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
+      every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
+      every(clock, ANNOUNCE_INTERVAL_MS, () => {
+        if (config.initialClusterState === "auto") void announceCluster(config, stack.cluster.members());
+      }),
+      every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
+    ];
+    health.run("start");
+    void this.#purge();
+    const becomeReady = (): void => {
+      deps.onPublished();
+      health.run("ready");
+    };
+    void this.#publish(
+      () => stack.cluster.member(stack.id),
+      () => {
+        // Clients of a new single member must not see the level that it is about to leave.
+        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
+        else becomeReady();
+      },
+    );
+  }
+
+  /** Starts the lease clock and checks the member versions immediately after an election win. */
+  becameLeader(): void {
+    this.#leaseTicker.observeTerm();
+    void this.#monitor.check();
+  }
+
+  /** See `VersionMonitor.raiseFeatureLevel`. */
+  raiseFeatureLevel(level: number): Promise<void> {
+    return this.#monitor.raiseFeatureLevel(level, this.#deps.stack.store.index);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    for (const cancel of this.#cancels) cancel();
+  }
+
+  async #publish(known: () => Member | null, onPublished: () => void): Promise<void> {
+    const { config, clock, logger, stack } = this.#deps;
+    this.#isPublishing = true;
+    await publish({
+      id: stack.id,
+      clusterId: stack.cluster.id,
+      name: config.name,
+      clientUrls: publishedUrls(config.advertiseClientUrls),
+      proposals: stack.proposals,
+      logger,
+      isStopped: () => this.#isStopped,
+      async whenLeaderKnown() {
+        await stack.leadership.waitUntilReady();
+        await stack.firstContact?.finish();
+      },
+      whenRestored: () => stack.whenRestored(),
+      onPublished,
+      known,
+      pause: () => new Promise((resolve) => clock.after(PUBLISH_RETRY_MS, resolve)),
+    });
+    this.#isPublishing = false;
+  }
+
+  /**
+   * Republishes this member's name and client URLs if they were overwritten, which a process started from a
+   * copy of its data directory does. Otherwise health checks would query the wrong URL, and could report this
+   * member as healthy while it is down.
+   */
+  #correctAttributes(): void {
+    const { config, stack } = this.#deps;
+    const member = stack.cluster.member(stack.id);
+    if (this.#isPublishing || member === null) return;
+    const known = attributesJson(member.name, member.clientUrls);
+    if (known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls))) return;
+    void this.#publish(
+      () => null, // not a rename, so do not warn
+      () => undefined,
+    );
+  }
+
+  /**
+   * Proposes the leader's time and lease tick. They alone drive expiry, so all members expire the same keys
+   * at the same index. A restored cluster gets its index floor first, because an expiry takes an index.
+   */
+  #sync(): void {
+    const { stack, clock } = this.#deps;
+    if (!stack.leadership.isOwn || stack.floorAgreement.isPending) return;
+    const leaseTickMs = stack.cluster.featureLevel > 0 ? this.#leaseTicker.tick() : 0;
+    // Fire and forget: the next SYNC makes up for a lost time, and a lost tick only extends the leases.
+    stack.node.submit(encodeSync(clock.unixNanos(), leaseTickMs));
+  }
+
+  /**
+   * Proposes extra ticks while leases are due, because one tick expires a limited number of keys. These ticks also
+   * count only elapsed time, so no lease expires early. Each waits until the lease clock has moved on from
+   * `previousClockMs`, so that they do not pile up if commits are slow.
+   */
+  #drainLeaseBacklog(previousClockMs: number | null): void {
+    const { stack, clock } = this.#deps;
+    const { hasBacklog, clockMs } = stack.store.leases;
+    this.#cancelBacklogTick = null;
+    if (!hasBacklog || !stack.leadership.isOwn) return;
+    this.#cancelBacklogTick = clock.after(LEASE_BACKLOG_INTERVAL_MS, () => this.#drainLeaseBacklog(clockMs));
+    if (clockMs !== previousClockMs) this.#sync();
+  }
+
+  #maybeResumeUpgrade(): void {
+    // Until the member has published, it may still be replaying or catching up to the upgrade.
+    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.stack.formatGuard.markedLevel);
+  }
+
+  async #purge(): Promise<void> {
+    if (this.#isPurging) return;
+    this.#isPurging = true;
+    try {
+      await this.#deps.stack.purge(this.#deps.config);
+      if (!this.#isStopped) await this.#deps.stack.checkWalOnDisk();
+    } catch (error) {
+      // Old files are harmless, and the next round retries. A failing disk is detected by WAL writes.
+      const reason = reasonOf(error);
+      if (!this.#isStopped)
+        this.#deps.logger.warn("failed to purge old WAL and snapshot files", {
+          code: "purge-failed",
+          reason,
+        });
+    } finally {
+      this.#isPurging = false;
+    }
+  }
+
+  async #serverVersionOf(member: Member): Promise<string | null> {
+    const { logger, config } = this.#deps;
+    const options: FetchOptions = { timeoutMs: requestTimeoutMs(config), ...dialOptions(config) };
+    for (const url of member.peerUrls) {
+      try {
+        const { server } = await fetchVersion(url, options);
+        this.#unreachable.delete(member.id);
+        return server;
+      } catch (error) {
+        logger.debug("cannot get the version of a member", {
+          member: member.id,
+          url,
+          reason: reasonOf(error),
+        });
+      }
+    }
+    if (!this.#unreachable.has(member.id))
+      logger.warn("cannot get the version of a member", {
+        code: "member-version-unavailable",
+        member: member.id,
+        name: member.name,
+      });
+    this.#unreachable.add(member.id);
+    return null;
+  }
+}

@@ -1,0 +1,57 @@
+// Collects a member's metrics from its components.
+
+import { NONE, type NodeId } from "@kv/raft";
+import type { RaftStack } from "../replication/raft-stack.ts";
+import type { ServerMetrics } from "../stats/metrics.ts";
+import type { Stats } from "../stats/stats.ts";
+
+/** Counters that the server itself maintains. */
+export interface Counts {
+  /** Non-recursive reads of a key or directory. */
+  reads: number;
+  recursiveReads: number;
+  watches: number;
+  leaderChanges: number;
+}
+
+/** Returns the current metrics. Histograms are live references, and other values are copies. */
+export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): ServerMetrics {
+  const { id, proposals, snapshots, store, leadership, transport } = stack;
+  const { unstableOffset, commit, progress } = stack.node.status();
+  const others = stack.cluster.members().filter((member) => member.id !== id);
+  const isActive = (other: NodeId): boolean => transport.activeSince(other) !== null;
+  return {
+    walFsync: stack.fsyncDurations,
+    diskWaitMs: stack.disk.waitMs,
+    snapshotEncode: snapshots.encodeDurations,
+    snapshotSave: snapshots.saveDurations,
+    proposal: proposals.durations,
+    proposalsPending: proposals.waiting.size,
+    proposalsFailed: proposals.failedCount,
+    hasLeader: leadership.leader !== NONE,
+    isLeader: leadership.leader === id,
+    leaderChanges: counts.leaderChanges,
+    isModern: stack.compatMode.compat === "modern",
+    savedIndex: unstableOffset - 1,
+    committedIndex: commit,
+    appliedIndex: stack.applier.index,
+    reads: counts.reads,
+    recursiveReads: counts.recursiveReads,
+    watchRequests: counts.watches,
+    sentAppends: stats.sentAppends(),
+    peers: others.map((other) => ({
+      ...stats.peer(other.id),
+      isActive: isActive(other.id),
+      entriesBehind:
+        progress === null || !isActive(other.id)
+          ? null
+          : Math.max(0, commit - (progress[other.id]?.match ?? 0)),
+    })),
+    txns: stack.applier.txns.counts(),
+    leaseCount: store.leases.size,
+    keyCount: store.fileCount,
+    valueChars: store.valueChars,
+    store: store.stats(),
+    memory: stack.memory.budget.metrics(stack.raftLogBytes()),
+  };
+}

@@ -1,0 +1,78 @@
+// Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
+
+import { NONE, type NodeId } from "@kv/raft";
+import { featureLevelOf } from "../config/feature-level.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+
+/** The lifecycle messages of one member. */
+export class LifecycleLog {
+  readonly #logger: Logger;
+  readonly #raftLogger: Logger;
+
+  constructor(rootLogger: Logger) {
+    this.#logger = rootLogger.child({ pkg: "etcdserver" });
+    this.#raftLogger = rootLogger.child({ pkg: "raft" });
+  }
+
+  started({ id, clusterId, memory, isRestart }: Bootstrapped, version: string): void {
+    const { commit } = memory.initialState().hardState;
+    this.#logger.info(
+      isRestart
+        ? `restarting member ${id} in cluster ${clusterId} at commit index ${commit}`
+        : `starting member ${id} in cluster ${clusterId}`,
+    );
+    this.#logger.info(`starting server... [version: ${version}, cluster version: to_be_decided]`);
+  }
+
+  /** Logs a leader change. `leader` is `NONE` if the leader was lost. */
+  leaderChanged(id: NodeId, change: { previous: NodeId; leader: NodeId; term: number }): void {
+    const { previous, leader, term } = change;
+    if (previous !== NONE) this.#raftLogger.info(`raft.node: ${id} lost leader ${previous} at term ${term}`);
+    if (leader !== NONE) this.#raftLogger.info(`raft.node: ${id} elected leader ${leader} at term ${term}`);
+  }
+
+  /** `previous` is null the first time. */
+  versionSet(version: string, previous: string | null): void {
+    const now = release(version);
+    const level = featureLevelOf(version);
+    if (level > 0) this.#logger.notice("raised the feature level", { featureLevel: level });
+    else if (previous === null) this.#logger.notice(`set the initial cluster version to ${now}`);
+    else this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
+  }
+
+  /** `by` is the source: this member's raft log, or a peer that rejected its connection. */
+  removed(by: "log" | "peers", isLast: boolean): void {
+    this.#logger.error("the member has been permanently removed from the cluster", {
+      code: "member-removed",
+    });
+    if (isLast) {
+      this.#logger.error(
+        "the last member was removed; keep its data-dir, which has the only copy of the keys",
+        { code: "last-member-removed" },
+      );
+      return;
+    }
+    this.#logger.info("the data-dir used by this member must be removed.");
+    // The peers may have been restored during a partition while this side kept accepting writes. This line comes
+    // last because `systemctl status` shows only a few.
+    if (by === "peers") {
+      this.#logger.notice(
+        "if the removal is unexpected, keep the data-dir: a peer may have used --force-new-cluster",
+        { code: "removed-by-peers" },
+      );
+    }
+  }
+
+  fatal(error: unknown): void {
+    this.#logger.error("stopping after a fatal error", {
+      code: "member-failed",
+      reason: reasonOf(error),
+    });
+  }
+}
+
+function release(version: string): string {
+  return version.split(".").slice(0, 2).join(".");
+}

@@ -1,0 +1,83 @@
+import { expect, test } from "vitest";
+import { parseNodeId } from "@kv/raft";
+import { Store } from "@kv/store";
+import { RELEASE } from "../config/config.ts";
+import { Cluster } from "../cluster/cluster.ts";
+import { IdGenerator } from "../propose/id-generator.ts";
+import { newMember } from "../cluster/member.ts";
+import { Proposals } from "../propose/proposals.ts";
+import { decodeRequest } from "../entries/v2/request-codec.ts";
+import { rememberingLogger } from "../server.test.support.ts";
+import { VersionMonitor } from "./version-monitor.ts";
+import { clusterVersionOf, isLowerRelease, isVersion } from "../cluster/versions.ts";
+
+const OWN = parseNodeId("1");
+
+/** The versions that a leader proposes, given its peers' versions and the current cluster version. */
+async function proposed(
+  peers: readonly (string | null)[],
+  current: string | null,
+  isLeader = true,
+): Promise<string[]> {
+  const cluster = new Cluster(parseNodeId("c"), new Store({ now: () => 0n }), {
+    onVersion: () => {},
+    ownVersion: RELEASE.version,
+    forgetsNewerVersions: false,
+  });
+  cluster.learn(
+    [OWN, ...peers.map((_, i) => parseNodeId((i + 2).toString(16)))].map((id) => newMember(id, [])),
+  );
+  if (current !== null) cluster.beforePut("/0/version", current);
+  const values: string[] = [];
+  const proposals = new Proposals({
+    ids: new IdGenerator(OWN, 0),
+    timeoutMs: 1,
+    now: () => 0,
+    submit: (data) => {
+      const request = decodeRequest(data);
+      values.push(`${request?.path} ${request?.val}`);
+      return "stopped"; // this test applies nothing
+    },
+    term: () => 1,
+    defer: (callback) => callback(),
+    timeoutCause: () => "",
+  });
+  const monitor = new VersionMonitor({
+    id: OWN,
+    release: RELEASE,
+    cluster,
+    proposals,
+    logger: rememberingLogger([]),
+    isLeader: () => isLeader,
+    fetchServerVersion: (member) => Promise.resolve(peers[Number(member.id) - 2] ?? null),
+    wantedFeatureLevel: 0,
+    maxFeatureLevel: () => 1,
+  });
+  await Promise.all([monitor.check(), monitor.check()]);
+  return values;
+}
+
+test.each<[string, readonly (string | null)[], string | null, readonly string[]]>([
+  ["a single member uses its own release", [], null, ["2.3.0"]],
+  ["the lowest release wins", ["2.3.1", "2.2.5"], null, ["2.2.0"]],
+  ["a newer peer does not raise it above ours", ["3.4.23"], null, ["2.3.0"]],
+  ["it starts at the minimum supported version if a peer is unreachable", ["2.3.8", null], null, ["2.2.0"]],
+  ["it is raised when the last old member is upgraded", ["2.3.8"], "2.2.0", ["2.3.0"]],
+  ["it is never lowered", ["2.2.0"], "2.3.0", []],
+  ["it stays if it is current", ["2.3.0"], "2.3.0", []],
+  ["it stays if a peer is unreachable", [null], "2.2.0", []],
+])("cluster version: %s", async (_name, peers, current, expected) => {
+  expect(await proposed(peers, current)).toEqual(expected.map((version) => `/0/version ${version}`));
+});
+
+test("only the leader proposes a cluster version", async () => {
+  expect(await proposed([], null, false)).toEqual([]);
+});
+
+test("compares releases numerically and ignores the patch level", () => {
+  expect(isLowerRelease("2.9.0", "2.10.0")).toBe(true);
+  expect(isLowerRelease("2.3.1", "2.3.8")).toBe(false);
+  expect(isLowerRelease("3.0.0", "2.3.8")).toBe(false);
+  expect(clusterVersionOf("2.3.8")).toBe("2.3.0");
+  expect(isVersion("not_decided")).toBe(false);
+});

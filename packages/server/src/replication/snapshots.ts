@@ -1,0 +1,188 @@
+// Takes periodic snapshots, so that the raft log can be compacted and restarts are fast. The store is frozen
+// instantly and encoded incrementally while entries continue to be applied.
+
+import { RaftError, type ConfState, type Entry } from "@kv/raft";
+import { isSnapshotDue } from "@kv/raft/node";
+import type { FrozenStore } from "@kv/store";
+import { CATCH_UP } from "../config/config.ts";
+import type { Logger } from "../runtime/logger.ts";
+import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
+
+/** The longest snapshot interval, as a multiple of `snapshotCount`. */
+const MAX_STRETCH = 10;
+
+/** Fractions of the raft log's memory limit: entries kept for slow followers, and entries that trigger a snapshot. */
+const KEPT_RATIO = 0.25;
+const TRIGGER_RATIO = 0.5;
+
+/** The memory of an entry without its payload. */
+const ENTRY_BYTES = 256;
+
+/** Smaller entries are never delayed, so that reads, TTL refreshes and expiry continue during a slow snapshot. */
+const DELAYED_BYTES = 1_024;
+
+export interface SnapshotsDeps {
+  /** A small store is snapshotted once more than this many entries were applied since the last snapshot. */
+  readonly snapshotCount: number;
+  /** The number of entries to keep for slow followers. Default: `CATCH_UP.keepEntries`. */
+  readonly catchUpEntries?: number | undefined;
+  /** The memory that the raft log may use. */
+  readonly logLimitBytes: () => number;
+  readonly logger: Logger;
+  readonly freeze: () => FrozenStore;
+  /** The applied feature level. Raising it triggers a snapshot, which older programs cannot load. */
+  readonly featureLevel?: () => number;
+  /** The configuration as of the applied index. */
+  readonly confState: () => ConfState;
+  /** Writes the snapshot as it is encoded, and compacts the raft log that it covers. */
+  readonly save: (
+    index: number,
+    confState: ConfState,
+    state: AsyncIterable<Uint8Array>,
+    keep: typeof CATCH_UP,
+  ) => Promise<void>;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  /** Yields to the event loop. */
+  readonly yieldLoop: () => Promise<void>;
+  /** Called if a snapshot cannot be encoded or saved, which is fatal. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Decides when to take a snapshot, and takes at most one at a time. */
+export class Snapshots {
+  readonly encodeDurations: DurationHistogram = slowHistogram();
+  /** The time from freezing the store to a durable file. `encodeDurations` is the part without disk I/O. */
+  readonly saveDurations: DurationHistogram = slowHistogram();
+  readonly #deps: SnapshotsDeps;
+  #lastIndex: number;
+  /** The payload size of the entries applied since the last snapshot. */
+  #logBytes = 0;
+  /** The memory of the entries that the snapshot in progress will release. */
+  #coveredBytes = 0;
+  #stateBytes: number;
+  /** The feature level of the last snapshot. */
+  #featureLevel: number;
+  #taking: Promise<void> | null = null;
+
+  /**
+   * `lastIndex` and `stateBytes` describe the snapshot that the member started from, and are 0 without one.
+   */
+  constructor(deps: SnapshotsDeps, lastIndex: number, stateBytes: number) {
+    this.#deps = deps;
+    this.#lastIndex = lastIndex;
+    this.#stateBytes = stateBytes;
+    this.#featureLevel = this.#appliedLevel;
+  }
+
+  /** Counts applied entries and returns the size of their payloads. Call it with all entries, before `applied`. */
+  logged(entries: readonly Entry[]): number {
+    let sizeBytes = 0;
+    for (let i = 0; i < entries.length; i++) sizeBytes += entries[i]!.data?.length ?? 0;
+    this.#logBytes += sizeBytes;
+    return sizeBytes;
+  }
+
+  /**
+   * Whether a new entry of this size must wait for the snapshot in progress, because the raft log is at its memory
+   * limit. This backpressure also bounds the overwritten values that the snapshot keeps alive.
+   */
+  mustDelay(sizeBytes: number): boolean {
+    if (this.#taking === null || sizeBytes < DELAYED_BYTES) return false;
+    return this.#coveredBytes + this.#logBytes > this.#deps.logLimitBytes() * (1 - KEPT_RATIO);
+  }
+
+  /** Whether `mustDelay` holds for any of the entries in an append from the leader. */
+  mustDelayEntries(entries: readonly Entry[]): boolean {
+    return this.#taking !== null && entries.some(({ data }) => this.mustDelay(data?.length ?? 0));
+  }
+
+  /** Starts a snapshot if one is due. Call it with the last index after applying entries. */
+  applied(index: number): void {
+    if (this.#taking !== null || !this.#isDue(index)) return;
+    this.#deps.logger.info("start to snapshot", { applied: index, lastSnapshot: this.#lastIndex });
+    this.#coveredBytes = this.#memoryBytes(index);
+    this.#lastIndex = index;
+    this.#featureLevel = this.#appliedLevel;
+    this.#logBytes = 0;
+    const confState = this.#deps.confState();
+    this.#taking = this.#take(index, confState, this.#deps.freeze())
+      .catch(this.#deps.onFatal)
+      .finally(() => {
+        this.#taking = null;
+      });
+  }
+
+  /** Records a snapshot from the leader, which postpones the next local one. */
+  received(index: number): void {
+    this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
+    this.#lastIndex = Math.max(this.#lastIndex, index);
+    this.#featureLevel = this.#appliedLevel;
+    this.#logBytes = 0;
+  }
+
+  /** Resolves when no snapshot is in progress. */
+  async settle(): Promise<void> {
+    await this.#taking;
+  }
+
+  get #appliedLevel(): number {
+    return this.#deps.featureLevel?.() ?? 0;
+  }
+
+  /** Returns the memory of the entries from the last snapshot through `index`. */
+  #memoryBytes(index: number): number {
+    return this.#logBytes + ENTRY_BYTES * (index - this.#lastIndex);
+  }
+
+  #isDue(index: number): boolean {
+    const { snapshotCount, logLimitBytes } = this.#deps;
+    if (this.#appliedLevel > this.#featureLevel) return true;
+    const entryCount = index - this.#lastIndex;
+    if (entryCount > snapshotCount * MAX_STRETCH) return true;
+    return isSnapshotDue({
+      entryCount,
+      logBytes: this.#logBytes,
+      stateBytes: this.#stateBytes,
+      minEntries: snapshotCount + 1,
+      maxMemoryBytes: logLimitBytes() * TRIGGER_RATIO,
+    });
+  }
+
+  async #take(index: number, confState: ConfState, frozen: FrozenStore): Promise<void> {
+    const startMs = this.#deps.now();
+    let sizeBytes = 0;
+    const encode = async function* (this: Snapshots): AsyncGenerator<Uint8Array> {
+      let encodeMs = 0;
+      let resumedMs = this.#deps.now();
+      for await (const chunk of frozen.encode({ pause: this.#deps.yieldLoop, reuseBuffer: true })) {
+        encodeMs += this.#deps.now() - resumedMs;
+        sizeBytes += chunk.length;
+        yield chunk;
+        resumedMs = this.#deps.now();
+      }
+      this.encodeDurations.observe(encodeMs / 1_000);
+    };
+    try {
+      // The store was frozen during an apply, and the node accepts a snapshot only after that has finished.
+      await this.#deps.yieldLoop();
+      const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
+      const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
+      await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
+    } catch (error) {
+      if (!isSuperfluous(error)) throw error;
+      this.#deps.logger.info("dropped a snapshot", { raftIndex: index, reason: error.code });
+      return;
+    } finally {
+      frozen.close();
+    }
+    this.#stateBytes = sizeBytes;
+    this.saveDurations.observe((this.#deps.now() - startMs) / 1_000);
+    this.#deps.logger.info("saved snapshot", { raftIndex: index, sizeBytes });
+  }
+}
+
+/** Whether a newer snapshot has arrived from the leader, or the member is stopping. */
+function isSuperfluous(error: unknown): error is RaftError {
+  return error instanceof RaftError && (error.code === "E_SNAP_OUT_OF_DATE" || error.code === "E_STOPPED");
+}

@@ -1,0 +1,37 @@
+// The storage of a member: raft's stable storage plus fsync metrics, purging and a check for a deleted WAL.
+
+import type { SnapshotFiles, StableStorage } from "@kv/raft/node";
+import type { DiskStorage } from "@kv/wal";
+import type { ServerConfig } from "../config/config.ts";
+import type { DurationHistogram } from "../stats/metrics.ts";
+
+/** Holds a member's WAL and snapshots. A failed save is fatal: the raft node stops the member. */
+export interface MemberStorage extends StableStorage {
+  readonly fsyncDurations: DurationHistogram;
+  readonly snapshotFiles: SnapshotFiles;
+  /** Durably marks the WAL as a data format that older programs reject. */
+  readonly raiseFormat: DiskStorage["raiseFormat"];
+  /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
+  purge(limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">): Promise<readonly string[]>;
+  /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
+  hasLog(): Promise<boolean>;
+}
+
+/** Adapts the storage of `@kv/wal`. */
+export function diskStorage(
+  disk: DiskStorage,
+  fsyncDurations: DurationHistogram,
+  hasLog: () => Promise<boolean>,
+): MemberStorage {
+  return {
+    fsyncDurations,
+    hasLog,
+    snapshotFiles: disk.snapshotFiles,
+    save: (batch) => disk.save(batch),
+    saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
+    raiseFormat: (format) => disk.raiseFormat(format),
+    close: () => disk.close(),
+    purge: ({ maxSnapshots, maxWals }) =>
+      disk.purge({ maxSnapshots, maxSegments: maxWals }, { isSlow: true }),
+  };
+}

@@ -1,0 +1,158 @@
+// The cluster's side of --initial-cluster-state auto. The leader adds an empty member as a learner, after it has
+// removed the member whose disk was lost, if any. Each step can be repeated, also by another leader.
+
+import { ConfChangeType, type NodeId } from "@kv/raft";
+import { decideAdmission, type MemberView } from "./checks/decide-auto.ts";
+import { audit } from "../auth/audit-record.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
+import { newRequest } from "../entries/v2/request.ts";
+import type { Server } from "../api/server-api.ts";
+import { hashToken } from "./auto.ts";
+import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
+import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
+import { autoPromotePath } from "../cluster/cluster.ts";
+import { encodeMemberContext, newMember } from "../cluster/member.ts";
+
+export interface JoinCoordinatorDeps {
+  readonly server: Required<
+    Pick<Server, "readiness" | "readBarrier" | "removeMember" | "updateMember" | "raiseFeatureLevel">
+  >;
+  readonly config: ServerConfig;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly stack: RaftStack;
+}
+
+const wait = (reason: string): Admission => ({ outcome: "wait", reason });
+
+/** Handles join requests, one at a time. */
+export class JoinCoordinator {
+  readonly #deps: JoinCoordinatorDeps;
+  #isBusy = false;
+  /** The last joiner keeps its turn for a while, although it has not connected yet. */
+  #turn: { readonly id: NodeId; readonly untilMs: number } | null = null;
+
+  constructor(deps: JoinCoordinatorDeps) {
+    this.#deps = deps;
+  }
+
+  report(): MemberReport {
+    const { id, cluster, leadership } = this.#deps.stack;
+    const isAuto = this.#deps.config.initialClusterState === "auto";
+    return {
+      state: "member",
+      id,
+      clusterId: cluster.id,
+      members: cluster.members(),
+      isLeader: leadership.isOwn,
+      isAuto,
+    };
+  }
+
+  /** Admits the empty member that waits at `peerUrls` under `id`, and audits the change. Never rejects. */
+  async admit(id: string, peerUrls: readonly string[], request: object): Promise<Admission> {
+    const { config, stack } = this.#deps;
+    const { isAuto, isLeader, members } = this.report();
+    if (!isLeader) return wait("the leader has changed");
+    if (!this.#deps.server.readiness.isReady) return wait("the leader is still starting");
+    if (!isAuto) return wait("the leader does not run with --initial-cluster-state auto");
+    // Calling back proves that the URL is reachable, and that the member registered there has lost its data.
+    const { join, error = "another process responds" } = await probePeer(
+      { peerUrls },
+      "join",
+      slowLinkOptions(config),
+    );
+    if (join?.state !== "empty" || join.id !== id || join.peerUrls.join() !== peerUrls.join())
+      return wait(`the leader cannot reach this member at its peer URL: ${error}`);
+    if (join.tokenHash !== hashToken(config)) {
+      audit(request, { isDenied: true, details: { name: join.name, peerURLs: peerUrls } });
+      return wait("the leader has a different --initial-cluster-token");
+    }
+    if (this.#isBusy) return wait("another member is joining first");
+    this.#isBusy = true;
+    try {
+      await this.#deps.server.readBarrier();
+      if (stack.cluster.isRemoved(join.id)) return { outcome: "id-removed" };
+      if (stack.cluster.member(join.id) !== null) return { outcome: "admitted" };
+      // The callback proves nothing about a member that was added after it.
+      if (stack.cluster.members() !== members) return wait("the membership is changing");
+      return await this.#add(join, request);
+    } catch (failure) {
+      return wait(`the leader cannot change the membership: ${reasonOf(failure)}`);
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  async #add(joiner: EmptyReport, request: object): Promise<Admission> {
+    const { server, config, clock, logger, stack } = this.#deps;
+    const { cluster } = stack;
+    const members = this.#members();
+    const decision = decideAdmission(joiner, members);
+    if (decision.action === "wait") return wait(decision.reason);
+    const connected = members.filter(({ id, isConnected }) => isConnected && id !== stack.id);
+    const probes = await probePeers(connected, "join", slowLinkOptions(config));
+    const manual = probes.find(({ join }) => join === null || (join?.state === "member" && !join.isAuto));
+    if (manual !== undefined)
+      return wait(`member ${manual.peer.id} does not run with --initial-cluster-state auto`);
+
+    const { id, name, peerUrls } = joiner;
+    const { replaces } = decision;
+    const details = { name, peerURLs: peerUrls, adds: id, removes: replaces };
+    audit(request, { isRecorded: true, isUnknown: true, details });
+    const isReadReplica =
+      replaces !== null && cluster.learner(replaces) !== null && !cluster.awaitsPromotion(replaces);
+    // The record outlasts a failover between the removal and the addition.
+    if (isReadReplica) await this.#recordAutoPromote(id, false);
+    if (replaces !== null) {
+      await server.removeMember(replaces);
+      logger.notice("removed a member that has lost its data", {
+        code: "member-replaced",
+        member: replaces,
+        name,
+      });
+    }
+    // If an initial member lost its disk before it connected, the level can be raised only now.
+    await server.raiseFeatureLevel(1);
+    await this.#maybeUpdateOwnUrls(joiner);
+    const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
+    const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);
+    if (isVoter && isSlotTaken) await this.#recordAutoPromote(id, true);
+    const context = encodeMemberContext(newMember(id, peerUrls), { autoPromote: isVoter && !isSlotTaken });
+    await stack.membership.change(ConfChangeType.AddLearner, id, context);
+    audit(request, { isUnknown: false });
+    this.#turn = { id, untilMs: clock.now() + requestTimeoutMs(config) };
+    logger.notice("added a joining member as a learner", { code: "member-admitted", member: id, name });
+    return { outcome: "admitted" };
+  }
+
+  #members(): readonly MemberView[] {
+    const { id: own, cluster, transport } = this.#deps.stack;
+    return cluster.members().map(({ id, name, peerUrls, clientUrls }) => {
+      const isConnected = id === own || transport.activeSince(id) !== null;
+      const hasTurn = this.#turn?.id === id && this.#deps.clock.now() < this.#turn.untilMs;
+      const isCatchingUp = cluster.awaitsPromotion(id) && (isConnected || hasTurn);
+      return { id, name, peerUrls, clientUrls, isConnected, isCatchingUp };
+    });
+  }
+
+  async #recordAutoPromote(id: NodeId, autoPromote: boolean): Promise<void> {
+    const request = newRequest("PUT", autoPromotePath(id));
+    request.val = String(autoPromote);
+    await this.#deps.stack.proposals.propose(request);
+  }
+
+  /** A recovered member is registered with a placeholder or its previous URL, which the joiner cannot dial. */
+  async #maybeUpdateOwnUrls({ initialCluster }: EmptyReport): Promise<void> {
+    const { server, config, stack } = this.#deps;
+    const [self, ...others] = stack.cluster.members();
+    const urls = config.initialAdvertisePeerUrls;
+    if (self === undefined || others.length > 0 || urls.some((url) => self.peerUrls.includes(url))) return;
+    const isListed = urls.some((url) => `${initialCluster},`.includes(`=${url},`));
+    if (isListed || self.peerUrls[0] === NO_PEER_URLS[0]) await server.updateMember(self.id, urls);
+  }
+}
