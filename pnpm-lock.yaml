@@ -243,7 +243,7 @@ importers:
         specifier: workspace:^
         version: link:../rafthttp
       '@kv/server':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../server
       '@kv/wal':
         specifier: workspace:^
@@ -294,6 +294,27 @@ importers:
       '@node-rs/crc32':
         specifier: 1.10.8
         version: 1.10.8
+
+  testing:
+    devDependencies:
+      '@kv/client':
+        specifier: workspace:^
+        version: link:../packages/client
+      '@kv/raft':
+        specifier: workspace:^
+        version: link:../packages/raft
+      '@kv/rafthttp':
+        specifier: workspace:^
+        version: link:../packages/rafthttp
+      '@kv/store':
+        specifier: workspace:^
+        version: link:../packages/store
+      '@kv/wal':
+        specifier: workspace:^
+        version: link:../packages/wal
+      zod:
+        specifier: 'catalog:'
+        version: 4.6.7
 
 packages:
 

@@ -2,6 +2,7 @@ packages:
   - packages/*
   - apps/*
   - docs/api
+  - testing
 
 # Accept any installed pnpm 12 or later. The pin in package.json is for turbo and the bootstrap script.
 pmOnFail: ignore

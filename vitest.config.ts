@@ -25,7 +25,11 @@ export const SUITES = {
   "quick:unit": { include: [UNIT_TESTS], exclude: ISOLATED, isolate: false, ...UNIT },
   "quick:isolated": { include: ISOLATED, ...UNIT },
   "quick:repo": {
-    include: ["scripts/{api,checks,release,support}/**/*.test.mjs", "bench/*.test.ts"],
+    include: [
+      "scripts/{api,checks,ci,release}/**/*.test.mjs",
+      "testing/support/*.test.mjs",
+      "bench/*.test.ts",
+    ],
     ...UNIT,
   },
   "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
@@ -34,14 +38,14 @@ export const SUITES = {
   "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },
   "ci:browser": { include: ["apps/*/test/browser/**/*.test.ts"], ...PROCESS },
   "ci:e2e": { include: ["scripts/e2e/**/*.test.mjs"], ...PROCESS },
-  "ci:packages": { include: ["packages/*/test/**/*.test.ts"], ...PROCESS },
+  "ci:packages": { include: ["{packages/*,testing}/test/**/*.test.ts"], ...PROCESS },
 };
 
 export default defineConfig({
   resolve: { conditions },
   ssr: { resolve: { conditions, externalConditions: conditions } },
   test: {
-    setupFiles: [join(import.meta.dirname, "scripts/support/random-inputs.mjs")],
+    setupFiles: [join(import.meta.dirname, "testing/support/random-inputs.mjs")],
     projects: Object.entries(SUITES).map(([name, suite]) => ({
       extends: true as const,
       test: { name, ...suite },

@@ -3,10 +3,10 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePorts, nextHost } from "../apps/kvd/test/harness/addresses.ts";
-import { getJson } from "../apps/kvd/test/harness/keys.ts";
-import { ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
-import { until } from "../apps/kvd/test/harness/until.ts";
+import { freePorts, nextHost } from "../testing/harness/addresses.ts";
+import { getJson } from "../testing/harness/keys.ts";
+import { ServerProcess } from "../testing/harness/server-process.ts";
+import { until } from "../testing/harness/until.ts";
 import { pinned } from "./pinned.ts";
 import { commandOf } from "./programs.ts";
 import type { Cluster, ServerMember, ServerOptions } from "./server.ts";

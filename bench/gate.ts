@@ -2,8 +2,8 @@
 // write to that key starts the load on all of them simultaneously.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { getJson, put } from "../apps/kvd/test/harness/keys.ts";
-import { until } from "../apps/kvd/test/harness/until.ts";
+import { getJson, put } from "../testing/harness/keys.ts";
+import { until } from "../testing/harness/until.ts";
 import { keyWriter } from "./key-writer.ts";
 
 /** The barrier of one sample. */

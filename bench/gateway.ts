@@ -4,7 +4,7 @@
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { startEtcd, TestGateway } from "../apps/kvd/test/harness/gateway.ts";
+import { startEtcd, TestGateway } from "../testing/harness/gateway.ts";
 import { EtcdClient } from "../packages/gateway/src/etcd/client.ts";
 import { median } from "./median.ts";
 import { fill } from "./operations.ts";

@@ -2,7 +2,7 @@
 
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
+import { ServerProcess } from "../testing/harness/server-process.ts";
 import { residentBytes } from "./cpu-time.ts";
 import { keyWriter } from "./key-writer.ts";
 import { VALUE } from "./operations.ts";

@@ -1,6 +1,6 @@
 // Defines the operations and the keys they need. The requests themselves are in load.lua.
 
-import { keys } from "../apps/kvd/test/harness/keys.ts";
+import { keys } from "../testing/harness/keys.ts";
 import { keyWriter } from "./key-writer.ts";
 import { PEERS, type Program } from "./programs.ts";
 

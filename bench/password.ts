@@ -1,7 +1,7 @@
 // Enables v2 authentication for the operations that send a password.
 
-import { keys } from "../apps/kvd/test/harness/keys.ts";
-import { until } from "../apps/kvd/test/harness/until.ts";
+import { keys } from "../testing/harness/keys.ts";
+import { until } from "../testing/harness/until.ts";
 import { GATE_PATH } from "./gate.ts";
 import { LightClient } from "./light-client.ts";
 import { SMALL } from "./operations.ts";

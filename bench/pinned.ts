@@ -1,4 +1,4 @@
-import type { Command } from "../apps/kvd/test/harness/server-process.ts";
+import type { Command } from "../testing/harness/server-process.ts";
 
 /** Wraps a command in taskset. If `cpus` is null, returns it unchanged. */
 export function pinned(cpus: string | null, command: Command): Command {

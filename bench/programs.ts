@@ -1,8 +1,8 @@
 // Names the programs under test, and detects which peers are installed.
 
 import process from "node:process";
-import { outputOf } from "../apps/kvd/test/harness/programs.ts";
-import type { Command } from "../apps/kvd/test/harness/server-process.ts";
+import { outputOf } from "../testing/harness/programs.ts";
+import type { Command } from "../testing/harness/server-process.ts";
 
 /** `etcd` is etcd's v2 API, and `etcd3` is its gRPC API. */
 export const PEERS = ["etcd", "etcd3", "consul"] as const;

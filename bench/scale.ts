@@ -5,7 +5,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { keys } from "../apps/kvd/test/harness/keys.ts";
+import { keys } from "../testing/harness/keys.ts";
 import { alternate, type Ratio } from "./api-ratios.ts";
 import { LightClient } from "./light-client.ts";
 import { VALUE } from "./operations.ts";

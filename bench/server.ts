@@ -1,6 +1,6 @@
 // The types that the scenarios and the server launchers share.
 
-import type { ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
+import type { ServerProcess } from "../testing/harness/server-process.ts";
 import type { Peer, Program } from "./programs.ts";
 
 /** One process of a server. */

@@ -2,11 +2,11 @@
 
 import { join } from "node:path";
 import process from "node:process";
-import { freePorts, nextHost } from "../apps/kvd/test/harness/addresses.ts";
-import { getJson, request } from "../apps/kvd/test/harness/keys.ts";
-import { initialCluster, newMember } from "../apps/kvd/test/harness/member.ts";
-import { serverCommand, ServerProcess } from "../apps/kvd/test/harness/server-process.ts";
-import { until } from "../apps/kvd/test/harness/until.ts";
+import { freePorts, nextHost } from "../testing/harness/addresses.ts";
+import { getJson, request } from "../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../testing/harness/member.ts";
+import { serverCommand, ServerProcess } from "../testing/harness/server-process.ts";
+import { until } from "../testing/harness/until.ts";
 import { startConsul } from "./consul.ts";
 import { pinned } from "./pinned.ts";
 import { commandOf, type Program } from "./programs.ts";

@@ -2,7 +2,7 @@
 
 import { connect, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { until } from "../apps/kvd/test/harness/until.ts";
+import { until } from "../testing/harness/until.ts";
 import { cpuSeconds } from "./cpu-time.ts";
 import { LightClient } from "./light-client.ts";
 import { median } from "./median.ts";

@@ -3,8 +3,8 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePorts, nextHost } from "../apps/kvd/test/harness/addresses.ts";
-import { makeCa, makeCertificate, type CertificateFiles } from "../apps/kvd/test/harness/certificates.ts";
+import { freePorts, nextHost } from "../testing/harness/addresses.ts";
+import { makeCa, makeCertificate, type CertificateFiles } from "../testing/harness/certificates.ts";
 
 /** An unused address and a P-256 certificate for it. */
 export interface TlsListener extends CertificateFiles {

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { put } from "../apps/kvd/test/harness/keys.ts";
+import { put } from "../testing/harness/keys.ts";
 import { cpuSeconds, residentBytes } from "./cpu-time.ts";
 import { allWaiting, untilWatchers } from "./gate.ts";
 import { median } from "./median.ts";

@@ -12,8 +12,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePort } from "../support/free-port.mjs";
-import { memberFlags } from "../support/member-flags.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
+import { memberFlags } from "../../testing/support/member-flags.mjs";
 
 const SNAPSHOT_COUNT = 40;
 const CENTURY_SECONDS = 100 * 365 * 86_400;

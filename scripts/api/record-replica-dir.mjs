@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
-import { freePort } from "../support/free-port.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
 
 const [release, library] = process.argv.slice(2);
 if (library === undefined) throw new Error("usage: record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS");

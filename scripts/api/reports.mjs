@@ -72,7 +72,7 @@ export function writeReports(folder, reports) {
     writeFileSync(join(folder, specifier.slice("@kv/".length).replaceAll("/", ".") + EXTENSION), text);
 }
 
-/** Returns the entry points of the packages in `root`, with the paths of their build output. */
+/** Returns the public entry points of the packages in `root`, with the paths of their build output. */
 function entryPoints(root) {
   return globSync("packages/*/package.json", { cwd: root })
     .toSorted()
@@ -80,7 +80,7 @@ function entryPoints(root) {
       const manifest = join(root, file);
       const { name, exports } = JSON.parse(readFileSync(manifest, "utf8"));
       return Object.entries(exports)
-        .filter(([, target]) => target.types !== undefined)
+        .filter(([subpath, target]) => target.types !== undefined && !subpath.startsWith("./internal"))
         .map(([subpath, target]) => ({
           specifier: name + subpath.slice(1),
           manifest,

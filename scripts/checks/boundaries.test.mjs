@@ -115,6 +115,15 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
     }
   });
 
+  test("pins each installed package whose internal entry point it imports", () => {
+    const installed = { ...manifest.dependencies, ...manifest.peerDependencies };
+    const unpinned = sourceImports(folder)
+      .flatMap(({ specifier }) => /^(@kv\/\w+)\/internal\b/.exec(specifier)?.[1] ?? [])
+      .filter((name) => name in installed && installed[name] !== "workspace:*");
+
+    expect(unpinned).toStrictEqual([]);
+  });
+
   test("imports only allowed modules", () => {
     const wrong = sourceImports(folder).filter(
       ({ file, specifier }) => !isAllowed(specifier, manifest.name, rowOf(file, allowed)),
@@ -124,40 +133,30 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   });
 });
 
-test("the server's folders have no run-time import cycle", () => {
-  const graph = folderGraph(join(ROOT, "packages/server"));
+describe("the server's layout", () => {
+  const folder = join(ROOT, "packages/server");
+  const entryPoints = ["index.ts", "internal", "deprecated.ts", "server.ts"];
+  const page = readFileSync(join(ROOT, "docs/internals/architecture.md"), "utf8");
+  const table = /^## Server layout\n[^#]*/m.exec(page)[0];
+  const order = [...entryPoints, ...Array.from(table.matchAll(/^\| `(\w+)`/gm), ([, name]) => name)];
+  const rank = (path) => order.indexOf(path.split("/")[1]);
 
-  expect(graph.get("replica")).toContain("apply");
-  expect(findCycle(graph)).toBeNull();
+  test("has only the entry points and the folders of the architecture page", () => {
+    const names = globSync("*", { cwd: join(folder, "src") }).filter(
+      (name) => !/\.test\.|^testing$/.test(name),
+    );
+
+    expect(new Set(names)).toStrictEqual(new Set(order));
+  });
+
+  test("imports code and types only from folders further down that page's table", () => {
+    const upward = sourceImports(folder)
+      .filter(({ file, specifier }) => specifier.startsWith(".") && !file.includes("/testing/"))
+      .filter(({ file, specifier }) => rank(posix.join(posix.dirname(file), specifier)) < rank(file));
+
+    expect(upward).toStrictEqual([]);
+  });
 });
-
-test("the cycle check finds an indirect cycle", () => {
-  const graph = new Map(Object.entries({ a: ["b"], b: ["e", "c"], c: ["d"], d: ["b"] }));
-
-  expect(findCycle(graph)).toStrictEqual(["b", "c", "d", "b"]);
-});
-
-/** Maps each folder or file directly in `src` to the others that it imports at run time. */
-function folderGraph(folder) {
-  const graph = new Map();
-  for (const { file, specifier, isTypeOnly } of sourceImports(folder)) {
-    if (isTypeOnly || !specifier.startsWith(".") || file.includes("/testing/")) continue;
-    const [from, to] = [file, posix.join(posix.dirname(file), specifier)].map((path) => path.split("/")[1]);
-    if (from !== to) graph.set(from, (graph.get(from) ?? new Set()).add(to));
-  }
-  return graph;
-}
-
-/** Returns the nodes along a cycle, or null if there is none. */
-function findCycle(graph, path = [], acyclic = new Set()) {
-  for (const node of path.length === 0 ? graph.keys() : (graph.get(path.at(-1)) ?? [])) {
-    if (path.includes(node)) return [...path.slice(path.indexOf(node)), node];
-    const cycle = acyclic.has(node) ? null : findCycle(graph, [...path, node], acyclic);
-    if (cycle !== null) return cycle;
-    acyclic.add(node);
-  }
-  return null;
-}
 
 /** Returns every import in the non-test sources, with the importing file. */
 function sourceImports(folder) {
@@ -170,10 +169,9 @@ function sourceImports(folder) {
       /(?:^|\n)\s*(?:import|export)\b[^;"]*?\bfrom\s+"([^"]+)"|\bimport\(\s*"([^"]+)"/g,
     );
     const bare = source.matchAll(/(?:^|\n)import\s+"([^"]+)"/g);
-    return [...found, ...bare].map(([statement, specifier, dynamic]) => ({
+    return [...found, ...bare].map(([, specifier, dynamic]) => ({
       file,
       specifier: specifier ?? dynamic,
-      isTypeOnly: /^\s*(?:import|export) type\b/.test(statement),
     }));
   });
 }

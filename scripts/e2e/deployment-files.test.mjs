@@ -9,9 +9,9 @@ import process from "node:process";
 import { promisify } from "node:util";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
-import { ServerProcess } from "../../apps/kvd/test/harness/server-process.ts";
+import { ServerProcess } from "../../testing/harness/server-process.ts";
 import { ROOT } from "../checks/documents.mjs";
-import { freePort } from "../support/free-port.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
 
 const read = (path) => readFileSync(join(ROOT, "contrib", path), "utf8");
 const resources = ["cluster", "backup", "restore"]

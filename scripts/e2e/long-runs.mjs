@@ -20,9 +20,9 @@ const RUNS = {
   sweeps: `KV_CASES=long ${vitest("apps/kvd/test/process/memory")}`,
   simulator: `pnpm --filter @kv/raft run sim ${seeds(SIMULATOR_SEEDS)}`,
   mutations: "pnpm --filter @kv/raft run test:mutations",
-  "member-simulator": `pnpm --filter @kv/server run sim ${seeds(MEMBER_SEEDS)}`,
-  "client-simulator": `pnpm --filter @kv/server run sim --client ${seeds(CLIENT_SEEDS)}`,
-  "member-mutations": "pnpm --filter @kv/server run test:mutations",
+  "member-simulator": `pnpm --filter kv-testing run sim ${seeds(MEMBER_SEEDS)}`,
+  "client-simulator": `pnpm --filter kv-testing run sim --client ${seeds(CLIENT_SEEDS)}`,
+  "member-mutations": "pnpm --filter kv-testing run test:mutations",
   "http-fuzz": "pnpm --filter @kv/server run fuzz:http",
 };
 

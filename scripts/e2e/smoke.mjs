@@ -10,8 +10,8 @@ import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { freePort } from "../support/free-port.mjs";
-import { memberFlags } from "../support/member-flags.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
+import { memberFlags } from "../../testing/support/member-flags.mjs";
 
 const ROOT = join(fileURLToPath(import.meta.url), "../../..");
 const START_TIMEOUT_MS = 300_000; // the first start installs and builds

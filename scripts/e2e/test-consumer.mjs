@@ -21,7 +21,7 @@ import {
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import process from "node:process";
-import { freePort } from "../support/free-port.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
 import { packAll, unexpectedFiles } from "../release/packed-files.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../..");

@@ -21,8 +21,8 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { freePort } from "../support/free-port.mjs";
-import { memberFlags } from "../support/member-flags.mjs";
+import { freePort } from "../../testing/support/free-port.mjs";
+import { memberFlags } from "../../testing/support/member-flags.mjs";
 import { filesOf } from "../release/packed-files.mjs";
 import { EXAMPLES, runExample } from "./client-examples.mjs";
 

@@ -8,7 +8,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 import { Client } from "../src/client.ts";
 import { keyRefresher } from "../src/recipes/key-refresher.ts";
 

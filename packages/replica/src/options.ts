@@ -2,7 +2,8 @@
 
 import type { ReplicatedMachine } from "@kv/raft/replica";
 import { parsePeerUrl } from "@kv/rafthttp";
-import { warningsOnly, type Logger } from "@kv/server";
+import type { Logger } from "@kv/server";
+import { warningsOnly } from "@kv/server/internal";
 import { z } from "zod";
 import { StartError } from "./errors.ts";
 

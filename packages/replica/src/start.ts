@@ -4,7 +4,7 @@
 import type { WaitOptions } from "@kv/raft/node";
 import { readMembership, type AnyMachine, type Replica } from "@kv/raft/replica";
 import type { HttpHandler } from "@kv/rafthttp";
-import { kvEngine } from "@kv/server";
+import { kvEngine } from "@kv/server/internal";
 import { lockDirectory, nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
 import { writeBackup } from "./backup.ts";
 import { connect } from "./connect.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { warningsOnly } from "@kv/server";
 import { onTestFinished } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 import { startReplica, type AnyMachine, type DurableReplica, type StartOptions } from "../src/index.ts";
 
 /** Leaves time for elections on a loaded machine. */

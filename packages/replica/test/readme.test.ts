@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 
 const README = readFileSync(new URL("../README.md", import.meta.url), "utf8");
 const [MACHINE = "", SERVER = ""] = [...README.matchAll(/```js\n([^]*?)```/g)].map(([, code]) => code);

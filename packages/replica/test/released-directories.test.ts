@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 import { startReplica } from "../src/index.ts";
 import { Ledger, PATIENT, Site } from "./cluster.test.support.ts";
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { checkMachine } from "@kv/raft/testing";
 import { expect, test } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 import { SqliteMachine, type Statement } from "../examples/sqlite.mjs";
 import { Site } from "./cluster.test.support.ts";
 

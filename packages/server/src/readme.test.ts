@@ -7,7 +7,7 @@ import { createServer as createHttpServer } from "node:http";
 import { stripTypeScriptTypes } from "node:module";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freePort } from "../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../testing/support/free-port.mjs";
 import { createServer, requestListener } from "./index.ts";
 import { temporaryDirectory } from "./server.test.support.ts";
 

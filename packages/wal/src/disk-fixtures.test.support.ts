@@ -3,7 +3,7 @@
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
-import { unpackArchive } from "../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../testing/support/unpack-archive.mjs";
 
 const FIXTURES =
   process.env["KV_FIXTURES"] ?? path.join(import.meta.dirname, "../../../conformance/fixtures");

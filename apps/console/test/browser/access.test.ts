@@ -4,8 +4,8 @@ import { createServer, request as requestTo } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { kvctl } from "../../../kvd/test/harness/kvctl.ts";
-import { initialCluster, newMember, startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { kvctl } from "../../../../testing/harness/kvctl.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
 

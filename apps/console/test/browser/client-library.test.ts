@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { rolldown } from "rolldown";
 import { expect, onTestFinished, test } from "vitest";
-import { startCluster } from "../../../kvd/test/harness/cluster.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 
 const path = findBrowser();

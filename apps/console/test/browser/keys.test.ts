@@ -4,7 +4,7 @@ import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { startSingle, type Member } from "../../../../testing/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
 

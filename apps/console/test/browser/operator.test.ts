@@ -2,8 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../kvd/test/harness/cluster.ts";
-import type { Member } from "../../../kvd/test/harness/member.ts";
+import { startCluster, type TestCluster } from "../../../../testing/harness/cluster.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
 

@@ -2,7 +2,7 @@
 
 import type { Locator, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startSingle, type Member } from "../../../kvd/test/harness/member.ts";
+import { startSingle, type Member } from "../../../../testing/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
 

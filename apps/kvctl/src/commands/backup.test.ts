@@ -2,7 +2,7 @@ import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 

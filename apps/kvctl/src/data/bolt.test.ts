@@ -1,7 +1,7 @@
 import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { readBolt } from "./bolt.ts";
 import { recordingArchive, temporaryDirectory } from "./data.test.support.ts";
 import { readV3Database } from "./v3-database.ts";

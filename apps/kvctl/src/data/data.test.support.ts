@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { ConfChangeType, EntryType } from "@kv/raft";
 import { encodeConfChange, parseNodeId } from "@kv/raft/codec";
 import { nodeFileSystem, pathsOf, Wal } from "@kv/wal";
-import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 

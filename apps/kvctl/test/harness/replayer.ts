@@ -2,7 +2,7 @@
 
 import net from "node:net";
 import { vi } from "vitest";
-import { freePort } from "../../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../../testing/support/free-port.mjs";
 
 export interface Case {
   readonly name: string;

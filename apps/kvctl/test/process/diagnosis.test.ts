@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { freePort } from "../../../../scripts/support/free-port.mjs";
+import { freePort } from "../../../../testing/support/free-port.mjs";
 import { serve, start } from "../harness/kvctl-process.ts";
 
 const UNAVAILABLE = "client: etcd cluster is unavailable or misconfigured";

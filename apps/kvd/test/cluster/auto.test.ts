@@ -3,12 +3,12 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { TestCluster } from "../harness/cluster.ts";
-import { kvctl } from "../harness/kvctl.ts";
-import { initialCluster, newMember, startSingle, type Member } from "../harness/member.ts";
-import { memberIds } from "../harness/members.ts";
-import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
-import { until } from "../harness/until.ts";
+import { TestCluster } from "../../../../testing/harness/cluster.ts";
+import { kvctl } from "../../../../testing/harness/kvctl.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
+import { memberIds } from "../../../../testing/harness/members.ts";
+import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const AUTO = ["--initial-cluster-state=auto", "--feature-level=1"];
 

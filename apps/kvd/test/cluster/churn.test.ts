@@ -1,13 +1,13 @@
 // Replaces every member of a five-member cluster, and changes peer URLs, under a write load.
 
 import { expect, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { join, leave, treeAt } from "../harness/cluster.ts";
-import { put } from "../harness/keys.ts";
-import { memberIds, updatePeerUrl } from "../harness/members.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { WriteLoad } from "../harness/write-load.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { join, leave, treeAt } from "../../../../testing/harness/cluster.ts";
+import { put } from "../../../../testing/harness/keys.ts";
+import { memberIds, updatePeerUrl } from "../../../../testing/harness/members.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const SIZE = 5;
 const TIMEOUT_MS = 180_000;

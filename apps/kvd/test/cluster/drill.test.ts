@@ -3,12 +3,12 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { kvctl, settingsIn } from "../harness/kvctl.ts";
-import { initialCluster, newMember, type Member } from "../harness/member.ts";
-import { scrape } from "../harness/prometheus.ts";
-import { until } from "../harness/until.ts";
-import { WriteLoad } from "../harness/write-load.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { kvctl, settingsIn } from "../../../../testing/harness/kvctl.ts";
+import { initialCluster, newMember, type Member } from "../../../../testing/harness/member.ts";
+import { scrape } from "../../../../testing/harness/prometheus.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const ROOT = ["-u", "root:secret"];
 const LAST_BACKUP = "kv_backup_last_success_timestamp_seconds";

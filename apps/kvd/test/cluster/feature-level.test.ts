@@ -5,11 +5,11 @@ import { join as joinPath } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { join, startCluster } from "../harness/cluster.ts";
-import { get, getJson, postJson } from "../harness/keys.ts";
-import { Member, newMember, startSingle } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+import { join, startCluster } from "../../../../testing/harness/cluster.ts";
+import { get, getJson, postJson } from "../../../../testing/harness/keys.ts";
+import { Member, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const KVCTL = fileURLToPath(new URL("../../../kvctl/dist/main.js", import.meta.url));
 const TXN = { writes: [{ op: "set", key: "/t", value: "1" }] };

@@ -1,9 +1,9 @@
 // Transactions and leases on real processes. The member simulator covers timing and the rarer faults.
 
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { getJson, keys, postJson } from "../harness/keys.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { getJson, keys, postJson } from "../../../../testing/harness/keys.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const FLAGS = ["--feature-level=1", "--snapshot-count=10"];
 

@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { keys, put } from "../harness/keys.ts";
-import { kvctl, runKvctl, settingsIn } from "../harness/kvctl.ts";
-import { newMember, startSingle, type Member } from "../harness/member.ts";
-import { scrape } from "../harness/prometheus.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import { kvctl, runKvctl, settingsIn } from "../../../../testing/harness/kvctl.ts";
+import { newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
+import { scrape } from "../../../../testing/harness/prometheus.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** Changes a value in a stopped member's snapshot and keeps the checksum valid, as a bug or bad RAM would. */
 async function corruptSnapshot(member: Member, from: string, to: string): Promise<void> {

@@ -3,12 +3,12 @@
 import { rm, stat } from "node:fs/promises";
 import { nodeFileSystem, Wal } from "@kv/wal";
 import { expect, test } from "vitest";
-import { join, leave, startCluster, TestCluster } from "../harness/cluster.ts";
-import { get, getJson, postJson, put, request } from "../harness/keys.ts";
-import { initialCluster, newMember, startSingle, type Member } from "../harness/member.ts";
-import { addMember, memberIds, removeMember } from "../harness/members.ts";
-import { Relay } from "../harness/relay.ts";
-import { until } from "../harness/until.ts";
+import { join, leave, startCluster, TestCluster } from "../../../../testing/harness/cluster.ts";
+import { get, getJson, postJson, put, request } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
+import { addMember, memberIds, removeMember } from "../../../../testing/harness/members.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 interface Members {
   readonly members: readonly { readonly id: string; readonly name: string }[];

@@ -4,10 +4,10 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { get, keys, put } from "../harness/keys.ts";
-import type { Member } from "../harness/member.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** The number of entries kept after compaction. A follower that lags further needs a snapshot. */
 const CATCH_UP_ENTRIES = 5_000;

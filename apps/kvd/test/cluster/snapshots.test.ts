@@ -4,11 +4,11 @@
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { TestCluster } from "../harness/cluster.ts";
-import { keys, put } from "../harness/keys.ts";
-import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
-import { Relay } from "../harness/relay.ts";
-import { until } from "../harness/until.ts";
+import { TestCluster } from "../../../../testing/harness/cluster.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, Member, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const VALUE_BYTES = 500_000;
 const KEY_COUNT = 16;

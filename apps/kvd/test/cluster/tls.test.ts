@@ -15,19 +15,19 @@ import { connect } from "node:tls";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { Client } from "@kv/client";
-import { freePorts, nextHost } from "../harness/addresses.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
 import {
   makeCa,
   makeCertificate,
   makeIntermediate,
   makeSelfSigned,
   renewCa,
-} from "../harness/certificates.ts";
-import type { CertificateFiles } from "../harness/certificates.ts";
-import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
-import { serverCommand, ServerProcess } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+} from "../../../../testing/harness/certificates.ts";
+import type { CertificateFiles } from "../../../../testing/harness/certificates.ts";
+import { initialCluster, Member, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
+import { serverCommand, ServerProcess } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 const hasOpenssl = isInstalled("openssl", ["version"]);

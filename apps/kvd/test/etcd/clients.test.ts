@@ -1,9 +1,9 @@
 // Runs unmodified etcd clients against kvd: Debian's etcdctl and python3-etcd.
 
 import { describe, expect, test } from "vitest";
-import { get } from "../harness/keys.ts";
-import { startSingle } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
+import { get } from "../../../../testing/harness/keys.ts";
+import { startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
 const PYTHON = "/usr/bin/python3";
 const V2 = { ETCDCTL_API: "2" };

@@ -6,10 +6,10 @@ import { join } from "node:path";
 import process from "node:process";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { initialCluster, newMember, startSingle } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { isInstalled } from "../harness/programs.ts";
-import type { Command } from "../harness/server-process.ts";
+import { initialCluster, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import type { Command } from "../../../../testing/harness/server-process.ts";
 
 const ETCD: Command = ["etcd", "--enable-v2=true"];
 const DIFF = join(import.meta.dirname, "../../../../conformance/diff.mjs");

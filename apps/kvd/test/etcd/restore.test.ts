@@ -2,10 +2,10 @@
 
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { get, put } from "../harness/keys.ts";
-import { kvctl } from "../harness/kvctl.ts";
-import { initialCluster, newMember, startSingle } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
+import { get, put } from "../../../../testing/harness/keys.ts";
+import { kvctl } from "../../../../testing/harness/kvctl.ts";
+import { initialCluster, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
 const hasEtcd = isInstalled("etcd", ["--enable-v2=true", "--version"]) && isInstalled("etcdctl", ["version"]);
 

@@ -4,14 +4,14 @@
 import { cp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "../harness/event-stream.ts";
-import { startEtcd, TestGateway } from "../harness/gateway.ts";
-import { get, keys, put, request } from "../harness/keys.ts";
-import { initialCluster, IS_PUBLISHED } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
-import { Relay } from "../harness/relay.ts";
-import { until } from "../harness/until.ts";
+import { EventStream } from "../../../../testing/harness/event-stream.ts";
+import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, keys, put, request } from "../../../../testing/harness/keys.ts";
+import { initialCluster, IS_PUBLISHED } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
 

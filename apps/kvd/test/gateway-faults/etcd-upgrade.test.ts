@@ -6,12 +6,19 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
-import { get, keys, put } from "../harness/keys.ts";
-import { Member } from "../harness/member.ts";
-import { kvctlWithStderr, etcdWithV2, hasEtcd, kvctl, autoDispose, v3 } from "../harness/migration.ts";
-import { serverCommand } from "../harness/server-process.ts";
-import type { Command } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import { Member } from "../../../../testing/harness/member.ts";
+import {
+  kvctlWithStderr,
+  etcdWithV2,
+  hasEtcd,
+  kvctl,
+  autoDispose,
+  v3,
+} from "../../../../testing/harness/migration.ts";
+import { serverCommand } from "../../../../testing/harness/server-process.ts";
+import type { Command } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const [ETCD_35 = ""] = (process.env["KV_NEWER_ETCD"] ?? "").split(":");
 

@@ -3,13 +3,13 @@
 
 import process from "node:process";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "../harness/event-stream.ts";
-import { startEtcd, TestGateway } from "../harness/gateway.ts";
-import { getJson } from "../harness/keys.ts";
-import { IS_PUBLISHED, Member } from "../harness/member.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
-import { WriteLoad } from "../harness/write-load.ts";
+import { EventStream } from "../../../../testing/harness/event-stream.ts";
+import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { getJson } from "../../../../testing/harness/keys.ts";
+import { IS_PUBLISHED, Member } from "../../../../testing/harness/member.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
 /** Colon-separated paths of newer etcd binaries, in upgrade order. */

@@ -4,11 +4,11 @@
 import { checkLinearizable } from "@kv/raft/sim";
 import type { RegisterOperation } from "@kv/raft/sim";
 import { expect, test } from "vitest";
-import { startEtcd, TestGateway } from "../harness/gateway.ts";
-import { keys } from "../harness/keys.ts";
-import { IS_PUBLISHED } from "../harness/member.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { Relay } from "../harness/relay.ts";
+import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { keys } from "../../../../testing/harness/keys.ts";
+import { IS_PUBLISHED } from "../../../../testing/harness/member.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
 const CLIENTS = 6;

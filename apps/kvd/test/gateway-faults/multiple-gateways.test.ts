@@ -1,12 +1,12 @@
 // Tests several gateways on one cluster: write visibility, lost updates, and key expiry under clock skew.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { EventStream } from "../harness/event-stream.ts";
-import { startEtcd } from "../harness/gateway.ts";
-import { startInProcessGateway } from "../harness/in-process-gateway.ts";
-import { get, keys, put } from "../harness/keys.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+import { EventStream } from "../../../../testing/harness/event-stream.ts";
+import { startEtcd } from "../../../../testing/harness/gateway.ts";
+import { startInProcessGateway } from "../in-process-gateway.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]);
 

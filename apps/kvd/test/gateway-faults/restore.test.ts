@@ -4,11 +4,18 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { keys, put } from "../harness/keys.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { asRoot, etcdWithV2, hasEtcd, kvctl, autoDispose, v3 } from "../harness/migration.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import {
+  asRoot,
+  etcdWithV2,
+  hasEtcd,
+  kvctl,
+  autoDispose,
+  v3,
+} from "../../../../testing/harness/migration.ts";
 
 const PREFIX = "/old";
 

@@ -4,9 +4,9 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { get, put } from "../harness/keys.ts";
-import type { Member } from "../harness/member.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, put } from "../../../../testing/harness/keys.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
 import {
   asRoot,
   etcdWithV2,
@@ -16,8 +16,8 @@ import {
   autoDispose,
   v3,
   splitProxy,
-} from "../harness/migration.ts";
-import { until } from "../harness/until.ts";
+} from "../../../../testing/harness/migration.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** Longer than `to-v2` is willing to block clients. */
 const TOO_LONG_MS = 6_500;

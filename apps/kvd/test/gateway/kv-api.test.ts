@@ -1,9 +1,9 @@
 // Tests the /kv/ API of `kvd --gateway` against a real etcd 3.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startEtcd, TestGateway } from "../harness/gateway.ts";
-import { getJson, put } from "../harness/keys.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
+import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { getJson, put } from "../../../../testing/harness/keys.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
 const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
 

@@ -5,8 +5,15 @@
 import process from "node:process";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { keys, put } from "../harness/keys.ts";
-import { compact, etcdWithV2, hasEtcd, kvctl, newGateway, v3 } from "../harness/migration.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import {
+  compact,
+  etcdWithV2,
+  hasEtcd,
+  kvctl,
+  newGateway,
+  v3,
+} from "../../../../testing/harness/migration.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 1);
 const STEP_COUNT = 30;

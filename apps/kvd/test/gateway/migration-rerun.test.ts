@@ -4,8 +4,8 @@
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { get, keys, put } from "../harness/keys.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
 import {
   kvctlWithStderr,
   asRoot,
@@ -20,8 +20,8 @@ import {
   autoDispose,
   v3,
   splitProxy,
-} from "../harness/migration.ts";
-import { until } from "../harness/until.ts";
+} from "../../../../testing/harness/migration.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 describe.skipIf(!hasEtcd)("repeated migration", () => {
   test("to-v2 fails only if users were changed through gateways", async () => {

@@ -5,9 +5,9 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import process from "node:process";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { get, keys, put, request } from "../harness/keys.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, keys, put, request } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
 import {
   kvctlWithStderr,
   etcdWithV2,
@@ -21,9 +21,9 @@ import {
   autoDispose,
   v3,
   splitProxy,
-} from "../harness/migration.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+} from "../../../../testing/harness/migration.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** Requires `script` from util-linux. */
 const hasTerminal = isInstalled("script", ["-qec", "true", "/dev/null"]);

@@ -3,9 +3,9 @@
 import { readFileSync } from "node:fs";
 import { Agent, request } from "undici";
 import { expect, onTestFinished, test } from "vitest";
-import { makeCa, makeCertificate, type CertificateFiles } from "../harness/certificates.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import { isInstalled } from "../harness/programs.ts";
+import { makeCa, makeCertificate, type CertificateFiles } from "../../../../testing/harness/certificates.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
 
 const CLIENT_ONLY = ["extendedKeyUsage=clientAuth"];
 

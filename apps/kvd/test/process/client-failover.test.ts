@@ -2,9 +2,9 @@
 
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { get } from "../harness/keys.ts";
-import { initialCluster } from "../harness/member.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { get } from "../../../../testing/harness/keys.ts";
+import { initialCluster } from "../../../../testing/harness/member.ts";
 
 const WRITE_EVERY_MS = 50;
 /** The timeout for writes that a frozen member has accepted. */

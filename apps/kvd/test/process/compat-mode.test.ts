@@ -3,11 +3,11 @@
 import { once } from "node:events";
 import { request, type IncomingMessage } from "node:http";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { keys, postJson, put, request as sendRequest } from "../harness/keys.ts";
-import { initialCluster, newMember, startSingle, type Member } from "../harness/member.ts";
-import { memberIds } from "../harness/members.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { keys, postJson, put, request as sendRequest } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
+import { memberIds } from "../../../../testing/harness/members.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** The deadline for a profile change. Running members find each other within a few 100 ms redials. */
 const SWITCH_MS = 5_000;

@@ -1,12 +1,12 @@
 // Changes one role concurrently through different servers, as a playbook that runs on several hosts does.
 
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { startEtcd } from "../harness/gateway.ts";
-import { startInProcessGateway } from "../harness/in-process-gateway.ts";
-import { getJson, put } from "../harness/keys.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { startEtcd } from "../../../../testing/harness/gateway.ts";
+import { startInProcessGateway } from "../in-process-gateway.ts";
+import { getJson, put } from "../../../../testing/harness/keys.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const PATHS = Array.from({ length: 12 }, (_, i) => `/web/${10 + i}`);
 

@@ -5,9 +5,9 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { makeCa, makeCertificate } from "../harness/certificates.ts";
-import { ServerProcess } from "../harness/server-process.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
 
 const cwd = await mkdtemp(join(tmpdir(), "kvd-config-file-"));
 afterAll(() => rm(cwd, { recursive: true, force: true }));

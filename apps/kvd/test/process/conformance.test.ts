@@ -4,12 +4,12 @@
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { replay } from "../../../../conformance/replay.mjs";
-import { startCluster } from "../harness/cluster.ts";
-import type { TestCluster } from "../harness/cluster.ts";
-import { getJson, keys, put } from "../harness/keys.ts";
-import { startSingle } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import type { TestCluster } from "../../../../testing/harness/cluster.ts";
+import { getJson, keys, put } from "../../../../testing/harness/keys.ts";
+import { startSingle } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const CASES = join(import.meta.dirname, "../../../../conformance/cases");
 

@@ -3,12 +3,12 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { getJson } from "../harness/keys.ts";
-import { startSingle } from "../harness/member.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { ServerProcess } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { getJson } from "../../../../testing/harness/keys.ts";
+import { startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const TREE_COUNT = 12;
 const REQUESTS_PER_TREE = 120;

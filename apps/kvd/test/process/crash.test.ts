@@ -3,12 +3,12 @@
 
 import process from "node:process";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { keys, put } from "../harness/keys.ts";
-import { initialCluster, startSingle } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { until } from "../harness/until.ts";
-import { WriteLoad } from "../harness/write-load.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, startSingle } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 30);
 const CYCLE_TIMEOUT_MS = 30_000;

@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { ServerProcess } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const TIMEOUT = { timeoutMs: 60_000 };
 

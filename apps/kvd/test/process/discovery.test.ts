@@ -9,14 +9,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { memberId } from "@kv/server";
 import { NameServer } from "../../src/discovery/name-server.test.support.ts";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { makeCa, makeCertificate } from "../harness/certificates.ts";
-import { get, getJson, keys, put, request } from "../harness/keys.ts";
-import { initialCluster, Member, newMember, startSingle } from "../harness/member.ts";
-import { addMember } from "../harness/members.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
-import { ServerProcess } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
+import { get, getJson, keys, put, request } from "../../../../testing/harness/keys.ts";
+import { initialCluster, Member, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { addMember } from "../../../../testing/harness/members.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const FIXTURE = join(
   process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),

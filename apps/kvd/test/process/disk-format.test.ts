@@ -4,12 +4,12 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { get, put } from "../harness/keys.ts";
-import { startSingle } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { until } from "../harness/until.ts";
-import { wireFieldsOf } from "../harness/wire-message.ts";
-import { WriteLoad } from "../harness/write-load.ts";
+import { get, put } from "../../../../testing/harness/keys.ts";
+import { startSingle } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { wireFieldsOf } from "../../../../testing/harness/wire-message.ts";
+import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const LENGTH_BYTES = 8;
 /** The test writes more than 128 MB of WAL and reads it three times. */

@@ -7,11 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { freePorts, nextHost, lockRecordedAddresses } from "../harness/addresses.ts";
-import { get, getJson, keys, put } from "../harness/keys.ts";
-import { Member } from "../harness/member.ts";
-import { outputOf } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+import { freePorts, nextHost, lockRecordedAddresses } from "../../../../testing/harness/addresses.ts";
+import { get, getJson, keys, put } from "../../../../testing/harness/keys.ts";
+import { Member } from "../../../../testing/harness/member.ts";
+import { outputOf } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 // KV_FIXTURES overrides the fixtures directory.
 const FIXTURES = join(

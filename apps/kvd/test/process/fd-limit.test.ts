@@ -5,10 +5,10 @@ import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { Client } from "undici";
 import { expect, test } from "vitest";
-import { getJson } from "../harness/keys.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import { serverCommand } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { getJson } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import { serverCommand } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const LIMIT = 200;
 const WAIT = "GET /v2/keys/w?wait=true HTTP/1.1\r\nHost: x\r\n\r\n";

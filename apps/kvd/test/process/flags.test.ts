@@ -5,7 +5,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { ServerProcess } from "../harness/server-process.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
 
 const USAGE = "usage: kvd [flags]";
 const SEE = "See 'kvd --help'.";

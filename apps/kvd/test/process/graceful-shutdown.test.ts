@@ -5,12 +5,19 @@ import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { Client } from "@kv/client";
 import { describe, expect, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { get, put, request } from "../harness/keys.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import { etcdWithV2, hasEtcd, kvctl, newGateway, autoDispose, v3 } from "../harness/migration.ts";
-import { Relay } from "../harness/relay.ts";
-import { until } from "../harness/until.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, put, request } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import {
+  etcdWithV2,
+  hasEtcd,
+  kvctl,
+  newGateway,
+  autoDispose,
+  v3,
+} from "../../../../testing/harness/migration.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const CLEAN_EXIT = { code: null, signal: "SIGTERM" };
 const CLIENTS = 8;

@@ -10,14 +10,14 @@ import { join } from "node:path";
 import process from "node:process";
 import { pipeline } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { makeCa, makeCertificate } from "../harness/certificates.ts";
-import { TestGateway } from "../harness/gateway.ts";
-import { put } from "../harness/keys.ts";
-import { IS_PUBLISHED, initialCluster, newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { hasEtcd, KVCTL, TIMEOUT_FLAGS, autoDispose } from "../harness/migration.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { put } from "../../../../testing/harness/keys.ts";
+import { IS_PUBLISHED, initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { hasEtcd, KVCTL, TIMEOUT_FLAGS, autoDispose } from "../../../../testing/harness/migration.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
 const SIMULATE_NODE_BUG = `
 const tls = require("node:tls");

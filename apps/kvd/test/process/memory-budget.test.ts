@@ -3,9 +3,9 @@
 import { readFile } from "node:fs/promises";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { TestCluster } from "../harness/cluster.ts";
-import { get, keys, put } from "../harness/keys.ts";
-import { initialCluster, newMember, type Member } from "../harness/member.ts";
+import { TestCluster } from "../../../../testing/harness/cluster.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember, type Member } from "../../../../testing/harness/member.ts";
 
 const MIB = 1024 * 1024;
 

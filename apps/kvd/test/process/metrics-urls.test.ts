@@ -6,8 +6,8 @@ import { request, type IncomingMessage } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freePorts, nextHost } from "../harness/addresses.ts";
-import { ServerProcess } from "../harness/server-process.ts";
+import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
 
 /** Sends the path as it is, whereas `fetch` would normalize it. */
 async function statusOf(url: string, method: string, path: string, body = ""): Promise<number | undefined> {

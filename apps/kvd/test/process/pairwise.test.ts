@@ -3,13 +3,13 @@
 
 import process from "node:process";
 import { expect, test } from "vitest";
-import { coveringRows } from "../harness/covering-rows.ts";
-import type { Row } from "../harness/covering-rows.ts";
-import { callClient, callEtcdctl, callKvctl, callPlain } from "../harness/key-callers.ts";
-import type { CallResult, Caller, KeyCall } from "../harness/key-callers.ts";
-import { isInstalled } from "../harness/programs.ts";
-import { ChangingCluster, ROOT } from "../harness/changing-cluster.ts";
-import type { Tree } from "../harness/changing-cluster.ts";
+import { coveringRows } from "../../../../testing/harness/covering-rows.ts";
+import type { Row } from "../../../../testing/harness/covering-rows.ts";
+import { callClient, callEtcdctl, callKvctl, callPlain } from "../../../../testing/harness/key-callers.ts";
+import type { CallResult, Caller, KeyCall } from "../../../../testing/harness/key-callers.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { ChangingCluster, ROOT } from "../../../../testing/harness/changing-cluster.ts";
+import type { Tree } from "../../../../testing/harness/changing-cluster.ts";
 
 /** This seed includes a 1 MB write with a password that no member has verified yet. */
 const DEFAULT_SEED = 2;

@@ -1,14 +1,14 @@
 // Tests peer connections that are reset, stalled or moved while all members keep running.
 
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { TestCluster } from "../harness/cluster.ts";
-import { get, keys, put } from "../harness/keys.ts";
-import { newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { memberIds, updatePeerUrl } from "../harness/members.ts";
-import { Relay } from "../harness/relay.ts";
-import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
-import { until } from "../harness/until.ts";
+import { TestCluster } from "../../../../testing/harness/cluster.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import { newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { memberIds, updatePeerUrl } from "../../../../testing/harness/members.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const NO_FAULTS = { lost: [], duplicated: [] };
 

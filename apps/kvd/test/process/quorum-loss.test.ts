@@ -1,9 +1,9 @@
 // Tests which requests the last running member of three still serves, and how it fails the rest.
 
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { getJson, keys, put, request } from "../harness/keys.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { getJson, keys, put, request } from "../../../../testing/harness/keys.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 test("a member without quorum serves local reads, reports unhealthy, and acknowledges no write", async () => {
   await using cluster = await startCluster(3);

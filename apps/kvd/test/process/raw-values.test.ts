@@ -4,8 +4,8 @@ import { randomBytes } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { initialCluster, newMember, startSingle } from "../harness/member.ts";
-import { isInstalled, outputOf } from "../harness/programs.ts";
+import { initialCluster, newMember, startSingle } from "../../../../testing/harness/member.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
 const curl = (...args: string[]): Promise<string> =>
   outputOf("curl", ["--silent", "--noproxy", "*", ...args]);

@@ -16,8 +16,8 @@ import {
 } from "@kv/client";
 import type { Lock } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const KILLS = Number(process.env["KV_RECIPE_KILLS"] ?? 10);
 const KILL_TIMEOUT_MS = 40_000;

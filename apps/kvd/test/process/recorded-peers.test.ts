@@ -5,14 +5,14 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freePorts, nextHost, lockRecordedAddresses } from "../harness/addresses.ts";
-import { get, getJson, put } from "../harness/keys.ts";
-import { Member } from "../harness/member.ts";
-import { messagesOf, readConnection } from "../harness/peer-recording.ts";
-import { FakePeer } from "../harness/fake-peer.ts";
-import type { Frame } from "../harness/fake-peer.ts";
-import { until } from "../harness/until.ts";
-import { WireType } from "../harness/wire-message.ts";
+import { freePorts, nextHost, lockRecordedAddresses } from "../../../../testing/harness/addresses.ts";
+import { get, getJson, put } from "../../../../testing/harness/keys.ts";
+import { Member } from "../../../../testing/harness/member.ts";
+import { messagesOf, readConnection } from "../../../../testing/harness/peer-recording.ts";
+import { FakePeer } from "../../../../testing/harness/fake-peer.ts";
+import type { Frame } from "../../../../testing/harness/fake-peer.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { WireType } from "../../../../testing/harness/wire-message.ts";
 
 type MessageFrame = Extract<Frame, { kind: "message" }>;
 

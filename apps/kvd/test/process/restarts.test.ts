@@ -4,11 +4,11 @@
 import process from "node:process";
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { get, keys, put } from "../harness/keys.ts";
-import { kvctl } from "../harness/migration.ts";
-import { SteadyWriters, type WriteInOrder } from "../harness/steady-writers.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { get, keys, put } from "../../../../testing/harness/keys.ts";
+import { kvctl } from "../../../../testing/harness/migration.ts";
+import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 10);
 const ROUND_TIMEOUT_MS = 120_000;

@@ -9,12 +9,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { TestGateway } from "../harness/gateway.ts";
-import { get, getJson, put } from "../harness/keys.ts";
-import { initialCluster, newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { ServerProcess, serverCommand } from "../harness/server-process.ts";
-import { until } from "../harness/until.ts";
+import { TestGateway } from "../../../../testing/harness/gateway.ts";
+import { get, getJson, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { ServerProcess, serverCommand } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 let dir: string;
 beforeAll(async () => {

@@ -6,11 +6,11 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { Cache, Client } from "@kv/client";
 import { expect, test } from "vitest";
-import { join, leave, startCluster, TestCluster, treeAt } from "../harness/cluster.ts";
-import { newMember } from "../harness/member.ts";
-import type { Member } from "../harness/member.ts";
-import { SteadyWriters } from "../harness/steady-writers.ts";
-import { until } from "../harness/until.ts";
+import { join, leave, startCluster, TestCluster, treeAt } from "../../../../testing/harness/cluster.ts";
+import { newMember } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { SteadyWriters } from "../../../../testing/harness/steady-writers.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const SOAK_MS = Number(process.env["KV_SOAK_MINUTES"] ?? 0) * 60_000;
 const QUIET_MS = SOAK_MS === 0 ? 0 : 40_000;

@@ -3,10 +3,10 @@
 // event.
 
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { keys, put } from "../harness/keys.ts";
-import type { Member } from "../harness/member.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const FREQUENT_SNAPSHOTS = ["--snapshot-count", "20"];
 const TIMEOUT_MS = 120_000;

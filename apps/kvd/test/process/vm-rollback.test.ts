@@ -5,11 +5,11 @@ import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../harness/cluster.ts";
-import { get, put } from "../harness/keys.ts";
-import { IS_PUBLISHED, type Member } from "../harness/member.ts";
-import { outputOf } from "../harness/programs.ts";
-import { until } from "../harness/until.ts";
+import { startCluster, type TestCluster } from "../../../../testing/harness/cluster.ts";
+import { get, put } from "../../../../testing/harness/keys.ts";
+import { IS_PUBLISHED, type Member } from "../../../../testing/harness/member.ts";
+import { outputOf } from "../../../../testing/harness/programs.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 const KVCTL = join(import.meta.dirname, "../../../kvctl/dist/main.js");
 

@@ -1,10 +1,10 @@
 // Tests 10,000 concurrent watchers on one key.
 
 import { expect, test } from "vitest";
-import { getJson, keys, put } from "../harness/keys.ts";
-import { startCluster } from "../harness/cluster.ts";
-import { until } from "../harness/until.ts";
-import { openWatchers } from "../harness/watchers.ts";
+import { getJson, keys, put } from "../../../../testing/harness/keys.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { until } from "../../../../testing/harness/until.ts";
+import { openWatchers } from "../../../../testing/harness/watchers.ts";
 
 const WATCHERS = 10_000;
 const LEAVING = 500;

@@ -1,9 +1,9 @@
 // Kills the leader of a three-member cluster.
 
 import { expect, test } from "vitest";
-import { startCluster } from "../harness/cluster.ts";
-import { get, keys, put, request } from "../harness/keys.ts";
-import { until } from "../harness/until.ts";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { get, keys, put, request } from "../../../../testing/harness/keys.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /**
  * The time allowed per election round: the election timeout of at most 2 s, plus 1 s. A split vote adds

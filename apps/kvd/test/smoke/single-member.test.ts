@@ -1,8 +1,8 @@
 // Smoke tests of a single member: requests, crash recovery, signals, startup errors and log output.
 
 import { expect, test } from "vitest";
-import { get, getJson, keys, put } from "../harness/keys.ts";
-import { initialCluster, newMember, startSingle } from "../harness/member.ts";
+import { get, getJson, keys, put } from "../../../../testing/harness/keys.ts";
+import { initialCluster, newMember, startSingle } from "../../../../testing/harness/member.ts";
 
 test("reads back a written value with its indexes", async () => {
   await using server = await startSingle();

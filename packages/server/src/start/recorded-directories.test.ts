@@ -8,7 +8,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../http/testing/fake-request.ts";

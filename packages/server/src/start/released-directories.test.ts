@@ -4,7 +4,7 @@
 import { createReadStream, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { unpackArchive } from "../../../../scripts/support/unpack-archive.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";

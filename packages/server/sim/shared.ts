@@ -1,8 +1,0 @@
-// The parts of other packages' test tools that this simulator reuses. They are imported by path, because
-// exporting them would make them public API.
-
-export { EventQueue } from "../../raft/src/sim/event-queue.ts";
-export { minimize } from "../../raft/src/sim/minimize.ts";
-export { RandomStream } from "../../raft/src/sim/random-stream.ts";
-export { drawSwarm } from "../../raft/src/sim/swarm.ts";
-export { SimulatedDisk, systemError } from "../../wal/src/simulated-disk.test.support.ts";

@@ -1,0 +1,20 @@
+// @kv/client, imported by path. It depends on this package for its test server, so a dependency would be a cycle.
+
+export { EtcdErrorCode, isCode } from "../../../packages/client/src/errors.ts";
+export {
+  Cache,
+  campaign,
+  Client,
+  lock,
+  register,
+  TypedDirectory,
+  TypedKey,
+} from "../../../packages/client/src/index.ts";
+export type {
+  Lease,
+  TransportRequest,
+  TransportResponse,
+  ViewStatus,
+} from "../../../packages/client/src/index.ts";
+export { isLost } from "../../../packages/client/src/recipes/keep-alive.ts";
+export { isRetryable } from "../../../packages/client/src/transport/retry.ts";

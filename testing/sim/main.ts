@@ -1,0 +1,138 @@
+// Runs seeded simulations of whole members and ends with "N passed, N failed". For each failing seed, it prints
+// the shrunk plan and a command that reproduces the failure.
+//
+//   --from N       first seed (default 1)
+//   --seeds N      number of seeds (default 1000)
+//   --minutes N    start no further seed after this time
+//   --seed N       run one seed and print its trace
+//   --keep N,N     run only these actions of the plan
+//   --client       add applications that use @kv/client, and run at feature level 1
+//   --lifecycle    skip the seeds without lost disks, growth or recoveries
+//   --failures N   stop after this many failures (default 5)
+//   --no-shrink    do not shrink failing plans
+
+import { createHash } from "node:crypto";
+import process from "node:process";
+import { parseArgs } from "node:util";
+import { z } from "zod";
+import { CLIENT_COVERED, COVERED, type Covered } from "./coverage.ts";
+import { isLifecycleSeed } from "./lifecycle-plan.ts";
+import { shrink, simulate, type SimulationResult } from "./simulation.ts";
+
+/** A run of this many seeds must reach every counter. */
+const COVERAGE_SEEDS = 300;
+
+const count = z.string().regex(/^\d+$/, "expected a non-negative integer").transform(Number);
+const argumentsSchema = z.object({
+  from: count.default(1),
+  seeds: count.default(1_000),
+  minutes: count.default(Infinity),
+  seed: count.optional(),
+  keep: z
+    .string()
+    .transform((list) => list.split(",").filter(Boolean))
+    .pipe(z.array(count))
+    .optional(),
+  failures: count.default(5),
+  client: z.boolean().default(false),
+  lifecycle: z.boolean().default(false),
+  shrink: z.boolean().default(true),
+});
+
+const print = (line: string): void => void process.stdout.write(`${line}\n`);
+
+const text = { type: "string" } as const;
+const flag = { type: "boolean" } as const;
+const { values } = parseArgs({
+  options: {
+    from: text,
+    seeds: text,
+    minutes: text,
+    seed: text,
+    keep: text,
+    failures: text,
+    client: flag,
+    lifecycle: flag,
+    shrink: flag,
+  },
+  allowNegative: true,
+});
+const parsed = argumentsSchema.safeParse(values);
+if (!parsed.success) {
+  process.stderr.write(`${z.prettifyError(parsed.error)}\n`);
+  process.exit(2);
+}
+const options = parsed.data;
+const { client } = options;
+const isGood = options.seed === undefined ? await runMany() : await runOne(options.seed);
+if (!isGood) process.exitCode = 1;
+
+async function runOne(seed: number): Promise<boolean> {
+  const { violation, digest } = await simulate({ seed, client, keep: options.keep, print });
+  if (violation !== null) print(`FAILED ${violation.invariant} at ${violation.timeMs} ms: ${violation.text}`);
+  print(`digest ${digest}`);
+  print(violation === null ? "1 passed, 0 failed" : "0 passed, 1 failed");
+  return violation === null;
+}
+
+async function runMany(): Promise<boolean> {
+  Error.stackTraceLimit = 0; // every refused dial creates an error; `--seed` shows stack traces
+  // Every member polls this ten times per second, which took 8 % of the CPU time.
+  process.memoryUsage.rss = () => 0;
+  const hash = createHash("sha256");
+  const coverage = new Map<Covered, number>();
+  const recoveryTimesMs: number[] = [];
+  let [passed, failed, stepCount, simulatedMs] = [0, 0, 0, 0];
+  for (let seed = options.from; seed < options.from + options.seeds && failed < options.failures; seed++) {
+    if (process.uptime() >= options.minutes * 60) break;
+    if (options.lifecycle && !isLifecycleSeed(seed)) continue;
+    const result = await simulate({ seed, client });
+    hash.update(result.digest);
+    for (const [kind, times] of result.coverage) coverage.set(kind, (coverage.get(kind) ?? 0) + times);
+    if (result.recoveryMs !== null) recoveryTimesMs.push(result.recoveryMs);
+    stepCount += result.stepCount;
+    simulatedMs += result.simulatedMs;
+    if (result.violation === null) passed++;
+    else {
+      failed++;
+      await report(seed, result);
+    }
+    if ((passed + failed) % 1_000 === 0) print(`${passed + failed} seeds after ${cpuSeconds()} s of CPU`);
+  }
+  const counters = client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
+  print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
+  print(
+    `${passed + failed} seeds, ${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${stepCount} steps, ${cpuSeconds()} s of CPU`,
+  );
+  if (recoveryTimesMs.length > 0) print(`first write after the faults: ${spreadOf(recoveryTimesMs)}`);
+  print(`digest ${hash.digest("hex")}`);
+  // A join is retried only if no peer has a current member list, which is too rare to require of every run.
+  const required = client ? CLIENT_COVERED : COVERED.filter((kind) => kind !== "joinRetried");
+  const missing =
+    passed >= COVERAGE_SEEDS && !options.lifecycle ? required.filter((kind) => !coverage.has(kind)) : [];
+  for (const kind of missing) print(`FAILED: ${kind} never happened`);
+  print(`${passed} passed, ${failed + missing.length} failed`);
+  return passed > 0 && failed + missing.length === 0;
+}
+
+async function report(seed: number, result: SimulationResult): Promise<void> {
+  print(`FAILED seed ${seed}: ${result.violation?.invariant}: ${result.violation?.text}`);
+  if (!options.shrink) return;
+  const keep = await shrink({ seed, client }, result);
+  for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
+  print(
+    `  reproduce: pnpm --filter kv-testing run sim${client ? " --client" : ""} --seed ${seed} --keep ${keep.join(",") || ","}`,
+  );
+}
+
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage();
+  return Math.round((user + system) / 1e6);
+}
+
+function spreadOf(timesMs: readonly number[]): string {
+  const sorted = timesMs.toSorted((a, b) => a - b);
+  const at = (share: number): string =>
+    `${(sorted[Math.ceil(share * sorted.length) - 1]! / 1_000).toFixed(1)} s`;
+  return `median ${at(0.5)}, p99 ${at(0.99)}, longest ${at(1)}`;
+}

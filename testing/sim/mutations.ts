@@ -1,0 +1,185 @@
+// Bugs from this repository's history, as edits that put them back. `run-mutations.ts` checks that the
+// simulator finds them.
+
+/** A past bug. */
+export interface Mutation {
+  /** The commit that fixed it. */
+  readonly commit: string;
+  readonly name: string;
+  /** Each edit is a path relative to `packages`, a text that occurs once in it, and the replacement. */
+  readonly edits: readonly (readonly [file: string, find: string, replace: string])[];
+  /** Whether only a simulation with applications finds it. */
+  readonly client?: true;
+  /**
+   * The first seed that found it. The search starts there, and continues if other changes have moved it. Null
+   * marks a known miss, which is searched for but does not fail the run.
+   */
+  readonly seed: number | null;
+}
+
+export const MUTATIONS: readonly Mutation[] = [
+  {
+    commit: "5a3cecb3",
+    name: "a lost write is retried although its client has disconnected",
+    edits: [
+      ["server/src/propose/proposals.ts", "if (caller !== null && isCancelled(caller)) {", "if (false) {"],
+    ],
+    seed: 1,
+  },
+  {
+    commit: "e77de7d5",
+    name: "a restarted member serves reads before it has caught up",
+    edits: [["server/src/start/readiness.ts", 'return this.#isMet("state");', "return true;"]],
+    seed: 3,
+  },
+  {
+    commit: "31f4479b",
+    name: "a proposal that is lost with a connection is never retried",
+    edits: [
+      ["server/src/propose/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""],
+    ],
+    seed: 6,
+  },
+  {
+    commit: "528c46c3",
+    name: "a member that missed an addition receives no vote requests from the new member",
+    edits: [["server/src/replication/raft-stack.ts", "(id) => this.#preVoteFallback.has(id)", "() => false"]],
+    seed: 106,
+  },
+  {
+    commit: "5c90460f",
+    name: "a member does not reply to a leader that joined while it was down",
+    edits: [["server/src/replication/start-node.ts", 'stack.transport.remoteDialect(id) === "kv"', "false"]],
+    seed: null,
+  },
+  {
+    commit: "deedb372",
+    name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
+    edits: [
+      [
+        "server/src/member/etcd-server.ts",
+        "digestLog(started.memory)",
+        "digestLog(started.memory, this.raftStatus().commit)",
+      ],
+      [
+        "server/src/start/checks/log-divergence.ts",
+        "digestLog(log: MemoryStorage)",
+        "digestLog(log: MemoryStorage, commit: number)",
+      ],
+      ["server/src/start/checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
+    ],
+    seed: 176,
+  },
+  {
+    commit: "3e9d138b",
+    name: "request IDs start at the wall clock, which repeats on a machine without an RTC battery",
+    edits: [["server/src/replication/raft-stack.ts", "deps.random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
+    seed: null,
+  },
+  {
+    commit: "3ebca947",
+    name: "a write that arrived during a pause is proposed although its client has disconnected",
+    edits: [["server/src/propose/proposals.ts", "(this.#wasPaused || this.#isSweepOverdue())", "false"]],
+    seed: 251,
+  },
+  {
+    commit: "b37eb0e8",
+    name: "a member that has lost its disk votes for a peer that starts after it",
+    edits: [
+      ["server/src/start/checks/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"],
+    ],
+    seed: 71,
+  },
+  {
+    commit: "b37eb0e8",
+    name: "an empty member serves although a listed peer belongs to another running cluster",
+    edits: [
+      [
+        "server/src/start/checks/decide-start.ts",
+        "isRunning(probe) && probe.cluster?.clusterId !== clusterId",
+        "false",
+      ],
+    ],
+    seed: 31,
+  },
+  {
+    commit: "6f2b3dd9",
+    name: "a recovery at level 1 ignores the wall clock and reuses indexes",
+    edits: [
+      ["server/src/replication/index-floor.ts", "const INDEXES_PER_MS = 1_000;", "const INDEXES_PER_MS = 0;"],
+    ],
+    seed: 39,
+  },
+  {
+    commit: "6f2b3dd9",
+    name: "--force-new-cluster at level 1 continues at the survivor's index",
+    edits: [
+      ["server/src/start/force-new-cluster.ts", "store.skipTo(recoveredIndex(", "void (recoveredIndex("],
+    ],
+    seed: 144,
+  },
+  {
+    commit: "21cf9dec",
+    name: "a view shows half of a transaction",
+    edits: [["client/src/recipes/cache.ts", "if (isGroupIncomplete(change)) continue;", ""]],
+    client: true,
+    seed: 2,
+  },
+  {
+    commit: "21cf9dec",
+    name: "an outage downgrades a view to long polls",
+    edits: [["client/src/kv/changes.ts", "(view.hasStreamed || isDeclined)", "false"]],
+    client: true,
+    seed: 3,
+  },
+  {
+    commit: "9ec80813",
+    name: "a member with a hung disk keeps its streams open",
+    edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],
+    client: true,
+    seed: 174,
+  },
+  {
+    commit: "0cff997c",
+    name: "a holder with a lease does not notice that its key is gone",
+    edits: [["client/src/recipes/leased-key.ts", "held.#verify(limits, confirm)", "Promise.resolve()"]],
+    client: true,
+    seed: 23,
+  },
+  {
+    commit: "0cff997c",
+    name: "the client abandons a slow renewal",
+    edits: [
+      ["client/src/recipes/keep-alive.ts", "this.#refresh(round, 0)", "this.#refresh(round, ttlMs / 6)"],
+    ],
+    client: true,
+    seed: 12,
+  },
+  {
+    commit: "0cff997c",
+    name: "a release after a presumed loss leaves the key",
+    edits: [
+      [
+        "client/src/recipes/keep-alive.ts",
+        "await retry(client, scope.signal, () => remove({ signal: scope.signal }));",
+        "",
+      ],
+    ],
+    client: true,
+    seed: 4,
+  },
+  {
+    commit: "606d19f5",
+    name: "a failover search on a slow link holds up a heartbeat",
+    edits: [["client/src/recipes/keep-alive.ts", "if (!isFirst) markHedged(round.signal);", ""]],
+    client: true,
+    seed: 2_282,
+  },
+  {
+    commit: "fe69eff5",
+    name: "a delayed heartbeat restores an older expiration",
+    edits: [["client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
+    client: true,
+    seed: 5_546,
+  },
+];

@@ -1,0 +1,8 @@
+// The parts of other packages' test tools that this simulator reuses. They are imported by path, because
+// exporting them would make them public API.
+
+export { EventQueue } from "../../packages/raft/src/sim/event-queue.ts";
+export { minimize } from "../../packages/raft/src/sim/minimize.ts";
+export { RandomStream } from "../../packages/raft/src/sim/random-stream.ts";
+export { drawSwarm } from "../../packages/raft/src/sim/swarm.ts";
+export { SimulatedDisk, systemError } from "../../packages/wal/src/simulated-disk.test.support.ts";
