@@ -93,6 +93,9 @@ export interface EtcdErrorFields {
   readonly endpoint: string;
   readonly attempts: readonly Attempt[];
   readonly key?: string | null | undefined;
+  readonly rejection?: string | undefined;
+  /** Default: true for a 5xx status without a `rejection`. */
+  readonly outcomeUnknown?: boolean | undefined;
 }
 
 /** An error response from the server. `message` is the server's text; `toString` adds its cause. */
@@ -108,6 +111,11 @@ export class EtcdError extends Error {
   readonly status: number;
   /** True if the write may still be applied, as with error 300 during a leader election. */
   readonly outcomeUnknown: boolean;
+  /**
+   * Why kvd rejected the request without applying it. `memory`, `quota` and `leases` last until capacity is freed;
+   * `overloaded` and `unavailable` are temporary. It is absent for other errors, and with etcd or kvd 1.0.
+   */
+  declare readonly rejection?: string;
   /** The endpoint that returned the error. */
   readonly endpoint: string;
   /** The failed attempts, in order. Includes this response if its status is 5xx. */
@@ -126,7 +134,9 @@ export class EtcdError extends Error {
     this.etcdCause = fields.etcdCause;
     this.index = fields.index;
     this.status = fields.status;
-    this.outcomeUnknown = fields.status >= 500 && fields.errorCode !== EtcdErrorCode.NotImplemented;
+    if (fields.rejection !== undefined) this.rejection = fields.rejection;
+    const isDefinite = fields.rejection !== undefined || fields.errorCode === EtcdErrorCode.NotImplemented;
+    this.outcomeUnknown = fields.outcomeUnknown ?? (fields.status >= 500 && !isDefinite);
     this.endpoint = fields.endpoint;
     this.attempts = fields.attempts;
   }

@@ -35,6 +35,8 @@ export function reasonsOf(error: unknown): readonly string[] {
 export function bareMessage(error: unknown): string {
   if (isDeadline(error)) return "context deadline exceeded";
   if (attemptsOf(error) !== null) return UNAVAILABLE;
+  if (error instanceof EtcdError && error.rejection !== undefined && error.status >= 500)
+    return `request rejected (${error.rejection})${error.etcdCause === "" ? "" : `: ${error.etcdCause}`}`;
   if (error instanceof EtcdError && error.errorCode !== null) {
     const index = error.index === null ? "" : ` [${error.index}]`;
     return `${error.errorCode}: ${error.message} (${error.etcdCause})${index}`;
@@ -60,8 +62,17 @@ export function isClosedByTlsServer(error: unknown): boolean {
 
 /** Returns the failed attempts if all endpoints failed, and null for other errors. */
 export function attemptsOf(error: unknown): readonly Attempt[] | null {
-  if (error instanceof EtcdError) return error.outcomeUnknown ? error.attempts : null;
+  if (error instanceof EtcdError) return isOutage(error) ? error.attempts : null;
   return error instanceof ClientError && isConnectionFailure(error) ? error.attempts : null;
+}
+
+function isOutage({ rejection, outcomeUnknown }: EtcdError): boolean {
+  return rejection === undefined ? outcomeUnknown : rejection === "unavailable";
+}
+
+/** Reports whether a server's error is worth a retry. A full store or an exceeded quota is not. */
+export function isTemporary(error: EtcdError): boolean {
+  return isOutage(error) || error.rejection === "overloaded";
 }
 
 /** Reports whether --total-timeout expired. */

@@ -1,7 +1,7 @@
 // Runs many idempotent requests concurrently, and retries them through a leader election or a restart.
 
 import { ClientError, EtcdError } from "@kv/client";
-import { isConnectionFailure } from "../cli/format-error.ts";
+import { isConnectionFailure, isTemporary } from "../cli/format-error.ts";
 import { KvctlError } from "../errors.ts";
 
 /**
@@ -59,7 +59,7 @@ export function createRetrier(
 
 export function isTransient(error: unknown): boolean {
   if (error instanceof KvctlError) return error.code === "E_AWAY";
-  if (error instanceof EtcdError) return error.outcomeUnknown;
+  if (error instanceof EtcdError) return isTemporary(error);
   // A proxy without a healthy backend returns a 5xx status with its own body.
   const isProxy = error instanceof ClientError && error.code === "E_BAD_RESPONSE";
   return isConnectionFailure(error) || (isProxy && (error.attempts.at(-1)?.status ?? 0) >= 500);

@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
 import { ExitCode } from "../cli/exit-codes.ts";
-import { bareMessage } from "../cli/format-error.ts";
+import { bareMessage, isTemporary } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import type { Session } from "../connection/session.ts";
 import { KvctlError, argumentError } from "../errors.ts";
@@ -81,7 +81,7 @@ class Registrar implements AsyncDisposable {
       return (this.#session ??= await this.#call.connect({ failsOver: true }));
     } catch (error) {
       const isOutage = error instanceof KvctlError && error.code === "E_COMMAND";
-      if (!isOutage && !(error instanceof EtcdError && error.outcomeUnknown)) throw error;
+      if (!isOutage && !(error instanceof EtcdError && isTemporary(error))) throw error;
       this.#warn(`${error.message.replace(/^Error: +/, "").replaceAll("\n", "; ")}; retrying`);
       return null;
     }
@@ -147,7 +147,7 @@ class Registrar implements AsyncDisposable {
    * of a service.
    */
   #isFatal(error: unknown): boolean {
-    if (error instanceof EtcdError) return !error.outcomeUnknown && !this.#hasRegistered;
+    if (error instanceof EtcdError) return !isTemporary(error) && !this.#hasRegistered;
     return !(error instanceof ClientError) || error.code === "E_CONFIG";
   }
 
@@ -167,7 +167,7 @@ class Registrar implements AsyncDisposable {
     // A lost lease is not revoked: after an outage, it keeps the key until the new lease takes over.
     if (this.#lease?.ended.aborted !== false) {
       this.#lease = await client.lease({ ttl, signal }).catch((error: unknown) => {
-        if (error instanceof EtcdError && !error.outcomeUnknown) return null; // as at level 0 and on etcd
+        if (error instanceof EtcdError && !isTemporary(error)) return null; // as at level 0 and on etcd
         throw error;
       });
     }

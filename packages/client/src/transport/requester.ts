@@ -3,6 +3,8 @@
 //   not sent (refused, no route, certificate)     try the next endpoint
 //   outcome unknown (timeout, reset), or 5xx      try the next endpoint if idempotent, otherwise fail
 //   501, or the endpoint lacks this /kv/ route    try the next endpoint
+//   rejected as overloaded or unavailable         try the next endpoint
+//   rejected by a cluster-wide limit              fail
 //   any other response                            done
 //
 // After the last endpoint, it backs off and starts again, up to `rounds` times. It never resends a
@@ -18,7 +20,15 @@ import type { Clock } from "../clock.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Failover, isHedged } from "./failover.ts";
-import { backoffMs, isRetryable, isProxyStatus, isUnsupported, markTransient } from "./retry.ts";
+import {
+  afterUnknownOutcome,
+  backoffMs,
+  isOverLimit,
+  isRetryable,
+  isProxyStatus,
+  isUnsupported,
+  markTransient,
+} from "./retry.ts";
 import { parseServerError } from "../schemas.ts";
 import type { Sender } from "./sender.ts";
 import type { TransportResponse } from "./transport.ts";
@@ -114,6 +124,13 @@ export interface RequesterOptions {
   readonly closed: AbortSignal;
 }
 
+/** What the failed attempts of one request have left behind. */
+interface History {
+  /** The attempts of earlier rounds. */
+  readonly earlier: Attempt[];
+  mayBeApplied: boolean;
+}
+
 /** The outcome of trying each endpoint once. */
 type Round =
   | { readonly reply: ApiResponse }
@@ -124,6 +141,8 @@ type Round =
  * healthy.
  */
 const HEAD_START_MS = 250;
+
+const REJECTION_HEADER = "x-kv-rejected";
 
 /** Sends requests, any number of them concurrently. */
 export class Requester {
@@ -180,13 +199,14 @@ export class Requester {
     // Watches reconnect by themselves, and a request for one endpoint should report that endpoint's state.
     const isSingle = request.longPoll !== undefined || request.endpoint !== undefined;
     const rounds = isSingle ? 1 : this.#options.rounds;
-    const earlier: Attempt[] = [];
+    const history: History = { earlier: [], mayBeApplied: false };
     if (!request.isIdempotent && !isSingle && signal?.aborted !== true) this.#failover.expectWrite(timeoutMs);
     for (let round = 1; ; round++) {
-      const outcome = await this.#tryEndpoints(request, earlier);
+      const outcome = await this.#tryEndpoints(request, history);
       if ("reply" in outcome) return outcome.reply;
-      if (!outcome.mayRepeat || !isRetryable(outcome.error) || round >= rounds) throw outcome.error;
-      earlier.push(...outcome.error.attempts);
+      if (!outcome.mayRepeat || !isRetryable(outcome.error) || round >= rounds)
+        throw history.mayBeApplied ? afterUnknownOutcome(outcome.error) : outcome.error;
+      history.earlier.push(...outcome.error.attempts);
       const ended = signal === undefined ? closed : [signal, closed];
       await pause(clock, backoffMs(round, random), ended);
     }
@@ -203,7 +223,7 @@ export class Requester {
    * Tries each endpoint once, or only `request.endpoint`. An error lists this round's attempts. A server's
    * rejection also lists the earlier ones, because one of them may have been applied and caused it.
    */
-  async #tryEndpoints(request: ApiRequest, earlier: readonly Attempt[]): Promise<Round> {
+  async #tryEndpoints(request: ApiRequest, history: History): Promise<Round> {
     const { endpoints } = this.#options;
     const attempts: Attempt[] = [];
     const { endpoint: only } = request;
@@ -217,6 +237,7 @@ export class Requester {
       const outcome = await this.#attempts.make(request, endpoint);
       if ("error" in outcome) {
         const { error, isFinal } = outcome;
+        history.mayBeApplied ||= error.outcomeUnknown;
         attempts.push({ endpoint, code: error.code, message: error.message, status: null });
         endpoints.unpin(endpoint);
         const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isIdempotent);
@@ -241,12 +262,15 @@ export class Requester {
         return { error: notImplemented(request, outcome, attempts), mayRepeat: false };
       }
       if (outcome.status < 500 && !isProxyUnavailable(outcome)) {
-        return { error: responseError(outcome, attempts, request.key, earlier), mayRepeat: false };
+        return { error: responseError(outcome, attempts, request.key, history.earlier), mayRepeat: false };
       }
       attempts.push(statusAttempt(outcome));
+      const failure = responseError(outcome, attempts, request.key);
+      if (isOverLimit(failure)) return { error: failure, mayRepeat: false };
       endpoints.unpin(endpoint);
-      if (remaining.length === 0 || (!request.isIdempotent && outcome.status !== 501)) {
-        const failure = responseError(outcome, attempts, request.key);
+      const hadNoEffect = outcome.status === 501 || outcome.header(REJECTION_HEADER) !== null;
+      history.mayBeApplied ||= !hadNoEffect && failure.outcomeUnknown;
+      if (remaining.length === 0 || (!request.isIdempotent && !hadNoEffect)) {
         return { error: this.#maybeMarkTransient(failure), mayRepeat: request.isIdempotent };
       }
     }
@@ -324,7 +348,15 @@ export function responseError(
   const { status, endpoint } = reply;
   const fields = parseServerError(reply.body);
   if (fields !== null) {
-    return new EtcdError({ ...fields, status, endpoint, attempts: [...earlier, ...attempts], key });
+    const rejection = reply.header(REJECTION_HEADER) ?? undefined;
+    return new EtcdError({
+      ...fields,
+      rejection,
+      status,
+      endpoint,
+      attempts: [...earlier, ...attempts],
+      key,
+    });
   }
   const message = `${endpoint} answered status ${status} without an etcd error${bodyExcerpt(reply.body)}`;
   const attempt: Attempt = { endpoint, code: "E_BAD_RESPONSE", message, status };

@@ -93,6 +93,7 @@ export function isUnsupported(attempts: readonly Attempt[]): boolean {
  * failing.
  */
 export function isRetryable(error: unknown): error is ClientError | EtcdError {
+  if (isRejection(error)) return !isOverLimit(error);
   if (error instanceof EtcdError) return error.outcomeUnknown || transient.has(error);
   if (!(error instanceof ClientError)) return false;
   if (transient.has(error)) return true;
@@ -100,6 +101,22 @@ export function isRetryable(error: unknown): error is ClientError | EtcdError {
   if (error.code !== "E_BAD_RESPONSE" || isUnsupported(error.attempts)) return false;
   // Any other 5xx without an etcd error body comes from a proxy that cannot reach any member.
   return (error.attempts.at(-1)?.status ?? 0) >= 500;
+}
+
+function isRejection(error: unknown): error is EtcdError & { readonly rejection: string } {
+  return error instanceof EtcdError && error.rejection !== undefined;
+}
+
+/** Returns whether a request hit a limit that all members enforce, such as the memory budget or a quota. */
+export function isOverLimit(error: unknown): boolean {
+  return isRejection(error) && error.rejection !== "overloaded" && error.rejection !== "unavailable";
+}
+
+/** Returns the error for a call whose earlier attempt may have been applied. A rejection covers only its own attempt. */
+export function afterUnknownOutcome<E>(error: E): E | EtcdError {
+  if (!isRejection(error)) return error;
+  // oxlint-disable-next-line typescript/no-misused-spread -- the fields of the error are the constructor's arguments
+  return new EtcdError({ ...error, message: error.message, outcomeUnknown: true });
 }
 
 /** Returns whether a request timed out, in the client or in a proxy. */
@@ -127,11 +144,13 @@ export async function retry<T>(
   call: () => Promise<T>,
 ): Promise<T> {
   const ended = [signal, deps.closed].filter((one) => one !== undefined);
+  let mayBeApplied = false;
   for (let failures = 1; ; failures++) {
     try {
       return await call();
     } catch (error) {
-      if (!isRetryable(error)) throw error;
+      if (!isRetryable(error)) throw mayBeApplied ? afterUnknownOutcome(error) : error;
+      mayBeApplied ||= error.outcomeUnknown;
     }
     await pause(deps.clock, backoffMs(failures, deps.random), ended);
   }

@@ -1,6 +1,6 @@
 // For programs that call a server directly. Just after a start, its store is empty or stale and misses keys.
 
-import { ErrorCode, EtcdError } from "@kv/store";
+import { rejection } from "../errors/rejection.ts";
 import type { RequestContext, Readiness } from "./server-api.ts";
 
 /**
@@ -10,5 +10,5 @@ import type { RequestContext, Readiness } from "./server-api.ts";
  */
 export async function waitUntilReady(readiness: Readiness, context?: RequestContext): Promise<void> {
   const reason = await readiness.wait("state", context?.signal ?? new AbortController().signal);
-  if (reason !== null) throw new EtcdError(ErrorCode.RaftInternal, reason, 0);
+  if (reason !== null) throw rejection("unavailable", reason);
 }

@@ -1,8 +1,9 @@
 // A fair queue with limited concurrency. Each name has its own queue and the queues are served round-robin,
 // so a brute-force attack on one user does not lock out the others.
 
-import { ErrorCode, EtcdError } from "@kv/store";
+import type { EtcdError } from "@kv/store";
 import { withResolvers } from "../runtime/with-resolvers.ts";
+import { rejection } from "../errors/rejection.ts";
 
 /** Two of the thread pool's four threads, so that WAL fsyncs always find a free one. */
 const RUNNING_LIMIT = 2;
@@ -74,5 +75,5 @@ export class FairQueue {
 }
 
 function overloaded(): EtcdError {
-  return new EtcdError(ErrorCode.RaftInternal, "etcdserver: too many requests are waiting", 0);
+  return rejection("overloaded", "etcdserver: too many requests are waiting");
 }

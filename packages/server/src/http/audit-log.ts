@@ -8,6 +8,7 @@ import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } 
 import { AuditRecord, auditOf, verifiedUser } from "../auth/audit-record.ts";
 import { PROBE_KEY } from "../auth/failure-log.ts";
 import type { Logger } from "../runtime/logger.ts";
+import { REJECTION_HEADER } from "../errors/rejection.ts";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {
@@ -47,7 +48,7 @@ export function withAuditLog(handler: HttpHandler, { write, prefixes = [] }: Aud
     const isRead = method === "GET" || method === "HEAD" || method === "OPTIONS";
     const record = new AuditRecord(request, !isRead && !LEASE_RENEWAL.test(request.path));
     const respond = (response: HttpResponse): HttpResponse => {
-      const outcome = outcomeOf(record, response.status);
+      const outcome = outcomeOf(record, response);
       if (isWanted(record, outcome)) write(lineOf(request, remote, record, outcome, response));
       return response;
     };
@@ -85,8 +86,10 @@ export function logAction(action: AuditAction, request: HttpRequest, logger: Log
 }
 
 /** A timeout, a lost leader and a shutdown all return 500, and the proposal may still commit. */
-function outcomeOf({ isDenied, isUnknown }: AuditRecord, status: number): Outcome {
+function outcomeOf({ isDenied, isUnknown }: AuditRecord, response: HttpResponse): Outcome {
+  const { status } = response;
   if (isDenied || status === 401) return "denied";
+  if (status >= 500 && headerOf(response, REJECTION_HEADER) !== null) return "failed";
   if (isUnknown || status === 500) return "unknown";
   return status < 300 ? "ok" : "failed";
 }
@@ -110,12 +113,15 @@ function lineOf(
     const json = JSON.stringify(details);
     line += `,"details":${json.length > DETAILS_MAX_UNITS ? '{"truncated":true}' : json}`;
   }
-  const applied = outcome === "ok" && response !== null ? (index ?? indexOf(response)) : null;
+  const reason = outcome === "failed" && response !== null ? headerOf(response, REJECTION_HEADER) : null;
+  if (reason !== null) line += `,"reason":${quote(reason)}`;
+  const applied =
+    outcome === "ok" && response !== null ? (index ?? headerOf(response, "X-Etcd-Index")) : null;
   return `${line},"index":${applied},"outcome":"${outcome}","status":${response?.status ?? null}}\n`;
 }
 
-function indexOf({ headers }: HttpResponse): string | null {
-  for (const [name, value] of headers) if (name === "X-Etcd-Index") return value;
+function headerOf({ headers }: HttpResponse, wanted: string): string | null {
+  for (const [name, value] of headers) if (name === wanted) return value;
   return null;
 }
 

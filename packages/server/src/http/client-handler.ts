@@ -1,7 +1,7 @@
 // Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
+import { rejection, REJECTION_HEADER } from "../errors/rejection.ts";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
 import { Authorizer } from "../auth/authorizer.ts";
@@ -166,7 +166,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (readers.track(request, response)) return response;
     discard(response);
     const cause = "the memory budget for readers is full; retry later or on another member";
-    return keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, cause, server.etcdIndex), server.clusterId);
+    return keyErrorResponse(rejection("overloaded", cause, server.etcdIndex), server.clusterId);
   };
   const handle: HttpHandler = (request) => {
     const response = dispatch(request);
@@ -178,8 +178,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   if (readiness === undefined) return handle;
   const handleWhenReady = whenReady(readiness, handle, ({ path }, cause) =>
     isAtOrBelow(path, KEYS) || isAtOrBelow(path, KV)
-      ? keyErrorResponse(new EtcdError(ErrorCode.RaftInternal, cause, 0), server.clusterId)
-      : messageResponse(503, cause, [clusterIdHeader(server.clusterId)]),
+      ? keyErrorResponse(rejection("unavailable", cause), server.clusterId)
+      : messageResponse(503, cause, [clusterIdHeader(server.clusterId), [REJECTION_HEADER, "unavailable"]]),
   );
   return (request) =>
     readiness.isReady ||

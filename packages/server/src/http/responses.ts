@@ -6,6 +6,7 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { quotedText } from "./v2/keys/quoted-text.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
+import { withRejection } from "../errors/rejection.ts";
 
 /** The JSON Content-Type header. */
 export const JSON_TYPE: readonly [string, string] = ["Content-Type", "application/json"];
@@ -63,7 +64,10 @@ export function internalError(headers: HttpHeaders = []): HttpResponse {
  */
 export function keyErrorResponse(error: EtcdError, clusterId: string): HttpResponse | Promise<HttpResponse> {
   const status = statusOf(error.errorCode);
-  const headers = [JSON_TYPE, clusterIdHeader(clusterId), ["X-Etcd-Index", String(error.index)]] as const;
+  const headers = withRejection(
+    [JSON_TYPE, clusterIdHeader(clusterId), ["X-Etcd-Index", String(error.index)]],
+    error,
+  );
   if (error.etcdCause.length <= SLICE_UNITS) return { status, headers, body: keyErrorJson(error) };
   return keyErrorChunks(error).then((body) => ({ status, headers, body }));
 }

@@ -2,12 +2,13 @@
 // capacity, so TCP backpressure slows the client.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
+import type { EtcdError } from "@kv/store";
 import { parseCredentials } from "../auth/credentials.ts";
 import { uploadBudget, type Uploader } from "../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./engine/abort-check.ts";
 import { joinLatin1 } from "./engine/kv/body-text.ts";
 import { USUAL_PAUSE_MS } from "./engine/limits.ts";
+import { rejection } from "../errors/rejection.ts";
 
 /** Smaller bodies bypass the budget, so that uploads never delay lock renewals and other small writes. */
 const LARGE_BODY_BYTES = 65_536;
@@ -58,9 +59,7 @@ export class Upload implements Uploader {
   }
 
   evict(): void {
-    this.#reject?.(
-      new EtcdError(ErrorCode.RaftInternal, "the upload is too slow and blocks other uploads", 0),
-    );
+    this.#reject?.(rejection("overloaded", "the upload is too slow and blocks other uploads"));
   }
 
   release(): void {

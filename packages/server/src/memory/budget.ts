@@ -121,6 +121,11 @@ export class MemoryBudget {
     return costBytes;
   }
 
+  /** Whether a write that `admit` rejected would fit without the writes in flight, so that a retry can succeed. */
+  fitsWhenIdle(request: Proposal): boolean {
+    return this.#inFlightBytes > 0 && this.#fitsAfterAll(request, kindOf(request).costBytes(request), 0);
+  }
+
   /** Releases a reservation of `admit`. */
   release(reservedBytes: number): void {
     this.#inFlightBytes -= reservedBytes;
@@ -136,15 +141,15 @@ export class MemoryBudget {
     return { limit: this.#limit, used, rejectedWrites: this.#rejectedWrites, isFull };
   }
 
-  #headroomBytes(): number {
-    return this.#limit.keysBytes - this.#deps.store.treeBytes - this.#inFlightBytes * this.#inFlightWeight;
+  #headroomBytes(inFlightBytes: number = this.#inFlightBytes): number {
+    return this.#limit.keysBytes - this.#deps.store.treeBytes - inFlightBytes * this.#inFlightWeight;
   }
 
   /**
    * Checks a write exactly, after the estimate has failed. An overwrite that does not grow its value is admitted even
    * above the limit: locks and service registrations are renewed that way, and would otherwise expire.
    */
-  #fitsAfterAll(request: Proposal, costBytes: number): boolean {
+  #fitsAfterAll(request: Proposal, costBytes: number, inFlightBytes: number = this.#inFlightBytes): boolean {
     this.#deps.store.reclaim();
     let [growthBytes, newBytes] = [costBytes, 0];
     for (const write of kindOf(request).overwrites(request)) {
@@ -154,9 +159,11 @@ export class MemoryBudget {
       // An overwrite that shrinks frees nothing for the other writes, because the value may change meanwhile.
       growthBytes += Math.max(0, valueBytes(write.val) - valueBytes(existing.value)) - writeBytes(write);
     }
-    if (growthBytes > Math.max(0, this.#headroomBytes())) return false;
-    const inFlightBytes = this.#inFlightBytes * this.#inFlightWeight;
-    return newBytes < TRACKED_BYTES || inFlightBytes <= this.#limit.keysBytes * OVERWRITE_RATIO;
+    if (growthBytes > Math.max(0, this.#headroomBytes(inFlightBytes))) return false;
+    return (
+      newBytes < TRACKED_BYTES ||
+      inFlightBytes * this.#inFlightWeight <= this.#limit.keysBytes * OVERWRITE_RATIO
+    );
   }
 
   #countRejection(costBytes: number): void {

@@ -3,8 +3,9 @@
 // looks like a disconnect, but that client still expects a response.
 
 import { ListenerClosingError } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
+import type { EtcdError } from "@kv/store";
 import type { RequestContext } from "../api/server-api.ts";
+import { rejection } from "../errors/rejection.ts";
 
 /**
  * Reports whether the client has disconnected. A closing listener does not count, because its clients still
@@ -16,9 +17,5 @@ export function isCancelled({ signal }: RequestContext): boolean {
 
 /** Returns the error for a write that was dropped and will never be applied. */
 export function cancelledError(): EtcdError {
-  return new EtcdError(
-    ErrorCode.RaftInternal,
-    "etcdserver: the client has gone before its request was proposed",
-    0,
-  );
+  return rejection("unavailable", "etcdserver: the client has gone before its request was proposed");
 }

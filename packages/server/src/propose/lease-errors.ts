@@ -2,15 +2,19 @@
 
 import { ErrorCode, EtcdError, LEASE_LIMITS, type LeaseFailure } from "@kv/store";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
+import { markRejected } from "../errors/rejection.ts";
 
 /** Returns the error for a failed operation on the lease `id`, at the store index `index`. */
 export function leaseError(failure: LeaseFailure, id: string, index: number): EtcdError | KvError {
   if (failure === "lease-not-found") return new KvError(KvErrorCode.LeaseNotFound, id, index);
   if (failure === "lease-exists")
     return new EtcdError(ErrorCode.RaftInternal, "the random lease ID is in use; retry the grant", index);
-  const cause =
-    failure === "too-many-keys"
-      ? `a lease can have at most ${LEASE_LIMITS.keys} keys`
-      : `a cluster can have at most ${LEASE_LIMITS.count} leases`;
-  return new KvError(KvErrorCode.LimitExceeded, cause, index);
+  if (failure === "too-many-keys")
+    return new KvError(
+      KvErrorCode.LimitExceeded,
+      `a lease can have at most ${LEASE_LIMITS.keys} keys`,
+      index,
+    );
+  const cause = `a cluster can have at most ${LEASE_LIMITS.count} leases`;
+  return markRejected(new KvError(KvErrorCode.LimitExceeded, cause, index), "leases");
 }

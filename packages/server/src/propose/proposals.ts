@@ -27,6 +27,7 @@ import type { RequestContext } from "../api/server-api.ts";
 import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
 import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
+import { rejection } from "../errors/rejection.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
@@ -41,6 +42,8 @@ const PAUSE_THRESHOLD_MS = 500;
 
 /** If none of this member's proposals is applied for this long, a mark checks whether they were lost. */
 const PROBE_AFTER_MS = 500;
+
+const STOPPED = "etcdserver: server stopped";
 
 const NANOS_PER_MS = 1_000_000n;
 
@@ -70,6 +73,8 @@ export interface ProposalsDeps {
   readonly timeoutCause: (startMs: number) => string;
   /** Reserves memory for a write, as `MemoryBudget.admit` does. If omitted, every write is admitted. */
   readonly admit?: (request: Proposal) => number | null;
+  /** Whether `admit` rejected a write only because of other writes in flight. */
+  readonly fitsWhenIdle?: (request: Proposal) => boolean;
   /** Releases a reservation of `admit`. */
   readonly release?: (reservedBytes: number) => void;
   /** How far the local clock lags behind the clock that expires keys. Default: 0. */
@@ -132,7 +137,7 @@ export class Proposals {
   propose<P extends Proposal>(request: P, caller?: RequestContext | null): Promise<Applied<P>>;
   propose(request: Proposal, caller: RequestContext | null = null): Promise<Applied> {
     const { ids, admit } = this.#deps;
-    if (this.#stopped) return Promise.reject(stoppedError());
+    if (this.#stopped) return Promise.reject(rejection("unavailable", STOPPED));
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
     }
@@ -140,7 +145,7 @@ export class Proposals {
     const kind = kindOf(request);
     const own = kind.prepare(request);
     const reservedBytes = admit !== undefined && kind.isBudgeted(own) ? admit(own) : 0;
-    if (reservedBytes === null) return Promise.reject(fullError());
+    if (reservedBytes === null) return Promise.reject(fullError(this.#deps.fitsWhenIdle?.(own) === true));
     // If the process was paused, the shared entry may have timed out within its iteration.
     if (isRead && this.waiting.has(this.#sharedSuffix))
       return this.waiting.join(this.#sharedSuffix, own, this.#deps.now());
@@ -371,12 +376,15 @@ function isInFlight(delivery: Delivery): boolean {
   return delivery === "in-order" || delivery === "out-of-order";
 }
 
-function fullError(): EtcdError {
-  return raftError("etcdserver: memory is nearly full: delete keys or raise the memory limit of the members");
+function fullError(isTemporary: boolean): EtcdError {
+  return rejection(
+    isTemporary ? "overloaded" : "memory",
+    "etcdserver: memory is nearly full: delete keys or raise the memory limit of the members",
+  );
 }
 
 function overloadedError(): EtcdError {
-  return raftError("etcdserver: too many requests are waiting");
+  return rejection("overloaded", "etcdserver: too many requests are waiting");
 }
 
 function raftError(cause: string): EtcdError {
@@ -384,5 +392,5 @@ function raftError(cause: string): EtcdError {
 }
 
 function stoppedError(): EtcdError {
-  return raftError("etcdserver: server stopped");
+  return raftError(STOPPED);
 }

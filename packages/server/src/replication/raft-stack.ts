@@ -143,6 +143,7 @@ export class RaftStack {
       defer: (callback) => clock.defer(callback),
       timeoutCause: (startMs) => this.leadership.timeoutCause(startMs),
       admit: (request) => this.memory.budget.admit(request),
+      fitsWhenIdle: (request) => this.memory.budget.fitsWhenIdle(request),
       release: (reservedBytes) => this.memory.budget.release(reservedBytes),
       clockBehindMs: () => (this.leadership.isOwn ? 0 : deps.stats.clockBehindMs),
     });

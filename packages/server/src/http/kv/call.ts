@@ -11,6 +11,7 @@ import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { Dialect, KvDeps } from "./route.ts";
+import { withRejection } from "../../errors/rejection.ts";
 
 const JSON_HEADERS = [JSON_TYPE];
 let lastClusterId = clusterIdHeader("");
@@ -112,7 +113,7 @@ export class KvCall {
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
     return {
       status: error instanceof KvError ? error.status : statusOf(error.errorCode),
-      headers: this.headers(JSON_HEADERS, index),
+      headers: withRejection(this.headers(JSON_HEADERS, index), error),
       body: `${JSON.stringify({ errorCode, message, cause, index, ...extra })}\n`,
     };
   }

@@ -8,6 +8,7 @@ import type { Request } from "../../entries/v2/request.ts";
 import type { Server } from "../../api/server-api.ts";
 import type { KvCall } from "./call.ts";
 import { invalidField } from "./params.ts";
+import { rejection } from "../../errors/rejection.ts";
 
 /** Describes the headers in OpenAPI. */
 export const CONDITION_HEADERS: z.ZodRawShape = {
@@ -100,7 +101,7 @@ export function writeIf<T>(
         if (isTranslated) throw compareFailed(request.path, error.index);
       }
     }
-    throw new EtcdError(ErrorCode.RaftInternal, "the key changes too often; nothing was written", 0);
+    throw rejection("overloaded", "the key changes too often; nothing was written");
   })();
 }
 

@@ -28,6 +28,7 @@ import {
 import { KeyForm } from "./keys/key-form.ts";
 import { drainBody } from "../drain-body.ts";
 import { NotRootError, requireRoot } from "../require-root.ts";
+import { withRejection } from "../../errors/rejection.ts";
 
 /** The first cluster version in which all members support auth. */
 const FIRST_VERSION = "2.1.0";
@@ -218,7 +219,7 @@ export class AuthHandler {
         error: String(error),
       });
     }
-    return internalError([clusterIdHeader(this.#server.clusterId)]);
+    return internalError(withRejection([clusterIdHeader(this.#server.clusterId)], error));
   }
 }
 

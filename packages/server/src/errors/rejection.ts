@@ -1,0 +1,33 @@
+// Marks the errors of requests that had no effect and never will. Error 300 also covers timeouts, after which a write
+// may still commit. Statuses and bodies are etcd's, so a response header carries the difference.
+
+import type { HttpHeaders } from "@kv/rafthttp/http";
+import { ErrorCode, EtcdError } from "@kv/store";
+
+/** The response header whose value is a `RejectionReason`. */
+export const REJECTION_HEADER = "X-Kv-Rejected";
+
+/**
+ * Why a request was rejected. Clients retry `overloaded` and `unavailable`, which are temporary states of one member.
+ * They report every other reason, because those limits apply on all members.
+ */
+export type RejectionReason = "memory" | "quota" | "leases" | "overloaded" | "unavailable";
+
+const reasons = new WeakMap<Error, RejectionReason>();
+
+/** Returns error 300 for a request that was never proposed. */
+export function rejection(reason: RejectionReason, cause: string, index: number = 0): EtcdError {
+  return markRejected(new EtcdError(ErrorCode.RaftInternal, cause, index), reason);
+}
+
+/** Gives a reason to an error that has a code of its own. */
+export function markRejected<E extends Error>(error: E, reason: RejectionReason): E {
+  reasons.set(error, reason);
+  return error;
+}
+
+/** Returns `headers`, followed by the reason if `error` is a rejection. */
+export function withRejection(headers: HttpHeaders, error: unknown): HttpHeaders {
+  const reason = error instanceof Error ? reasons.get(error) : undefined;
+  return reason === undefined ? headers : [...headers, [REJECTION_HEADER, reason]];
+}
